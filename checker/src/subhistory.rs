@@ -207,6 +207,14 @@ impl<'a> Moments<'a> {
         self.packed.len()
     }
 
+    /// The packed moments of the operations that are kept.
+    pub(crate) fn only(&self, keeps: impl Fn(Operation<'_>) -> bool) -> Vec<u32> {
+        let packed = self.packed.iter().copied();
+        packed
+            .filter(|packed| keeps(self.operation(OpId(packed >> 1))))
+            .collect()
+    }
+
     /// How many operations are invoked, about.
     pub(crate) fn operations(&self) -> usize {
         self.packed.len() / 2 + 1
@@ -253,6 +261,7 @@ impl<'a> Moments<'a> {
 
     /// The latest operation of the same process that completed in the instant in which this one was invoked and
     /// that counts here, where the order of moments does not say so already.
+    #[inline]
     pub(crate) fn after<T>(&self, op: OpId, call: impl Fn(OpId) -> Option<T>) -> Option<T> {
         let ties = &self.history.same_instant;
         let mut op = op;
@@ -272,7 +281,11 @@ impl<'a> Moments<'a> {
 
     /// Room for the calls of these moments by their operations.
     pub(crate) fn numbering(&self) -> Numbering {
-        Numbering::default()
+        Numbering::with_room(
+            (self.len() / RECENT)
+                .clamp(RECENT, MOST_RECENT)
+                .next_power_of_two(),
+        )
     }
 }
 
@@ -282,23 +295,36 @@ impl<'a> Moments<'a> {
 /// do not are looked up.
 #[derive(Debug)]
 pub(crate) struct Numbering {
-    recent: Box<[(OpId, CallId); RECENT]>,
+    /// As many as a power of two.
+    recent: Vec<(OpId, CallId)>,
     others: FxHashMap<OpId, CallId>,
 }
 
 const RECENT: usize = 256;
+/// Long histories are worth more room, as long as it stays in the nearest cache.
+const MOST_RECENT: usize = 2048;
 const NOBODY: OpId = OpId(u32::MAX);
 
 impl Default for Numbering {
     fn default() -> Self {
-        Numbering {
-            recent: Box::new([(NOBODY, CallId(0)); RECENT]),
-            others: FxHashMap::default(),
-        }
+        Numbering::with_room(RECENT)
     }
 }
 
 impl Numbering {
+    fn with_room(room: usize) -> Numbering {
+        Numbering {
+            recent: vec![(NOBODY, CallId(0)); room],
+            others: FxHashMap::default(),
+        }
+    }
+
+    #[inline]
+    fn room(&mut self, op: OpId) -> &mut (OpId, CallId) {
+        let at = op.0 as usize & (self.recent.len() - 1);
+        &mut self.recent[at]
+    }
+
     /// Forgets whatever has not completed.
     pub(crate) fn clear(&mut self) {
         self.recent.fill((NOBODY, CallId(0)));
@@ -307,7 +333,7 @@ impl Numbering {
 
     #[inline]
     pub(crate) fn put(&mut self, op: OpId, call: CallId) {
-        let room = &mut self.recent[op.0 as usize % RECENT];
+        let room = self.room(op);
         if room.0 == NOBODY {
             *room = (op, call);
         } else {
@@ -317,7 +343,7 @@ impl Numbering {
 
     #[inline]
     pub(crate) fn get(&mut self, op: OpId) -> Option<CallId> {
-        let room = &mut self.recent[op.0 as usize % RECENT];
+        let room = self.room(op);
         if room.0 == op {
             room.0 = NOBODY;
             return Some(room.1);

@@ -10,6 +10,7 @@ use super::{Guarded, Invocation, Model, WordRegister};
 use crate::engine::{Glance, Machine, Problem};
 use crate::history::{Flaw, History, OpId, Operation, Value};
 use crate::near::{Near, Nth};
+use crate::options::CasFail;
 use crate::subhistory::Moments;
 
 /// A model and the functions of histories that it judges.
@@ -72,6 +73,20 @@ pub(crate) trait Domain: Sync {
 pub(crate) struct Registers {
     pub(crate) name: &'static str,
     pub(crate) rules: Guarded<RegisterRules>,
+}
+
+impl Registers {
+    /// The keys of a history of watches: empty at first, and a failed cas saw something only where it says so.
+    pub(crate) fn watched() -> Registers {
+        let rules = RegisterRules {
+            init: Value::Nil,
+            cas_fail: CasFail::Noop,
+        };
+        Registers {
+            name: "watch",
+            rules: Guarded::new(rules),
+        }
+    }
 }
 
 impl Domain for Registers {

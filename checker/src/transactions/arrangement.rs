@@ -1,4 +1,4 @@
-//! Puts transactions on registers in an order in which everybody finds what he read.
+//! Puts transactions in an order in which everybody finds what he read.
 //!
 //! Whole transactions are put one after the other. Where snapshots are asked for, each falls into two parts: when it
 //! takes its snapshot it reads, and when it commits it writes; what it reads and writes in between is its own. Nobody may
@@ -14,12 +14,10 @@ use rustc_hash::FxHashMap;
 
 use crate::history::OpId;
 
+use super::footprint::{Footprint, INITIAL};
 use super::graph::{Link, Relation};
-use super::met::Met;
-use super::node::Node;
 use super::polygraph::{self, Put, Version};
 use super::serial::Seeker;
-use super::transaction::{Step, WriteId};
 
 /// What is put in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,12 +89,8 @@ pub(super) enum Tried {
 /// How many parts one search may look at: so many for each, and some.
 const EFFORT: usize = 64;
 const LEAST_EFFORT: usize = 200_000;
-/// A version of which nothing was written yet.
-const INITIAL: u32 = u32::MAX;
-/// One that no transaction wrote.
-const OUTSIDE: u32 = u32::MAX - 1;
 
-/// The search for an order of transactions on registers.
+/// The search for an order of transactions.
 pub(super) struct Arrangement {
     parts: Parts,
     /// Of which parts of transactions an order is looked for.
@@ -125,8 +119,7 @@ pub(super) struct Arrangement {
 }
 
 impl Arrangement {
-    /// What a transaction read that nobody wrote, or that contradicts what it did itself before, is passed over: that says
-    /// nothing of the others.
+    /// The search among some of the transactions, bound by the permitted edges of their graph.
     pub(super) fn new(
         seeker: Seeker<'_, '_>,
         among: &[bool],
@@ -177,41 +170,10 @@ impl Arrangement {
                 arrangement.lead(parts.from(from, relation), parts.to(to, relation));
             }
         }
-        let mut met = Met::of_keys(transactions.keys.len());
-        for id in transactions.ids().filter(|&id| among[id.0 as usize]) {
-            let at = id.0 as usize;
-            met.begin();
-            let mut versions: Vec<(u32, u32)> = Vec::new();
-            for step in transactions.steps(id) {
-                let (place, new) = met.meet(transactions.key_of(*step));
-                match *step {
-                    Step::Write(write) => {
-                        let key = transactions.write(write).key;
-                        match new {
-                            true => versions.push((key, write.0)),
-                            false => versions[place].1 = write.0,
-                        }
-                    }
-                    Step::Read { key, seen } => {
-                        let version = match transactions.writer(key, seen) {
-                            Some(WriteId(write)) => write,
-                            None if seen == Node::Plain(seeker.init) => INITIAL,
-                            None => OUTSIDE,
-                        };
-                        arrangement.passed_over |= version == OUTSIDE || !new && versions[place].1 != version;
-                        if new {
-                            versions.push((key, version));
-                            let found = Some((key, version)).filter(|_| version != OUTSIDE);
-                            arrangement.finds[at].extend(found);
-                        }
-                    }
-                }
-            }
-            let found = &arrangement.finds[at];
-            let left: Vec<(u32, u32)> = versions
-                .into_iter()
-                .filter(|version| version.1 != OUTSIDE && !found.contains(version))
-                .collect();
+        for (at, footprint) in Footprint::of_all(seeker, among) {
+            let left = footprint.leaves;
+            arrangement.finds[at] = footprint.finds;
+            arrangement.passed_over |= footprint.passed_over;
             let commit = parts.commit(at);
             if parts.apart {
                 let marked: Vec<(u32, u32)> = left.iter().map(|&(key, by)| (marks + key, by)).collect();

@@ -70,6 +70,10 @@ impl Findings {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.kinds.is_empty()
+    }
+
     pub(super) fn kinds(&self) -> Vec<AnomalyKind> {
         self.kinds.keys().copied().collect()
     }

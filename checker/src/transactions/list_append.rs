@@ -5,6 +5,9 @@
 //! nobody saw it, decides nothing. With that the dependency graph is complete: a history of this form whose
 //! graph (with the real-time edges) has no cycle, and which shows none of the anomalies that need no graph, has
 //! a serial order (that agrees with real time), and any topological order of the graph is one.
+//!
+//! Where lost updates are allowed, a store may keep appends aside until they commit, and put them behind whatever has
+//! committed meanwhile. Where a transaction sees its own appends then says nothing of where they end up ([`OwnAppends`]).
 
 mod told;
 
@@ -29,6 +32,17 @@ pub(super) struct Lists<'t, 'a> {
     seen: Vec<bool>,
     /// Elements that nobody wrote.
     garbage: Numbers,
+    /// Whether some read counts without the reader's own appends.
+    shortened: bool,
+}
+
+/// What it says that a transaction reads what it has appended and not yet committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OwnAppends {
+    /// They stay where it saw them: to let another transaction's come before them would be a lost update.
+    Placed,
+    /// Nothing: only what comes before them is a version of the list.
+    Pending,
 }
 
 /// One key.
@@ -78,13 +92,19 @@ impl Expected<'_> {
         let begins = self.before.is_none_or(|before| {
             before.len() == rest && before.iter().zip(elements.iter()).all(|(a, b)| a == b)
         });
-        begins && elements.iter().skip(rest).zip(&self.own).all(|(a, b)| a == *b)
+        begins && ends_with(elements, &self.own)
     }
+}
+
+fn ends_with(elements: Elements<'_>, end: &[Node<'_>]) -> bool {
+    let rest = elements.len().checked_sub(end.len());
+    rest.is_some_and(|rest| elements.iter().skip(rest).zip(end).all(|(a, b)| a == *b))
 }
 
 impl<'t, 'a> Lists<'t, 'a> {
     pub(super) fn of(
         transactions: &'t Transactions<'a>,
+        own: OwnAppends,
         findings: &mut Findings,
         pace: &mut Pace,
     ) -> Lists<'t, 'a> {
@@ -94,28 +114,12 @@ impl<'t, 'a> Lists<'t, 'a> {
             places: vec![UNREAD; transactions.writes.len()],
             seen: vec![false; transactions.list.len()],
             garbage: Numbers::default(),
+            shortened: false,
         };
         lists.lists.resize_with(transactions.keys.len(), List::default);
         let mut met = Met::of_keys(transactions.keys.len());
         for id in transactions.ids() {
-            for (step, what) in transactions.steps(id).iter().enumerate() {
-                if let Step::Read { key, seen } = *what {
-                    let elements = seen.elements().unwrap_or(Elements::NONE);
-                    // Once here, and once against what was appended.
-                    if !pace.goes_on(2 * elements.len()) {
-                        return lists;
-                    }
-                    lists.read(
-                        key,
-                        Seen {
-                            by: id,
-                            step: step as u32,
-                            elements,
-                        },
-                        findings,
-                    );
-                }
-            }
+            lists.read_all(id, own, &mut met, findings, pace);
             if !pace.goes_on(1 + transactions.steps(id).len()) {
                 return lists;
             }
@@ -133,6 +137,63 @@ impl<'t, 'a> Lists<'t, 'a> {
         }
         lists.check_lost_updates(&mut met, findings, pace);
         lists
+    }
+
+    /// What a person should know about how reads were taken.
+    pub(super) fn notes(&self) -> Vec<String> {
+        let note = "lost updates are allowed, so appends may wait for their commit: reads are judged and quoted without \
+                    what the reader itself had appended";
+        self.shortened.then(|| note.to_owned()).into_iter().collect()
+    }
+
+    /// Takes the reads of a transaction into the orders of their lists.
+    fn read_all(
+        &mut self,
+        by: OpId,
+        own: OwnAppends,
+        met: &mut Met,
+        findings: &mut Findings,
+        pace: &mut Pace,
+    ) {
+        // By key, what it has appended so far.
+        let mut pending: Vec<Vec<Node<'a>>> = Vec::new();
+        met.begin();
+        for (step, &what) in (0..).zip(self.transactions.steps(by)) {
+            let (place, _) = met.meet(self.transactions.key_of(what));
+            match what {
+                Step::Write(write) if own == OwnAppends::Pending => {
+                    push_under(&mut pending, place as u32, self.transactions.write(write).value);
+                }
+                Step::Write(_) => {}
+                Step::Read { key, seen } => {
+                    let whole = seen.elements().unwrap_or(Elements::NONE);
+                    // Once here, and once against what was appended.
+                    if !pace.goes_on(2 * whole.len()) {
+                        return;
+                    }
+                    let before = pending
+                        .get(place)
+                        .and_then(|own| self.before_own(key, by, whole, own));
+                    self.shortened |= before.is_some();
+                    let elements = before.unwrap_or(whole);
+                    self.read(key, Seen { by, step, elements }, findings);
+                }
+            }
+        }
+    }
+
+    /// What a read shows before the reader's own appends, if they are at its end and nowhere else.
+    fn before_own(&self, key: u32, by: OpId, read: Elements<'a>, own: &[Node<'a>]) -> Option<Elements<'a>> {
+        if own.is_empty() || !ends_with(read, own) {
+            return None;
+        }
+        let before = read.first(read.len() - own.len());
+        let mut writes = before
+            .iter()
+            .filter_map(|value| self.transactions.writer(key, value));
+        writes
+            .all(|write| self.transactions.write(write).by != by)
+            .then_some(before)
     }
 
     /// Takes one read into the order of its list.

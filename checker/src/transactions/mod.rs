@@ -51,8 +51,8 @@
 //!   leaves nothing to miss.
 //! - **Snapshot isolation of lists.** Appends that nobody read come after those that were read, in an order that
 //!   nobody knows. To serializability that order is free, so nothing is lost. To snapshot isolation it is not:
-//!   of two transactions that append to one key the first to commit wins, so they may not overlap; which of two
-//!   unread appends came first is unknown, and trying both for every pair is what makes the problem NP-complete.
+//!   of two transactions that append to one key the first to commit wins, so they may not overlap; their order is
+//!   looked for among transactions that depend on each other (`overlaps`), and the verdict is unknown where that is given up.
 //!   A final read of every key, as generators should end with, leaves no append unread.
 //! - **Banks** are judged by what each read adds up to, and by the least and the most that each account can hold after
 //!   the transfers. Transfers of unknown outcome widen that for good, and what fits every account by itself may fit no
@@ -77,12 +77,14 @@ mod consistency;
 mod explain;
 mod finding;
 mod flows;
+mod footprint;
 mod graph;
 mod list_append;
 mod long_fork;
 mod met;
 mod monotonic;
 mod node;
+mod overlaps;
 mod pace;
 mod passed;
 mod polygraph;
@@ -112,6 +114,7 @@ pub use watch::watch;
 pub use verdict::check;
 
 pub(crate) use consistency::boundary;
+pub(crate) use list_append::OwnAppends;
 pub(crate) use verdict::suggested;
 
 use crate::engine::available;
@@ -154,6 +157,15 @@ impl Default for TransactionOptions {
 }
 
 impl TransactionOptions {
+    /// What the consistency models make of a transaction's reads of its own appends.
+    pub(crate) fn own_appends(&self) -> OwnAppends {
+        let mut models = self.consistency_models.iter();
+        match models.any(|model| model.forbids(AnomalyKind::LostUpdate)) {
+            true => OwnAppends::Placed,
+            false => OwnAppends::Pending,
+        }
+    }
+
     /// When the time is over; what cannot be added to an instant is no limit.
     fn deadline(&self, begun: Instant) -> Option<Instant> {
         self.time_limit.and_then(|limit| begun.checked_add(limit))
@@ -222,7 +234,7 @@ fn lists(
     let Some(transactions) = Transactions::of(history, Form::ListAppend, pace)? else {
         return Ok(given_up(history, "list-append", findings, options, begun, pace));
     };
-    let lists = list_append::Lists::of(&transactions, &mut findings, pace);
+    let lists = list_append::Lists::of(&transactions, options.own_appends(), &mut findings, pace);
     if pace.stopped().is_some() {
         return Ok(given_up(history, "list-append", findings, options, begun, pace));
     }
@@ -238,7 +250,7 @@ fn lists(
         findings,
         options,
         &Value::Nil,
-        Vec::new(),
+        lists.notes(),
         begun,
     ))
 }
@@ -407,37 +419,40 @@ fn seek(
         let satisfied = ConsistencyModel::of_order(respects, snapshots);
         expected.iter().all(|&model| satisfied.implies(model))
     };
+    let none = |respects: Evidence, snapshots: bool| match snapshots {
+        true => AnomalyKind::NoSnapshotOrder(respects),
+        false => AnomalyKind::NoSerialOrder(respects),
+    };
+    // Of several models one may need an order that does not prove the others.
+    let needed = whole.into_iter().chain(apart.clone().rev());
+    let needed = needed.filter(|order| !proves(order) && forbidden(none(order.0, order.1)));
     let apart = apart.filter(proves).take(1);
     let (mut given_up_whole, snapshots_do) = (false, apart.clone().count() > 0);
-    for (respects, snapshots) in whole.into_iter().filter(proves).chain(apart) {
+    for (respects, snapshots) in whole.into_iter().filter(proves).chain(apart).chain(needed) {
         // Where snapshots are enough, the time there is belongs to them.
         if given_up_whole && snapshots_do && !snapshots {
             continue;
         }
-        let none = |respects: Evidence| match snapshots {
-            true => AnomalyKind::NoSnapshotOrder(respects),
-            false => AnomalyKind::NoSerialOrder(respects),
-        };
+        let none = |respects: Evidence| none(respects, snapshots);
         let asked = forbidden(none(respects));
         let seeker = Seeker { snapshots, ..seeker };
         match seeker.seek(respects, asked) {
-            Sought::Found(order) => return Some(order),
+            Sought::Found(order) if proves(&(respects, snapshots)) => return Some(order),
+            Sought::Found(_) => {}
             Sought::Impossible(respects, core) => {
                 findings.add(none(respects), || {
                     explain::no_order(seeker.transactions, respects, snapshots, core)
                 });
                 return None;
             }
-            // What is written to lists and read by nobody may be in any order, which is not tried.
-            Sought::Open if snapshots && seeker.transactions.form == Form::ListAppend => return None,
             Sought::Open if asked => {
                 notes.push(
                     "no anomaly shows, but no order of the transactions that explains every read was found either: \
                      the search for one was given up"
                         .to_owned(),
                 );
-                // Of lists the dependencies say all: what is explained by no order then contradicts itself.
-                if seeker.transactions.form == Form::RwRegister {
+                // Of whole transactions on lists the dependencies say all: what no order explains contradicts itself.
+                if snapshots || seeker.transactions.form == Form::RwRegister {
                     given_up.push(none(respects));
                 }
                 return None;

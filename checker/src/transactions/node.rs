@@ -14,6 +14,7 @@ pub(super) enum Node<'a> {
 /// The elements of a list.
 #[derive(Clone, Copy)]
 pub(super) enum Elements<'a> {
+    One(Node<'a>),
     Two([Node<'a>; 2]),
     Many(&'a [Value]),
 }
@@ -96,6 +97,7 @@ impl<'a> Elements<'a> {
 
     pub(super) fn len(self) -> usize {
         match self {
+            Elements::One(_) => 1,
             Elements::Two(_) => 2,
             Elements::Many(values) => values.len(),
         }
@@ -103,8 +105,19 @@ impl<'a> Elements<'a> {
 
     pub(super) fn get(self, at: usize) -> Option<Node<'a>> {
         match self {
+            Elements::One(node) => (at == 0).then_some(node),
             Elements::Two(nodes) => nodes.get(at).copied(),
             Elements::Many(values) => values.get(at).map(Node::Plain),
+        }
+    }
+
+    /// The first so many, of no more than there are.
+    pub(super) fn first(self, count: usize) -> Elements<'a> {
+        match (self, count) {
+            (_, 0) => Elements::NONE,
+            (Elements::Two([first, _]), 1) => Elements::One(first),
+            (Elements::Many(values), _) => Elements::Many(&values[..count]),
+            (all, _) => all,
         }
     }
 

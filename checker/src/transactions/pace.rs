@@ -80,6 +80,16 @@ impl Pace {
         self.stopped.is_none()
     }
 
+    /// A search that was given these bounds has run into one of them.
+    pub(super) fn stop(&mut self) {
+        let why = if self.bounds.is_late() {
+            Stopped::Time
+        } else {
+            Stopped::Memory
+        };
+        self.stopped = self.stopped.or(Some(why));
+    }
+
     /// Why passes were stopped, if they were.
     pub(super) fn stopped(&self) -> Option<Stopped> {
         self.stopped

@@ -10,6 +10,7 @@
 //! question is NP-complete the search is bounded: given up, it says nothing.
 //!
 //! Where snapshots are enough, the snapshots and commits of the transactions are put in order in the same way.
+//! Of lists, only appends that nobody read leave a choice then ([`overlaps`]).
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -23,8 +24,10 @@ use crate::history::{OpId, Outcome, Value};
 
 use super::anomaly::{AnomalyKind, Evidence, Shape};
 use super::arrangement::{Arrangement, Parts, Tried};
+use super::footprint::longest_reads;
 use super::graph::{Dependencies, Link};
 use super::node::{Elements, Node};
+use super::overlaps::{self, Entangled};
 use super::transaction::{Form, Step, Transactions};
 
 /// An order of transactions that explains what they read.
@@ -93,6 +96,11 @@ impl Seeker<'_, '_> {
         };
         let all: Vec<bool> = self.happened.to_vec();
         let found = match self.transactions.form {
+            Form::ListAppend if self.snapshots && asked => match overlaps::separate(self, permitted) {
+                Ok(order) => Tried::Found(order),
+                Err(Entangled::Always(these)) => return self.impossible(self.with_readers(&these), respects),
+                Err(Entangled::Perhaps) => Tried::Open,
+            },
             Form::ListAppend => self.topological(permitted).map_or(Tried::Open, Tried::Found),
             Form::RwRegister if self.topological(permitted).is_none() => Tried::Open,
             Form::RwRegister => self.arrange(&all, permitted),
@@ -165,7 +173,7 @@ impl Seeker<'_, '_> {
         (met == waits.len()).then_some(order)
     }
 
-    /// Tries the orders of some of the transactions, of registers.
+    /// Tries the orders of some of the transactions.
     fn arrange(self, among: &[bool], permitted: impl Fn(&Link) -> bool) -> Tried {
         Arrangement::new(self, among, permitted).arrange(self.deadline)
     }
@@ -190,7 +198,9 @@ impl Seeker<'_, '_> {
                 for &at in part {
                     less[at] = false;
                 }
-                self.add_writers(&mut less);
+                if self.transactions.form == Form::RwRegister {
+                    self.add_writers(&mut less);
+                }
                 let now = less.iter().filter(|&&there| there).count();
                 if now < size && none(&less) {
                     (core, size) = (less, now);
@@ -222,6 +232,23 @@ impl Seeker<'_, '_> {
                 )
         };
         matches!(self.arrange(among, in_order), Tried::Nothing)
+    }
+
+    /// Some transactions on lists, and for each key that they append to whoever read most of it: that shows their order.
+    fn with_readers(self, these: &[OpId]) -> Vec<bool> {
+        let longest = longest_reads(self.transactions, self.happened);
+        let mut among = vec![false; self.happened.len()];
+        for &id in these {
+            among[id.0 as usize] = true;
+            for &step in self.transactions.steps(id) {
+                if let (Step::Write(_), Some((reader, _))) =
+                    (step, longest[self.transactions.key_of(step) as usize])
+                {
+                    among[reader.0 as usize] = true;
+                }
+            }
+        }
+        among
     }
 
     /// Whoever is there needs those who wrote what it read.

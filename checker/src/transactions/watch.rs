@@ -14,11 +14,19 @@
 //! - **agreement**: everybody tells one value for a key at a revision; no change is told that nobody asked for,
 //!   or that failed; a cas follows the change whose value it expected, with none of its key in between;
 //! - **time**: what completed before a write was invoked has a lower revision, and a read sees nothing older than
-//!   any write, read or watch that completed before it began. With the order of writes known, this is
-//!   linearizability (Gibbons & Korach, "Testing Shared Memories", 1997, section 4), in n log n.
+//!   any write, read or watch that completed before it began.
+//!
+//! These are the violations that two or three operations show. Where there is none, each key is judged as a register
+//! ([`registers`]), and what revisions imply is followed through all keys, and through writes whose revision nobody told
+//! ([`floors`]). With the order of writes known, that is linearizability (Gibbons & Korach, "Testing Shared Memories",
+//! 1997, section 4). Where the revision of a write is not told, or a failed cas does not say what it found, no single
+//! order is looked for that satisfies both passes: a violation that neither sees alone is missed.
 //!
 //! How soon a change is told is no question of safety: a watch that lags is cut off by its client, and tells less.
 //! But a history in which nobody watched most of what was acknowledged is no evidence, and unknown.
+
+mod floors;
+mod registers;
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -68,7 +76,9 @@ pub(super) fn paced(
         && case.gather(&mut findings, pace)
         && case.streams(&mut findings, pace)
         && case.exchanges(&mut findings, pace)
-        && case.time(&mut findings, pace);
+        && case.time(&mut findings, pace)
+        && (!findings.is_empty()
+            || registers::check(history, &mut findings, pace) && floors::check(&case, &mut findings, pace));
     let frame = Frame {
         doubt: all.then(|| case.doubt()).flatten(),
         ..Frame::without_graph(history, "watch", options, pace)

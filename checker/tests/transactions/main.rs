@@ -13,6 +13,7 @@ mod script;
 mod stores;
 mod stream_proofs;
 mod streams;
+mod watches;
 
 /// A number from the environment, for longer runs (`CHECKER_CASES`) and to repeat one (`CHECKER_SEED`).
 fn setting(name: &str, default: u64) -> u64 {

@@ -3,8 +3,8 @@
 use checker::Validity;
 use checker::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
 use checker::transactions::{
-    ConsistencyModel, Store, TransactionAnalysis, TransactionOptions, TransactionSimulation, Workload,
-    list_append, rw_register,
+    AnomalyKind, ConsistencyModel, Evidence, Store, TransactionAnalysis, TransactionOptions,
+    TransactionSimulation, Workload, list_append, rw_register,
 };
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
@@ -146,7 +146,6 @@ fn shown(transactions: &[Txn]) -> String {
 struct Seen {
     legal: u64,
     illegal: u64,
-    missed: u64,
 }
 
 /// How many histories are many enough that chance does not decide which shares of them are of which kind. Fewer are
@@ -155,31 +154,20 @@ const MANY: u64 = 500;
 
 impl Seen {
     fn is_much(&self) -> bool {
-        self.legal + self.illegal + self.missed >= MANY
+        self.legal + self.illegal >= MANY
     }
 
     fn are_of_both_kinds(&self) {
-        let least = (self.legal + self.illegal + self.missed) / 20;
+        let least = (self.legal + self.illegal) / 20;
         assert!(
             !self.is_much() || self.legal > least && self.illegal > least,
             "too few of one kind: {self:?}"
         );
     }
-
-    /// Hardly any illegal one is missed.
-    fn misses_little(&self) {
-        assert!(!self.is_much() || self.missed * 20 < self.illegal, "{self:?}");
-    }
 }
 
-/// Compares one model with its oracle on many histories. An illegal verdict must be right; where `exact`, a
-/// legal one too.
-fn compare(
-    workload: Workload,
-    model: ConsistencyModel,
-    exact: bool,
-    oracle: impl Fn(&[Txn]) -> bool,
-) -> Seen {
+/// Compares one model with its oracle on many histories.
+fn compare(workload: Workload, model: ConsistencyModel, oracle: impl Fn(&[Txn]) -> bool) {
     let mut seen = Seen::default();
     let first = setting("CHECKER_SEED", 1);
     for seed in first..first + setting("CHECKER_CASES", 2000) {
@@ -187,13 +175,7 @@ fn compare(
         let transactions = oracle::transactions(&history);
         let legal = oracle(&transactions);
         let analysis = judged(&history, workload, model);
-        proof::proven(
-            &history,
-            proof::model(workload),
-            &options(model),
-            &analysis,
-            exact,
-        );
+        proof::proven(&history, proof::model(workload), &options(model), &analysis, true);
         let failure = || {
             format!(
                 "seed {seed}: {model} is {legal} by brute force, the graph says {:?}: {:?}\n{}",
@@ -205,7 +187,6 @@ fn compare(
         match (legal, analysis.valid) {
             (true, Validity::True) => seen.legal += 1,
             (false, Validity::False) => seen.illegal += 1,
-            (false, Validity::True) if !exact => seen.missed += 1,
             _ => panic!("{}", failure()),
         }
         for case in analysis.anomalies.iter().flat_map(|found| &found.cases) {
@@ -217,7 +198,6 @@ fn compare(
     }
     println!("{workload:?} {model}: {seen:?}");
     seen.are_of_both_kinds();
-    seen
 }
 
 #[test]
@@ -225,7 +205,6 @@ fn lists_are_serializable_exactly_if_some_order_explains_them() {
     compare(
         Workload::ListAppend,
         ConsistencyModel::Serializable,
-        true,
         |transactions| oracle::serializable(transactions, Respect::Nothing),
     );
 }
@@ -235,7 +214,6 @@ fn lists_are_session_serializable_exactly_if_some_order_explains_them() {
     compare(
         Workload::ListAppend,
         ConsistencyModel::StrongSessionSerializable,
-        true,
         |transactions| oracle::serializable(transactions, Respect::Processes),
     );
 }
@@ -245,31 +223,101 @@ fn lists_are_strict_serializable_exactly_if_some_order_explains_them() {
     compare(
         Workload::ListAppend,
         ConsistencyModel::StrictSerializable,
-        true,
         |transactions| oracle::serializable(transactions, Respect::Time),
     );
 }
 
 #[test]
-fn lists_that_snapshots_explain_are_not_accused() {
-    let seen = compare(
-        Workload::ListAppend,
-        ConsistencyModel::SnapshotIsolation,
-        false,
-        |transactions| oracle::snapshots(transactions, Respect::Nothing),
+fn lists_are_isolated_exactly_if_some_snapshots_explain_them() {
+    for (model, respect) in [
+        (ConsistencyModel::SnapshotIsolation, Respect::Nothing),
+        (
+            ConsistencyModel::StrongSessionSnapshotIsolation,
+            Respect::Processes,
+        ),
+        (ConsistencyModel::StrongSnapshotIsolation, Respect::Time),
+    ] {
+        compare(Workload::ListAppend, model, |transactions| {
+            oracle::snapshots(transactions, respect)
+        });
+    }
+}
+
+/// All at once on few keys, at a store where every commit wins: here the order of unread appends decides.
+#[test]
+fn unread_appends_are_illegal_exactly_if_they_must_have_overlapped() {
+    let (first, cases) = (setting("CHECKER_SEED", 1), setting("CHECKER_CASES", 2000));
+    let (model, mut by_search) = (ConsistencyModel::SnapshotIsolation, 0);
+    for seed in first..first + cases {
+        let simulation = TransactionSimulation {
+            seed,
+            transactions: 4,
+            keys: 5,
+            steps: 5,
+            store: Store::LostUpdates,
+            ..TransactionSimulation::default()
+        };
+        let history = simulation.run();
+        let legal = oracle::snapshots(&oracle::transactions(&history), Respect::Nothing);
+        let analysis = judged(&history, Workload::ListAppend, model);
+        assert_eq!(analysis.valid == Validity::True, legal, "seed {seed}");
+        proof::proven(&history, "list-append", &options(model), &analysis, true);
+        by_search += u64::from(
+            analysis
+                .anomaly(AnomalyKind::NoSnapshotOrder(Evidence::Data))
+                .is_some(),
+        );
+    }
+    println!("{by_search} of {cases} show no forbidden cycle");
+    assert!(cases < MANY || by_search > 0);
+}
+
+/// The store reads from a snapshot, keeps appends aside, and lets every commit win.
+#[test]
+fn appends_that_wait_for_their_commit_are_read_committed() {
+    let mut moved = 0;
+    for seed in 0..200 {
+        let simulation = TransactionSimulation {
+            seed,
+            transactions: 30,
+            keys: 2,
+            store: Store::LostUpdates,
+            unknown: 0.1,
+            aborted: 0.1,
+            ..TransactionSimulation::default()
+        };
+        let history = simulation.run();
+        for model in [ConsistencyModel::StrongReadCommitted, ConsistencyModel::Prefix] {
+            let analysis = judged(&history, Workload::ListAppend, model);
+            assert_eq!(
+                analysis.valid,
+                Validity::True,
+                "seed {seed}: {:?}",
+                analysis.sentence
+            );
+            proof::proven(&history, "list-append", &options(model), &analysis, false);
+        }
+        let strict = judged(
+            &history,
+            Workload::ListAppend,
+            ConsistencyModel::SnapshotIsolation,
+        );
+        moved += u32::from(strict.anomaly(AnomalyKind::IncompatibleOrder).is_some());
+    }
+    assert!(
+        moved > 100,
+        "appends ended up elsewhere than they were seen in only {moved} histories"
     );
-    seen.misses_little();
 }
 
 #[test]
-fn lists_that_strong_snapshots_explain_are_not_accused() {
-    let seen = compare(
-        Workload::ListAppend,
-        ConsistencyModel::StrongSnapshotIsolation,
-        false,
-        |transactions| oracle::snapshots(transactions, Respect::Time),
-    );
-    seen.misses_little();
+fn what_is_said_of_lists_by_read_committed_is_proven() {
+    let (first, model) = (setting("CHECKER_SEED", 1), ConsistencyModel::ReadCommitted);
+    for seed in first..first + setting("CHECKER_CASES", 2000) {
+        let history = random_history(seed, Workload::ListAppend);
+        let analysis = judged(&history, Workload::ListAppend, model);
+        proof::proven(&history, "list-append", &options(model), &analysis, false);
+    }
 }
 
 #[test]
@@ -277,7 +325,6 @@ fn registers_are_serializable_exactly_if_some_order_explains_them() {
     compare(
         Workload::RwRegister,
         ConsistencyModel::Serializable,
-        true,
         |transactions| oracle::serializable(transactions, Respect::Nothing),
     );
 }
@@ -287,7 +334,6 @@ fn registers_are_strict_serializable_exactly_if_some_order_explains_them() {
     compare(
         Workload::RwRegister,
         ConsistencyModel::StrictSerializable,
-        true,
         |transactions| oracle::serializable(transactions, Respect::Time),
     );
 }
@@ -297,7 +343,6 @@ fn registers_are_session_serializable_exactly_if_some_order_explains_them() {
     compare(
         Workload::RwRegister,
         ConsistencyModel::StrongSessionSerializable,
-        true,
         |transactions| oracle::serializable(transactions, Respect::Processes),
     );
 }
@@ -307,7 +352,6 @@ fn registers_are_isolated_exactly_if_some_snapshots_explain_them() {
     compare(
         Workload::RwRegister,
         ConsistencyModel::SnapshotIsolation,
-        true,
         |transactions| oracle::snapshots(transactions, Respect::Nothing),
     );
 }
@@ -317,7 +361,6 @@ fn registers_are_session_isolated_exactly_if_some_snapshots_explain_them() {
     compare(
         Workload::RwRegister,
         ConsistencyModel::StrongSessionSnapshotIsolation,
-        true,
         |transactions| oracle::snapshots(transactions, Respect::Processes),
     );
 }
@@ -327,7 +370,6 @@ fn registers_are_strongly_isolated_exactly_if_some_snapshots_explain_them() {
     compare(
         Workload::RwRegister,
         ConsistencyModel::StrongSnapshotIsolation,
-        true,
         |transactions| oracle::snapshots(transactions, Respect::Time),
     );
 }

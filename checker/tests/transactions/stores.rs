@@ -176,6 +176,36 @@ fn stores_are_known_by_their_anomalies() {
     }
 }
 
+/// Keys retire early here, so that thousands of appends are never read.
+#[test]
+fn snapshots_are_found_for_long_histories_of_lists() {
+    let simulation = TransactionSimulation {
+        transactions: 30_000,
+        processes: 30,
+        keys: 30,
+        writes_per_key: 12,
+        store: Store::SnapshotIsolation,
+        unknown: 0.02,
+        ..TransactionSimulation::default()
+    };
+    let history = simulation.run();
+    for model in [
+        ConsistencyModel::SnapshotIsolation,
+        ConsistencyModel::StrongSnapshotIsolation,
+    ] {
+        let options = TransactionOptions {
+            consistency_models: vec![model],
+            ..TransactionOptions::default()
+        };
+        let analysis = list_append(&history, &options).expect("transactions");
+        assert!(
+            analysis.witness.is_some_and(|order| order.snapshots),
+            "{model}: {:?}",
+            analysis.unknown
+        );
+    }
+}
+
 /// One seed gives one history.
 #[test]
 fn simulations_repeat() {

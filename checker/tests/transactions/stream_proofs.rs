@@ -156,7 +156,7 @@ fn no_praise_of_an_illegal_history_holds() {
 }
 
 /// What is found, and what else may be said of the same operations and is true.
-const ALSO: [(&str, &str); 4] = [
+const ALSO: [(&str, &str); 5] = [
     // Told before it was written, it had its revision before the write began.
     ("garbage-read", "revision-order"),
     // Made a second time, after it had been seen.
@@ -165,6 +165,8 @@ const ALSO: [(&str, &str); 4] = [
     ("non-monotonic", "stale-read"),
     // Seen before it was asked for, it was made after somebody had seen it.
     ("stale-read", "revision-order"),
+    // A cas that follows what it did not expect has found an old value.
+    ("watch-disagreement", "stale-read"),
 ];
 
 #[test]

@@ -89,6 +89,12 @@ pub(crate) const LEGAL_WATCHES: &[&str] = &[
     r#"41..45 watch - {"from":5} -> ok [[7,"b",1],[8,"a",2]]
            46..47 get a null -> ok 2
            46..47 get b null -> ok 1"#,
+    // Nobody tells its revision, and nobody watched the one that it can have had.
+    r#"51..52 set b 2 -> info 2
+           53..54 get b null -> ok 2
+           55..56 set a 3 -> ok 3 rev 10
+           60..70 watch - {"from":5} -> ok [[7,"b",1],[8,"a",2]]
+           60..70 watch - {"from":9} -> ok [[10,"a",3]]"#,
     // Nobody told the writer, everybody saw it.
     r#"60..61 set a 3 -> info 3
            62..70 watch - {"from":5} -> ok [[7,"b",1],[8,"a",2],[9,"a",3]]
@@ -201,6 +207,48 @@ pub(crate) const ILLEGAL_WATCHES: &[(&str, &str)] = &[
                13..14 set d 5 -> ok 5 rev 6
                60..70 watch - {"from":6} -> ok [[7,"b",1],[8,"a",2]]
                80..81 get d null -> ok 4"#,
+    ),
+    // Its writer got no answer, but it was read between two changes that a watch tells one after the other.
+    (
+        "watch-gap",
+        r#"51..52 set b 2 -> info 2
+               53..54 get b null -> ok 2
+               55..56 set a 3 -> ok 3 rev 10
+               60..70 watch - {"from":7} -> ok [[8,"a",2],[10,"a",3]]"#,
+    ),
+    // A later revision of another key had been acknowledged.
+    (
+        "stale-read",
+        r#"51..90 set b 2 -> ok 2 rev 9
+               52..53 set a 3 -> ok 3 rev 10
+               54..55 get b null -> ok 1"#,
+    ),
+    // Both writes may be late, but the watch shows the first before the second was asked for.
+    (
+        "stale-read",
+        r#"51..52 set c 1 -> info 1
+               53..54 watch - {"from":8} -> ok [[9,"c",1]]
+               55..56 set c 2 -> ok 2
+               57..58 get c null -> ok 1"#,
+    ),
+    // Only the watch shows that these cas took effect.
+    (
+        "stale-read",
+        r#"51..52 cas a [1,3] -> info [1,3]
+               53..54 cas a [3,4] -> info [3,4]
+               60..70 watch - {"from":9} -> ok [[10,"a",4]]"#,
+    ),
+    (
+        "garbage-read",
+        r#"51..52 cas c [7,3] -> info [7,3]
+               60..70 watch - {"from":8} -> ok [[9,"c",3]]"#,
+    ),
+    // No revision is told of either value, and the first comes back.
+    (
+        "no-serial-order-realtime",
+        r#"51..52 set c 1 -> ok 1
+               53..54 set c 2 -> ok 2
+               55..56 get c null -> ok 1"#,
     ),
     // A later write has an earlier revision.
     (

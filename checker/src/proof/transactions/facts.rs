@@ -107,6 +107,27 @@ impl<'a> Facts<'a> {
         Ok(facts)
     }
 
+    /// The same, with reads of lists ending before what the reader had appended itself, where that is all at their end.
+    pub(super) fn without_own_appends(mut self) -> Facts<'a> {
+        for transaction in &mut self.all {
+            for at in 0..transaction.steps.len() {
+                let read = &transaction.steps[at];
+                let own = |steps: &[Step]| -> Vec<Value> {
+                    let appends = steps.iter().filter(|step| step.writes && step.key == read.key);
+                    appends.map(|step| step.value.clone()).collect()
+                };
+                let (so_far, ever) = (own(&transaction.steps[..at]), own(&transaction.steps));
+                let shown = read.value.as_list().filter(|_| self.lists && !read.writes);
+                if let Some(before) = shown.and_then(|shown| shown.strip_suffix(&so_far[..]))
+                    && !before.iter().any(|element| ever.contains(element))
+                {
+                    transaction.steps[at].value = Value::List(before.to_vec());
+                }
+            }
+        }
+        self
+    }
+
     pub(super) fn of_id(&self, id: OpId) -> &Transaction {
         &self.all[id.0 as usize]
     }

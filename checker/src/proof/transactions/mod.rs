@@ -26,7 +26,9 @@ use super::{Fault, Proof, UNKNOWN};
 use crate::check::CheckError;
 use crate::history::History;
 use crate::options::{CheckOptions, ModelName};
-use crate::transactions::{self, AnomalyKind, ConsistencyModel, Evidence, TransactionOptions, boundary};
+use crate::transactions::{
+    self, AnomalyKind, ConsistencyModel, Evidence, OwnAppends, TransactionOptions, boundary,
+};
 use crate::verdict::Asked;
 
 use cases::{Told, operation};
@@ -178,6 +180,11 @@ impl Question<'_> {
         match told.kind {
             AnomalyKind::NoSerialOrder(respects) => orders::check(told, &facts, respects, false),
             AnomalyKind::NoSnapshotOrder(respects) => orders::check(told, &facts, respects, true),
+            AnomalyKind::Cycle(..) | AnomalyKind::IncompatibleOrder | AnomalyKind::G1b
+                if self.options.own_appends() == OwnAppends::Pending =>
+            {
+                cases::check(told, &facts.without_own_appends())
+            }
             _ => cases::check(told, &facts),
         }
     }
@@ -187,7 +194,20 @@ impl Question<'_> {
         let judged = match self.model {
             ModelName::Bank => Some((plain::bank(self.history, self.options), "reads")),
             ModelName::LongFork => Some((plain::long_fork(self.history), "reads")),
-            ModelName::Watch => Some((Streams::of(self.history).judge(), "changes told")),
+            ModelName::Watch => {
+                let streams = Streams::of(self.history);
+                match streams
+                    .judge()
+                    .and_then(|told| Ok((told, streams.judge_registers()?)))
+                {
+                    Ok((_, keys @ 1..)) => {
+                        return Ok(Proof::Undecided(format!(
+                            "watches and revisions agree, but {keys} keys have more orders than are tried"
+                        )));
+                    }
+                    judged => Some((judged.map(|(told, _)| told), "changes told")),
+                }
+            }
             ModelName::Monotonic => Some((Numbers::of(self.history).judge(), "increments and reads")),
             _ => None,
         };

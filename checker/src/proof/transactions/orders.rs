@@ -8,13 +8,14 @@ use crate::proof::Fault;
 use crate::transactions::Evidence;
 
 use super::cases::Told;
-use super::facts::Facts;
+use super::facts::{Facts, Step};
 
 /// States that one question may visit.
 const MOST: usize = 1_000_000;
 
 /// Checks that no order of the named transactions explains what they read. Whoever is not named may have done
 /// anything, so every value that is read must be the initial one, or written by one that is named.
+/// Of a list, only the elements that the named ones appended are looked at.
 pub(super) fn check(
     told: &Told<'_>,
     facts: &Facts<'_>,
@@ -30,7 +31,7 @@ pub(super) fn check(
             return Err(fault(format!("T{} may not have happened", id.0)));
         }
         let steps = facts.of_id(id).steps.iter().enumerate();
-        for (_, step) in steps.filter(|&(at, step)| !step.writes && binds(facts, id, at)) {
+        for (_, step) in steps.filter(|&(at, step)| !facts.lists && !step.writes && binds(facts, id, at)) {
             let known = match facts.writer(&step.key, &step.value) {
                 Some((by, _)) => named.contains(&by),
                 None => step.value == facts.init,
@@ -164,9 +165,35 @@ impl Orders<'_, '_> {
     fn written(&self, id: OpId, state: &FxHashMap<Value, Value>) -> FxHashMap<Value, Value> {
         let mut state = state.clone();
         for step in self.facts.of_id(id).steps.iter().filter(|step| step.writes) {
-            state.insert(step.key.clone(), step.value.clone());
+            self.write(step, &mut state);
         }
         state
+    }
+
+    fn write(&self, step: &Step, state: &mut FxHashMap<Value, Value>) {
+        let there = state.entry(step.key.clone()).or_default();
+        *there = match self.facts.lists {
+            true => Value::List([self.facts.shown(there), std::slice::from_ref(&step.value)].concat()),
+            false => step.value.clone(),
+        };
+    }
+
+    /// Whether the read that is this step of a transaction agrees with what is there.
+    fn finds(&self, id: OpId, at: usize, state: &FxHashMap<Value, Value>) -> bool {
+        let Step { key, value, .. } = &self.facts.of_id(id).steps[at];
+        let there = state.get(key).unwrap_or(&self.facts.init);
+        if !self.facts.lists {
+            return there == value || !binds(self.facts, id, at);
+        }
+        let is_named = |element: &&Value| {
+            let writer = self.facts.writer(key, element);
+            writer.is_some_and(|(by, _)| self.named.contains(&by))
+        };
+        self.facts
+            .shown(value)
+            .iter()
+            .filter(is_named)
+            .eq(self.facts.shown(there))
     }
 
     /// What is there after a transaction, if what it reads is what was there before.
@@ -175,11 +202,8 @@ impl Orders<'_, '_> {
         let transaction = self.facts.of_id(id);
         for (at, step) in transaction.steps.iter().enumerate() {
             if step.writes {
-                state.insert(step.key.clone(), step.value.clone());
-            } else if transaction.outcome == Outcome::Ok
-                && binds(self.facts, id, at)
-                && *state.get(&step.key).unwrap_or(&self.facts.init) != step.value
-            {
+                self.write(step, &mut state);
+            } else if transaction.outcome == Outcome::Ok && !self.finds(id, at, &state) {
                 return None;
             }
         }

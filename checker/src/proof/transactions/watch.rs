@@ -3,6 +3,8 @@
 //! A case is checked by the operations that it names, and by who wrote what, of which every written value says; a yes
 //! by going through the history from its first moment to its last, keeping what whoever begins next must see.
 
+mod implied;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
@@ -10,9 +12,10 @@ use rustc_hash::FxHashMap;
 use crate::history::{History, NEVER, OpId, Operation, Outcome, Value};
 use crate::model::Function;
 use crate::proof::Fault;
-use crate::transactions::AnomalyKind;
+use crate::transactions::{AnomalyKind, Evidence};
 
 use super::cases::Told;
+use implied::Silence;
 
 /// Somebody tells that a key got a value at a revision.
 struct Change {
@@ -352,14 +355,35 @@ impl<'a> Streams<'a> {
             AnomalyKind::RevisionOrder => {
                 behind(true, told.key.is_none()) || shown(&|key, value, by| self.is_early(key, value, by))
             }
+            AnomalyKind::NoSerialOrder(Evidence::Realtime) => {
+                named
+                    .iter()
+                    .all(|&op| self.history.operation(op).key() == told.key)
+                    && self.is_no_register(named)
+            }
             _ => false,
         };
-        match holds {
+        match holds || self.implies(told) {
             true => Ok(()),
             false => {
                 let problem = format!("what these operations tell is no {}", told.kind);
                 Err(Fault::new(told.place.clone(), problem))
             }
+        }
+    }
+
+    /// Whether a case follows from which revisions had been made before each of the operations that it names.
+    fn implies(&self, told: &Told<'_>) -> bool {
+        let misplaced = |silence| {
+            let mut all = self.misplaced(|op| told.named.contains(&op), silence);
+            all.retain(|&(op, _)| told.key == Some(self.history.operation(op).key().unwrap_or_default()));
+            all
+        };
+        match told.kind {
+            AnomalyKind::WatchGap => misplaced(Silence::Counts) != misplaced(Silence::Ignored),
+            kind => misplaced(Silence::Ignored)
+                .iter()
+                .any(|&(_, found)| found == kind),
         }
     }
 
@@ -380,6 +404,9 @@ impl<'a> Streams<'a> {
                 .map_err(|problem| (watch.by, problem))?;
         }
         self.judge_time()?;
+        if let Some(&(op, _)) = self.misplaced(|_| true, Silence::Counts).first() {
+            return Err((op, "it has no place among the revisions".to_owned()));
+        }
         Ok(self.watches.values().map(|watch| watch.told.len()).sum())
     }
 

@@ -1,0 +1,250 @@
+//! What follows from many operations together: which revisions had been made before each, and whether keys are registers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::{Streams, expected, saw, written};
+use crate::history::{OpId, Operation, Outcome, Value};
+use crate::judge::{Ruling, judge};
+use crate::model::Registers;
+use crate::subhistory::{Moments, Subhistories};
+use crate::transactions::AnomalyKind;
+
+/// Steps of the model that one key may take.
+const STEPS: u64 = 2_000_000;
+
+/// Whether it counts that a watch does not tell a write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Silence {
+    Counts,
+    Ignored,
+}
+
+/// What some of the operations say, and what was derived from that so far.
+struct Implied<'s> {
+    streams: &'s Streams<'s>,
+    /// By key and revision, the value that it was given.
+    changes: FxHashMap<&'s Value, BTreeMap<i64, &'s Value>>,
+    /// The revisions of writes.
+    told: FxHashMap<OpId, i64>,
+    /// From and up to which revisions somebody watched, sorted.
+    watched: Vec<(i64, i64)>,
+    /// What has happened, with the highest revision that had been made when it was done.
+    reached: FxHashMap<OpId, Option<i64>>,
+    changed: bool,
+    wrong: BTreeSet<(OpId, AnomalyKind)>,
+}
+
+impl Streams<'_> {
+    /// The operations that have no place among the revisions, by what those say that count.
+    pub(super) fn misplaced(
+        &self,
+        counts: impl Fn(OpId) -> bool,
+        silence: Silence,
+    ) -> BTreeSet<(OpId, AnomalyKind)> {
+        let whole = Subhistories::whole(self.history);
+        let packed = whole
+            .moments(self.history, 0)
+            .only(|operation| counts(operation.id()));
+        let mut implied = Implied::new(self, counts, silence);
+        while std::mem::take(&mut implied.changed) {
+            implied.sweep(&Moments::all(self.history, &packed));
+        }
+        implied.wrong
+    }
+
+    /// Whether no order of a register explains these operations, whatever became of the others of their key.
+    pub(super) fn is_no_register(&self, named: &[OpId]) -> bool {
+        let answered = named.iter().map(|&op| self.history.operation(op));
+        let answered = answered.filter(|operation| operation.outcome() != Outcome::Info);
+        let complete: FxHashSet<OpId> = answered.clone().map(Operation::id).collect();
+        let Some(last) = answered.max_by_key(|operation| operation.record().completed) else {
+            return false;
+        };
+        let whole = Subhistories::whole(self.history);
+        let packed = whole.moments(self.history, 0).only(|other| {
+            other.f() != "watch"
+                && other.key_word() == last.key_word()
+                && other.record().invoked < last.record().completed
+        });
+        let moments = Moments::some(self.history, &packed, &complete);
+        matches!(judge(&Registers::watched(), &moments, STEPS), Ruling::Illegal(_))
+    }
+
+    /// Judges as registers the keys of which revisions do not say everything; says how many were too large for that.
+    pub(in super::super) fn judge_registers(&self) -> Result<usize, (OpId, String)> {
+        let keys = Subhistories::by_key(self.history);
+        let mut too_large = 0;
+        for at in 0..keys.len() {
+            let packed = keys
+                .moments(self.history, at)
+                .only(|operation| operation.f() != "watch");
+            let moments = Moments::all(self.history, &packed);
+            if moments
+                .completed()
+                .all(|op| self.is_placed(self.history.operation(op)))
+            {
+                continue;
+            }
+            match judge(&Registers::watched(), &moments, STEPS) {
+                Ruling::Legal => {}
+                Ruling::Illegal(end) => {
+                    return Err((end.demanded, "no order of its key explains it".to_owned()));
+                }
+                Ruling::TooLarge => too_large += 1,
+            }
+        }
+        Ok(too_large)
+    }
+
+    /// Whether the revisions of all that an answered operation found and wrote are told.
+    fn is_placed(&self, operation: Operation<'_>) -> bool {
+        let key = operation.key().unwrap_or_default();
+        let is_told = |value: Value| value.is_nil() || self.revisions.contains_key(&(key.clone(), value));
+        let values = [saw(operation), expected(operation), written(operation)];
+        operation.asked_rev().is_none()
+            && match operation.outcome() {
+                Outcome::Fail if !operation.record().mismatched => true,
+                Outcome::Fail => saw(operation) != expected(operation) && saw(operation).is_some_and(is_told),
+                Outcome::Ok | Outcome::Info => values.into_iter().flatten().all(is_told),
+            }
+    }
+}
+
+impl<'s> Implied<'s> {
+    fn new(streams: &'s Streams<'s>, counts: impl Fn(OpId) -> bool, silence: Silence) -> Self {
+        let mut implied = Implied {
+            streams,
+            changes: FxHashMap::default(),
+            told: FxHashMap::default(),
+            watched: Vec::new(),
+            reached: FxHashMap::default(),
+            changed: true,
+            wrong: BTreeSet::new(),
+        };
+        for change in streams.changes.iter().filter(|change| counts(change.by)) {
+            implied
+                .changes
+                .entry(&change.key)
+                .or_default()
+                .insert(change.rev, &change.value);
+            implied.reach(change.by, Some(change.rev));
+            if let Some(&writer) = streams.writers.get(&(change.key.clone(), change.value.clone())) {
+                implied.told.insert(writer, change.rev);
+                implied.reach(writer, Some(change.rev));
+            }
+        }
+        let watches = streams
+            .watches
+            .values()
+            .filter(|watch| silence == Silence::Counts && counts(watch.by));
+        implied.watched = watches.map(|watch| (watch.from, watch.until())).collect();
+        implied.watched.sort_unstable();
+        implied
+    }
+
+    /// Goes through the moments, and back again: what a read shows is passed on to writes that began before it.
+    fn sweep(&mut self, moments: &Moments<'_>) {
+        let mut made = None;
+        // By key, up to which revision its values have been replaced by one of which no revision is told.
+        let mut replaced: FxHashMap<Option<Value>, Option<i64>> = FxHashMap::default();
+        for (op, completes) in moments.iter() {
+            let operation = moments.operation(op);
+            let (source, replaced) = (
+                self.source(operation),
+                replaced.entry(operation.key()).or_default(),
+            );
+            if completes {
+                made = made.max(self.reached(op));
+                let wrote = operation.outcome() == Outcome::Ok && written(operation).is_some();
+                if wrote
+                    .then_some(op)
+                    .or(source)
+                    .is_some_and(|left| !self.told.contains_key(&left))
+                {
+                    *replaced = self.reached(op).max(*replaced);
+                }
+                continue;
+            }
+            self.begins(operation, made);
+            let found_at = source.and_then(|source| self.told.get(&source).copied());
+            if self.has_happened(operation) && found_at.is_some() && found_at <= *replaced {
+                self.wrong.insert((op, AnomalyKind::StaleRead));
+            }
+        }
+        let invoked: Vec<OpId> = moments.invoked().collect();
+        for &op in invoked.iter().rev() {
+            self.begins(moments.operation(op), None);
+        }
+    }
+
+    /// Who wrote what an operation saw or expected.
+    fn source(&self, operation: Operation<'_>) -> Option<OpId> {
+        let found = saw(operation).or_else(|| expected(operation))?;
+        self.streams
+            .writers
+            .get(&(operation.key().unwrap_or_default(), found))
+            .copied()
+    }
+
+    fn has_happened(&self, operation: Operation<'_>) -> bool {
+        match operation.outcome() {
+            Outcome::Ok => operation.f() != "watch",
+            Outcome::Fail => saw(operation).is_some(),
+            Outcome::Info => self.reached.contains_key(&operation.id()),
+        }
+    }
+
+    fn reached(&self, op: OpId) -> Option<i64> {
+        *self.reached.get(&op)?
+    }
+
+    fn reach(&mut self, op: OpId, rev: Option<i64>) {
+        if self.reached.get(&op).is_none_or(|&known| known < rev) {
+            self.reached.insert(op, rev);
+            self.changed = true;
+        }
+    }
+
+    /// An operation is invoked when this revision has been made.
+    fn begins(&mut self, operation: Operation<'_>, made: Option<i64>) {
+        let (op, key) = (operation.id(), operation.key().unwrap_or_default());
+        if !self.has_happened(operation) {
+            return;
+        }
+        let found = saw(operation).or_else(|| expected(operation));
+        let source = self.source(operation);
+        if found
+            .as_ref()
+            .is_some_and(|found| !found.is_nil() && self.streams.is_garbage(&key, found))
+            && operation.outcome() == Outcome::Info
+        {
+            self.wrong.insert((op, AnomalyKind::GarbageRead));
+        }
+        let mut before = made.max(source.and_then(|source| self.reached(source)));
+        if let Some(&own) = self.told.get(&op) {
+            if before >= Some(own) {
+                self.wrong.insert((op, AnomalyKind::RevisionOrder));
+            }
+            before = own.checked_sub(1);
+        } else {
+            before = before.max(self.reached(op));
+            if operation.outcome() != Outcome::Fail && written(operation).is_some() {
+                let past =
+                    |rev: i64, &(from, until): &(i64, i64)| if from <= rev { rev.max(until) } else { rev };
+                before = before.map(|rev| self.watched.iter().fold(rev, past));
+            }
+            self.reach(op, before);
+        }
+        let last = before.and_then(|rev| self.changes.get(&key)?.range(..=rev).next_back());
+        let other = last.filter(|(_, value)| found.as_ref().is_some_and(|found| found != **value));
+        let other = other.map(|(rev, _)| *rev);
+        match source.map(|source| (source, self.told.get(&source).copied())) {
+            Some((untold, None)) => self.reach(untold, other),
+            Some((_, rev)) if rev >= other => {}
+            None if other.is_none() || found != Some(Value::Nil) => {}
+            _ => drop(self.wrong.insert((op, AnomalyKind::StaleRead))),
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! Small random histories of watches, judged by the checker and by trying every order.
+
+use checker::Validity;
+use checker::transactions::{TransactionOptions, watch};
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt, SeedableRng};
+use serde_json::json;
+
+use crate::{proof, setting, streams};
+
+/// Revisions are so far apart that all untold writes have room between any two.
+const STRIDE: i64 = 100;
+const KEYS: [&str; 2] = ["a", "b"];
+
+/// Revision, key and value.
+type Change = (i64, usize, i64);
+
+#[derive(Clone, Debug)]
+enum Deed {
+    Get {
+        key: usize,
+        found: Option<i64>,
+    },
+    /// A cas, where it expects something.
+    Write {
+        key: usize,
+        expects: Option<Option<i64>>,
+        value: i64,
+        rev: Option<i64>,
+    },
+    Watch {
+        from: i64,
+        told: Vec<Change>,
+    },
+}
+
+#[derive(Clone, Debug)]
+struct Op {
+    begin: i64,
+    /// Nothing if the outcome is unknown.
+    end: Option<i64>,
+    deed: Deed,
+}
+
+/// A store that now and then answers from its past, and keeps some changes from those who watch.
+fn simulate(seed: u64) -> Vec<Op> {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let (mut log, mut feed): (Vec<Change>, Vec<Change>) = (Vec::new(), Vec::new());
+    let mut ops = Vec::new();
+    for turn in 1..=rng.random_range(4..10) {
+        let key = rng.random_range(0..KEYS.len());
+        let known = if rng.random_bool(0.25) {
+            rng.random_range(0..=log.len())
+        } else {
+            log.len()
+        };
+        let found = log[..known]
+            .iter()
+            .rfind(|change| change.1 == key)
+            .map(|change| change.2);
+        let mut end = Some(100 + 10 * turn + rng.random_range(1..12));
+        let deed = match rng.random_range(0..10) {
+            0..3 => Deed::Get { key, found },
+            3..8 => {
+                let change = (turn * STRIDE, key, turn);
+                end = end.filter(|_| rng.random_bool(0.7));
+                let rev = Some(change.0).filter(|_| end.is_some() && rng.random_bool(0.8));
+                log.push(change);
+                feed.extend((rev.is_some() || rng.random_bool(0.5)).then_some(change));
+                Deed::Write {
+                    key,
+                    expects: rng.random_bool(0.4).then_some(found),
+                    value: turn,
+                    rev,
+                }
+            }
+            _ => {
+                let from = rng.random_range(0..=turn / 2) * STRIDE;
+                let told = feed.iter().copied().filter(|change| change.0 > from).collect();
+                Deed::Watch { from, told }
+            }
+        };
+        ops.push(Op {
+            begin: 100 + 10 * turn - rng.random_range(1..12),
+            end,
+            deed,
+        });
+    }
+    ops
+}
+
+fn script(ops: &[Op]) -> String {
+    let line = |op: &Op| {
+        let outcome = if op.end.is_some() { "ok" } else { "info" };
+        let said = match &op.deed {
+            Deed::Get { key, found } => format!("get {} null -> ok {}", KEYS[*key], json!(found)),
+            Deed::Write {
+                key,
+                expects,
+                value,
+                rev,
+            } => {
+                let (f, input) = expects.map_or(("set", json!(value)), |old| ("cas", json!([old, value])));
+                let rev = rev.map(|rev| format!(" rev {rev}")).unwrap_or_default();
+                format!("{f} {} {input} -> {outcome} {input}{rev}", KEYS[*key])
+            }
+            Deed::Watch { from, told } => {
+                let told: Vec<_> = told
+                    .iter()
+                    .map(|&(rev, key, value)| (rev, KEYS[key], value))
+                    .collect();
+                format!("watch - {} -> ok {}", json!({ "from": from }), json!(told))
+            }
+        };
+        format!("{}..{} {said}\n", op.begin, op.end.unwrap_or(op.begin + 1))
+    };
+    ops.iter().map(line).collect()
+}
+
+/// The lowest revision above `last` that a write can have had.
+fn revision(all: &[Op], value: i64, answered: Option<i64>, last: i64) -> Option<i64> {
+    let watches = all.iter().filter_map(|op| match &op.deed {
+        Deed::Watch { from, told } => Some((*from, told)),
+        _ => None,
+    });
+    let told = watches
+        .clone()
+        .flat_map(|(_, told)| told)
+        .find(|change| change.2 == value);
+    let is_watched = |rev| {
+        watches
+            .clone()
+            .any(|(from, told)| from < rev && told.iter().any(|change| change.0 >= rev))
+    };
+    match answered.or(told.map(|change| change.0)) {
+        Some(rev) => (rev > last).then_some(rev),
+        None => (last + 1..).find(|&rev| !is_watched(rev)),
+    }
+}
+
+/// Whether some order of what is left goes on from these changes.
+fn explains(all: &[Op], left: &[&Op], log: &[Change]) -> bool {
+    let holds = |key: usize| log.iter().rfind(|change| change.1 == key).map(|change| change.2);
+    let goes_on = |at: usize| {
+        let mut rest = left.to_vec();
+        let op = rest.remove(at);
+        if rest
+            .iter()
+            .any(|other| other.end.is_some_and(|end| end < op.begin))
+        {
+            return false;
+        }
+        match op.deed {
+            Deed::Get { key, found } => holds(key) == found && explains(all, &rest, log),
+            Deed::Watch { ref told, .. } => {
+                told.iter().all(|change| log.contains(change)) && explains(all, &rest, log)
+            }
+            Deed::Write {
+                key,
+                expects,
+                value,
+                rev,
+            } => {
+                let rev = revision(all, value, rev, log.last().map_or(-STRIDE, |change| change.0));
+                expects.is_none_or(|expected| expected == holds(key))
+                    && rev.is_some_and(|rev| explains(all, &rest, &[log, &[(rev, key, value)]].concat()))
+            }
+        }
+    };
+    left.iter().all(|op| op.end.is_none()) || (0..left.len()).any(goes_on)
+}
+
+/// Whether its answer or a watch tells the revision of every write.
+fn all_told(ops: &[Op]) -> bool {
+    let tells = |op: &Op, value| matches!(&op.deed, Deed::Watch { told, .. } if told.iter().any(|change| change.2 == value));
+    ops.iter().all(|op| match op.deed {
+        Deed::Write { value, rev: None, .. } => ops.iter().any(|op| tells(op, value)),
+        _ => true,
+    })
+}
+
+/// Nobody is accused whom an order explains, and where all revisions are told nothing is missed.
+#[test]
+fn watches_are_illegal_if_no_order_explains_them() {
+    let (first, cases) = (setting("CHECKER_SEED", 1), setting("CHECKER_CASES", 2000));
+    let options = TransactionOptions::default();
+    let (mut illegal, mut missed) = (0, 0);
+    for seed in first..first + cases {
+        let ops = simulate(seed);
+        let legal = explains(&ops, &ops.iter().collect::<Vec<_>>(), &[]);
+        let script = script(&ops);
+        let history = streams::history("watch", &script);
+        let analysis = watch(&history, &options).expect("watches");
+        // Where too little was watched, a legal history is no evidence.
+        if (analysis.valid != Validity::False) != legal {
+            assert!(
+                !legal && !all_told(&ops),
+                "seed {seed}: {:?}\n{script}",
+                analysis.sentence
+            );
+            println!("seed {seed} is missed:\n{script}");
+            missed += 1;
+        }
+        if analysis.valid != Validity::Unknown {
+            proof::proven(&history, "watch", &options, &analysis, true);
+        }
+        illegal += u64::from(!legal);
+    }
+    println!("{missed} of {illegal} illegal histories are missed");
+    assert!(missed <= 2 + illegal / 100);
+    assert!(
+        cases < 500 || (cases / 20..cases / 2).contains(&illegal),
+        "{illegal} of {cases} are illegal"
+    );
+}
