@@ -38,8 +38,10 @@ pub(crate) struct Builder {
     forbidden: Vec<Option<Forbidden>>,
     /// Of each function of the history, whether its completion may be the first to say what was written.
     told_late: Vec<Late>,
-    /// The operation that each process completed last, only for those that completed in the present instant.
+    /// The operation that each process completed last, among the first `indexed` events of the present instant. Most
+    /// instants have one event, so it is filled only when somebody asks.
     completed_now: FxHashMap<ProcessId, OpId>,
+    indexed: usize,
     last_index: Option<u64>,
     last_time: Nanos,
     /// The events of the present instant, to be put in order when it is over: invocations first.
@@ -106,6 +108,7 @@ impl Builder {
             forbidden: Vec::new(),
             told_late: Vec::new(),
             completed_now: FxHashMap::default(),
+            indexed: 0,
             last_index: None,
             last_time: Nanos(0),
             instant: Vec::new(),
@@ -157,7 +160,6 @@ impl Builder {
     pub(super) fn in_work(&self) -> Vec<OpId> {
         let mut all: Vec<OpId> = self.open.all().collect();
         all.extend(self.instant.iter().map(|&(id, _)| id));
-        all.extend(self.completed_now.values());
         all
     }
 
@@ -229,13 +231,18 @@ impl Builder {
     }
 
     /// Adds an event of a client and returns its index.
+    #[inline(always)]
     pub(crate) fn push(&mut self, event: RawEvent<'_>) -> Result<u64, HistoryError> {
         let index = self.order(event.index, event.time, event.line)?;
-        match event.kind {
-            EventKind::Invoke => self.invoke(event, index)?,
-            EventKind::Ok => self.complete(event, index, Outcome::Ok)?,
-            EventKind::Fail => self.complete(event, index, Outcome::Fail)?,
-            EventKind::Info => self.complete(event, index, Outcome::Info)?,
+        let outcome = match event.kind {
+            EventKind::Invoke => None,
+            EventKind::Ok => Some(Outcome::Ok),
+            EventKind::Fail => Some(Outcome::Fail),
+            EventKind::Info => Some(Outcome::Info),
+        };
+        match outcome {
+            None => self.invoke(event, index)?,
+            Some(outcome) => self.complete(event, index, outcome)?,
         }
         Ok(index)
     }
@@ -259,6 +266,7 @@ impl Builder {
         self.last_index.map_or(0, |last| last + 1)
     }
 
+    #[inline(always)]
     fn order(&mut self, index: Option<u64>, time: Nanos, line: u64) -> Result<u64, HistoryError> {
         let index = index.unwrap_or_else(|| self.next_index());
         if let Some(before) = self.last_index
@@ -287,6 +295,7 @@ impl Builder {
         Ok(index)
     }
 
+    #[inline(always)]
     fn invoke(&mut self, event: RawEvent<'_>, index: u64) -> Result<(), HistoryError> {
         let id = OpId(u32::try_from(self.history.records.len()).expect("places are counted below"));
         if let Some(open) = self.open.get(event.process) {
@@ -299,7 +308,9 @@ impl Builder {
             };
             return Err(self.malformed(event.line, flaw));
         }
-        if let Some(&before) = self.completed_now.get(&event.process) {
+        if !self.instant.is_empty()
+            && let Some(before) = self.completed_now(event.process)
+        {
             self.history.same_instant.push((id, before));
         }
         let margin = Margin {
@@ -336,6 +347,19 @@ impl Builder {
         self.put(id, Side::Invocation, event.line)
     }
 
+    /// What a process completed last, if it did so in the present instant.
+    fn completed_now(&mut self, process: ProcessId) -> Option<OpId> {
+        for &(id, side) in &self.instant[self.indexed..] {
+            if side == Side::Completion {
+                self.completed_now
+                    .insert(self.history.margins[id.0 as usize].process, id);
+            }
+        }
+        self.indexed = self.instant.len();
+        self.completed_now.get(&process).copied()
+    }
+
+    #[inline(always)]
     fn complete(&mut self, event: RawEvent<'_>, index: u64, outcome: Outcome) -> Result<(), HistoryError> {
         let Some(id) = self.open.take(event.process) else {
             let (process, f, kind) = (event.process.0, event.f.to_owned(), event.kind.as_str());
@@ -378,21 +402,19 @@ impl Builder {
             details.current = event.current;
         }
         if outcome != Outcome::Info {
-            if self.history.form == Form::Ordeal {
-                self.completed_now.insert(event.process, id);
-            }
             self.put(id, Side::Completion, event.line)?;
         }
         Ok(())
     }
 
     /// A completion may leave out function and key; what it says must be what was asked.
+    #[inline(always)]
     fn same_as_invoked(&self, event: &RawEvent<'_>, id: OpId) -> Result<(), HistoryError> {
         let record = &self.history.records[id.0 as usize];
         let (key, process) = (self.history.keys[id.0 as usize], event.process.0);
         let open_line = || self.history.operation(id).line();
         let invoked: &str = &self.history.functions[usize::from(record.f)];
-        if *invoked != *event.f {
+        if !same(invoked, event.f) {
             let (found, invoked) = (event.f.to_owned(), invoked.to_owned());
             let flaw = Flaw::CompletesAnother {
                 process,
@@ -420,6 +442,7 @@ impl Builder {
         Ok(())
     }
 
+    #[inline(always)]
     fn put(&mut self, id: OpId, side: Side, line: u64) -> Result<(), HistoryError> {
         if self.next_place >= NEVER - 1 {
             return Err(self.malformed(
@@ -438,34 +461,11 @@ impl Builder {
         Ok(())
     }
 
-    /// Within one instant every invocation counts as before every completion, except that a process does one
-    /// thing after another.
-    ///
-    /// A process that completed `a` and invoked `b` in one instant is a tie. One tie can be put into the order
-    /// exactly: the other invocations, the completion of `a`, the invocation of `b`, the other completions. That
-    /// is nearly every tie there is; two of one instant contradict each other and stay in `same_instant`.
+    /// Nothing more happens at the present time.
+    #[inline(always)]
     pub(crate) fn end_instant(&mut self) {
         if self.instant.len() > 1 {
-            let ties = &self.history.same_instant[self.earlier_ties..];
-            let tie = if let &[tie] = ties { Some(tie) } else { None };
-            if tie.is_some() {
-                self.history.same_instant.pop();
-            }
-            let turn = |&(id, side): &(OpId, Side)| match (side, tie) {
-                (Side::Completion, Some((_, before))) if id == before => 1,
-                (Side::Invocation, Some((later, _))) if id == later => 2,
-                (Side::Invocation, _) => 0,
-                (Side::Completion, _) => 3,
-            };
-            self.instant.sort_by_key(turn);
-            let count = u32::try_from(self.instant.len()).expect("places are counted above");
-            for (&(id, side), place) in self.instant.iter().zip(self.next_place - count..) {
-                let record = &mut self.history.records[id.0 as usize];
-                match side {
-                    Side::Invocation => record.invoked = place,
-                    Side::Completion => record.completed = place,
-                }
-            }
+            self.sort_instant();
         }
         if let Some(passed) = &mut self.passed {
             let order = self.instant.iter();
@@ -473,6 +473,36 @@ impl Builder {
         }
         self.earlier_ties = self.history.same_instant.len();
         self.instant.clear();
+    }
+
+    /// Within one instant every invocation counts as before every completion, except that a process does one
+    /// thing after another.
+    ///
+    /// A process that completed `a` and invoked `b` in one instant is a tie. One tie can be put into the order
+    /// exactly: the other invocations, the completion of `a`, the invocation of `b`, the other completions. That
+    /// is nearly every tie there is; two of one instant contradict each other and stay in `same_instant`.
+    fn sort_instant(&mut self) {
+        let ties = &self.history.same_instant[self.earlier_ties..];
+        let tie = if let &[tie] = ties { Some(tie) } else { None };
+        if tie.is_some() {
+            self.history.same_instant.pop();
+        }
+        let turn = |&(id, side): &(OpId, Side)| match (side, tie) {
+            (Side::Completion, Some((_, before))) if id == before => 1,
+            (Side::Invocation, Some((later, _))) if id == later => 2,
+            (Side::Invocation, _) => 0,
+            (Side::Completion, _) => 3,
+        };
+        self.instant.sort_by_key(turn);
+        let count = u32::try_from(self.instant.len()).expect("places are counted above");
+        for (&(id, side), place) in self.instant.iter().zip(self.next_place - count..) {
+            let record = &mut self.history.records[id.0 as usize];
+            match side {
+                Side::Invocation => record.invoked = place,
+                Side::Completion => record.completed = place,
+            }
+        }
+        self.indexed = 0;
         self.completed_now.clear();
     }
 
@@ -491,8 +521,9 @@ impl Builder {
         &mut self.history.details[record.details as usize]
     }
 
+    #[inline(always)]
     fn function(&mut self, f: &str, line: u64) -> Result<u8, HistoryError> {
-        let known = self.history.functions.iter().position(|known| *known == *f);
+        let known = self.history.functions.iter().position(|known| same(known, f));
         let at = known.unwrap_or(self.history.functions.len());
         if known.is_none() {
             let model = self.history.header.model.as_deref();
@@ -503,9 +534,10 @@ impl Builder {
         u8::try_from(at).map_err(|_| self.malformed(line, Flaw::TooMuch("more than 256 different functions")))
     }
 
+    #[inline(always)]
     fn node(&mut self, node: Option<&str>, line: u64) -> Result<u16, HistoryError> {
         let Some(node) = node else { return Ok(u16::MAX) };
-        let known = self.history.nodes.iter().position(|known| known == node);
+        let known = self.history.nodes.iter().position(|known| same(known, node));
         let at = known.unwrap_or(self.history.nodes.len());
         if at >= usize::from(u16::MAX) {
             return Err(self.malformed(line, Flaw::TooMuch("more than 65,534 different nodes")));
@@ -516,6 +548,7 @@ impl Builder {
         Ok(at as u16)
     }
 
+    #[inline(always)]
     fn error(&mut self, error: Option<&str>, line: u64) -> Result<u32, HistoryError> {
         let Some(error) = error else { return Ok(NEVER) };
         // Errors are few and come in runs; those that are all different are kept one by one.
@@ -531,6 +564,7 @@ impl Builder {
         u32::try_from(at).map_err(|_| self.malformed(line, Flaw::TooMuch("too many different errors")))
     }
 
+    #[cold]
     pub(crate) fn malformed(&self, line: u64, flaw: Flaw) -> HistoryError {
         HistoryError::Malformed {
             place: Place {
@@ -541,6 +575,19 @@ impl Builder {
             flaw,
         }
     }
+}
+
+/// Whether two names are equal. Most have two to four bytes, for which a call of `memcmp` costs more than all else.
+#[inline(always)]
+fn same(one: &str, other: &str) -> bool {
+    let (one, other) = (one.as_bytes(), other.as_bytes());
+    let ends = |name: &[u8]| (name.first_chunk::<2>().copied(), name.last_chunk::<2>().copied());
+    one.len() == other.len()
+        && if matches!(one.len(), 2..=4) {
+            ends(one) == ends(other)
+        } else {
+            one == other
+        }
 }
 
 /// How far back the same error text is looked for.
@@ -557,6 +604,7 @@ struct OpenOperations {
 const SMALL_PROCESS: u64 = 1 << 16;
 
 impl OpenOperations {
+    #[inline(always)]
     fn get(&self, process: ProcessId) -> Option<OpId> {
         let found = if process.0 < SMALL_PROCESS {
             self.small
@@ -569,6 +617,7 @@ impl OpenOperations {
         found.map(OpId)
     }
 
+    #[inline(always)]
     fn put(&mut self, process: ProcessId, id: OpId) {
         if process.0 < SMALL_PROCESS {
             let at = process.0 as usize;
@@ -593,6 +642,7 @@ impl OpenOperations {
         }
     }
 
+    #[inline(always)]
     fn take(&mut self, process: ProcessId) -> Option<OpId> {
         let found = self.get(process)?;
         if process.0 < SMALL_PROCESS {

@@ -31,12 +31,14 @@ impl Word {
     pub(crate) const ABSENT: Word = Word(u64::MAX << 2 | PAIR);
 
     /// The word of a whole number, if it is small enough to be its own word.
+    #[inline]
     pub(crate) fn small(number: i64) -> Option<Word> {
         let shifted = number.wrapping_shl(1);
         (shifted >> 1 == number).then_some(Word(shifted as u64 | 1))
     }
 
     /// The word of a list of two small whole numbers, if they are small enough to be their own word together.
+    #[inline]
     pub(crate) fn pair(first: Word, second: Word) -> Option<Word> {
         let half = |word: Word| word.as_small().filter(|number| number >> HALF == 0);
         let (first, second) = (half(first)?, half(second)?);
@@ -181,6 +183,7 @@ impl Pool {
     }
 
     /// A word that is equal to the settled word of every equal value; differs from the argument for pairs.
+    #[inline]
     pub(crate) fn settled(&mut self, word: Word) -> Word {
         match self.pair(word) {
             Some(_) => {

@@ -81,6 +81,7 @@ pub(crate) fn writes(f: &str) -> bool {
 
 impl Forbidden {
     /// Whether a completion does it.
+    #[inline]
     pub(super) fn is_done(self, pool: &Pool, asked: Word, told: Word) -> bool {
         if asked == told || told == Word::NIL {
             return false;

@@ -57,6 +57,7 @@ impl Sink for Builder {
         Builder::next_index(self)
     }
 
+    #[inline(always)]
     fn push(&mut self, event: RawEvent<'_>) -> Result<(), HistoryError> {
         Builder::push(self, event).map(drop)
     }
@@ -89,6 +90,7 @@ pub(crate) enum Clock {
 
 impl Clock {
     /// The time of the event of a line: either every event has one or none has.
+    #[inline(always)]
     fn time(&mut self, time: Option<u64>, line: u64) -> Result<Nanos, Flaw> {
         let flaw = match (time, *self) {
             (Some(time), Clock::NotSeen | Clock::Given) => {
@@ -251,6 +253,7 @@ impl Putting<'_> {
         Ok(rooms)
     }
 
+    #[inline(always)]
     fn plain(
         &mut self,
         parsed: &Parsed,
@@ -290,6 +293,7 @@ impl Putting<'_> {
         sink.push_event(event.map_err(|flaw| malformed(self.name, line, flaw))?, line)
     }
 
+    #[inline(always)]
     fn time(&mut self, time: Option<u64>, line: u64) -> Result<Nanos, HistoryError> {
         let time = self.clock.time(time, line);
         time.map_err(|flaw| malformed(self.name, line, flaw))
@@ -297,22 +301,28 @@ impl Putting<'_> {
 }
 
 /// The word of a cell in a pool.
+#[inline(always)]
 fn word(parsed: &Parsed, cell: Cell, pool: &mut Pool) -> Word {
     match cell {
         Cell::Absent => Word::ABSENT,
         Cell::Word(word) => word,
-        Cell::Text(at) => {
-            let text = parsed.cells.texts[at as usize];
-            let bytes = &parsed.bytes[text.start as usize..text.end as usize];
-            let said = std::str::from_utf8(bytes).expect("looked at when it was understood");
-            pool.add_hashed_text(said, text.hash)
-        }
-        Cell::Pair(at) => {
-            let (first, second) = parsed.cells.pairs[at as usize];
-            let (first, second) = (word(parsed, first, pool), word(parsed, second, pool));
-            pool.add_pair(first, second)
-        }
+        Cell::Text(at) => text(parsed, at, pool),
+        Cell::Pair(at) => pair(parsed, at, pool),
     }
+}
+
+fn text(parsed: &Parsed, at: u32, pool: &mut Pool) -> Word {
+    let text = parsed.cells.texts[at as usize];
+    let bytes = &parsed.bytes[text.start as usize..text.end as usize];
+    let said = std::str::from_utf8(bytes).expect("looked at when it was understood");
+    pool.add_hashed_text(said, text.hash)
+}
+
+#[inline(never)]
+fn pair(parsed: &Parsed, at: u32, pool: &mut Pool) -> Word {
+    let (first, second) = parsed.cells.pairs[at as usize];
+    let (first, second) = (word(parsed, first, pool), word(parsed, second, pool));
+    pool.add_pair(first, second)
 }
 
 /// The header, if the line is one rather than an event.
@@ -383,6 +393,7 @@ impl Header {
     }
 }
 
+#[cold]
 fn malformed(name: &Option<String>, line: u64, flaw: Flaw) -> HistoryError {
     super::malformed(name.as_deref(), line, flaw)
 }

@@ -1,6 +1,7 @@
 //! Reads histories: looks at the content, not at the name, to know which form a file has.
 
 mod blocks;
+mod cursor;
 mod edn;
 mod edn_history;
 mod fields;

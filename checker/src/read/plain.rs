@@ -6,6 +6,7 @@
 
 use std::num::NonZeroU32;
 
+use super::cursor::Cursor;
 use super::fields::must_say_value;
 use crate::history::{EventKind, Word, hash_text};
 
@@ -65,35 +66,49 @@ const NOTHING: Rest = Rest {
 };
 
 /// The values and names of the lines of one block.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Cells {
     pub(super) texts: Vec<Text>,
     pub(super) pairs: Vec<(Cell, Cell)>,
     names: Vec<String>,
-    /// The names again, as [`Cursor::short`] has them; zero for longer ones.
-    short: Vec<u64>,
+    /// Short names by their hash, as [`Cursor::short`] has them. To search for them instead ends at a place that the
+    /// processor cannot foresee.
+    short: Box<[(u64, NameId); 256]>,
     rests: Vec<Rest>,
 }
 
 /// A name is looked for among so many that came last.
 const NAMES_SEARCHED: usize = 32;
-/// Numbers of more digits might not fit.
-const DIGITS: usize = 18;
+const NO_NAME: (u64, NameId) = (0, NameId(0));
+
+impl Default for Cells {
+    fn default() -> Cells {
+        Cells {
+            texts: Vec::new(),
+            pairs: Vec::new(),
+            names: Vec::new(),
+            short: Box::new([NO_NAME; 256]),
+            rests: Vec::new(),
+        }
+    }
+}
 
 impl Cells {
     pub(super) fn clear(&mut self) {
         self.texts.clear();
         self.pairs.clear();
         self.names.clear();
-        self.short.clear();
+        self.short.fill(NO_NAME);
         self.rests.clear();
     }
 
+    #[inline]
     pub(super) fn name(&self, id: NameId) -> &str {
         &self.names[id.0 as usize]
     }
 
     /// What else a line says.
+    #[inline]
     pub(super) fn rest(&self, line: &PlainLine) -> &Rest {
         match line.rest {
             Some(number) => &self.rests[number.get() as usize - 1],
@@ -102,13 +117,74 @@ impl Cells {
     }
 
     /// Understands the line that begins somewhere, and says where it ends; or leaves it to the long way.
+    #[inline]
     pub(super) fn line(&mut self, bytes: &[u8], start: usize) -> Option<(PlainLine, usize)> {
-        let mut at = Cursor { bytes, at: start };
-        at.take(b'{')?;
-        let (mut index, mut time, mut process, mut kind) = match at.beginning() {
-            Some((index, time, process, kind)) => (Some(index), Some(time), Some(process), Some(kind)),
-            None => (None, None, None, None),
+        let at = Cursor::new(bytes, start);
+        self.as_recorded(at).or_else(|| self.in_any_order(at))
+    }
+
+    /// A line as our own writer makes it: the fields in its order, and no spaces.
+    #[inline(always)]
+    fn as_recorded(&mut self, mut at: Cursor<'_>) -> Option<(PlainLine, usize)> {
+        let index = Some(at.past(br#"{"index":"#)?.unsigned()?);
+        let time = Some(at.past(br#","time":"#)?.unsigned()?);
+        let process = at.past(br#","process":"#)?.unsigned()?;
+        let kind = kind_at(at.past(br#","type":"#)?)?;
+        let f = self.name_at(at.past(br#","f":"#)?)?;
+        let key = match at.passes(br#","key":"#) && !at.passes(b"null") {
+            true => self.single(&mut at)?,
+            false => Cell::Absent,
         };
+        let value = self.cell(at.past(br#","value":"#)?)?;
+        let rest = match at.peek()? {
+            b',' => self.rest_as_recorded(&mut at).map(|rest| self.keep(rest))?,
+            _ => None,
+        };
+        at.take(b'}')?;
+        let line = PlainLine {
+            index,
+            time,
+            process,
+            key,
+            value,
+            f,
+            kind,
+            rest,
+        };
+        matches!(at.peek(), Some(b'\n') | None).then_some((line, at.place()))
+    }
+
+    #[inline(always)]
+    fn rest_as_recorded(&mut self, at: &mut Cursor<'_>) -> Option<Rest> {
+        let mut rest = NOTHING;
+        if at.passes(br#","error":"#) {
+            rest.error = Some(self.name_at(at)?);
+        }
+        if at.passes(br#","current":"#) {
+            rest.current = self.single(at)?;
+        }
+        if at.passes(br#","rev":"#) {
+            rest.rev = Some(at.signed()?);
+        }
+        if at.passes(br#","node":"#) {
+            rest.node = Some(self.name_at(at)?);
+        }
+        if at.passes(br#","intended":"#) {
+            rest.intended = Some(at.unsigned()?);
+        }
+        Some(rest)
+    }
+
+    #[inline]
+    fn keep(&mut self, rest: Rest) -> Option<NonZeroU32> {
+        self.rests.push(rest);
+        NonZeroU32::new(self.rests.len() as u32)
+    }
+
+    #[inline(never)]
+    fn in_any_order(&mut self, mut at: Cursor<'_>) -> Option<(PlainLine, usize)> {
+        at.take(b'{')?;
+        let (mut index, mut time, mut process, mut kind) = (None, None, None, None);
         let (mut f, mut key, mut value, mut rest) = (None, None, None, None);
         loop {
             let name = at.name()?;
@@ -118,9 +194,9 @@ impl Cells {
                 b"index" => once(&mut index, at.unsigned()?)?,
                 b"time" => once(&mut time, at.unsigned()?)?,
                 b"process" => once(&mut process, at.unsigned()?)?,
-                b"type" => once(&mut kind, kind_of(at.name()?)?)?,
+                b"type" => once(&mut kind, kind_at(&mut at)?)?,
                 b"f" => once(&mut f, self.name_at(&mut at)?)?,
-                b"key" if at.null() => once(&mut key, Cell::Absent)?,
+                b"key" if at.passes(b"null") => once(&mut key, Cell::Absent)?,
                 b"key" => once(&mut key, self.cell(&mut at)?)?,
                 b"value" => once(&mut value, self.cell(&mut at)?)?,
                 other => self.more(other, &mut at, rest.get_or_insert(NOTHING))?,
@@ -148,12 +224,9 @@ impl Cells {
             value: value.unwrap_or(Cell::Word(Word::NIL)),
             f,
             kind,
-            rest: rest.and_then(|rest| {
-                self.rests.push(rest);
-                NonZeroU32::new(self.rests.len() as u32)
-            }),
+            rest: rest.and_then(|rest| self.keep(rest)),
         };
-        Some((line, at.at))
+        Some((line, at.place()))
     }
 
     /// A field that only some events have.
@@ -171,32 +244,37 @@ impl Cells {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn name_at(&mut self, at: &mut Cursor<'_>) -> Option<NameId> {
-        let recent = self.names.len().saturating_sub(NAMES_SEARCHED);
-        let (short, end) = at.short().unwrap_or((0, 0));
-        if short != 0
-            && let Some(place) = self.short[recent..].iter().position(|&known| known == short)
-        {
-            at.at = end;
-            return Some(NameId((recent + place) as u32));
+        let Some((short, end)) = at.short() else {
+            return Some(self.number(at.text()?));
+        };
+        // Fibonacci hashing (Knuth, volume 3, section 6.4).
+        let slot = (short.swap_bytes().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as usize;
+        if self.short[slot].0 != short {
+            self.short[slot] = (short, self.number(at.text()?));
         }
-        let found = at.text()?;
+        *at = end;
+        Some(self.short[slot].1)
+    }
+
+    #[inline(never)]
+    fn number(&mut self, found: &str) -> NameId {
+        let recent = self.names.len().saturating_sub(NAMES_SEARCHED);
         let known = self.names[recent..].iter().position(|name| name == found);
         let place = known.map_or(self.names.len(), |place| recent + place);
         if known.is_none() {
             self.names.push(found.to_owned());
-            self.short.push(short);
         }
-        Some(NameId(place as u32))
+        NameId(place as u32)
     }
 
     /// A value that is no list of values other than two.
+    #[inline(always)]
     fn cell(&mut self, at: &mut Cursor<'_>) -> Option<Cell> {
-        if at.peek()? != b'[' {
+        if !at.passes(b"[") {
             return self.single(at);
         }
-        at.at += 1;
         at.pass_space();
         let first = self.single(at)?;
         at.pass_space();
@@ -214,17 +292,18 @@ impl Cells {
         Some(Cell::Pair(self.pairs.len() as u32 - 1))
     }
 
+    #[inline(always)]
     fn single(&mut self, at: &mut Cursor<'_>) -> Option<Cell> {
         match at.peek()? {
             b'"' => {
-                let start = at.at + 1;
+                let start = at.place() + 1;
                 let text = at.text()?;
                 let hash = hash_text(text);
                 let (start, end) = (start as u32, (start + text.len()) as u32);
                 self.texts.push(Text { start, end, hash });
                 Some(Cell::Text(self.texts.len() as u32 - 1))
             }
-            b'n' => at.null().then_some(Cell::Word(Word::NIL)),
+            b'n' => at.passes(b"null").then_some(Cell::Word(Word::NIL)),
             _ => Word::small(at.signed()?).map(Cell::Word),
         }
     }
@@ -239,231 +318,17 @@ fn once<T>(field: &mut Option<T>, found: T) -> Option<()> {
     Some(())
 }
 
-fn kind_of(word: &[u8]) -> Option<EventKind> {
-    match word {
-        b"invoke" => Some(EventKind::Invoke),
-        b"ok" => Some(EventKind::Ok),
-        b"fail" => Some(EventKind::Fail),
-        b"info" => Some(EventKind::Info),
-        _ => None,
+#[inline(always)]
+fn kind_at(at: &mut Cursor<'_>) -> Option<EventKind> {
+    if at.passes(br#""invoke""#) {
+        Some(EventKind::Invoke)
+    } else if at.passes(br#""ok""#) {
+        Some(EventKind::Ok)
+    } else if at.passes(br#""fail""#) {
+        Some(EventKind::Fail)
+    } else {
+        at.passes(br#""info""#).then_some(EventKind::Info)
     }
-}
-
-struct Cursor<'b> {
-    bytes: &'b [u8],
-    at: usize,
-}
-
-impl<'b> Cursor<'b> {
-    #[inline]
-    fn peek(&self) -> Option<u8> {
-        self.bytes.get(self.at).copied()
-    }
-
-    #[inline]
-    fn next(&mut self) -> Option<u8> {
-        let next = self.peek()?;
-        self.at += 1;
-        Some(next)
-    }
-
-    #[inline]
-    fn take(&mut self, wanted: u8) -> Option<()> {
-        (self.next()? == wanted).then_some(())
-    }
-
-    #[inline]
-    fn pass_space(&mut self) {
-        while let Some(b' ' | b'\t' | b'\r') = self.peek() {
-            self.at += 1;
-        }
-    }
-
-    /// Passes over some bytes, if they are next.
-    #[inline]
-    fn passes(&mut self, wanted: &[u8]) -> bool {
-        let next = self.bytes[self.at..].starts_with(wanted);
-        self.at += if next { wanted.len() } else { 0 };
-        next
-    }
-
-    /// The fields that every event has, as recorders write them; if anything is different, nothing is passed over.
-    #[inline]
-    fn beginning(&mut self) -> Option<(u64, u64, u64, EventKind)> {
-        let mut at = Cursor {
-            bytes: self.bytes,
-            at: self.at,
-        };
-        let index = at.passes(b"\"index\":").then(|| at.unsigned())??;
-        let time = at.passes(b",\"time\":").then(|| at.unsigned())??;
-        let process = at.passes(b",\"process\":").then(|| at.unsigned())??;
-        let kind = at.passes(b",\"type\":").then(|| at.name())??;
-        let kind = kind_of(kind)?;
-        at.take(b',')?;
-        self.at = at.at;
-        Some((index, time, process, kind))
-    }
-
-    /// A text of one to seven bytes, with its closing quote, as one word, and where it ends.
-    #[inline]
-    fn short(&self) -> Option<(u64, usize)> {
-        let eight = self.bytes.get(self.at + 1..self.at + 9)?;
-        let eight = u64::from_le_bytes(eight.try_into().expect("eight bytes"));
-        let length = odd(eight).trailing_zeros() as usize / 8;
-        let is_text = self.peek() == Some(b'"') && (1..8).contains(&length);
-        (is_text && self.bytes[self.at + 1 + length] == b'"')
-            .then(|| (eight << (56 - 8 * length), self.at + length + 2))
-    }
-
-    /// The name of a field, or a word that is known by its bytes.
-    #[inline]
-    fn name(&mut self) -> Option<&'b [u8]> {
-        self.take(b'"')?;
-        let rest = &self.bytes[self.at..];
-        let length = rest.iter().position(|&byte| byte == b'"')?;
-        self.at += length + 1;
-        Some(&rest[..length])
-    }
-
-    /// A text without escapes.
-    #[inline]
-    fn text(&mut self) -> Option<&'b str> {
-        self.take(b'"')?;
-        let end = self.at + unescaped(&self.bytes[self.at..])?;
-        let text = std::str::from_utf8(&self.bytes[self.at..end]).ok()?;
-        self.at = end + 1;
-        Some(text)
-    }
-
-    fn null(&mut self) -> bool {
-        let null = self.bytes[self.at..].starts_with(b"null");
-        self.at += if null { 4 } else { 0 };
-        null
-    }
-
-    #[inline]
-    fn unsigned(&mut self) -> Option<u64> {
-        match &self.bytes[self.at..] {
-            [digit @ b'0'..=b'9', next, ..] if !next.is_ascii_digit() => {
-                self.at += 1;
-                Some(u64::from(digit - b'0'))
-            }
-            rest => self.digits(rest),
-        }
-    }
-
-    fn digits(&mut self, rest: &[u8]) -> Option<u64> {
-        let (mut number, mut length) = (0u64, 0);
-        // Eight digits at a time, and then as many as there are.
-        while let Some(eight) = rest.get(length..length + 8) {
-            let eight = u64::from_le_bytes(eight.try_into().expect("eight bytes"));
-            let digits = digits(eight);
-            if digits < 8 {
-                if digits > 0 {
-                    number = number
-                        .wrapping_mul(TENS[digits])
-                        .wrapping_add(eight_digits(eight << (64 - 8 * digits)));
-                }
-                length += digits;
-                return self.whole(rest, number, length);
-            }
-            number = number.wrapping_mul(TENS[8]).wrapping_add(eight_digits(eight));
-            length += 8;
-            if length > DIGITS {
-                return None;
-            }
-        }
-        while let Some(digit @ b'0'..=b'9') = rest.get(length) {
-            number = number.wrapping_mul(10).wrapping_add(u64::from(digit - b'0'));
-            length += 1;
-        }
-        self.whole(rest, number, length)
-    }
-
-    /// A number of so many digits, unless it is unusual. What follows a whole number is looked at by whoever goes on.
-    #[inline]
-    fn whole(&mut self, digits: &[u8], number: u64, length: usize) -> Option<u64> {
-        if length == 0 || length > DIGITS || digits[0] == b'0' && length > 1 {
-            return None;
-        }
-        self.at += length;
-        Some(number)
-    }
-
-    #[inline]
-    fn signed(&mut self) -> Option<i64> {
-        let negative = self.peek()? == b'-';
-        self.at += usize::from(negative);
-        let number = self.unsigned()? as i64;
-        // Negative zero is a fraction to some.
-        if negative && number == 0 {
-            return None;
-        }
-        Some(if negative { -number } else { number })
-    }
-}
-
-const ONES: u64 = u64::from_ne_bytes([1; 8]);
-const HIGH: u64 = ONES << 7;
-const TENS: [u64; 9] = [
-    1,
-    10,
-    100,
-    1_000,
-    10_000,
-    100_000,
-    1_000_000,
-    10_000_000,
-    100_000_000,
-];
-
-/// How many of eight bytes are digits, up to the first that is none.
-#[inline]
-fn digits(eight: u64) -> usize {
-    // The upper half of a digit is 3, and stays so when 6 is added. What is carried over goes to bytes after one that
-    // is no digit.
-    let upper = |word: u64| word & (ONES * 0xf0) ^ (ONES * 0x30);
-    let others = upper(eight) | upper(eight.wrapping_add(ONES * 6));
-    others.trailing_zeros() as usize / 8
-}
-
-/// The number that eight digits are, of which the first ones may be missing: their bytes are zero then. Two neighbours
-/// are put together at a time (Lemire, "Quickly parsing eight digits", 2018).
-#[inline]
-fn eight_digits(eight: u64) -> u64 {
-    let ones = eight & (ONES * 0x0f);
-    let tens = ones.wrapping_mul(10).wrapping_add(ones >> 8) & 0x00ff_00ff_00ff_00ff;
-    let hundreds = tens.wrapping_mul(100).wrapping_add(tens >> 16) & 0x0000_ffff_0000_ffff;
-    hundreds.wrapping_mul(10_000).wrapping_add(hundreds >> 32) & 0xffff_ffff
-}
-
-/// How many bytes come before the closing quote; nothing if a backslash or a control character comes first.
-#[inline]
-fn unescaped(bytes: &[u8]) -> Option<usize> {
-    let mut at = 0;
-    // Eight bytes at a time ("Bit Twiddling Hacks", Sean Eron Anderson: a byte less than n).
-    while let Some(eight) = bytes.get(at..at + 8) {
-        let eight = u64::from_le_bytes(eight.try_into().expect("eight bytes"));
-        let found = odd(eight);
-        if found != 0 {
-            at += found.trailing_zeros() as usize / 8;
-            return (bytes[at] == b'"').then_some(at);
-        }
-        at += 8;
-    }
-    let odd = bytes[at..]
-        .iter()
-        .position(|&byte| byte == b'"' || byte == b'\\' || byte < 0x20)?;
-    (bytes[at + odd] == b'"').then_some(at + odd)
-}
-
-/// Marks the first of eight bytes that is a quote, a backslash or a control character; marks after it mean nothing.
-#[inline]
-fn odd(eight: u64) -> u64 {
-    let quote = eight ^ (ONES * u64::from(b'"'));
-    let slash = eight ^ (ONES * u64::from(b'\\'));
-    let low = |word: u64, limit: u64| word.wrapping_sub(ONES * limit) & !word & HIGH;
-    low(quote, 1) | low(slash, 1) | low(eight, 0x20)
 }
 
 #[cfg(test)]
@@ -474,7 +339,7 @@ mod tests {
     use super::super::fields::Fields;
     use super::super::json::Scanner;
     use super::*;
-    use crate::history::{Pool, Process, ProcessId, Value};
+    use crate::history::{Event, Pool, Process, ProcessId, Value};
 
     fn value(cells: &Cells, bytes: &[u8], cell: Cell) -> Option<Value> {
         match cell {
@@ -532,7 +397,7 @@ mod tests {
 
     const LINES: [&str; 9] = [
         r#"{"index":0,"time":12,"process":3,"type":"invoke","f":"get","key":"a key","value":null}"#,
-        r#"{"index":1,"time":120345,"process":3,"type":"ok","f":"get","key":7,"value":"v","node":"n1","rev":9}"#,
+        r#"{"index":1,"time":120345,"process":3,"type":"ok","f":"get","key":7,"value":"v","rev":9,"node":"n1"}"#,
         r#"{"index":2,"time":9,"process":0,"type":"fail","f":"cas","value":[1,-2],"error":"mismatch","current":null}"#,
         r#"{"index":3,"time":9,"process":0,"type":"info","f":"cas","value":["a",null],"error":"timed out"}"#,
         r#"{ "process" : 12, "type" : "invoke", "f" : "set", "value" : "h\u00e4", "intended" : 4 } "#,
@@ -543,29 +408,17 @@ mod tests {
     ];
 
     #[test]
-    fn numbers_of_any_length_are_read_wherever_they_end() {
-        for digits in ["7012345678901234567890", "0", "01", "99999999999999999999", ""] {
-            for length in 0..=digits.len() {
-                for tail in ["", ",", "}", ",\"value\":12345678}"] {
-                    let text = format!("{}{tail}", &digits[..length]);
-                    let mut at = Cursor {
-                        bytes: text.as_bytes(),
-                        at: 0,
-                    };
-                    let usual =
-                        (1..=DIGITS).contains(&length) && (length == 1 || digits.as_bytes()[0] != b'0');
-                    let expected = usual.then(|| digits[..length].parse().expect("digits"));
-                    assert_eq!(at.unsigned(), expected, "{text}");
-                    assert!(!usual || at.at == length, "{text}");
-                }
-            }
-        }
-    }
-
-    #[test]
     fn usual_lines_take_the_short_way() {
         let short: Vec<bool> = LINES.iter().map(|line| agree(line.as_bytes())).collect();
         assert_eq!(short, [true, true, true, true, false, false, false, false, true]);
+    }
+
+    #[test]
+    fn the_order_of_our_own_writer_is_the_one_that_is_expected() {
+        let all = br#"{"intended":1,"node":"n1","rev":2,"current":3,"error":"mismatch","value":[4,5],"key":"k","f":"cas","type":"fail","process":6,"time":7,"index":8}"#;
+        let line = serde_json::to_vec(&Event::from_line(all).expect("an event")).expect("JSON");
+        assert!(Cells::default().as_recorded(Cursor::new(&line, 0)).is_some());
+        assert!(agree(&line) && agree(all));
     }
 
     #[test]
