@@ -15,10 +15,15 @@
 //! there; those are put into the order afterwards. Where one finds no place, blocks close by are moved, as far as
 //! they may be, until it does; where that fails the search decides.
 
+mod order;
+
 use std::ops::Range;
+
+use rustc_hash::FxHashMap;
 
 use super::machine::{Machine, Shape, StateId};
 use super::problem::{CallId, NEVER, Need, Problem, Span};
+use order::{Homeless, Order};
 
 /// What the polynomial path found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,50 +101,47 @@ pub(crate) fn decide<M: Machine>(problem: &Problem<M>) -> Blocks {
         used: 0,
         patience: PATIENCE + PATIENCE_PER_CALL * clusters.spans.len(),
     };
-    let mut held = Vec::new();
+    let mut held = FxHashMap::default();
+    let mut order = Order::with_room(calls.len());
     for repair in 0..REPAIRS {
-        let mut order: Vec<Placed> = Vec::with_capacity(calls.len());
-        for block in &blocks {
-            order.extend_from_slice(block.of(&calls));
-        }
-        let Some(latest) = clusters.in_time(&order) else {
+        if !order.lay_out(&clusters, &blocks, &calls) {
             // Sorted, they are in time if they can be.
             return if repair == 0 {
                 Blocks::Illegal
             } else {
                 Blocks::NotApplicable
             };
-        };
-        if clusters.differs.is_empty() {
-            return Blocks::Legal(order.into_iter().map(|placed| placed.call).collect());
         }
-        let homeless = match clusters.place_differs(&order, &latest) {
+        let homeless = match order.with_differs(&clusters) {
             Ok(order) => return Blocks::Legal(order),
             Err(homeless) => homeless,
         };
-        let starts: Vec<usize> = blocks
-            .iter()
-            .scan(0, |calls, block| {
-                *calls += block.calls.len();
-                Some(*calls - block.calls.len())
-            })
-            .collect();
-        if held.is_empty() {
-            held = clusters.held();
-        }
-        for (differs, value, near) in homeless {
-            // Blocks have moved a little since they were counted.
-            let near = starts.partition_point(|&start| start < near);
-            if clusters.holds_throughout(&held, differs, value) {
+        for room in rooms(&blocks, homeless) {
+            let held = *held
+                .entry(room.value)
+                .or_insert_with(|| clusters.held(room.value));
+            if held.is_some_and(|held| held.throughout(clusters.span(room.differs))) {
                 return Blocks::Illegal;
             }
-            let room = Room { differs, value, near };
             if !clusters.make_room(problem, &mut blocks, &mut calls, room, &mut repairs) {
                 return Blocks::NotApplicable;
             }
         }
     }
     Blocks::NotApplicable
+}
+
+/// Where among the blocks room must be made for each of these, which come in the order of their gaps.
+fn rooms(blocks: &[Block], homeless: Vec<Homeless>) -> Vec<Room> {
+    let (mut near, mut start) = (0, 0);
+    let room = |Homeless { differs, value, gap }| {
+        while start < gap {
+            start += blocks[near].calls.len();
+            near += 1;
+        }
+        Room { differs, value, near }
+    };
+    homeless.into_iter().map(room).collect()
 }
 
 /// How often blocks are moved to make room for all observations that found none.
@@ -163,10 +165,16 @@ struct Repairs {
 /// When a value was there for certain.
 #[derive(Clone, Copy)]
 struct Held {
-    /// From this completion on: the first of those that made or saw it.
-    from: u32,
+    /// From this completion on: the first of those that made or saw it. Nothing: from the beginning.
+    from: Option<u32>,
     /// Until this invocation: the last of those that saw it, or took it away.
     to: u32,
+}
+
+impl Held {
+    fn throughout(self, during: Span) -> bool {
+        self.from < Some(during.invoked) && self.to > during.completed
+    }
 }
 
 struct Clusters {
@@ -195,7 +203,7 @@ struct Placed {
 #[derive(Clone)]
 struct Block {
     /// Where they are among the calls of all blocks.
-    calls: Range<usize>,
+    calls: Range<u32>,
     /// min(f, s), shifted to make room for the block that was there from the beginning.
     place: u32,
     /// f
@@ -206,7 +214,7 @@ struct Block {
 
 impl Block {
     fn of<'a>(&self, calls: &'a [Placed]) -> &'a [Placed] {
-        &calls[self.calls.clone()]
+        &calls[self.calls.start as usize..self.calls.end as usize]
     }
 }
 
@@ -345,7 +353,7 @@ impl Clusters {
     /// Every block and the calls of all; nothing if one contradicts itself.
     fn blocks(&self) -> Option<(Vec<Block>, Vec<Placed>)> {
         let seen = self.of.iter().filter(|cluster| cluster.seen).count();
-        let (mut blocks, mut calls) = (Vec::new(), Vec::with_capacity(self.spans.len()));
+        let (mut blocks, mut calls) = (Vec::with_capacity(seen), Vec::with_capacity(self.spans.len()));
         let mut visited = 0;
         for (at, cluster) in self.of.iter().enumerate() {
             if !cluster.seen || cluster.from != NOTHING {
@@ -382,7 +390,7 @@ impl Clusters {
             };
             if calls.len() > start {
                 blocks.push(Block {
-                    calls: start..calls.len(),
+                    calls: start as u32..calls.len() as u32,
                     place,
                     first_completed,
                     last_invoked,
@@ -397,111 +405,17 @@ impl Clusters {
         self.spans[call.0 as usize]
     }
 
-    /// For each gap of an order, gap g being before its g-th call, the latest invocation before it. Nothing if
-    /// something had completed before something earlier in the order was invoked.
-    fn in_time(&self, order: &[Placed]) -> Option<Vec<u32>> {
-        let mut last_invoked = 0;
-        let mut latest = Vec::with_capacity(order.len() + 1);
-        for placed in order {
-            let span = self.span(placed.call);
-            if span.completed < last_invoked {
-                return None;
-            }
-            latest.push(last_invoked);
-            last_invoked = last_invoked.max(span.invoked);
-        }
-        latest.push(last_invoked);
-        Some(latest)
-    }
-
-    /// Puts the observations that a value was not there where it was not. Otherwise says which have no place, with
-    /// the value and a place of the order close by. `latest` is the latest invocation before each gap.
-    fn place_differs(
-        &self,
-        order: &[Placed],
-        latest: &[u32],
-    ) -> Result<Vec<CallId>, Vec<(CallId, StateId, usize)>> {
-        let value_in = |gap: usize| gap.checked_sub(1).map_or(self.init, |before| order[before].value);
-        // For each gap the earliest completion behind it, and the first gap after which the value is another.
-        let mut earliest = vec![NEVER; latest.len()];
-        let mut change = vec![latest.len() as u32; latest.len()];
-        for gap in (0..order.len()).rev() {
-            earliest[gap] = earliest[gap + 1].min(self.span(order[gap].call).completed);
-            change[gap] = if order[gap].value == value_in(gap) {
-                change[gap + 1]
-            } else {
-                gap as u32 + 1
-            };
-        }
-        // By invocation; one that completed before another was invoked must not come behind it.
-        let mut placed: Vec<(u32, u32, CallId)> = Vec::new();
-        let mut homeless = Vec::new();
-        let (mut after_done, mut least) = (0, 0);
-        let mut waiting = std::collections::BinaryHeap::new();
-        for &(call, value) in &self.differs {
-            let span = self.span(call);
-            while let Some(&std::cmp::Reverse((completed, gap))) = waiting.peek() {
-                if completed > span.invoked {
-                    break;
-                }
-                waiting.pop();
-                after_done = after_done.max(gap);
-            }
-            // Behind everything that had completed by then.
-            while earliest[least] < span.invoked {
-                least += 1;
-            }
-            let mut gap = least.max(after_done);
-            if value_in(gap) == value {
-                gap = change[gap] as usize;
-            }
-            // And before everything that was invoked after it had completed.
-            if latest.get(gap).is_none_or(|&latest| latest > span.completed) {
-                homeless.push((call, value, least));
-                continue;
-            }
-            waiting.push(std::cmp::Reverse((span.completed, gap)));
-            placed.push((gap as u32, span.invoked, call));
-        }
-        if !homeless.is_empty() {
-            return Err(homeless);
-        }
-        placed.sort_unstable_by_key(|&(gap, invoked, _)| (gap, invoked));
-        let mut whole = Vec::with_capacity(order.len() + placed.len());
-        let mut from = 0;
-        for (gap, _, differs) in placed {
-            let to = gap as usize;
-            whole.extend(order[from..to].iter().map(|placed| placed.call));
-            whole.push(differs);
-            from = to;
-        }
-        whole.extend(order[from..].iter().map(|placed| placed.call));
-        Ok(whole)
-    }
-
-    /// When each value was there for certain.
-    fn held(&self) -> Vec<Held> {
-        let of = |cluster: &Cluster| {
-            let there = || cluster.maker().into_iter().chain(self.readers(cluster));
-            let taken_by = cluster.next().and_then(|next| self.of[next.0 as usize].maker());
-            let completed = there().map(|call| self.span(call).completed);
-            let invoked = there().chain(taken_by).map(|call| self.span(call).invoked);
-            Held {
-                from: completed.min().unwrap_or(NEVER),
-                to: invoked.max().unwrap_or(0),
-            }
-        };
-        self.of.iter().map(of).collect()
-    }
-
-    /// Whether a value was there all the time while something observed that it was not.
-    fn holds_throughout(&self, held: &[Held], differs: CallId, value: StateId) -> bool {
-        let at = value.0 as usize;
-        let Some(cluster) = self.of.get(at).filter(|cluster| cluster.seen) else {
-            return false;
-        };
-        let (during, held) = (self.span(differs), held[at]);
-        (cluster.maker == NOBODY || held.from < during.invoked) && held.to > during.completed
+    /// When a value was there for certain, if it must have been.
+    fn held(&self, value: StateId) -> Option<Held> {
+        let cluster = self.of.get(value.0 as usize).filter(|cluster| cluster.seen)?;
+        let there = || cluster.maker().into_iter().chain(self.readers(cluster));
+        let taken_by = cluster.next().and_then(|next| self.of[next.0 as usize].maker());
+        let completed = there().map(|call| self.span(call).completed);
+        let invoked = there().chain(taken_by).map(|call| self.span(call).invoked);
+        Some(Held {
+            from: cluster.maker().and(completed.min()),
+            to: invoked.max().unwrap_or(0),
+        })
     }
 
     /// Moves a block so that an observation finds a place where the value is another. Says whether that did it, as
@@ -547,12 +461,12 @@ impl Clusters {
         {
             let alone = block.calls.clone();
             let start = calls.len();
-            calls.extend_from_within(alone.clone());
+            calls.extend_from_within(alone.start as usize..alone.end as usize);
             calls.push(Placed {
                 call: unseen,
                 value: left,
             });
-            block.calls = start..calls.len();
+            block.calls = start as u32..calls.len() as u32;
             if self.has_place(problem, window, calls, differs, value) {
                 repairs.used += 1;
                 return true;
@@ -639,13 +553,24 @@ fn sort(blocks: &mut Vec<Block>, moments: usize) {
         blocks.sort_unstable_by_key(|block| block.place);
         return;
     }
-    const NONE: u32 = u32::MAX;
-    let mut at_place = vec![NONE; moments + 1];
-    for (at, block) in blocks.iter().enumerate() {
-        at_place[block.place as usize] = at as u32;
+    // A bit for each place; a block comes after as many as there are bits before its own.
+    let mut taken = vec![(0u64, 0u32); moments / 64 + 1];
+    for block in &*blocks {
+        taken[block.place as usize / 64].0 |= 1 << (block.place % 64);
     }
-    let sorted = at_place.into_iter().filter(|at| *at != NONE);
-    *blocks = sorted.map(|at| blocks[at as usize].clone()).collect();
+    let mut count = 0;
+    for (bits, before) in &mut taken {
+        *before = count;
+        count += bits.count_ones();
+    }
+    assert_eq!(count as usize, blocks.len(), "no two blocks have one place");
+    let mut sorted = blocks.clone();
+    for block in blocks.drain(..) {
+        let (bits, before) = taken[block.place as usize / 64];
+        let rank = before + (bits & ((1 << (block.place % 64)) - 1)).count_ones();
+        sorted[rank as usize] = block;
+    }
+    *blocks = sorted;
 }
 
 /// With fewer blocks for each moment than one in so many, comparing them is quicker than going through all places.

@@ -360,10 +360,17 @@ impl<'h> Compiler<'h> {
         {
             return known;
         }
-        let value = self.history.pool.value(word);
-        let number = self.value(Some(word), &value);
+        let number = match self.appends || small.is_none() {
+            true => self.value(Some(word), &self.history.pool.value(word)),
+            false => self.new_value(),
+        };
         self.remember(word, number);
         number
+    }
+
+    fn new_value(&mut self) -> StateId {
+        self.next_value += 1;
+        StateId(self.next_value - 1)
     }
 
     fn remember(&mut self, word: Word, number: StateId) {
@@ -384,8 +391,7 @@ impl<'h> Compiler<'h> {
         if by_content && let Some(&known) = self.pairs.get(value) {
             return known;
         }
-        let number = StateId(self.next_value);
-        self.next_value += 1;
+        let number = self.new_value();
         match word {
             Some(word) if !by_content => self.remember(word, number),
             _ => drop(self.pairs.insert(value.clone(), number)),
