@@ -29,7 +29,15 @@ pub struct Recorder {
     start: Instant,
     inner: Mutex<Inner>,
     /// Taken before `inner` by whoever writes, so that lines stay in order.
-    file: Mutex<File>,
+    disk: Mutex<Disk>,
+}
+
+#[derive(Debug)]
+struct Disk {
+    file: File,
+    /// What was written last. It changes places with the lines that wait: a buffer that began empty each time would be
+    /// grown and copied by clients, between the stamp of an invocation and its request.
+    written: Vec<u8>,
 }
 
 #[derive(Debug)]
@@ -63,7 +71,10 @@ impl Recorder {
         Ok(Self {
             start: Instant::now(),
             inner: Mutex::new(inner),
-            file: Mutex::new(file),
+            disk: Mutex::new(Disk {
+                file,
+                written: Vec::new(),
+            }),
         })
     }
 
@@ -149,16 +160,17 @@ impl Recorder {
     /// # Errors
     /// The first error that the disk ever gave: the run should stop.
     pub fn flush(&self) -> io::Result<()> {
-        let mut file = self.file.lock();
-        let lines = {
+        let Disk { file, written } = &mut *self.disk.lock();
+        written.clear();
+        {
             let mut inner = self.inner.lock();
             if let Some(e) = &inner.broken {
                 return Err(io::Error::new(e.kind(), e.to_string()));
             }
-            std::mem::take(&mut inner.lines)
-        };
+            std::mem::swap(&mut inner.lines, written);
+        }
         // Of a line that is written in part the checker takes no notice.
-        file.write_all(&lines).map_err(|e| {
+        file.write_all(written).map_err(|e| {
             let told = io::Error::new(e.kind(), e.to_string());
             let mut inner = self.inner.lock();
             inner.lines = Vec::new();

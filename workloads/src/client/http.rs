@@ -2,9 +2,11 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use nemesis::https::{self, Identity};
+use parking_lot::Mutex;
 use reqwest::Url;
 use serde_json::Value as Json;
 use tokio::time::Instant;
@@ -14,6 +16,8 @@ use crate::system::{Answer, Body, Call, Change, Encoding, Method, Stream};
 
 /// An answer larger than this is not read to its end, and says nothing: the store is broken, or it is no such store.
 const LARGEST_ANSWER: usize = 4 << 20;
+/// So many URLs are kept parsed; where keys are part of the path there is no end of them.
+const URLS_KEPT: usize = 64;
 
 /// Carries requests over HTTP.
 #[derive(Debug, Clone)]
@@ -21,6 +25,8 @@ pub(super) struct Http {
     client: reqwest::Client,
     scheme: &'static str,
     patience: Duration,
+    /// By node and path. Most stores have a few paths, and parsing one takes longer than recording the operation.
+    urls: Arc<Mutex<Vec<(SocketAddr, String, Url)>>>,
 }
 
 impl Http {
@@ -48,6 +54,7 @@ impl Http {
             client: client.build().map_err(io::Error::other)?,
             scheme,
             patience,
+            urls: Arc::default(),
         })
     }
 
@@ -58,6 +65,20 @@ impl Http {
         let status = response.status().as_u16();
         let body = response.bytes().await?;
         Ok((status, serde_json::from_slice(&body).unwrap_or(Json::Null)))
+    }
+
+    fn url(&self, node: SocketAddr, path: String) -> Result<Url, String> {
+        let mut urls = self.urls.lock();
+        if let Some((.., url)) = urls.iter().find(|known| known.0 == node && known.1 == path) {
+            return Ok(url.clone());
+        }
+        let url: Url = format!("{}://{node}{path}", self.scheme)
+            .parse()
+            .map_err(|error| format!("{path}: {error}"))?;
+        if urls.len() < URLS_KEPT {
+            urls.push((node, path, url.clone()));
+        }
+        Ok(url)
     }
 
     fn request(&self, node: SocketAddr, call: Call) -> Result<reqwest::Request, String> {
@@ -71,9 +92,7 @@ impl Http {
         else {
             return Err("a command cannot be sent over HTTP".to_owned());
         };
-        let mut url: Url = format!("{}://{node}{path}", self.scheme)
-            .parse()
-            .map_err(|error| format!("{path}: {error}"))?;
+        let mut url = self.url(node, path)?;
         if !query.is_empty() {
             url.query_pairs_mut().extend_pairs(query);
         }

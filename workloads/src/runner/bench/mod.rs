@@ -80,12 +80,16 @@ pub fn run(args: &BenchArgs) -> Result<u8> {
         faults: &[],
         owner,
     };
-    let cluster = Cluster::start(seat, &plan, &bench.runtime)?;
-    let fastest = bench.fastest(&cluster, &dir.join("fastest.jsonl"));
-    cluster.stop();
+    // Latencies first: two seconds after a cluster has ended, a virtual machine may stand still for tens of milliseconds.
+    let fastest = bench.added(&dir.join("added.jsonl")).and_then(|added| {
+        nemesis::say!("{added}");
+        let cluster = Cluster::start(seat, &plan, &bench.runtime)?;
+        let fastest = bench.fastest(&cluster, &dir.join("fastest.jsonl"));
+        cluster.stop();
+        fastest
+    });
     dir.release().context("the links of the store")?;
     nemesis::say!("{}", fastest?);
-    nemesis::say!("{}", bench.added(&dir.join("added.jsonl"))?);
     Ok(0)
 }
 
@@ -107,7 +111,7 @@ impl Bench<'_> {
             .map(|member| (member.id.to_string(), member.client));
         let before = Usage::now()?;
         let done = self.load(nodes.collect(), history, None)?;
-        let used = Usage::now()?.since(&before);
+        let mut used = Usage::now()?.since(&before);
         let each = |used: Duration| used.as_secs_f64() * 1e6 / done.count as f64;
         let mut text = format!(
             "{} kvnodes in the lab, {} clients as fast as they can: {} operations in {:.1} s, {:.0} a second\n  \
@@ -128,7 +132,8 @@ impl Bench<'_> {
                 "\n  and this machine's host gave {stolen:.2} of them to others"
             ));
         }
-        // The clients' threads have ended with the load, and are missing among those that are there.
+        // The clients' threads end with the load: they may be missing among those that are there.
+        used.threads.remove("clients");
         let others: Duration = used.threads.values().sum();
         let clients = ("clients".to_owned(), used.ours.saturating_sub(others));
         for (thread, used) in used.threads.into_iter().chain([clients]) {

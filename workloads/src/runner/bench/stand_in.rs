@@ -1,6 +1,6 @@
 //! Stand-ins for nodes: they answer kvnode's `/set` and `/get` at once, and note when.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, LinkedList};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -26,7 +26,8 @@ pub(super) struct Seen {
 struct Shared {
     values: HashMap<String, String>,
     version: u64,
-    seen: HashMap<(String, String), Seen>,
+    /// No hash table: while one grows no request is read, and the runner would be charged for that.
+    seen: LinkedList<((String, String), Seen)>,
 }
 
 /// Some nodes, on a thread of their own.
@@ -89,7 +90,7 @@ impl StandIns {
         // One that has ended already has nothing to be told.
         let _ = self.stop.send(());
         let _ = self.thread.join();
-        std::mem::take(&mut self.shared.lock().seen)
+        std::mem::take(&mut self.shared.lock().seen).into_iter().collect()
     }
 }
 
@@ -151,7 +152,7 @@ fn answer(request: &str, head: usize, arrived: Instant, shared: &Mutex<Shared>) 
             arrived,
             answered: Instant::now(),
         };
-        shared.seen.insert((key.clone(), value.clone()), seen);
+        shared.seen.push_back(((key.clone(), value.clone()), seen));
         shared.values.insert(key, value);
         (
             "200 OK",
