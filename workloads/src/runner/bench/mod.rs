@@ -80,7 +80,7 @@ pub fn run(args: &BenchArgs) -> Result<u8> {
         faults: &[],
         owner,
     };
-    // Latencies first: two seconds after a cluster has ended, a virtual machine may stand still for tens of milliseconds.
+    // Latencies first: two seconds after a cluster has ended, clients were seen to stall (docs/performance.md).
     let fastest = bench.added(&dir.join("added.jsonl")).and_then(|added| {
         nemesis::say!("{added}");
         let cluster = Cluster::start(seat, &plan, &bench.runtime)?;
