@@ -52,8 +52,8 @@ impl Tags {
 }
 
 /// Runs `future` as the work of the request named so.
-pub async fn tagged<F: Future>(tag: Arc<str>, future: F) -> F::Output {
-    TAG.scope(tag, future).await
+pub fn tagged<F: Future>(tag: Arc<str>, future: F) -> impl Future<Output = F::Output> {
+    TAG.scope(tag, future)
 }
 
 /// The name of the request that this task serves, if it serves one.

@@ -4,6 +4,7 @@
 use std::future::Future;
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
 pub use tokio::time::Instant;
 
 /// The monotonic clock, now.
@@ -56,16 +57,15 @@ pub struct Elapsed;
 ///
 /// # Errors
 /// [`Elapsed`] when the deadline comes first; the future is dropped.
-pub async fn until<F: Future>(deadline: Instant, future: F) -> Result<F::Output, Elapsed> {
-    tokio::time::timeout_at(deadline, future)
-        .await
-        .map_err(|_| Elapsed)
+pub fn until<F: Future>(deadline: Instant, future: F) -> impl Future<Output = Result<F::Output, Elapsed>> {
+    // An `async fn` would hold `future` twice: as its argument, and within what it awaits.
+    tokio::time::timeout_at(deadline, future).map_err(|_| Elapsed)
 }
 
-/// Runs `future` for at most `limit`.
+/// Runs `future` for at most `limit` from now.
 ///
 /// # Errors
 /// [`Elapsed`] when the limit comes first; the future is dropped.
-pub async fn timeout<F: Future>(limit: Duration, future: F) -> Result<F::Output, Elapsed> {
-    tokio::time::timeout(limit, future).await.map_err(|_| Elapsed)
+pub fn timeout<F: Future>(limit: Duration, future: F) -> impl Future<Output = Result<F::Output, Elapsed>> {
+    tokio::time::timeout(limit, future).map_err(|_| Elapsed)
 }

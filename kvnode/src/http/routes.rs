@@ -67,15 +67,16 @@ async fn dispatch<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
             Ok(typed(StatusCode::OK, "application/json", OPENAPI))
         }
         "/ready" => ready(ask).await,
-        "/cluster/members" => cluster::members(ask).await,
-        "/cluster/transfer" => cluster::transfer(ask).await,
-        "/cluster/backup" => cluster::backup(ask).await,
-        "/cluster/snapshot" => cluster::snapshot(ask).await,
+        // Boxed, or every request would carry the room that these rare ones need.
+        "/cluster/members" => Box::pin(cluster::members(ask)).await,
+        "/cluster/transfer" => Box::pin(cluster::transfer(ask)).await,
+        "/cluster/backup" => Box::pin(cluster::backup(ask)).await,
+        "/cluster/snapshot" => Box::pin(cluster::snapshot(ask)).await,
         _ => {
             if let Some(key) = path.strip_prefix("/kvraft/") {
                 kv::kvraft(ask, key).await
             } else if let Some(id) = path.strip_prefix("/cluster/members/") {
-                cluster::remove(ask, id).await
+                Box::pin(cluster::remove(ask, id)).await
             } else {
                 Err(Failure::new(
                     StatusCode::NOT_FOUND,

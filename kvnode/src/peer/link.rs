@@ -169,6 +169,9 @@ impl LinkTask {
         let mut replies = tokio::spawn(read_replies(reader, waiting.clone(), heard.clone()));
         let (mut number, mut bytes, mut next) = (0, Vec::new(), Some(first));
         loop {
+            // tokio runs a task that was just woken before all others, so each request would go in a packet of its own.
+            // Those that are ready have their turn first; nobody is waited for.
+            tokio::task::yield_now().await;
             bytes.clear();
             while let Some(Pending { request, answer }) = next.take() {
                 // A caller that has gone away has answered its client already.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::raft::AppendEntriesResponse;
-use tokio::io::{AsyncWriteExt, BufReader};
+use tokio::io::{AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tracing::{debug, error, info, warn};
@@ -175,11 +175,16 @@ fn welcome(node: &Node, hello: &Hello) -> Welcome {
 }
 
 async fn write_replies(
-    mut writer: tokio::io::WriteHalf<BufReader<Stream>>,
+    mut writer: impl AsyncWrite + Unpin,
     mut pending: mpsc::Receiver<Answered>,
 ) -> io::Result<()> {
     let (mut bytes, mut answered) = (Vec::new(), Vec::new());
     while let Some(first) = pending.recv().await {
+        // Commands are applied in groups, and the task that answers the first wakes this one ahead of those that answer
+        // the others. Raft's own calls come one at a time, and have nobody to go with.
+        if matches!(first, (_, Reply::Propose(_), _)) {
+            tokio::task::yield_now().await;
+        }
         bytes.clear();
         let mut next = Some(first);
         while let Some((number, reply, working)) = next.take() {
@@ -404,4 +409,57 @@ impl<S> Session<S> {
 
 fn text(error: impl std::fmt::Display) -> String {
     error.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::Pin;
+    use std::task::{Context, Poll};
+
+    use super::*;
+    use crate::peer::message::Refusal;
+
+    /// Keeps each write apart.
+    struct Packets(Vec<Vec<u8>>);
+
+    impl AsyncWrite for Packets {
+        fn poll_write(
+            mut self: Pin<&mut Self>,
+            _: &mut Context<'_>,
+            bytes: &[u8],
+        ) -> Poll<io::Result<usize>> {
+            self.0.push(bytes.to_vec());
+            Poll::Ready(Ok(bytes.len()))
+        }
+
+        fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Poll::Ready(Ok(()))
+        }
+
+        fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+            self.poll_flush(context)
+        }
+    }
+
+    /// On a runtime like the node's: that of one thread takes tasks in turn, and would pass anyhow.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn replies_to_a_group_of_commands_go_together() {
+        let writing = tokio::spawn(async {
+            let (replies, pending) = mpsc::channel(QUEUE);
+            for (number, replies) in (1..).zip(vec![replies; 20]) {
+                let reply = Reply::Propose(Err(Refusal::Busy));
+                tokio::spawn(async move { replies.send((number, reply, None)).await.is_ok() });
+            }
+            let mut packets = Packets(Vec::new());
+            write_replies(&mut packets, pending).await.map(|()| packets.0)
+        });
+        let packets = writing.await.unwrap().unwrap();
+        assert!(packets.len() <= 2, "{} packets", packets.len());
+        let (mut bytes, mut numbers) = (&packets.concat()[..], Vec::new());
+        while let Some((number, _)) = frame::read::<(u64, Reply)>(&mut bytes).await.unwrap() {
+            numbers.push(number);
+        }
+        numbers.sort_unstable();
+        assert_eq!(numbers, Vec::from_iter(1..=20));
+    }
 }
