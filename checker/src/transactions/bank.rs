@@ -252,8 +252,7 @@ impl Untouched {
             balance: told.and_then(serde_json::Value::as_i64),
             touched: BTreeMap::new(),
         };
-        let mut models = options.consistency_models.iter();
-        if untouched.balance.is_none() || !models.any(|model| model.forbids(AnomalyKind::StaleRead)) {
+        if untouched.balance.is_none() || !options.forbids(AnomalyKind::StaleRead) {
             return untouched;
         }
         for operation in history.operations() {

@@ -157,10 +157,14 @@ impl Default for TransactionOptions {
 }
 
 impl TransactionOptions {
+    /// Whether one of the consistency models forbids such an anomaly.
+    fn forbids(&self, kind: AnomalyKind) -> bool {
+        self.consistency_models.iter().any(|model| model.forbids(kind))
+    }
+
     /// What the consistency models make of a transaction's reads of its own appends.
     pub(crate) fn own_appends(&self) -> OwnAppends {
-        let mut models = self.consistency_models.iter();
-        match models.any(|model| model.forbids(AnomalyKind::LostUpdate)) {
+        match self.forbids(AnomalyKind::LostUpdate) {
             true => OwnAppends::Placed,
             false => OwnAppends::Pending,
         }

@@ -77,8 +77,7 @@ pub(super) fn paced(
         && case.streams(&mut findings, pace)
         && case.exchanges(&mut findings, pace)
         && case.time(&mut findings, pace)
-        && (!findings.is_empty()
-            || registers::check(history, &mut findings, pace) && floors::check(&case, &mut findings, pace));
+        && case.orders(options, &mut findings, pace);
     let frame = Frame {
         doubt: all.then(|| case.doubt()).flatten(),
         ..Frame::without_graph(history, "watch", options, pace)
@@ -587,6 +586,17 @@ impl Case<'_> {
             let sentence = format!("T{} read {saw} of key {key}, {why}", operation.id().0);
             Finding::new(Some(key.clone()), sentence, involved)
         });
+    }
+
+    /// Searches for what only an order of the operations shows, unless the verdict stands; says whether it came to its end.
+    fn orders(&self, options: &TransactionOptions, findings: &mut Findings, pace: &mut Pace) -> bool {
+        if findings.kinds().into_iter().any(|kind| options.forbids(kind)) {
+            return true;
+        }
+        // Floors build on revisions that agree with each other; registers know nothing of revisions.
+        let agree = findings.is_empty();
+        registers::check(self.history, options, findings, pace)
+            && (!agree || floors::check(self, findings, pace))
     }
 
     /// Why the history is no evidence that watches work; none where it is.

@@ -1,7 +1,7 @@
 //! Small random histories of watches, judged by the checker and by trying every order.
 
 use checker::Validity;
-use checker::transactions::{TransactionOptions, watch};
+use checker::transactions::{ConsistencyModel, TransactionOptions, watch};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
@@ -212,4 +212,30 @@ fn watches_are_illegal_if_no_order_explains_them() {
         cases < 500 || (cases / 20..cases / 2).contains(&illegal),
         "{illegal} of {cases} are illegal"
     );
+}
+
+/// A gap, which these models allow, hides nothing either.
+#[test]
+fn a_key_that_is_no_register_is_illegal_wherever_time_counts() {
+    for told in [r#"[[7,"b",1],[8,"a",2]]"#, r#"[[8,"a",2]]"#] {
+        let script = format!(
+            r#"{}
+            51..52 set c 1 -> ok 1
+            53..54 set c 2 -> ok 2
+            55..56 get c null -> ok 1
+            60..70 watch - {{"from":5}} -> ok {told}"#,
+            streams::WRITES
+        );
+        let history = streams::history("watch", &script);
+        let under = |model| TransactionOptions {
+            consistency_models: vec![model],
+            ..TransactionOptions::default()
+        };
+        let timed = under(ConsistencyModel::StrongSnapshotIsolation);
+        let analysis = watch(&history, &timed).expect("watches");
+        assert_eq!(analysis.valid, Validity::False, "{told}");
+        proof::proven(&history, "watch", &timed, &analysis, true);
+        let timeless = watch(&history, &under(ConsistencyModel::Serializable)).expect("watches");
+        assert_ne!(timeless.valid, Validity::False, "{told}");
+    }
 }

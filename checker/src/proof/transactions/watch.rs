@@ -355,7 +355,8 @@ impl<'a> Streams<'a> {
             AnomalyKind::RevisionOrder => {
                 behind(true, told.key.is_none()) || shown(&|key, value, by| self.is_early(key, value, by))
             }
-            AnomalyKind::NoSerialOrder(Evidence::Realtime) => {
+            AnomalyKind::NoSerialOrder(Evidence::Realtime)
+            | AnomalyKind::NoSnapshotOrder(Evidence::Realtime) => {
                 named
                     .iter()
                     .all(|&op| self.history.operation(op).key() == told.key)

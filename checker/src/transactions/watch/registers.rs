@@ -9,12 +9,23 @@ use crate::history::History;
 use crate::model::Registers;
 use crate::options::Explain;
 use crate::subhistory::{Moments, Subhistories};
+use crate::transactions::TransactionOptions;
 use crate::transactions::anomaly::{AnomalyKind, Evidence};
 use crate::transactions::finding::{Finding, Findings};
 use crate::transactions::pace::Pace;
 
 /// Finds the keys that are not linearizable; says whether there was time and room for all.
-pub(super) fn check(history: &History, findings: &mut Findings, pace: &mut Pace) -> bool {
+pub(super) fn check(
+    history: &History,
+    options: &TransactionOptions,
+    findings: &mut Findings,
+    pace: &mut Pace,
+) -> bool {
+    // Of single operations on one key, snapshots that keep to time explain no more than an order does.
+    let kind = match options.forbids(AnomalyKind::NoSerialOrder(Evidence::Realtime)) {
+        true => AnomalyKind::NoSerialOrder(Evidence::Realtime),
+        false => AnomalyKind::NoSnapshotOrder(Evidence::Realtime),
+    };
     let bounds = pace.bounds();
     let left = bounds
         .deadline
@@ -29,7 +40,7 @@ pub(super) fn check(history: &History, findings: &mut Findings, pace: &mut Pace)
         let illegal = is_illegal(history, &domain, &moments, &mut budget.meter());
         match illegal {
             Some(false) => {}
-            Some(true) => findings.add(AnomalyKind::NoSerialOrder(Evidence::Realtime), || {
+            Some(true) => findings.add(kind, || {
                 let first = moments
                     .completed()
                     .next()
