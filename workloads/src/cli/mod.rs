@@ -370,7 +370,7 @@ pub struct BenchArgs {
     /// Operations a second that are due at the stand-ins
     #[arg(long, default_value_t = 5000.0, value_parser = positive, value_name = "N")]
     pub rate: f64,
-    /// How long each of the two measurements lasts
+    /// How long each measurement lasts
     #[arg(long, default_value = "10s", value_parser = duration, value_name = "TIME")]
     pub time_limit: Duration,
     /// As of `run`

@@ -8,8 +8,10 @@
 //! - **How much does it add to an operation?** Against stand-ins for nodes (`stand_in`) that note when a request
 //!   had arrived and when its answer was written, at a steady rate. What lies between the moment at which an operation
 //!   was due and the arrival of its request, and between the answer and the moment at which it was recorded, is the
-//!   runner's and the kernel's; the store has no part in it.
+//!   runner's and the kernel's; the store has no part in it. What the machine adds without any runner is measured just
+//!   before (`floor`).
 
+mod floor;
 mod processors;
 mod stand_in;
 
@@ -144,6 +146,12 @@ impl Bench<'_> {
 
     /// How much the runner adds to an operation, in a sentence.
     fn added(&self, history: &Path) -> Result<String> {
+        let signals = &self.signals;
+        let bare = floor::lateness(self.args.rate, self.args.time_limit, || signals.came().is_some());
+        let mut floor = histogram()?;
+        for late in bare.context("a pair of sockets")? {
+            floor.saturating_record(late.as_nanos() as u64);
+        }
         let stand_ins = StandIns::start(usize::from(self.args.nodes))?;
         let done = self.load(stand_ins.nodes(), history, Some(self.args.rate))?;
         let seen = stand_ins.end();
@@ -160,7 +168,7 @@ impl Bench<'_> {
             )
         };
         Ok(format!(
-            "stand-ins that answer at once, {} operations a second due, {:.0} a second done{}{}{}",
+            "stand-ins that answer at once, {} operations a second due, {:.0} a second done{}{}{}{}",
             self.args.rate,
             done.count as f64 / done.took.as_secs_f64(),
             line("what the runner adds", &whole),
@@ -169,6 +177,10 @@ impl Bench<'_> {
                 &before
             ),
             line("and from the answer until it was recorded", &after),
+            line(
+                "this machine without the runner, from when a byte was due until another thread had it",
+                &floor
+            ),
         ))
     }
 
@@ -245,14 +257,17 @@ struct Done {
     started: Instant,
 }
 
+/// Of nanoseconds up to a minute, to three digits.
+fn histogram() -> Result<Histogram<u64>> {
+    Histogram::new_with_bounds(1, 60_000_000_000, 3).context("a histogram")
+}
+
 /// What was added to each set, in nanoseconds: in all, before its request arrived, after its answer was written.
 fn added(
     history: &History,
     started: Instant,
     seen: &HashMap<(String, String), Seen>,
 ) -> Result<(Histogram<u64>, Histogram<u64>, Histogram<u64>)> {
-    // Up to a minute, to three digits.
-    let histogram = || Histogram::<u64>::new_with_bounds(1, 60_000_000_000, 3).context("a histogram");
     let (mut whole, mut before, mut after) = (histogram()?, histogram()?, histogram()?);
     let since =
         |at: Instant| u64::try_from(at.saturating_duration_since(started).as_nanos()).unwrap_or(u64::MAX);

@@ -1,0 +1,53 @@
+//! What the machine adds by itself: a thread wakes when a byte is due and hands it to another.
+//!
+//! No load generator that sleeps between operations can do with less. On a virtual machine whose host is busy this alone
+//! takes milliseconds now and then, and a tail that is measured there says little of the runner.
+
+use std::io::{self, BufReader, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// How late each byte had arrived, of `rate` a second that are due for so long, or until `stopped` says so.
+///
+/// # Errors
+/// When there are no sockets.
+pub(super) fn lateness(
+    rate: f64,
+    lasting: Duration,
+    stopped: impl Fn() -> bool + Send,
+) -> io::Result<Vec<Duration>> {
+    let (mut sending, receiving) = UnixStream::pair()?;
+    let count = (rate * lasting.as_secs_f64()) as u64;
+    let begun = Instant::now();
+    let due = move |number: u64| begun + Duration::from_secs_f64(number as f64 / rate);
+    thread::scope(|scope| {
+        let sender = scope.spawn(move || {
+            // As exact as the clients' alarm clock.
+            nix::sys::prctl::set_timerslack(1)?;
+            (1..=count).take_while(|_| !stopped()).try_for_each(|number| {
+                thread::sleep(due(number).saturating_duration_since(Instant::now()));
+                sending.write_all(&[0])
+            })
+        });
+        let arrived = BufReader::new(receiving).bytes().zip(1..);
+        let late = arrived
+            .map(|(byte, number)| byte.map(|_| due(number).elapsed()))
+            .collect();
+        sender.join().expect("sending does not panic").and(late)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_byte_is_counted_and_none_comes_early() {
+        let late = lateness(200.0, Duration::from_millis(125), || false).expect("sockets");
+        assert_eq!(late.len(), 25);
+        assert!(late.iter().all(|late| !late.is_zero()), "{late:?}");
+        let stopped = lateness(200.0, Duration::from_secs(3600), || true).expect("sockets");
+        assert_eq!(stopped, []);
+    }
+}
