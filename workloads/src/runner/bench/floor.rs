@@ -1,7 +1,6 @@
 //! What the machine adds by itself: a thread wakes when a byte is due and hands it to another.
 //!
-//! No load generator that sleeps between operations can do with less. On a virtual machine whose host is busy this alone
-//! takes milliseconds now and then, and a tail that is measured there says little of the runner.
+//! On a virtual machine whose host is busy this alone takes milliseconds now and then. The sleep is what is measured.
 
 use std::io::{self, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
