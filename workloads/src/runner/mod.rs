@@ -93,6 +93,7 @@ pub fn run(config: &RunConfig) -> Result<u8> {
             (Subject::Image(image, id), None)
         }
     };
+    room::reserve(config.concurrency)?;
     let dir = RunDir::create(&config.store, &config.test_name(), jiff::Timestamp::now())?;
     write_whole(&dir.join("test.toml"), config.to_toml().as_bytes())?;
     nemesis::say!(

@@ -29,6 +29,7 @@ use tokio::sync::watch;
 
 use super::Pulse;
 use super::online;
+use super::room;
 use super::signals::Signals;
 use super::workers::{Crew, client_threads};
 use crate::binary::Binary;
@@ -62,6 +63,10 @@ pub fn run(args: &BenchArgs) -> Result<u8> {
     let system = System::find("kvnode")?;
     let binary = Binary::provide(&system, None)?;
     let seat = cluster::enter()?;
+    // The stand-ins' ends of the connections are in this process too.
+    let ends = 2 * usize::from(args.concurrency);
+    room::make_room(ends)?;
+    room::reserve(ends)?;
     let dir = RunDir::create(&args.store, "bench", jiff::Timestamp::now())?;
     let runtime = super::runtime()?;
     let bench = Bench {
@@ -82,7 +87,7 @@ pub fn run(args: &BenchArgs) -> Result<u8> {
         faults: &[],
         owner,
     };
-    // Latencies first: two seconds after a cluster has ended, clients were seen to stall (docs/performance.md).
+    // Latencies first: a machine that clears up after a cluster is not quiet.
     let fastest = bench.added(&dir.join("added.jsonl")).and_then(|added| {
         nemesis::say!("{added}");
         let cluster = Cluster::start(seat, &plan, &bench.runtime)?;
