@@ -16,7 +16,7 @@ pub enum Pace {
     /// They are not sent: a stalled store is asked less.
     Closed,
     /// They are sent late, and their latency counts from when they were due: a stalled store is charged for
-    /// the wait ("coordinated omission", Tene 2013).
+    /// the wait ("coordinated omission", Tene 2013). Nothing is due before the first client of the run has asked.
     Open,
 }
 
@@ -139,6 +139,8 @@ impl<G: Generator> Paced<G> {
     fn ask(&mut self, context: Context, ask: impl FnOnce(&mut G) -> Next) -> Next {
         let due_ns = match self.pace {
             Pace::Closed => self.due_ns.max(context.now.0 as f64),
+            // The run's clock is older than its clients: the time that they take to start is not the store's.
+            Pace::Open if self.due_ns == 0.0 => context.now.0 as f64,
             Pace::Open => self.due_ns,
         };
         if due_ns >= self.end_ns {
@@ -284,6 +286,28 @@ mod tests {
         let gaps: Vec<f64> = staggered.windows(2).map(|pair| pair[1] - pair[0]).collect();
         assert!(gaps.iter().all(|gap| *gap < 2.0), "{gaps:?}");
         assert!(gaps.iter().any(|gap| *gap < 0.2) && gaps.iter().any(|gap| *gap > 1.8));
+    }
+
+    #[test]
+    fn an_open_load_owes_nothing_from_before_its_clients_and_everything_after() {
+        let due_ms = |begin_ms: u64| {
+            let (begin, end) = (Nanos(begin_ms * 1_000_000), Nanos(1_000_000_000));
+            let mut paced = Paced::new(Endless, Pace::Open, 1000.0).between(begin, end);
+            [5, 100, 100].map(|now_ms| {
+                let context = Context {
+                    now: Nanos(now_ms * 1_000_000),
+                    worker: 0,
+                    node: 0,
+                };
+                match paced.next(context) {
+                    Next::Invoke { intended, .. } => intended.expect("an open loop").0 / 1_000_000,
+                    other => panic!("{other:?}"),
+                }
+            })
+        };
+        assert_eq!(due_ms(0), [5, 6, 7]);
+        // Who comes late to a later phase was held up by the store.
+        assert_eq!(due_ms(2), [2, 3, 4]);
     }
 
     #[test]
