@@ -52,6 +52,7 @@ pub mod node;
 pub mod out;
 pub mod plan;
 pub mod probe;
+pub mod punctual;
 pub mod record;
 pub mod requests;
 pub mod signals;

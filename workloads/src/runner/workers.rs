@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use checker::history::ProcessId;
+use nemesis::punctual::be_punctual;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
@@ -106,6 +107,7 @@ impl Crew {
         stop: watch::Receiver<bool>,
         waiting: &mut oneshot::Sender<Result<u64>>,
     ) -> Result<u64> {
+        be_punctual();
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
