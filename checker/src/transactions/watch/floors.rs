@@ -308,14 +308,16 @@ impl<'c> Floors<'c> {
         Ok(())
     }
 
-    /// The floor of an operation, with the last change of its key before it and who tells that, unless that made what it found.
+    /// The floor of an operation, with the last change of its key before it and who tells that, unless what it found is as new.
     fn other_change(&self, op: OpId) -> Option<(FloorId, i64, OpId)> {
         let (access, floor) = (self.access(op)?, self.of[op.0 as usize]?);
         let changes = self.changes.get(&access.key)?;
         let made = changes.partition_point(|&(rev, ..)| rev <= self.all[floor.0].rev);
         let own = usize::from(self.told(op).is_some());
         let &(rev, value, teller) = changes[..made - own].last()?;
-        (value != access.found.as_ref()?).then_some((floor, rev, teller))
+        // A floor may still lie below the write whose value was found: what is older than that has not replaced it.
+        let found_at = access.source.and_then(|source| Some(self.told(source)?.0));
+        (value != access.found.as_ref()? && found_at < Some(rev)).then_some((floor, rev, teller))
     }
 
     fn raise(&mut self, op: OpId, rev: i64, reason: Reason) -> Result<(), Clash> {
