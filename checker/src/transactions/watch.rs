@@ -19,13 +19,14 @@
 //! These are the violations that two or three operations show. Where there is none, each key is judged as a register
 //! ([`registers`]), and what revisions imply is followed through all keys, and through writes whose revision nobody told
 //! ([`floors`]). With the order of writes known, that is linearizability (Gibbons & Korach, "Testing Shared Memories",
-//! 1997, section 4). Where the revision of a write is not told, or a failed cas does not say what it found, no single
-//! order is looked for that satisfies both passes: a violation that neither sees alone is missed.
+//! 1997, section 4). Where the revision of a write is not told, or a failed cas does not say what it found, it takes a
+//! search for one order that satisfies both ([`placing`]); where that has too many to try, the verdict is unknown.
 //!
 //! How soon a change is told is no question of safety: a watch that lags is cut off by its client, and tells less.
 //! But a history in which nobody watched most of what was acknowledged is no evidence, and unknown.
 
 mod floors;
+mod placing;
 mod registers;
 
 use std::collections::BTreeMap;
@@ -38,10 +39,11 @@ use crate::model::Function;
 
 use super::TransactionOptions;
 use super::analysis::{Frame, TransactionAnalysis};
-use super::anomaly::AnomalyKind;
+use super::anomaly::{AnomalyKind, Evidence};
 use super::finding::{Finding, Findings};
 use super::pace::{Bounds, Pace};
 use super::passed::{Passed, Seen};
+use placing::Order;
 
 /// What a read saw that nobody has written yet: older than every revision.
 const NOTHING: i64 = i64::MIN;
@@ -78,8 +80,20 @@ pub(super) fn paced(
         && case.exchanges(&mut findings, pace)
         && case.time(&mut findings, pace)
         && case.orders(options, &mut findings, pace);
+    let mut doubt = all.then(|| case.doubt()).flatten();
+    let unordered = AnomalyKind::NoSerialOrder(Evidence::Realtime);
+    if all && findings.is_empty() && options.forbids(unordered) {
+        match placing::order(&case, pace) {
+            Order::None => findings.add(unordered, || placing::explain(&case, pace.bounds())),
+            Order::Undecided if pace.stopped().is_none() => {
+                let why = "the writes whose revision nobody tells have more orders than are tried: record `rev` with each";
+                doubt.get_or_insert_with(|| why.to_owned());
+            }
+            Order::Found | Order::Undecided => {}
+        }
+    }
     let frame = Frame {
-        doubt: all.then(|| case.doubt()).flatten(),
+        doubt,
         ..Frame::without_graph(history, "watch", options, pace)
     };
     let said = |id: OpId| say(history.operation(id));

@@ -16,7 +16,7 @@ pub(crate) fn model(workload: Workload) -> &'static str {
     }
 }
 
-fn proof(results: &Json, history: &History, model: &str, options: &TransactionOptions) -> Proof {
+pub(crate) fn proof(results: &Json, history: &History, model: &str, options: &TransactionOptions) -> Proof {
     let options = CheckOptions {
         model: Some(model.parse().unwrap()),
         init: options.registers.init.clone(),

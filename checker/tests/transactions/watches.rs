@@ -28,6 +28,12 @@ enum Deed {
         value: i64,
         rev: Option<i64>,
     },
+    /// A cas that failed, and does not say what it found.
+    Mismatch {
+        key: usize,
+        expects: Option<i64>,
+        value: i64,
+    },
     Watch {
         from: i64,
         told: Vec<Change>,
@@ -47,7 +53,8 @@ fn simulate(seed: u64) -> Vec<Op> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let (mut log, mut feed): (Vec<Change>, Vec<Change>) = (Vec::new(), Vec::new());
     let mut ops = Vec::new();
-    for turn in 1..=rng.random_range(4..10) {
+    let (overlap, telling) = (rng.random_range(8..40), rng.random_range(0.4..1.0));
+    for turn in 1..=rng.random_range(4..12) {
         let key = rng.random_range(0..KEYS.len());
         let known = if rng.random_bool(0.25) {
             rng.random_range(0..=log.len())
@@ -58,15 +65,28 @@ fn simulate(seed: u64) -> Vec<Op> {
             .iter()
             .rfind(|change| change.1 == key)
             .map(|change| change.2);
-        let mut end = Some(100 + 10 * turn + rng.random_range(1..12));
-        let deed = match rng.random_range(0..10) {
+        let mut end = Some(100 + 10 * turn + rng.random_range(1..overlap));
+        let deed = match rng.random_range(0..11) {
+            10 => {
+                let others = log
+                    .iter()
+                    .filter(|change| change.1 == key && Some(change.2) != found);
+                let expects = others.map(|change| change.2).next_back();
+                Deed::Mismatch {
+                    key,
+                    expects: expects.or(found.xor(Some(0))),
+                    value: turn,
+                }
+            }
             0..3 => Deed::Get { key, found },
             3..8 => {
                 let change = (turn * STRIDE, key, turn);
                 end = end.filter(|_| rng.random_bool(0.7));
-                let rev = Some(change.0).filter(|_| end.is_some() && rng.random_bool(0.8));
-                log.push(change);
-                feed.extend((rev.is_some() || rng.random_bool(0.5)).then_some(change));
+                let rev = Some(change.0).filter(|_| end.is_some() && rng.random_bool(telling));
+                if end.is_some() || rng.random_bool(0.8) {
+                    log.push(change);
+                    feed.extend((rev.is_some() || rng.random_bool(0.5)).then_some(change));
+                }
                 Deed::Write {
                     key,
                     expects: rng.random_bool(0.4).then_some(found),
@@ -80,8 +100,9 @@ fn simulate(seed: u64) -> Vec<Op> {
                 Deed::Watch { from, told }
             }
         };
+        let early = if rng.random_bool(0.1) { 100 } else { overlap };
         ops.push(Op {
-            begin: 100 + 10 * turn - rng.random_range(1..12),
+            begin: 100 + 10 * turn - rng.random_range(1..early),
             end,
             deed,
         });
@@ -103,6 +124,10 @@ fn script(ops: &[Op]) -> String {
                 let (f, input) = expects.map_or(("set", json!(value)), |old| ("cas", json!([old, value])));
                 let rev = rev.map(|rev| format!(" rev {rev}")).unwrap_or_default();
                 format!("{f} {} {input} -> {outcome} {input}{rev}", KEYS[*key])
+            }
+            Deed::Mismatch { key, expects, value } => {
+                let input = json!([expects, value]);
+                format!(r#"cas {} {input} -> fail {input},"error":"mismatch""#, KEYS[*key])
             }
             Deed::Watch { from, told } => {
                 let told: Vec<_> = told
@@ -152,6 +177,7 @@ fn explains(all: &[Op], left: &[&Op], log: &[Change]) -> bool {
         }
         match op.deed {
             Deed::Get { key, found } => holds(key) == found && explains(all, &rest, log),
+            Deed::Mismatch { key, expects, .. } => holds(key) != expects && explains(all, &rest, log),
             Deed::Watch { ref told, .. } => {
                 told.iter().all(|change| log.contains(change)) && explains(all, &rest, log)
             }
@@ -170,21 +196,12 @@ fn explains(all: &[Op], left: &[&Op], log: &[Change]) -> bool {
     left.iter().all(|op| op.end.is_none()) || (0..left.len()).any(goes_on)
 }
 
-/// Whether its answer or a watch tells the revision of every write.
-fn all_told(ops: &[Op]) -> bool {
-    let tells = |op: &Op, value| matches!(&op.deed, Deed::Watch { told, .. } if told.iter().any(|change| change.2 == value));
-    ops.iter().all(|op| match op.deed {
-        Deed::Write { value, rev: None, .. } => ops.iter().any(|op| tells(op, value)),
-        _ => true,
-    })
-}
-
-/// Nobody is accused whom an order explains, and where all revisions are told nothing is missed.
+/// Nobody is accused whom an order explains, and nothing is missed.
 #[test]
 fn watches_are_illegal_if_no_order_explains_them() {
-    let (first, cases) = (setting("CHECKER_SEED", 1), setting("CHECKER_CASES", 2000));
+    let (first, cases) = (setting("CHECKER_SEED", 1), setting("CHECKER_CASES", 30_000));
     let options = TransactionOptions::default();
-    let (mut illegal, mut missed) = (0, 0);
+    let mut illegal = 0;
     for seed in first..first + cases {
         let ops = simulate(seed);
         let legal = explains(&ops, &ops.iter().collect::<Vec<_>>(), &[]);
@@ -192,26 +209,75 @@ fn watches_are_illegal_if_no_order_explains_them() {
         let history = streams::history("watch", &script);
         let analysis = watch(&history, &options).expect("watches");
         // Where too little was watched, a legal history is no evidence.
-        if (analysis.valid != Validity::False) != legal {
-            assert!(
-                !legal && !all_told(&ops),
-                "seed {seed}: {:?}\n{script}",
-                analysis.sentence
-            );
-            println!("seed {seed} is missed:\n{script}");
-            missed += 1;
-        }
+        assert_eq!(
+            analysis.valid != Validity::False,
+            legal,
+            "seed {seed}: {:?}\n{script}",
+            analysis.sentence
+        );
         if analysis.valid != Validity::Unknown {
             proof::proven(&history, "watch", &options, &analysis, true);
         }
         illegal += u64::from(!legal);
     }
-    println!("{missed} of {illegal} illegal histories are missed");
-    assert!(missed <= 2 + illegal / 100);
+    println!("{illegal} of {cases} are illegal");
     assert!(
         cases < 500 || (cases / 20..cases / 2).contains(&illegal),
         "{illegal} of {cases} are illegal"
     );
+}
+
+/// The read is looked at before the cas is known to follow revision 9.
+#[test]
+fn a_read_may_begin_before_the_unanswered_cas_whose_value_it_finds() {
+    let script = r#"0..1 set a 1 -> ok 1 rev 4
+        2..3 watch - {"from":0} -> ok [[4,"a",1]]
+        10..50 get a null -> ok 3
+        20..25 set a 2 -> ok 2 rev 9
+        30..35 cas a [2,3] -> info [2,3]"#;
+    let analysis =
+        watch(&streams::history("watch", script), &TransactionOptions::default()).expect("watches");
+    assert_eq!(analysis.valid, Validity::True, "{:?}", analysis.sentence);
+}
+
+/// Each key is a register and no revision is out of order: only both together show it.
+#[test]
+fn a_write_without_a_revision_needs_one_place_for_all_keys() {
+    // Only the set without an answer can have made the cas fail, and it would have been between revisions 20 and 30.
+    let watched_from = |from: i64| {
+        let script = format!(
+            r#"0..1 set c 1 -> ok 1 rev 1
+            2..3 watch - {{"from":0}} -> ok [[1,"c",1]]
+            10..15 set a 1 -> ok 1 rev 10
+            16..20 set b 1 -> ok 1 rev 20
+            30..40 set a 2 -> info 2
+            50..60 cas a [1,4] -> fail [1,4],"error":"mismatch"
+            70..80 set b 2 -> ok 2 rev 30
+            90..99 watch - {{"from":{from}}} -> ok [[30,"b",2]]"#
+        );
+        streams::history("watch", &script)
+    };
+    let (legal, illegal, options) = (watched_from(25), watched_from(20), TransactionOptions::default());
+    let [yes, mut no] = [&legal, &illegal].map(|history| {
+        let analysis = watch(history, &options).expect("watches");
+        proof::proven(history, "watch", &options, &analysis, true);
+        json!(analysis)
+    });
+    assert_eq!((&yes["valid"], &no["valid"]), (&json!(true), &json!(false)));
+    let case = &no["anomalies"][0]["cases"][0];
+    assert!(
+        case.to_string()
+            .contains("no order of T2, T3, T4, T5, T6 and T7 "),
+        "{case}"
+    );
+    no["anomalies"][0]["cases"][0]["transactions"][5]["input"] = json!({ "from": 25 });
+    for (results, history, why) in [
+        (&yes, &illegal, "have a place"),
+        (&no, &legal, "is no no-serial-order"),
+    ] {
+        let proof = proof::proof(results, history, "watch", &options);
+        assert!(format!("{proof:?}").contains(why), "{proof:?}");
+    }
 }
 
 /// A gap, which these models allow, hides nothing either.

@@ -198,12 +198,10 @@ impl Question<'_> {
                 let streams = Streams::of(self.history);
                 match streams
                     .judge()
-                    .and_then(|told| Ok((told, streams.judge_registers()?)))
+                    .and_then(|told| Ok((told, streams.judge_orders()?)))
                 {
-                    Ok((_, keys @ 1..)) => {
-                        return Ok(Proof::Undecided(format!(
-                            "watches and revisions agree, but {keys} keys have more orders than are tried"
-                        )));
+                    Ok((_, false)) => {
+                        return Ok(Proof::Undecided("watches and revisions agree, but what they leave open has more orders than are tried".to_owned()));
                     }
                     judged => Some((judged.map(|(told, _)| told), "changes told")),
                 }

@@ -4,6 +4,7 @@
 //! by going through the history from its first moment to its last, keeping what whoever begins next must see.
 
 mod implied;
+mod orders;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -357,10 +358,10 @@ impl<'a> Streams<'a> {
             }
             AnomalyKind::NoSerialOrder(Evidence::Realtime)
             | AnomalyKind::NoSnapshotOrder(Evidence::Realtime) => {
-                named
-                    .iter()
-                    .all(|&op| self.history.operation(op).key() == told.key)
-                    && self.is_no_register(named)
+                let of_key = |&op: &OpId| self.history.operation(op).key() == told.key;
+                let of_all = told.key.is_none() && matches!(told.kind, AnomalyKind::NoSerialOrder(_));
+                named.iter().all(of_key) && self.is_no_register(named)
+                    || of_all && self.has_order(|op| named.contains(&op)) == Some(false)
             }
             _ => false,
         };

@@ -96,12 +96,12 @@ struct Passed {
 
 /// What an operation did to its key, if it certainly took effect.
 #[derive(Clone)]
-struct Access {
-    key: Value,
-    found: Option<Value>,
+pub(super) struct Access {
+    pub(super) key: Value,
+    pub(super) found: Option<Value>,
     /// Who wrote what it found.
-    source: Option<OpId>,
-    writes: bool,
+    pub(super) source: Option<OpId>,
+    pub(super) writes: bool,
     /// Of a write whose outcome and revision nobody told: who found its value.
     shown_by: Option<OpId>,
 }
@@ -119,7 +119,7 @@ struct Floors<'c> {
 }
 
 impl Access {
-    fn of(case: &Case<'_>, operation: Operation<'_>) -> Option<Access> {
+    pub(super) fn of(case: &Case<'_>, operation: Operation<'_>) -> Option<Access> {
         let (found, writes) = match (Function::named(operation.f())?, operation.outcome()) {
             (Function::Cas, Outcome::Fail) if operation.record().mismatched => (operation.current(), false),
             (_, Outcome::Fail) => return None,

@@ -72,33 +72,48 @@ impl Streams<'_> {
         matches!(judge(&Registers::watched(), &moments, STEPS), Ruling::Illegal(_))
     }
 
-    /// Judges as registers the keys of which revisions do not say everything; says how many were too large for that.
-    pub(in super::super) fn judge_registers(&self) -> Result<usize, (OpId, String)> {
+    /// Judges as registers the keys of which revisions do not say everything, and then all keys together; says whether
+    /// there were few enough orders to try.
+    pub(in super::super) fn judge_orders(&self) -> Result<bool, (OpId, String)> {
         let keys = Subhistories::by_key(self.history);
-        let mut too_large = 0;
+        let (mut decided, mut unplaced) = (true, None);
         for at in 0..keys.len() {
             let packed = keys
                 .moments(self.history, at)
                 .only(|operation| operation.f() != "watch");
             let moments = Moments::all(self.history, &packed);
-            if moments
-                .completed()
-                .all(|op| self.is_placed(self.history.operation(op)))
-            {
+            let has_happened = |operation: &Operation<'_>| {
+                let key = operation.key().unwrap_or_default();
+                operation.outcome() != Outcome::Info
+                    || written(*operation).is_some_and(|value| self.revisions.contains_key(&(key, value)))
+            };
+            let happened = moments.invoked().map(|op| self.history.operation(op));
+            let Some(first) = happened
+                .filter(has_happened)
+                .find(|operation| !self.is_placed(*operation))
+            else {
                 continue;
-            }
+            };
+            unplaced.get_or_insert(first.id());
             match judge(&Registers::watched(), &moments, STEPS) {
                 Ruling::Legal => {}
                 Ruling::Illegal(end) => {
                     return Err((end.demanded, "no order of its key explains it".to_owned()));
                 }
-                Ruling::TooLarge => too_large += 1,
+                Ruling::TooLarge => decided = false,
             }
         }
-        Ok(too_large)
+        match unplaced.map(|op| (op, self.has_order(|_| true))) {
+            Some((op, Some(false))) => {
+                let problem = "it and the others of which no revision is told do not all have a place among the revisions";
+                Err((op, problem.to_owned()))
+            }
+            Some((_, None)) => Ok(false),
+            Some((_, Some(true))) | None => Ok(decided),
+        }
     }
 
-    /// Whether the revisions of all that an answered operation found and wrote are told.
+    /// Whether the revisions of all that an operation found and wrote are told.
     fn is_placed(&self, operation: Operation<'_>) -> bool {
         let key = operation.key().unwrap_or_default();
         let is_told = |value: Value| value.is_nil() || self.revisions.contains_key(&(key.clone(), value));
