@@ -398,7 +398,11 @@ fn sentence(
     doubts: &[String],
     outcome: RunOutcome,
 ) -> String {
-    let counted = format!("{} operations on {} keys", history.len(), analysis.subhistories);
+    let counted = match analysis.subhistories {
+        // What is judged as a whole may have any number of keys.
+        0 | 1 => format!("{} operations", history.len()),
+        keys => format!("{} operations on {keys} keys", history.len()),
+    };
     match (&analysis.verdict, anomalies) {
         (Verdict::Illegal(found), _) => format!("Illegal: {}", found.sentence),
         (_, [first, ..]) => format!("Invalid: {}", first.sentence),
