@@ -53,7 +53,8 @@ const FIRST: i64 = i64::MIN + 1;
 /// Checks watches among writes and reads of single keys.
 ///
 /// # Errors
-/// [`HistoryError::Malformed`] if an operation is none of these, or a value is written to a key twice.
+/// [`HistoryError::Malformed`] if an operation is none of these, a cas asks for a revision, or a value is written to a
+/// key twice.
 pub fn watch(history: &History, options: &TransactionOptions) -> Result<TransactionAnalysis, HistoryError> {
     let begun = Instant::now();
     paced(history, options, begun, &mut options.pace(begun))
@@ -185,6 +186,11 @@ fn writes(history: &History, pace: &mut Pace) -> Result<FxHashMap<Written, OpId>
         let input = operation.input();
         let value = match function(history, operation)? {
             Some(Function::Set) => input.clone(),
+            Some(Function::Cas) if operation.asked_rev().is_some() => {
+                let flaw = "a cas that asks for a revision is not judged among watches: have it compare values, or leave \
+                            the watches out and give the model kv";
+                return Err(history.malformed(operation.id(), Flaw::Field(flaw.to_owned())));
+            }
             Some(Function::Cas) => match input.as_list() {
                 Some([_, new]) => new.clone(),
                 _ => {

@@ -1,6 +1,7 @@
 //! Small random histories of watches, judged by the checker and by trying every order.
 
 use checker::Validity;
+use checker::history::History;
 use checker::transactions::{ConsistencyModel, TransactionOptions, watch};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
@@ -225,6 +226,18 @@ fn watches_are_illegal_if_no_order_explains_them() {
         cases < 500 || (cases / 20..cases / 2).contains(&illegal),
         "{illegal} of {cases} are illegal"
     );
+}
+
+/// To such a cas, expecting null means any value; here it would mean none.
+#[test]
+fn a_cas_by_revision_is_refused_and_not_misread() {
+    let text = br#"{"ordeal":1,"model":"watch"}
+{"index":0,"time":1,"process":0,"type":"invoke","f":"cas","key":"a","value":[null,3],"rev":1}
+{"index":1,"time":2,"process":0,"type":"ok","f":"cas","key":"a","value":[null,3],"rev":2}
+"#;
+    let history = History::read(text, None, &Default::default()).expect("a history");
+    let refused = watch(&history, &TransactionOptions::default()).expect_err("refused");
+    assert!(refused.to_string().contains("asks for a revision"), "{refused}");
 }
 
 /// The read is looked at before the cas is known to follow revision 9.

@@ -388,6 +388,5 @@ fn mismatch(case: &Case<'_>, cas: Operation<'_>, left_out: &[Operation<'_>]) -> 
             && record.completed > since
             && record.invoked < cas.record().completed
     };
-    // One that asked for a revision may have failed for that.
-    (cas.asked_rev().is_none() && !left_out.iter().any(may_be_why)).then_some(Needs::AnythingBut(held))
+    (!left_out.iter().any(may_be_why)).then_some(Needs::AnythingBut(held))
 }
