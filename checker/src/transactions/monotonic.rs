@@ -12,7 +12,10 @@
 //! - revisions grow with the numbers of a key, and a read that shows what was made at a revision shows whatever
 //!   was made before it.
 //!
-//! The last two are those of Jepsen's tests `monotonic`, where timestamps stand for revisions.
+//! The last two are those of Jepsen's tests `monotonic`, where timestamps stand for revisions. These are the violations
+//! that two or three operations show; where there is none, all together must have one order ([`cycle`]).
+
+mod cycle;
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -20,7 +23,7 @@ use std::time::Instant;
 use crate::history::{Flaw, History, HistoryError, OpId, Operation, Outcome, Value};
 
 use super::analysis::{Frame, TransactionAnalysis};
-use super::anomaly::AnomalyKind;
+use super::anomaly::{AnomalyKind, Evidence};
 use super::finding::{Finding, Findings};
 use super::pace::{Bounds, Pace};
 use super::passed::{Passed, Seen};
@@ -63,6 +66,16 @@ pub(super) fn paced(
         }
         goes_on
     });
+    let unordered = AnomalyKind::NoSerialOrder(Evidence::Realtime);
+    if all
+        && findings.is_empty()
+        && options.forbids(unordered)
+        && pace.goes_on(2 * numbers.seen)
+        && pace.holds(numbers.seen as u64 * cycle::BYTES_EACH)
+        && let Some(finding) = cycle::find(&numbers)
+    {
+        findings.add(unordered, || finding);
+    }
     let frame = Frame {
         doubt: all.then(|| numbers.doubt()).flatten(),
         ..Frame::without_graph(history, "monotonic", options, pace)
@@ -223,15 +236,9 @@ impl<'a> Numbers<'a> {
         by_key.map(|(key, increments)| (key, times(increments))).collect()
     }
 
-    fn asked_for(&self, findings: &mut Findings) {
-        let asked = self.asked();
-        let made = self.made().map(|(key, number, _, by)| (key, number, by, 1));
-        let read = self
-            .reads
-            .iter()
-            .flat_map(|read| read.saw.iter().map(|(key, number)| (key, *number, read.by, 0)));
-        // What each increment is known to have made, and when those were asked for of which nobody knows.
-        let makers: BTreeMap<&Value, (Vec<i64>, Vec<u32>)> = (self.increments.iter())
+    /// By key what increments are known to have made, and when those were asked for of which nobody knows; sorted.
+    fn makers(&self) -> BTreeMap<&Value, (Vec<i64>, Vec<u32>)> {
+        (self.increments.iter())
             .map(|(key, increments)| {
                 let mut known: Vec<i64> = increments.iter().filter_map(|one| Some(one.made?.0)).collect();
                 let unknown = increments.iter().filter(|one| one.made.is_none());
@@ -240,7 +247,17 @@ impl<'a> Numbers<'a> {
                 unknown.sort_unstable();
                 (key, (known, unknown))
             })
-            .collect();
+            .collect()
+    }
+
+    fn asked_for(&self, findings: &mut Findings) {
+        let asked = self.asked();
+        let made = self.made().map(|(key, number, _, by)| (key, number, by, 1));
+        let read = self
+            .reads
+            .iter()
+            .flat_map(|read| read.saw.iter().map(|(key, number)| (key, *number, read.by, 0)));
+        let makers = self.makers();
         for (key, number, by, least) in made.chain(read) {
             let end = self.history.operation(by).record().completed;
             let begun = |times: &Vec<u32>| times.partition_point(|at| *at < end);
@@ -353,15 +370,21 @@ impl<'a> Numbers<'a> {
         }
     }
 
-    fn revisions(&self, findings: &mut Findings) {
+    /// By key the numbers whose revision is told, with that and with who made them; sorted.
+    fn with_revisions(&self) -> BTreeMap<&Value, Vec<(i64, i64, OpId)>> {
         let mut by_key: BTreeMap<&Value, Vec<(i64, i64, OpId)>> = BTreeMap::new();
         for (key, number, rev, by) in self.made() {
             if let Some(rev) = rev {
                 by_key.entry(key).or_default().push((number, rev, by));
             }
         }
-        for (key, made) in &mut by_key {
-            made.sort_unstable();
+        by_key.values_mut().for_each(|made| made.sort_unstable());
+        by_key
+    }
+
+    fn revisions(&self, findings: &mut Findings) {
+        let by_key = self.with_revisions();
+        for (key, made) in &by_key {
             for pair in made.windows(2) {
                 let [(less, early, one), (more, late, two)] = pair else {
                     continue;

@@ -5,6 +5,7 @@ mod command;
 mod corpus;
 mod input;
 mod minimize;
+mod numbers;
 mod oracle;
 mod proof;
 mod random;

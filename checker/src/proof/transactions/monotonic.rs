@@ -9,12 +9,15 @@ use rustc_hash::FxHashMap;
 
 use crate::history::{History, NEVER, OpId, Outcome, ProcessId, Value};
 use crate::proof::Fault;
-use crate::transactions::{AnomalyKind, by_name};
+use crate::transactions::{AnomalyKind, Evidence, by_name};
 
 use super::cases::Told;
 
 /// Stands for what was seen and is no number.
 const NO_NUMBER: i64 = i64::MIN;
+
+/// A number or a revision, and whether it was only seen: who made it comes first.
+type Rank = (i64, bool);
 
 /// What an operation showed: a number of each key.
 struct Shown {
@@ -152,6 +155,13 @@ impl Numbers {
                 .iter()
                 .any(|one| named.iter().any(|other| one.by != other.by && holds(one, other)))
         };
+        let is_none = || {
+            let problem = format!("what these operations showed is no {}", told.kind);
+            Fault::new(told.place.clone(), problem)
+        };
+        if told.kind == AnomalyKind::NoSerialOrder(Evidence::Realtime) {
+            return self.without_place(&named).map(drop).ok_or_else(is_none);
+        }
         let key = told.key.clone().map(by_name);
         let key = &key.ok_or_else(|| Fault::new(told.place.clone(), "names no key"))?;
         let at = |shown: &Shown| shown.numbers.get(key).copied();
@@ -208,13 +218,7 @@ impl Numbers {
             }
             _ => false,
         };
-        match holds {
-            true => Ok(()),
-            false => {
-                let problem = format!("what these operations showed is no {}", told.kind);
-                Err(Fault::new(told.place.clone(), problem))
-            }
-        }
+        holds.then_some(()).ok_or_else(is_none)
     }
 
     /// Judges all of it; the first operation that is wrong, and how, or how many there are.
@@ -231,7 +235,67 @@ impl Numbers {
         self.judge_time()?;
         self.judge_states()?;
         self.judge_revisions()?;
-        Ok(self.shown.len())
+        match self.without_place(&self.shown.iter().collect::<Vec<_>>()) {
+            Some(by) => Err((by, "it has no place in one order of all".to_owned())),
+            None => Ok(self.shown.len()),
+        }
+    }
+
+    /// Lets each take effect as soon as none is left with a lower number of one of its keys, or a lower revision; the
+    /// first that completes before it could.
+    fn without_place(&self, some: &[&Shown]) -> Option<OpId> {
+        let mut left: BTreeMap<Option<&Value>, BTreeSet<(Rank, OpId)>> = BTreeMap::new();
+        let mut moments = Vec::new();
+        for &shown in some {
+            for (queue, rank) in self.ranks(shown) {
+                left.entry(queue).or_default().insert((rank, shown.by));
+            }
+            moments.extend([
+                (self.earliest(shown), false, shown),
+                (shown.completed, true, shown),
+            ]);
+        }
+        moments.sort_unstable_by_key(|&(at, completes, _)| (at, completes));
+        let mut open: Vec<&Shown> = Vec::new();
+        for (_, completes, shown) in moments {
+            open.extend((!completes).then_some(shown));
+            while completes && open.iter().any(|other| other.by == shown.by) {
+                let is_first = |(queue, rank)| left[&queue].first().is_some_and(|(first, _)| *first == rank);
+                let Some(next) = open.iter().position(|other| self.ranks(other).all(is_first)) else {
+                    return Some(shown.by);
+                };
+                let next = open.remove(next);
+                for (queue, rank) in self.ranks(next) {
+                    left.entry(queue).or_default().remove(&(rank, next.by));
+                }
+            }
+        }
+        None
+    }
+
+    /// Where it stands among those of each of its keys, and, without a key, among revisions.
+    fn ranks<'s>(&self, shown: &'s Shown) -> impl Iterator<Item = (Option<&'s Value>, Rank)> + use<'s> {
+        let of_keys = shown
+            .numbers
+            .iter()
+            .map(|(key, &number)| (Some(key), (number, shown.made.is_none())));
+        let rev = shown.made.flatten().filter(|_| self.across);
+        of_keys.chain(rev.map(|rev| (None, (rev, false))))
+    }
+
+    /// When it had been invoked, and enough increments of unknown outcome for what it shows.
+    fn earliest(&self, shown: &Shown) -> u32 {
+        let enough = |(key, &number): (&Value, &i64)| {
+            let others = usize::try_from(number)
+                .ok()?
+                .checked_sub(self.makers_of(key, number, 0) + 1)?;
+            self.makers.get(key)?.1.get(others).copied()
+        };
+        shown
+            .numbers
+            .iter()
+            .filter_map(enough)
+            .fold(shown.invoked, u32::max)
     }
 
     /// From moment to moment: nobody who begins sees less than what had completed by then, and nobody makes it again.
