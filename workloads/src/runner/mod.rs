@@ -13,6 +13,7 @@ mod faults;
 mod json;
 mod online;
 mod room;
+mod rush;
 pub(crate) mod schedule;
 mod signals;
 mod standing;

@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 
 use super::alarm::AlarmClock;
 use super::attempts;
+use super::rush;
 use super::signals::Signals;
 use crate::client::Client;
 use crate::generator::{Context, Generator, Invocation, Next};
@@ -181,6 +182,7 @@ impl Crew {
             if at > context.now && !self.sleep_until(clock, at, &mut stop).await {
                 break;
             }
+            rush::invokes();
             turn += step;
             let invoked = self
                 .recorder
@@ -250,6 +252,7 @@ impl Crew {
         at: checker::history::Nanos,
         stop: &mut watch::Receiver<bool>,
     ) -> bool {
+        rush::waits();
         tokio::select! {
             () = clock.until(self.recorder.instant(at)) => true,
             _ = stop.wait_for(|stop| *stop) => false,
