@@ -133,12 +133,7 @@ impl Bench<'_> {
             used.others.as_secs_f64() / done.took.as_secs_f64(),
             each(used.others),
         );
-        let stolen = used.stolen.as_secs_f64() / done.took.as_secs_f64();
-        if stolen >= 0.01 {
-            text.push_str(&format!(
-                "\n  and this machine's host gave {stolen:.2} of them to others"
-            ));
-        }
+        text.push_str(&stolen(&used, done.took));
         // The clients' threads end with the load: they may be missing among those that are there.
         used.threads.remove("clients");
         let others: Duration = used.threads.values().sum();
@@ -158,7 +153,9 @@ impl Bench<'_> {
             floor.saturating_record(late.as_nanos() as u64);
         }
         let stand_ins = StandIns::start(usize::from(self.args.nodes))?;
+        let so_far = Usage::now()?;
         let done = self.load(stand_ins.nodes(), history, Some(self.args.rate))?;
+        let used = Usage::now()?.since(&so_far);
         let seen = stand_ins.end();
         let (whole, before, after) =
             added(&History::open(history, &Default::default())?, done.started, &seen)?;
@@ -173,7 +170,7 @@ impl Bench<'_> {
             )
         };
         Ok(format!(
-            "stand-ins that answer at once, {} operations a second due, {:.0} a second done{}{}{}{}",
+            "stand-ins that answer at once, {} operations a second due, {:.0} a second done{}{}{}{}{}",
             self.args.rate,
             done.count as f64 / done.took.as_secs_f64(),
             line("what the runner adds", &whole),
@@ -182,6 +179,7 @@ impl Bench<'_> {
                 &before
             ),
             line("and from the answer until it was recorded", &after),
+            stolen(&used, done.took),
             line(
                 "this machine without the runner, from when a byte was due until another thread had it",
                 &floor
@@ -260,6 +258,18 @@ struct Done {
     took: Duration,
     /// When the history's clock began.
     started: Instant,
+}
+
+/// A line on what the host of a virtual machine took meanwhile, if anything: both figures go with it.
+fn stolen(used: &Usage, took: Duration) -> String {
+    if used.stolen.is_zero() {
+        return String::new();
+    }
+    format!(
+        "\n  this machine's host kept its processors from it for {} ms, {:.1} % of the time of one",
+        used.stolen.as_millis(),
+        100.0 * used.stolen.as_secs_f64() / took.as_secs_f64()
+    )
 }
 
 /// Of nanoseconds up to a minute, to three digits.
