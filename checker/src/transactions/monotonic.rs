@@ -23,7 +23,7 @@ use std::time::Instant;
 use crate::history::{Flaw, History, HistoryError, OpId, Operation, Outcome, Value};
 
 use super::analysis::{Frame, TransactionAnalysis};
-use super::anomaly::{AnomalyKind, Evidence};
+use super::anomaly::AnomalyKind;
 use super::finding::{Finding, Findings};
 use super::pace::{Bounds, Pace};
 use super::passed::{Passed, Seen};
@@ -66,15 +66,14 @@ pub(super) fn paced(
         }
         goes_on
     });
-    let unordered = AnomalyKind::NoSerialOrder(Evidence::Realtime);
     if all
-        && findings.is_empty()
-        && options.forbids(unordered)
+        && !findings.kinds().into_iter().any(|kind| options.forbids(kind))
+        && let Some(promise) = cycle::Promise::of(options)
         && pace.goes_on(2 * numbers.seen)
         && pace.holds(numbers.seen as u64 * cycle::BYTES_EACH)
-        && let Some(finding) = cycle::find(&numbers)
+        && let Some((kind, finding)) = cycle::find(&numbers, promise)
     {
-        findings.add(unordered, || finding);
+        findings.add(kind, || finding);
     }
     let frame = Frame {
         doubt: all.then(|| numbers.doubt()).flatten(),

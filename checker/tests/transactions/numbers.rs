@@ -1,7 +1,8 @@
 //! Small random histories of numbers that only grow, judged by the checker and by trying every order.
 
 use checker::Validity;
-use checker::transactions::{TransactionOptions, monotonic};
+use checker::history::History;
+use checker::transactions::{ConsistencyModel, Evidence, TransactionOptions, monotonic};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
@@ -26,6 +27,7 @@ enum Deed {
 }
 
 struct Op {
+    process: usize,
     begin: i64,
     end: i64,
     deed: Deed,
@@ -63,15 +65,37 @@ fn simulate(seed: u64) -> Vec<Op> {
             rng.random_range(1..most)
         };
         Op {
+            process: turn as usize,
             begin: 100 + 10 * turn - margin(),
             end: 100 + 10 * turn + margin(),
             deed,
         }
     };
-    (0..count).map(turn).collect()
+    let mut ops: Vec<Op> = (0..count).map(turn).collect();
+    // Most who were answered come again.
+    ops.sort_by_key(|op| op.begin);
+    let mut free: Vec<(usize, i64)> = Vec::new();
+    for op in ops
+        .iter_mut()
+        .filter(|op| !matches!(op.deed, Deed::Unanswered { .. }))
+    {
+        let again = free.iter().position(|&(_, since)| since < op.begin);
+        if let Some(again) = again.filter(|_| rng.random_bool(0.7)) {
+            op.process = free.remove(again).0;
+        }
+        free.push((op.process, op.end));
+    }
+    ops
 }
 
-fn line(Op { begin, end, deed }: &Op) -> String {
+fn line(
+    Op {
+        process,
+        begin,
+        end,
+        deed,
+    }: &Op,
+) -> String {
     let said = match deed {
         Deed::Read(saw) => {
             let saw: Vec<String> = saw.iter().map(|(key, at)| format!(r#""k{key}":{at}"#)).collect();
@@ -83,59 +107,115 @@ fn line(Op { begin, end, deed }: &Op) -> String {
         }
         Deed::Unanswered { key } => format!("inc k{key} null -> info null"),
     };
-    format!("{begin}..{end} {said}\n")
+    format!("p{process} {begin}..{end} {said}\n")
 }
 
 /// Whether some order of what is left goes on from these numbers and this revision.
-fn explains(left: &[&Op], numbers: [i64; KEYS], newest: i64) -> bool {
-    let answered = left
-        .iter()
-        .filter(|op| !matches!(op.deed, Deed::Unanswered { .. }));
-    let Some(due) = answered.map(|op| op.end).min() else {
-        return true;
+fn explains(left: &[&Op], numbers: [i64; KEYS], newest: i64, respects: Evidence) -> bool {
+    let answered = || {
+        left.iter()
+            .filter(|op| !matches!(op.deed, Deed::Unanswered { .. }))
     };
-    (0..left.len()).filter(|&at| left[at].begin <= due).any(|at| {
-        let (mut rest, mut numbers) = (left.to_vec(), numbers);
-        match rest.remove(at).deed {
-            Deed::Read(ref saw) => {
-                saw.iter().all(|&(key, at)| numbers[key] == at) && explains(&rest, numbers, newest)
+    let must_precede = |one: &Op, other: &Op| match respects {
+        Evidence::Data => false,
+        Evidence::Process => one.process == other.process && one.end < other.begin,
+        Evidence::Realtime => one.end < other.begin,
+    };
+    if answered().next().is_none() {
+        return true;
+    }
+    let explains = |left: &[&Op], numbers, newest| explains(left, numbers, newest, respects);
+    (0..left.len())
+        .filter(|&at| !answered().any(|op| must_precede(op, left[at])))
+        .any(|at| {
+            let (mut rest, mut numbers) = (left.to_vec(), numbers);
+            match rest.remove(at).deed {
+                Deed::Read(ref saw) => {
+                    saw.iter().all(|&(key, at)| numbers[key] == at) && explains(&rest, numbers, newest)
+                }
+                Deed::Made { key, number, rev } => {
+                    numbers[key] += 1;
+                    let rev = rev.filter(|_| respects == Evidence::Realtime).unwrap_or(newest);
+                    numbers[key] == number && rev >= newest && explains(&rest, numbers, rev)
+                }
+                Deed::Unanswered { key } => {
+                    numbers[key] += 1;
+                    explains(&rest, numbers, newest)
+                }
             }
-            Deed::Made { key, number, rev } => {
-                numbers[key] += 1;
-                let rev = rev.unwrap_or(newest);
-                numbers[key] == number && rev >= newest && explains(&rest, numbers, rev)
-            }
-            Deed::Unanswered { key } => {
-                numbers[key] += 1;
-                explains(&rest, numbers, newest)
-            }
-        }
-    })
+        })
 }
 
 #[test]
 fn numbers_are_illegal_if_no_order_explains_them() {
-    let (first, cases) = (setting("CHECKER_SEED", 1), setting("CHECKER_CASES", 10_000));
-    let options = TransactionOptions::default();
-    let (mut illegal, mut circles) = (0, 0);
-    for seed in first..first + cases {
-        let ops = simulate(seed);
-        let legal = explains(&ops.iter().collect::<Vec<_>>(), [0; KEYS], 0);
-        let script = format!("{PRELUDE}{}", ops.iter().map(line).collect::<String>());
-        let history = streams::history("monotonic", &script);
-        let analysis = monotonic(&history, &options).expect("numbers");
-        let expected = if legal { Validity::True } else { Validity::False };
-        assert_eq!(
-            analysis.valid, expected,
-            "seed {seed}: {:?}\n{script}",
-            analysis.sentence
-        );
-        proof::proven(&history, "monotonic", &options, &analysis, true);
-        illegal += u64::from(!legal);
-        circles += u64::from(analysis.sentence.is_some_and(|said| said.contains("in a circle")));
+    use ConsistencyModel as M;
+    let (first, cases) = (setting("CHECKER_SEED", 1), setting("CHECKER_CASES", 5_000));
+    for (respects, models) in [
+        (
+            Evidence::Realtime,
+            [M::StrictSerializable, M::StrongSnapshotIsolation],
+        ),
+        (
+            Evidence::Process,
+            [M::StrongSessionSerializable, M::StrongSessionSnapshotIsolation],
+        ),
+        (Evidence::Data, [M::Serializable, M::SnapshotIsolation]),
+    ] {
+        let (mut illegal, mut circles) = (0, 0);
+        for seed in first..first + cases {
+            let ops = simulate(seed);
+            let legal = explains(&ops.iter().collect::<Vec<_>>(), [0; KEYS], 0, respects);
+            let script = format!("{PRELUDE}{}", ops.iter().map(line).collect::<String>());
+            let history = streams::history("monotonic", &script);
+            let model = models[(seed % 2) as usize];
+            let options = TransactionOptions {
+                consistency_models: vec![model],
+                ..TransactionOptions::default()
+            };
+            let analysis = monotonic(&history, &options).expect("numbers");
+            let expected = if legal { Validity::True } else { Validity::False };
+            assert_eq!(
+                analysis.valid, expected,
+                "seed {seed}, {model:?}: {:?}\n{script}",
+                analysis.sentence
+            );
+            proof::proven(
+                &history,
+                "monotonic",
+                &options,
+                &analysis,
+                respects == Evidence::Realtime,
+            );
+            illegal += u64::from(!legal);
+            circles += u64::from(analysis.sentence.is_some_and(|said| said.contains("in a circle")));
+        }
+        println!("{respects:?}: {illegal} of {cases} are illegal, {circles} of them only by a cycle");
+        assert!(cases < 2000 || circles > 0 && illegal < cases * 3 / 4);
     }
-    println!("{illegal} of {cases} are illegal, {circles} of them only by a cycle");
-    assert!(cases < 2000 || circles > 0 && illegal < cases * 3 / 4);
+}
+
+/// By the clock either read may have come before the other's increment, but not both.
+#[test]
+fn processes_that_turn_around_within_one_instant_keep_their_order() {
+    let text = br#"{"ordeal":1,"model":"monotonic"}
+{"index":0,"time":0,"process":0,"type":"invoke","f":"inc","key":"a","value":null}
+{"index":1,"time":0,"process":1,"type":"invoke","f":"inc","key":"b","value":null}
+{"index":2,"time":10,"process":0,"type":"ok","f":"inc","key":"a","value":1}
+{"index":3,"time":10,"process":1,"type":"ok","f":"inc","key":"b","value":1}
+{"index":4,"time":10,"process":0,"type":"invoke","f":"read","key":"b","value":null}
+{"index":5,"time":10,"process":1,"type":"invoke","f":"read","key":"a","value":null}
+{"index":6,"time":20,"process":0,"type":"ok","f":"read","key":"b","value":0}
+{"index":7,"time":20,"process":1,"type":"ok","f":"read","key":"a","value":0}
+"#;
+    let history = History::read(text, None, &Default::default()).expect("a history");
+    let options = TransactionOptions::default();
+    let analysis = monotonic(&history, &options).expect("numbers");
+    let said = json!(analysis).to_string();
+    assert!(
+        said.contains("no-serial-order-process") && said.contains("process 0 did T0 and then T2"),
+        "{said}"
+    );
+    proof::proven(&history, "monotonic", &options, &analysis, true);
 }
 
 #[test]

@@ -16,8 +16,17 @@ use super::cases::Told;
 /// Stands for what was seen and is no number.
 const NO_NUMBER: i64 = i64::MIN;
 
-/// A number or a revision, and whether it was only seen: who made it comes first.
+/// A place in a [`Queue`], and of a number whether it was only seen: who made it comes first.
 type Rank = (i64, bool);
+
+/// Where operations wait for their turn.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Queue<'s> {
+    Key(&'s Value),
+    Process(ProcessId),
+    Revisions,
+    Time,
+}
 
 /// What an operation showed: a number of each key.
 struct Shown {
@@ -159,8 +168,9 @@ impl Numbers {
             let problem = format!("what these operations showed is no {}", told.kind);
             Fault::new(told.place.clone(), problem)
         };
-        if told.kind == AnomalyKind::NoSerialOrder(Evidence::Realtime) {
-            return self.without_place(&named).map(drop).ok_or_else(is_none);
+        // Who reads writes nothing, and who writes has one key: an order of snapshots and commits would be a serial one.
+        if let AnomalyKind::NoSerialOrder(respects) | AnomalyKind::NoSnapshotOrder(respects) = told.kind {
+            return self.without_place(&named, respects).map(drop).ok_or_else(is_none);
         }
         let key = told.key.clone().map(by_name);
         let key = &key.ok_or_else(|| Fault::new(told.place.clone(), "names no key"))?;
@@ -235,52 +245,65 @@ impl Numbers {
         self.judge_time()?;
         self.judge_states()?;
         self.judge_revisions()?;
-        match self.without_place(&self.shown.iter().collect::<Vec<_>>()) {
+        match self.without_place(&self.shown.iter().collect::<Vec<_>>(), Evidence::Realtime) {
             Some(by) => Err((by, "it has no place in one order of all".to_owned())),
             None => Ok(self.shown.len()),
         }
     }
 
-    /// Lets each take effect as soon as none is left with a lower number of one of its keys, or a lower revision; the
-    /// first that completes before it could.
-    fn without_place(&self, some: &[&Shown]) -> Option<OpId> {
-        let mut left: BTreeMap<Option<&Value>, BTreeSet<(Rank, OpId)>> = BTreeMap::new();
-        let mut moments = Vec::new();
-        for &shown in some {
-            for (queue, rank) in self.ranks(shown) {
-                left.entry(queue).or_default().insert((rank, shown.by));
+    /// Lets each take effect as soon as in none of its queues another is left that comes before it; the first that never
+    /// can.
+    fn without_place(&self, some: &[&Shown], respects: Evidence) -> Option<OpId> {
+        // Of each queue those that it holds, by where they begin, and those that have not taken effect, by where they end.
+        let mut queues: BTreeMap<Queue<'_>, [BTreeSet<(Rank, usize)>; 2]> = BTreeMap::new();
+        let mut held_by = vec![0_usize; some.len()];
+        for (at, shown) in some.iter().enumerate() {
+            for (queue, begin, end) in self.ranks(shown, respects) {
+                let [held, left] = queues.entry(queue).or_default();
+                held.insert((begin, at));
+                left.insert((end, at));
+                held_by[at] += 1;
             }
-            moments.extend([
-                (self.earliest(shown), false, shown),
-                (shown.completed, true, shown),
-            ]);
         }
-        moments.sort_unstable_by_key(|&(at, completes, _)| (at, completes));
-        let mut open: Vec<&Shown> = Vec::new();
-        for (_, completes, shown) in moments {
-            open.extend((!completes).then_some(shown));
-            while completes && open.iter().any(|other| other.by == shown.by) {
-                let is_first = |(queue, rank)| left[&queue].first().is_some_and(|(first, _)| *first == rank);
-                let Some(next) = open.iter().position(|other| self.ranks(other).all(is_first)) else {
-                    return Some(shown.by);
-                };
-                let next = open.remove(next);
-                for (queue, rank) in self.ranks(next) {
-                    left.entry(queue).or_default().remove(&(rank, next.by));
+        let mut moved: Vec<Queue<'_>> = queues.keys().copied().collect();
+        while let Some(queue) = moved.pop() {
+            let [held, left] = queues.entry(queue).or_default();
+            let is_free = |(begin, _): &(Rank, usize)| left.first().is_none_or(|(end, _)| begin <= end);
+            let Some((begin, at)) = held.first().copied().filter(is_free) else {
+                continue;
+            };
+            held.remove(&(begin, at));
+            moved.push(queue);
+            held_by[at] -= 1;
+            if held_by[at] == 0 {
+                for (queue, _, end) in self.ranks(some[at], respects) {
+                    let [_, left] = queues.entry(queue).or_default();
+                    left.remove(&(end, at));
+                    moved.push(queue);
                 }
             }
         }
-        None
+        held_by
+            .iter()
+            .position(|&queues| queues > 0)
+            .map(|at| some[at].by)
     }
 
-    /// Where it stands among those of each of its keys, and, without a key, among revisions.
-    fn ranks<'s>(&self, shown: &'s Shown) -> impl Iterator<Item = (Option<&'s Value>, Rank)> + use<'s> {
-        let of_keys = shown
-            .numbers
-            .iter()
-            .map(|(key, &number)| (Some(key), (number, shown.made.is_none())));
-        let rev = shown.made.flatten().filter(|_| self.across);
-        of_keys.chain(rev.map(|rev| (None, (rev, false))))
+    /// Its queues, and in each from where to where it stands.
+    fn ranks<'s>(&self, shown: &'s Shown, respects: Evidence) -> Vec<(Queue<'s>, Rank, Rank)> {
+        let at = |queue, rank| (queue, rank, rank);
+        let place = |place: u32| (i64::from(place), false);
+        let of_key = |(key, &number)| at(Queue::Key(key), (number, shown.made.is_none()));
+        let mut ranks: Vec<_> = shown.numbers.iter().map(of_key).collect();
+        if respects >= Evidence::Process {
+            ranks.push(at(Queue::Process(shown.process), place(shown.by.0)));
+        }
+        if respects == Evidence::Realtime {
+            ranks.push((Queue::Time, place(self.earliest(shown)), place(shown.completed)));
+            let rev = shown.made.flatten().filter(|_| self.across);
+            ranks.extend(rev.map(|rev| at(Queue::Revisions, (rev, false))));
+        }
+        ranks
     }
 
     /// When it had been invoked, and enough increments of unknown outcome for what it shows.

@@ -1,8 +1,12 @@
-//! One order for all: time, the numbers of each key and the revisions each order some operations, and must agree.
+//! One order for all: the numbers of each key, processes, time and revisions each order some operations, and must agree
+//! as far as the consistency models care for them.
 //!
 //! Nothing is left to choose. A number says which increment it was, and those that nobody is known to have made are best
 //! given to the increments of unknown outcome as these were invoked. So there is an order unless there is a cycle
 //! (Gibbons & Korach, "Testing Shared Memories", 1997, section 4).
+//!
+//! Snapshot isolation allows no more than serializability here: only reads miss what comes after them, and they write
+//! nothing, so no cycle has two anti-dependencies in a row (Cerone & Gotsman 2018).
 
 use std::collections::BTreeMap;
 
@@ -11,18 +15,51 @@ use petgraph::graph::{DiGraph, NodeIndex};
 use petgraph::visit::EdgeRef;
 
 use super::{Numbers, are_of_the_store};
-use crate::history::{OpId, Value};
+use crate::history::{OpId, ProcessId, Value};
 use crate::transactions::finding::Finding;
+use crate::transactions::{AnomalyKind, Evidence, TransactionOptions};
 
 /// About how much memory it takes for each number that was seen.
-pub(super) const BYTES_EACH: u64 = 400;
+pub(super) const BYTES_EACH: u64 = 600;
+
+/// The order that the consistency models promise.
+#[derive(Clone, Copy)]
+pub(super) struct Promise {
+    respects: Evidence,
+    /// What it is called that there is none.
+    broken: fn(Evidence) -> AnomalyKind,
+}
+
+impl Promise {
+    /// The one that respects most; none where the models do without one order of all.
+    pub(super) fn of(options: &TransactionOptions) -> Option<Self> {
+        let names: [fn(Evidence) -> AnomalyKind; 2] =
+            [AnomalyKind::NoSerialOrder, AnomalyKind::NoSnapshotOrder];
+        [Evidence::Realtime, Evidence::Process, Evidence::Data]
+            .into_iter()
+            .flat_map(|respects| names.map(|broken| Self { respects, broken }))
+            .find(|promise| options.forbids((promise.broken)(promise.respects)))
+    }
+}
 
 /// What operations are ordered by.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Scale<'n> {
     Time,
     Key(&'n Value),
+    /// Time does not tell it where several turn around within one instant.
+    Process(ProcessId),
     Revisions,
+}
+
+impl Scale<'_> {
+    fn evidence(self) -> Evidence {
+        match self {
+            Self::Key(_) => Evidence::Data,
+            Self::Process(_) => Evidence::Process,
+            Self::Time | Self::Revisions => Evidence::Realtime,
+        }
+    }
 }
 
 /// An operation on a scale: it comes before those that begin above its end.
@@ -36,28 +73,24 @@ type Scales<'n> = BTreeMap<Scale<'n>, BTreeMap<OpId, Extent>>;
 
 /// A few operations each of which comes before the next, and the last before the first, if there are such.
 ///
-/// The other passes must have found nothing: every number was made once, by somebody who had been asked to.
-pub(super) fn find(numbers: &Numbers<'_>) -> Option<Finding> {
-    let scales = scales(numbers);
+/// The other passes must have found nothing forbidden: every number was made once, by somebody who was asked to.
+pub(super) fn find(numbers: &Numbers<'_>, promise: Promise) -> Option<(AnomalyKind, Finding)> {
+    let mut scales = scales(numbers);
+    scales.retain(|scale, _| scale.evidence() <= promise.respects);
     let graph = graph(numbers.history.len(), &scales);
     let knots = kosaraju_scc(&graph).into_iter().filter(|knot| knot.len() > 1);
     let first = knots.flatten().min()?;
     // Only operations count: the way past the fewest of them.
-    let back = |next| {
-        astar(
-            &graph,
-            next,
-            |node| node == first,
-            |edge| u32::from(graph[edge.target()].is_none()),
-            |_| 0,
-        )
-    };
-    let (_, way) = graph
-        .neighbors(first)
-        .filter_map(back)
-        .min()
-        .expect("it is on a cycle");
-    let (mut named, mut steps) = (Vec::new(), Vec::new());
+    let (_, mut way) = astar(
+        &graph,
+        first,
+        |node| graph.contains_edge(node, first),
+        |edge| u32::from(graph[edge.target()].is_none()),
+        |_| 0,
+    )
+    .expect("it is on a cycle");
+    way.push(first);
+    let (mut named, mut steps, mut evidence) = (Vec::new(), Vec::new(), Evidence::Data);
     let mut earlier = OpId(first.index() as u32);
     for pair in way.windows(2) {
         if let (Some(scale), None) = (graph[pair[0]], graph[pair[1]]) {
@@ -67,6 +100,7 @@ pub(super) fn find(numbers: &Numbers<'_>) -> Option<Finding> {
                 scale,
                 [earlier, later].map(|op| (op, scales[&scale][&op])),
             ));
+            evidence = evidence.max(scale.evidence());
             named.push(std::mem::replace(&mut earlier, later));
         }
     }
@@ -74,7 +108,7 @@ pub(super) fn find(numbers: &Numbers<'_>) -> Option<Finding> {
         "each of these comes before the next, in a circle: {}",
         steps.join("; ")
     );
-    Some(Finding::new(None, sentence, named))
+    Some(((promise.broken)(evidence), Finding::new(None, sentence, named)))
 }
 
 /// On the scale of its key, who saw a number stands at twice that, and who made it just below.
@@ -93,6 +127,8 @@ fn scales<'n>(numbers: &'n Numbers<'_>) -> Scales<'n> {
     for (by, key, number, at) in made.chain(seen) {
         scales.entry(Scale::Key(key)).or_default().insert(by, point(at));
         let operation = numbers.history.operation(by);
+        let own = scales.entry(Scale::Process(operation.process())).or_default();
+        own.insert(by, point(by.0.into()));
         let time = scales
             .entry(Scale::Time)
             .or_default()
@@ -153,6 +189,7 @@ fn say(numbers: &Numbers<'_>, scale: Scale<'_>, pair: [(OpId, Extent); 2]) -> St
         Scale::Time => {
             format!("T{one} had completed before the increments that T{other} shows had all been asked for")
         }
+        Scale::Process(ProcessId(process)) => format!("process {process} did T{one} and then T{other}"),
         Scale::Revisions => format!("T{one} was made at revision {end} and T{other} at {begin}"),
         Scale::Key(key) => {
             let did = |at: i64| match at % 2 {
