@@ -8,7 +8,7 @@ use checker::history::Nanos;
 
 use super::escape::{Escaped, script_json, shortened};
 use super::scale::{LogScale, TimeScale, clock, count, duration, ticks, time_ticks};
-use super::series::{Counts, Series};
+use super::series::{Counts, Series, Timed};
 use super::{FaultSpan, NodeState, Outcome, Role};
 
 const WIDTH: f64 = 1080.0;
@@ -17,6 +17,8 @@ const RIGHT: f64 = WIDTH - 14.0;
 const ROW: f64 = 17.0;
 const RATE: f64 = 150.0;
 const LATENCY: f64 = 170.0;
+/// Room for the heading of a panel of latencies.
+const BETWEEN: f64 = 34.0;
 /// Advance of a character of the small labels.
 const CHARACTER: f64 = 6.2;
 /// The names of the drawn latencies, in the order of [`super::series::Bucket::latency`].
@@ -28,6 +30,8 @@ pub(super) struct Overview<'a> {
     pub(super) node_states: &'a [NodeState],
     /// When the operations that prove a violation were invoked, and when the last of them completed.
     pub(super) violation: Vec<Nanos>,
+    /// Whose latencies are drawn: a panel each.
+    pub(super) timed: &'a [Timed],
     /// What is drawn, in a word: the first is `overview`.
     pub(super) class: &'static str,
 }
@@ -56,8 +60,8 @@ fn drawn(series: &Series, what: &Overview<'_>, keys: &[Key]) -> String {
     nodes.dedup();
     let node_top = 6.0 + ROW * fault_rows as f64 + 6.0;
     let rate_top = node_top + ROW * nodes.len() as f64 + 16.0;
-    let latency_top = rate_top + RATE + 34.0;
-    let bottom = latency_top + LATENCY;
+    let below = |panels: usize| rate_top + RATE + (BETWEEN + LATENCY) * panels as f64;
+    let bottom = below(what.timed.len());
     let lines = places(keys);
     let rows_of_keys = lines.last().map_or(0, |(row, _)| row + 1);
     let height = bottom + 24.0 + ROW * rows_of_keys as f64;
@@ -70,7 +74,9 @@ fn drawn(series: &Series, what: &Overview<'_>, keys: &[Key]) -> String {
     draw_faults(&mut svg, what.faults, &rows, &time, bottom);
     draw_node_states(&mut svg, what.node_states, &nodes, &time, node_top);
     draw_rate(&mut svg, series, &time, rate_top);
-    draw_latency(&mut svg, series, &time, latency_top);
+    for (above, timed) in what.timed.iter().enumerate() {
+        draw_latency(&mut svg, series, *timed, &time, below(above) + BETWEEN);
+    }
     draw_violation(&mut svg, &what.violation, &time, rate_top, bottom);
     draw_keys(&mut svg, keys, &lines, bottom + 24.0);
     let _ = writeln!(
@@ -87,7 +93,7 @@ pub(super) fn data(series: &Series, faults: &[FaultSpan]) -> String {
         .iter()
         .map(|bucket| {
             let counts = bucket.counts.each().map(|(_, n)| n);
-            serde_json::json!([counts, bucket.latency])
+            serde_json::json!([counts, bucket.latency(Timed::Answers)])
         })
         .collect();
     let faults: Vec<serde_json::Value> = faults
@@ -274,7 +280,10 @@ fn keys(series: &Series, what: &Overview<'_>) -> Vec<Key> {
         mark: square(&format!("area {}", outcome.word())),
         name: outcome.word(),
     });
-    let answered = series.buckets.iter().any(|bucket| bucket.latency.is_some());
+    let answered = series
+        .buckets
+        .iter()
+        .any(|bucket| bucket.latency(Timed::Answers).is_some());
     let latencies = LATENCIES
         .into_iter()
         .filter(|_| answered)
@@ -440,15 +449,19 @@ fn draw_silence(svg: &mut String, series: &Series, time: &TimeScale, bottom: f64
 }
 
 /// A line a percentile, broken where nothing was asked.
-fn draw_latency(svg: &mut String, series: &Series, time: &TimeScale, top: f64) {
+fn draw_latency(svg: &mut String, series: &Series, timed: Timed, time: &TimeScale, top: f64) {
     let bottom = top + LATENCY;
-    let all = series.buckets.iter().filter_map(|bucket| bucket.latency);
+    let all = series.buckets.iter().filter_map(|bucket| bucket.latency(timed));
     let lowest = all.clone().map(|l| l[0]).min();
     let highest = all.map(|l| l[3]).max();
+    let whose = match timed {
+        Timed::Answers => "ok and mismatch",
+        Timed::Only(outcome) => outcome.word(),
+    };
     heading(
         svg,
         top,
-        "latency of ok and mismatch, by when they were asked, logarithmic",
+        &format!("latency of {whose}, by when they were asked, logarithmic"),
     );
     let (Some(lowest), Some(highest)) = (lowest, highest) else {
         let _ = writeln!(
@@ -468,7 +481,7 @@ fn draw_latency(svg: &mut String, series: &Series, time: &TimeScale, top: f64) {
         let mut path = String::new();
         let mut pen_down = false;
         for (at, bucket) in series.buckets.iter().enumerate() {
-            match bucket.latency {
+            match bucket.latency(timed) {
                 Some(latency) => {
                     let command = if pen_down { 'L' } else { 'M' };
                     // A point on its own is a line of no length with round ends.

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::charts::{self, Overview};
 use super::escape::{Escaped, shortened};
-use super::series::Series;
+use super::series::{Series, Timed};
 use super::{ReportInput, RunOutcome, proof, sections, verdict};
 
 /// How every page of ours looks.
@@ -82,23 +82,28 @@ fn overview<'a>(input: &ReportInput<'a>, proof: &[proof::ProofOperation]) -> Ove
         faults: &input.run.faults,
         node_states: &input.run.node_states,
         violation: proof::moments(proof),
+        timed: &[Timed::Answers],
         class: "overview",
     }
 }
 
-/// The same for each kind of operation by itself, folded: a mean of reads and writes hides either.
+/// The same for each kind of operation by itself, folded, with latencies by outcome: a mean of reads and writes hides
+/// either, and so does one of answers and refusals.
 fn by_operation(page: &mut String, input: &ReportInput<'_>, series: &Series, overview: &Overview<'_>) {
-    if series.by_f.len() < 2 {
+    if series.by_f.is_empty() {
         return;
     }
-    let alone = Overview {
-        node_states: &[],
-        violation: overview.violation.clone(),
-        class: "by-operation",
-        ..*overview
-    };
-    page.push_str("<h3>By operation</h3>\n");
-    for f in series.by_f.keys().take(OPERATIONS_SHOWN) {
+    page.push_str("<h3>By operation and outcome</h3>\n");
+    for (f, group) in series.by_f.iter().take(OPERATIONS_SHOWN) {
+        let outcomes = group.counts.each().into_iter().filter(|(_, number)| *number > 0);
+        let timed: Vec<Timed> = outcomes.map(|(outcome, _)| Timed::Only(outcome)).collect();
+        let alone = Overview {
+            faults: overview.faults,
+            node_states: &[],
+            violation: overview.violation.clone(),
+            timed: &timed,
+            class: "by-operation",
+        };
         let _ = writeln!(
             page,
             "<details><summary><span class=\"mono\">{}</span></summary>\n<div class=\"drawing\">\n{}</div></details>",

@@ -43,7 +43,16 @@ pub(super) struct Bucket {
     /// By when they completed.
     pub(super) counts: Counts,
     /// p50, p95, p99 and the highest latency in nanoseconds, of operations that started here.
-    pub(super) latency: Option<[u64; 4]>,
+    latencies: BTreeMap<Timed, [u64; 4]>,
+}
+
+/// Whose latency is meant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Timed {
+    /// Of `ok` and mismatch together. A quick refusal, or how long a client waits before it gives up, would distort it.
+    Answers,
+    /// Of those that ended so.
+    Only(Outcome),
 }
 
 /// A run in numbers.
@@ -122,6 +131,13 @@ impl Counts {
     }
 }
 
+impl Bucket {
+    /// p50, p95, p99 and the highest, in nanoseconds; `None` where no such operation started here.
+    pub(super) fn latency(&self, timed: Timed) -> Option<[u64; 4]> {
+        self.latencies.get(&timed).copied()
+    }
+}
+
 impl Default for Group {
     fn default() -> Self {
         Self {
@@ -134,7 +150,7 @@ impl Default for Group {
 impl Group {
     fn add(&mut self, sample: &Sample<'_>) {
         self.counts.add(sample.outcome);
-        if let Some(latency) = sample.latency_us() {
+        if let Some(latency) = sample.latency_us(Timed::Answers) {
             self.latency.saturating_record(latency);
         }
     }
@@ -146,15 +162,14 @@ impl Group {
 }
 
 impl Sample<'_> {
-    fn latency_us(&self) -> Option<u64> {
-        match self.outcome {
-            Outcome::Ok | Outcome::Mismatch => {
-                let taken = self.completed?.saturating_sub(self.started);
-                Some((taken / 1000).clamp(1, LONGEST_US))
-            }
-            // How long a client waits before it gives up says nothing about the store.
-            Outcome::Fail | Outcome::Unknown => None,
-        }
+    /// How long it took, if it is one of those and has ended.
+    fn latency_us(&self, timed: Timed) -> Option<u64> {
+        let counts = match timed {
+            Timed::Answers => matches!(self.outcome, Outcome::Ok | Outcome::Mismatch),
+            Timed::Only(outcome) => self.outcome == outcome,
+        };
+        let taken = self.completed.filter(|_| counts)?.saturating_sub(self.started);
+        Some((taken / 1000).clamp(1, LONGEST_US))
     }
 }
 
@@ -171,7 +186,7 @@ impl Series {
         let buckets = (number as u64 / ENOUGH).clamp(FEWEST_BUCKETS, MOST_BUCKETS);
         let width = (round_step(end as f64 / buckets as f64) as u64).max(1);
         let mut buckets = vec![Bucket::default(); end.div_ceil(width) as usize];
-        let mut latencies: Vec<Option<Histogram<u32>>> = vec![None; buckets.len()];
+        let mut latencies: Vec<BTreeMap<Timed, Histogram<u32>>> = vec![BTreeMap::new(); buckets.len()];
         let bucket_of = |time: u64| ((time / width) as usize).min((end.div_ceil(width) - 1) as usize);
         let mut series = Self {
             end,
@@ -197,10 +212,11 @@ impl Series {
             buckets[bucket_of(sample.completed.unwrap_or(end))]
                 .counts
                 .add(sample.outcome);
-            if let Some(latency) = sample.latency_us() {
-                latencies[bucket_of(sample.started)]
-                    .get_or_insert_with(histogram)
-                    .saturating_record(latency);
+            for timed in [Timed::Answers, Timed::Only(sample.outcome)] {
+                if let Some(latency) = sample.latency_us(timed) {
+                    let latencies = latencies[bucket_of(sample.started)].entry(timed);
+                    latencies.or_insert_with(histogram).saturating_record(latency);
+                }
             }
             if let (Outcome::Ok, Some(at), true) = (sample.outcome, sample.completed, in_load) {
                 answers.push(at);
@@ -209,9 +225,14 @@ impl Series {
                 count_error(&mut errors, &sample);
             }
         }
-        for (bucket, latency) in buckets.iter_mut().zip(latencies) {
-            bucket.latency =
-                latency.map(|l| [0.5, 0.95, 0.99, 1.0].map(|share| l.value_at_quantile(share) * 1000));
+        let percentiles = |(timed, all): (Timed, Histogram<u32>)| {
+            (
+                timed,
+                [0.5, 0.95, 0.99, 1.0].map(|share| all.value_at_quantile(share) * 1000),
+            )
+        };
+        for (bucket, latencies) in buckets.iter_mut().zip(latencies) {
+            bucket.latencies = latencies.into_iter().map(percentiles).collect();
         }
         series.buckets = buckets;
         series.errors = by_frequency(errors);
@@ -367,12 +388,29 @@ mod tests {
         let slow = sample(100 * MS, 900 * MS, Outcome::Ok);
         let series = Series::of([slow].into_iter(), 1, 1000 * MS, 1000 * MS);
         let at = |time: u64| &series.buckets[(time / series.width) as usize];
-        let [p50, _, _, highest] = at(100 * MS).latency.expect("one sample");
+        let [p50, _, _, highest] = at(100 * MS).latency(Timed::Answers).expect("one sample");
         for value in [p50, highest] {
             assert!(value.abs_diff(800 * MS) < 8 * MS, "{value}");
         }
         assert_eq!(at(100 * MS).counts.total(), 0);
         assert_eq!(at(900 * MS).counts.ok, 1);
+    }
+
+    #[test]
+    fn each_outcome_has_latencies_of_its_own() {
+        let taken = [
+            (Outcome::Ok, 4),
+            (Outcome::Mismatch, 8),
+            (Outcome::Fail, 1),
+            (Outcome::Unknown, 900),
+        ];
+        let samples = taken.map(|(outcome, ms)| sample(0, ms * MS, outcome));
+        let series = Series::of(samples.into_iter(), samples.len(), 1000 * MS, 1000 * MS);
+        let apart = taken.map(|(outcome, ms)| (Timed::Only(outcome), ms));
+        for (timed, ms) in apart.into_iter().chain([(Timed::Answers, 8)]) {
+            let [.., highest] = series.buckets[0].latency(timed).expect("a sample");
+            assert!(highest.abs_diff(ms * MS) <= ms * MS / 100, "{timed:?}: {highest}");
+        }
     }
 
     #[test]

@@ -294,8 +294,16 @@ fn each_kind_of_operation_is_drawn_by_itself_and_the_whole_is_a_file() {
             "{drawing:.300}"
         );
     }
-    // What they count is what all of them count.
     let series = sample.input().series();
+    assert!(series.all.counts.fail > 0 && series.all.counts.unknown > 0);
+    for (kind, group) in kinds.iter().zip(series.by_f.values()) {
+        let drawing = between(kind, "<svg class=\"by-operation\"", "</svg>");
+        for (outcome, number) in group.counts.each() {
+            let heading = format!("latency of {}, ", outcome.word());
+            assert_eq!(drawing.contains(&heading), number > 0, "{heading}");
+        }
+    }
+    // What they count is what all of them count.
     let apart = series.by_f.keys().map(|f| sample.input().series_of(f, &series));
     assert_eq!(
         apart.map(|one| one.all.counts.ok).sum::<u64>(),
@@ -465,4 +473,39 @@ fn a_fault_is_drawn_where_it_was() {
     for (drawn, expected) in drawn.iter().zip(expected) {
         assert!((drawn - expected).abs() < 0.1, "{drawn} instead of {expected}");
     }
+}
+
+#[test]
+fn who_led_when_and_what_nodes_said_around_the_violation_is_shown() {
+    let page = html(&samples::invalid(6000).input());
+    let drawing = between(&page, "<svg class=\"overview\"", "</svg>");
+    for state in [
+        "n1 leader term 7",
+        "n1 silent term 7",
+        "n2 leader term 8",
+        "n2 follower term 9",
+    ] {
+        assert!(drawing.contains(&format!("<title>{state}</title>")), "{state}");
+    }
+    let around = between(&page, "<details open><summary><b>n3</b>", "</pre>");
+    assert!(
+        around.contains("Around the violation") && around.contains("served locally"),
+        "{around}"
+    );
+}
+
+#[test]
+fn a_store_is_charged_from_when_an_operation_was_due() {
+    let text = br#"{"ordeal":1,"model":"register"}
+{"index":0,"time":900000000,"intended":1000000,"process":0,"type":"invoke","f":"set","value":1}
+{"index":1,"time":901000000,"process":0,"type":"ok","f":"set","value":1}
+"#;
+    let history = History::read(text, None, &Default::default()).expect("a history");
+    let sample = samples::unknown();
+    let input = ReportInput {
+        history: &history,
+        ..sample.input()
+    };
+    let highest = super::figures(&input).all.max_ms.expect("a latency");
+    assert!((highest - 900.0).abs() < 9.0, "{highest} ms");
 }
