@@ -70,8 +70,12 @@ rules = [{{ outcome = "ok", status = "200", contains = "done" }}]
     path
 }
 
-/// A short run of one node without faults.
+/// A short run of registers at one node without faults.
 fn short_run(dir: &Path, system: &Path) -> (Option<i32>, String, String) {
+    short_run_of("register", dir, system)
+}
+
+fn short_run_of(workload: &str, dir: &Path, system: &Path) -> (Option<i32>, String, String) {
     let output = workloads(dir)
         .args([
             "run",
@@ -80,7 +84,7 @@ fn short_run(dir: &Path, system: &Path) -> (Option<i32>, String, String) {
             "--nemesis",
             "none",
             "--workload",
-            "register",
+            workload,
             "--time-limit",
             "2s",
         ])
@@ -143,6 +147,68 @@ fn a_store_that_grows_until_it_is_killed_is_no_evidence() {
         out.contains("n1 was ended by SIGKILL, and not by us: was it out of memory?"),
         "{out}"
     );
+}
+
+#[test]
+fn a_store_that_appends_to_lists_is_judged_by_their_pieces() {
+    for (place, code) in [("len(pieces)", 0), ("0", 1)] {
+        let dir = folder();
+        let lists = format!(
+            "import json, urllib.parse
+def answer(handler, path):
+    _, f, key, *value = path.split('/')
+    with state.setdefault('lock', threading.Lock()):
+        pieces = state.setdefault(key, [])
+        if f == 'get':
+            return 200, json.dumps({{'value': pieces}}).encode()
+        pieces.insert({place}, urllib.parse.unquote(value[0]))
+        return 200, b'done'"
+        );
+        let system = python(dir.path(), "true", &lists);
+        let file = fs::read_to_string(&system).expect("read");
+        fs::write(&system, file.replace("[operation.set]", "[operation.append]")).expect("written");
+        let (exit, out, errors) = short_run_of("append", dir.path(), &system);
+        assert_eq!(exit, Some(code), "inserted at {place}: {out}{errors}");
+    }
+}
+
+#[test]
+fn nodes_get_their_files_and_variables_and_are_asked_to_stop_whatever_they_speak() {
+    let maelstrom = format!("python3 {ROOT}/workloads/examples/maelstrom/node.py --bug none");
+    for (driver, node) in [
+        ("stdin-json", maelstrom.as_str()),
+        ("http", "python3 -m http.server 8000"),
+    ] {
+        let dir = folder();
+        let over_http = r#"port = 8000
+[ready]
+path = "/"
+[operation.get]
+path = "/"
+rules = [{ outcome = "ok", status = "200", missing = true }]
+[operation.set]
+path = "/"
+rules = []"#;
+        let rest = if driver == "http" { over_http } else { "" };
+        let text = format!(
+            r#"name = "furnished"
+driver = "{driver}"
+[node]
+program = "sh"
+command = ["sh", "-c", "echo $GREETING | cat - conf >{{data}}/seen; exec {node}"]
+env = {{ GREETING = "hello {{node}}" }}
+files = {{ conf = "one of {{nodes}}" }}
+stop = ["sh", "-c", "cat {{data}}/seen >&2; exit 7"]
+{rest}
+"#
+        );
+        let system = dir.path().join("furnished.toml");
+        fs::write(&system, text).expect("written");
+        let (_, out, errors) = short_run(dir.path(), &system);
+        for said in ["hello n1\none of 1", "[node] stop", "exit status: 7"] {
+            assert!(errors.contains(said), "{driver}: {said:?}: {out}{errors}");
+        }
+    }
 }
 
 #[test]

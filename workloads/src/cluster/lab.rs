@@ -89,17 +89,13 @@ impl Cluster {
             }
         });
         let members = members.collect();
-        let stops = match &plan.system.node.stop {
-            Some(words) => stops(plan, &ids, words)?,
-            None => Vec::new(),
-        };
         let backend = Box::new(lab.backend());
         let parts = super::Parts {
             kind: Kind::Lab(lab),
             backend,
             backend_kind: BackendKind::Lab,
             members,
-            stops,
+            stops: stops(plan, &ids)?,
             seed: plan.seed,
             owner: plan.owner,
         };
@@ -109,17 +105,7 @@ impl Cluster {
 
 fn spec(plan: &LabPlan<'_>, ids: &[NodeId], place: usize, id: &NodeId) -> Result<NodeSpec> {
     let node = &plan.system.node;
-    let dir = plan
-        .dir
-        .node(id.as_str())
-        .with_context(|| format!("the folder of node {id}"))?;
-    let bound = bindings(plan, ids, place, id, &dir);
-    for (name, text) in &node.files {
-        let path = dir.join(name);
-        std::fs::write(&path, text.fill(&bound))
-            .with_context(|| format!("cannot write {} of node {id}", path.display()))?;
-    }
-    std::fs::create_dir_all(dir.join(DATA)).with_context(|| format!("the data folder of node {id}"))?;
+    let (dir, bound) = furnish(plan, ids, place, id)?;
     let mut words = node.command.iter().map(|word| OsString::from(word.fill(&bound)));
     let program = PathBuf::from(words.next().expect("a checked system file names a program"));
     let program = binary::find(&program, plan.system.here.as_deref())?;
@@ -149,8 +135,32 @@ fn spec(plan: &LabPlan<'_>, ids: &[NodeId], place: usize, id: &NodeId) -> Result
     })
 }
 
-/// The command that asks each node to stop.
-fn stops(plan: &LabPlan<'_>, ids: &[NodeId], words: &[Template]) -> Result<Vec<Vec<String>>> {
+/// Makes a node's folder, with its files and the folder of its data; says where it is, and what placeholders stand for.
+pub(super) fn furnish<'a>(
+    plan: &'a LabPlan<'_>,
+    ids: &[NodeId],
+    place: usize,
+    id: &NodeId,
+) -> Result<(PathBuf, Bindings<'a>)> {
+    let dir = plan
+        .dir
+        .node(id.as_str())
+        .with_context(|| format!("the folder of node {id}"))?;
+    let bound = bindings(plan, ids, place, id, &dir);
+    for (name, text) in &plan.system.node.files {
+        let path = dir.join(name);
+        std::fs::write(&path, text.fill(&bound))
+            .with_context(|| format!("cannot write {} of node {id}", path.display()))?;
+    }
+    std::fs::create_dir_all(dir.join(DATA)).with_context(|| format!("the data folder of node {id}"))?;
+    Ok((dir, bound))
+}
+
+/// The command that asks each node to stop, where the system has one.
+pub(super) fn stops(plan: &LabPlan<'_>, ids: &[NodeId]) -> Result<Vec<Vec<String>>> {
+    let Some(words) = &plan.system.node.stop else {
+        return Ok(Vec::new());
+    };
     let each = ids.iter().enumerate().map(|(place, id)| {
         let dir = plan.dir.node(id.as_str())?;
         let bound = bindings(plan, ids, place, id, &dir);
@@ -160,7 +170,7 @@ fn stops(plan: &LabPlan<'_>, ids: &[NodeId], words: &[Template]) -> Result<Vec<V
 }
 
 /// What the placeholders of a node's texts stand for.
-pub(super) fn bindings<'a>(
+fn bindings<'a>(
     plan: &'a LabPlan<'_>,
     ids: &[NodeId],
     place: usize,

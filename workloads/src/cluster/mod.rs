@@ -11,6 +11,7 @@ mod stdin_json;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -360,27 +361,40 @@ impl Drop for Cluster {
     }
 }
 
-/// Runs the commands that ask nodes to stop, all at once, for a while. What they leave is killed.
+/// Runs the commands that ask nodes to stop, all at once, for a while. What they leave is killed; one that fails is named,
+/// after its own words.
 fn ask_to_stop(stops: &[Vec<String>]) {
-    let asked = stops.iter().map(|words| {
-        let child = std::process::Command::new(&words[0])
+    let start = |words: &Vec<String>| {
+        Command::new(&words[0])
             .args(&words[1..])
-            .stdin(std::process::Stdio::null())
-            .stdout(std::process::Stdio::null())
-            .stderr(std::process::Stdio::null())
-            .spawn();
-        child.inspect_err(|error| tracing::warn!("[node] stop: {}: {error}", words[0]))
-    });
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .spawn()
+    };
+    let asked: Vec<_> = stops.iter().map(start).collect();
     let deadline = Instant::now() + STOPPING;
-    let asked: Vec<_> = asked.collect();
-    for mut child in asked.into_iter().flatten() {
-        while !matches!(child.try_wait(), Ok(Some(_)) | Err(_)) {
-            if Instant::now() > deadline {
-                let _ = child.kill();
-            }
-            std::thread::sleep(READY_EVERY);
-        }
+    for (words, child) in stops.iter().zip(asked) {
+        let how = match child.and_then(|child| ended(child, deadline)) {
+            Ok(Some(status)) if status.success() => continue,
+            Ok(Some(status)) => status.to_string(),
+            Ok(None) => format!("not done within {STOPPING:?}"),
+            Err(error) => error.to_string(),
+        };
+        tracing::warn!("[node] stop: `{}`: {how}; the node is killed", words.join(" "));
     }
+}
+
+/// How a command ended by the deadline; none where it had to be killed.
+fn ended(mut child: Child, deadline: Instant) -> std::io::Result<Option<ExitStatus>> {
+    while Instant::now() < deadline && child.try_wait()?.is_none() {
+        std::thread::sleep(READY_EVERY);
+    }
+    let status = child.try_wait()?;
+    if status.is_none() {
+        child.kill()?;
+        child.wait()?;
+    }
+    Ok(status)
 }
 
 /// Groups of replicas that differ although they stand at the same applied index.

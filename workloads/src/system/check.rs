@@ -174,6 +174,10 @@ fn check_node(system: &System, params: &[&str]) -> Result<(), Problem> {
     if let Some(program) = &node.program {
         known("node", program, &[&["here"], params])?;
     }
+    if node.stop.as_ref().is_some_and(Vec::is_empty) {
+        let message = "`stop` must name a program; without the field nodes are killed";
+        return Err(Problem::new("node", "stop", message));
+    }
     let texts = node
         .command
         .iter()

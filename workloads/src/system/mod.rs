@@ -428,6 +428,12 @@ mod tests {
     }
 
     #[test]
+    fn a_stop_without_a_program_is_refused() {
+        let said = problem("port = 8000", "port = 8000\nstop = []");
+        assert!(said.contains("`stop` must name a program"), "{said}");
+    }
+
+    #[test]
     fn the_shipped_files_and_their_variants_are_valid() {
         for system in System::shipped() {
             assert!(shipped::NAMES.contains(&system.name.as_str()));

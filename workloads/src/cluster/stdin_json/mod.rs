@@ -22,7 +22,7 @@ use serde_json::{Value as Json, json};
 
 pub(crate) use network::Network;
 
-use super::lab::{DATA, LabPlan, bindings};
+use super::lab::{LabPlan, furnish, stops};
 use super::{Cluster, Kind, Member, Parts};
 use backend::StdinJsonBackend;
 use process::Process;
@@ -74,9 +74,7 @@ impl Cluster {
         let mut processes = Vec::new();
         let mut members = Vec::new();
         for (place, id) in ids.iter().enumerate() {
-            let dir = plan.dir.node(id.as_str())?;
-            std::fs::create_dir_all(dir.join(DATA))?;
-            let bound = bindings(plan, &ids, place, id, &dir);
+            let (dir, bound) = furnish(plan, &ids, place, id)?;
             let log = dir.join("node.log");
             let words = plan
                 .system
@@ -106,6 +104,7 @@ impl Cluster {
                 log: Some(log),
             });
         }
+        let stops = stops(plan, &ids)?;
         let processes = Arc::new(processes);
         for process in processes.iter() {
             process.start()?;
@@ -121,7 +120,7 @@ impl Cluster {
             backend: Box::new(backend),
             backend_kind: nemesis::cluster_file::BackendKind::Lab,
             members,
-            stops: Vec::new(),
+            stops,
             seed: plan.seed,
             owner: plan.owner,
         };
