@@ -148,6 +148,19 @@ pub fn find(program: &Path, beside: Option<&Path>) -> Result<PathBuf> {
     })
 }
 
+/// Name and version of the system's first package, as Debian has it installed. A program such as `java` does not tell which
+/// store it runs.
+#[must_use]
+pub fn installed_package(system: &System) -> Option<String> {
+    let output = Command::new("dpkg-query")
+        .args(["--show", "--showformat=${db:Status-Status} ${Package} ${Version}"])
+        .arg(system.packages.first()?)
+        .output()
+        .ok()?;
+    let said = String::from_utf8_lossy(&output.stdout);
+    said.strip_prefix("installed ").map(str::to_owned)
+}
+
 /// SHA-256 of a file, in hexadecimal.
 ///
 /// # Errors

@@ -10,7 +10,6 @@ mod table;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -18,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 pub use table::{ROWS, Row, Verdict};
 
-use crate::binary::{Binary, sha256};
+use crate::binary::{Binary, installed_package, sha256};
 use crate::campaign::{self, Attempts, forget};
 use crate::cli::ControlsArgs;
 use crate::store::write_whole;
@@ -246,7 +245,7 @@ fn carry_out(
         runner: runner.to_owned(),
     };
     match Binary::provide(&system, None) {
-        Ok(binary) => found.version = version(&system, &binary),
+        Ok(binary) => found.version = installed_package(&system).unwrap_or(binary.version),
         Err(error) => {
             found.verdict = Outcome::Missing(format!("{error}"));
             return Ok(Some(found));
@@ -299,21 +298,6 @@ fn date(found: &mut Found) -> Result<()> {
     found.since_fault_s = violation["since_fault_s"].as_f64();
     found.fault = violation["fault"].as_str().map(str::to_owned);
     Ok(())
-}
-
-/// What Debian calls the installed version, else what the program says.
-fn version(system: &System, binary: &Binary) -> String {
-    let asked = system.packages.first().and_then(|package| {
-        let output = Command::new("dpkg-query")
-            .args(["--show", "--showformat=${Package} ${Version}", package])
-            .output()
-            .ok()?;
-        output.status.success().then_some(output.stdout)
-    });
-    asked.map_or_else(
-        || binary.version.clone(),
-        |text| String::from_utf8_lossy(&text).into_owned(),
-    )
 }
 
 fn when(found: &Found) -> String {

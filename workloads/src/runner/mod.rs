@@ -32,7 +32,7 @@ use tokio::sync::watch;
 
 pub use conclude::{analyze, last_line};
 
-use crate::binary::Binary;
+use crate::binary::{Binary, installed_package};
 use crate::cli::ClusterKind;
 use crate::client::Client;
 use crate::cluster::{self, Cluster, LabPlan};
@@ -419,6 +419,7 @@ impl Run<'_> {
         }
         let mut versions = vec![("ordeal", env!("CARGO_PKG_VERSION").to_owned())];
         versions.extend(self.subject.versions());
+        versions.extend(installed_package(&config.system).map(|package| ("installed package", package)));
         versions.push(("kernel", conclude::kernel()));
         versions.push((
             "processors",
