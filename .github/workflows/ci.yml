@@ -44,6 +44,14 @@ jobs:
           path: ${{ runner.temp }}/runs
           if-no-files-found: warn
           retention-days: 14
+      - name: The pages as the browser showed them
+        if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: screenshots
+          path: target/debug/*-samples/**/*.png
+          if-no-files-found: warn
+          retention-days: 14
 
   action:
     # The action that others use, on ourselves: builds, runs, annotates, keeps.

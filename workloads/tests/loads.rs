@@ -1,5 +1,6 @@
 //! Workloads that need more of a store than a register does, on a live cluster: each is valid, and is evidence.
 
+mod etcd;
 mod program;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -343,19 +344,9 @@ fn what_is_not_atomic_and_what_is_stale_ends_the_run_of_whoever_looks_for_it() {
     }
 }
 
-/// Whether etcd is installed; says that a test is skipped where it is not.
-fn has_etcd() -> bool {
-    let paths = std::env::var_os("PATH").unwrap_or_default();
-    let there = std::env::split_paths(&paths).any(|path| path.join("etcd").is_file());
-    if !there {
-        eprintln!("SKIPPED: etcd is not installed");
-    }
-    there
-}
-
 #[test]
 fn transactions_of_etcd_are_spoken_in_its_own_way() {
-    if !has_etcd() {
+    if !etcd::is_installed() {
         return;
     }
     let dir = program::folder();
@@ -376,8 +367,29 @@ fn transactions_of_etcd_are_spoken_in_its_own_way() {
 }
 
 #[test]
+fn a_cas_in_two_steps_sends_what_the_first_found() {
+    if !etcd::is_installed() {
+        return;
+    }
+    let dir = program::folder();
+    let more = [
+        "--system",
+        "etcd:two-step-cas",
+        "--nemesis",
+        "none",
+        "--rate",
+        "150",
+        "--time-limit",
+        "4s",
+    ];
+    let results = run(dir.path(), "cas-register", &more, 0);
+    let swapped = results["figures"]["by_f"]["cas"]["ok"].as_u64();
+    assert!(swapped >= Some(10), "{results}");
+}
+
+#[test]
 fn etcd_tells_its_changes_through_its_gateway() {
-    if !has_etcd() {
+    if !etcd::is_installed() {
         return;
     }
     let dir = tempfile::tempdir().expect("a folder");

@@ -1,5 +1,6 @@
 //! Many runs out of one: soak, matrix and reduction on real clusters, interrupted and gone on with.
 
+mod etcd;
 mod leftovers;
 mod patience;
 mod program;
@@ -195,9 +196,7 @@ fn ctrl_c_ends_whatever_makes_runs_and_leaves_nothing_of_it() {
         ),
     ];
     for (name, args, expected) in cases {
-        let paths = std::env::var_os("PATH").unwrap_or_default();
-        if name == "controls" && !std::env::split_paths(&paths).any(|path| path.join("etcd").is_file()) {
-            eprintln!("SKIPPED: controls, since etcd is not installed");
+        if name == "controls" && !etcd::is_installed() {
             continue;
         }
         let dir = folder();
