@@ -271,7 +271,10 @@ fn the_catalogue_of_workloads_is_the_codes() {
     let expected: BTreeSet<String> = WORKLOADS
         .iter()
         .map(|workload| {
-            let needs: Vec<String> = workload.needs.iter().map(|f| format!("`{f}`")).collect();
+            let requests = ["[requests.add]", "[requests.remove]"];
+            let requests = requests.iter().filter(|_| workload.is_about_members());
+            let needs = workload.needs.iter().chain(requests);
+            let needs: Vec<String> = needs.map(|f| format!("`{f}`")).collect();
             format!(
                 "| `{}` | {} | {} | {} | {} |",
                 workload.name,
