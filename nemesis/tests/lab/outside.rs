@@ -148,8 +148,11 @@ impl Scene {
 
     fn start(&self, scenario: &str) -> Child {
         let (key, value) = self.mark.split_once('=').expect("a variable");
-        let mut command = Command::new(std::env::current_exe().expect("this program"));
+        // Whoever starts the tests in the background may have Ctrl-C ignored, and children inherit that.
+        let mut command = Command::new("env");
         command
+            .arg("--default-signal=INT")
+            .arg(std::env::current_exe().expect("this program"))
             .args(["scenario", scenario])
             .arg(self.folder.path())
             .env(key, value);
