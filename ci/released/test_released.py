@@ -1,0 +1,213 @@
+#!/usr/bin/env python3
+"""Holds the programs on PATH to what was released: flags, routes, JSON fields and stored data.
+
+docs/compatibility.md states the promises. The Rust API is checked by compiling api/.
+"""
+
+import csv
+import json
+import re
+import socket
+import subprocess
+import tarfile
+import tempfile
+import time
+import unittest
+import urllib.error
+import urllib.parse
+import urllib.request
+from collections import defaultdict
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+TIMEOUT = 60
+# No proxy from the environment stands between the tests and their nodes.
+OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+def rows(name):
+    with open(HERE / name, newline="") as file:
+        return list(csv.DictReader(file, delimiter="\t"))
+
+
+def run(*command):
+    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT)
+
+
+def request(port, method, path, body=None, headers=None):
+    """The response, whatever its status. The caller closes it."""
+    data = None if body is None else json.dumps(body).encode()
+    try:
+        return OPENER.open(
+            urllib.request.Request(f"http://127.0.0.1:{port}{path}", data, headers or {}, method=method),
+            timeout=TIMEOUT,
+        )
+    except urllib.error.HTTPError as response:
+        return response
+
+
+def free_ports(count):
+    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
+    ports = [each.getsockname()[1] for each in sockets]
+    for each in sockets:
+        each.close()
+    return ports
+
+
+def fields(value, prefix=""):
+    """The path of every field in a JSON value."""
+    if isinstance(value, list):
+        return {path for element in value for path in fields(element, f"{prefix}[]")}
+    if isinstance(value, dict):
+        named = {f"{prefix}.{name}": inner for name, inner in value.items()}
+        return set(named).union(*(fields(inner, path) for path, inner in named.items()))
+    return set()
+
+
+class Released(unittest.TestCase):
+    maxDiff = None
+
+    def setUp(self):
+        self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+
+    def unpack(self, name):
+        """Makes a copy of a fixture the test's folder, and returns what it must hold."""
+        with tarfile.open(HERE / "data" / f"{name}.tar.gz") as archive:
+            archive.extraction_filter = getattr(tarfile, "data_filter", None)
+            archive.extractall(self.folder)
+        self.folder /= name
+        return json.loads((self.folder / "expected.json").read_text(encoding="utf-8"))
+
+    def cluster(self, names):
+        """A --cluster argument with free ports, and the client port of each node."""
+        ports = free_ports(2 * len(names))
+        members = [f"{name}=127.0.0.1:{ports[2 * n]}:{ports[2 * n + 1]}" for n, name in enumerate(names)]
+        return ",".join(members), dict(zip(names, ports[::2], strict=True))
+
+    def start(self, cluster, ports, *flags):
+        """Starts the nodes from their directories in the test's folder, and waits until each is ready."""
+        nodes = {}
+        for name in ports:
+            log = self.enterContext(open(self.folder / f"{name}.log", "w"))
+            command = ["kvnode", "--node", name, "--data-dir", self.folder / name, "--cluster", cluster, *flags]
+            nodes[name] = self.enterContext(subprocess.Popen(command, stdout=log, stderr=log))
+            self.addCleanup(nodes[name].kill)
+        deadline = time.monotonic() + TIMEOUT
+        for name, port in ports.items():
+            while not self.is_ready(port):
+                if nodes[name].poll() is not None or time.monotonic() > deadline:
+                    self.fail(f"{name} does not become ready:\n{(self.folder / f'{name}.log').read_text()[-2000:]}")
+                time.sleep(0.05)
+
+    @staticmethod
+    def is_ready(port):
+        try:
+            with request(port, "GET", "/ready") as response:
+                return response.status == 200
+        except OSError:
+            return False
+
+    def answered(self, port, method, path, body=None, headers=None):
+        """Status, body and headers of a request that is safe to repeat, once there is a leader to answer it."""
+        deadline = time.monotonic() + TIMEOUT
+        while True:
+            with request(port, method, path, body, headers) as response:
+                if response.status not in (503, 504) or time.monotonic() > deadline:
+                    return response.status, json.load(response), response.headers
+            time.sleep(0.05)
+
+    def assert_holds(self, ports, expected):
+        for port in ports.values():
+            for stored in expected["repeat"]:
+                key = {"Idempotency-Key": stored["idempotency_key"]}
+                status, body, headers = self.answered(port, "POST", stored["path"], stored["body"], key)
+                self.assertEqual((status, headers["x-ordeal-repeated"]), (stored["status"], "1"), body)
+                promised = {name: value for name, value in stored["answer"].items() if name != "message"}
+                self.assertEqual({name: body.get(name) for name in promised}, promised)
+            entries = self.answered(port, "GET", "/scan?limit=1000")[1]["entries"]
+            found = {entry["key"]: {"value": entry["value"], "version": entry["version"]} for entry in entries}
+            self.assertEqual(found, expected["keys"])
+            for key in expected["absent"]:
+                self.assertEqual(self.answered(port, "GET", "/get?key=" + urllib.parse.quote(key))[0], 404, key)
+
+    def test_every_flag_is_accepted(self):
+        flags = defaultdict(list)
+        for row in rows("flags.tsv"):
+            flags[row["binary"], *row["subcommand"].removeprefix("-").split()].append(row["flag"])
+        self.assertGreater(len(flags), 70)
+        missing = []
+        for command, released in flags.items():
+            usage = run(*command, "--help")
+            self.assertEqual(usage.returncode, 0, f"{' '.join(command)}: {usage.stderr}")
+            listed = re.findall(r"^ {2,6}(?:-\w, )?(--[\w-]+)", usage.stdout, re.MULTILINE)
+            for flag in set(released) - set(listed):
+                # It may live on as an alias that the help does not list.
+                if "unexpected argument" in run(*command, f"{flag}=x", "--help").stderr:
+                    missing.append(" ".join([*command, flag]))
+        self.assertEqual(missing, [])
+
+    def test_every_route_is_served(self):
+        cluster, ports = self.cluster(["n1"])
+        self.start(cluster, ports)
+
+        def is_served(method, path):
+            with request(ports["n1"], method, re.sub(r"{\w+}", "x", path)) as response:
+                return response.status != 405 and (response.status != 404 or b"no_route" not in response.read())
+
+        self.assertFalse(is_served("GET", "/no-such-route") or is_served("PATCH", "/get"))
+        routes = [(row["method"], row["path"]) for row in rows("routes.tsv")]
+        self.assertGreater(len(routes), 25)
+        self.assertEqual([route for route in routes if not is_served(*route)], [])
+
+    def open_data_directories(self, fixture):
+        expected = self.unpack(fixture)
+        cluster, ports = self.cluster([member.split("=")[0] for member in expected["cluster"].split(",")])
+        self.start(cluster, ports)
+        self.assert_holds(ports, expected)
+
+    def test_a_single_node_opens_whole(self):
+        self.open_data_directories("kvnode-single")
+
+    def test_a_cluster_opens_whole(self):
+        self.open_data_directories("kvnode-cluster")
+
+    def test_a_backup_restores_whole(self):
+        expected = self.unpack("kvnode-backup")
+        cluster, ports = self.cluster(["n1"])
+        backups, renamed = (self.folder / "backups").as_uri(), ["--cluster-id", "restored"]
+        restore = ["restore", "--from", backups, "--node", "n1", "--data-dir", self.folder / "n1", "--cluster", cluster]
+        for arguments in (["backup", "verify", backups], [*restore, *renamed]):
+            done = run("kvnode", *arguments)
+            self.assertEqual(done.returncode, 0, done.stderr)
+        self.start(cluster, ports, *renamed)
+        self.assert_holds(ports, expected)
+
+    def check_run_again(self, fixture):
+        expected = self.unpack(fixture)
+        folder = self.folder / "run"
+        stored = json.loads((folder / "results.json").read_text())
+        (folder / "results.json").unlink()
+        checked = run("checker", "check", folder / "history.jsonl")
+        self.assertEqual(checked.returncode, expected["exit_code"], checked.stderr)
+        self.assertEqual(checked.stdout.split()[0], expected["checker_says"])
+        analyzed = run("workloads", "analyze", folder)
+        self.assertEqual(analyzed.returncode, expected["exit_code"], analyzed.stdout + analyzed.stderr)
+        results = json.loads((folder / "results.json").read_text())
+        found = {
+            "valid": results["valid"],
+            "operations": results["analysis"]["operations"],
+            "anomaly": (results["analysis"].get("counterexample") or {}).get("anomaly"),
+            "doubts": results["doubts"],
+        }
+        self.assertEqual(found, {name: expected[name] for name in found})
+        self.assertEqual(sorted(fields(stored) - fields(results)), [], "results.json has lost these fields")
+
+    def test_a_valid_run_stays_valid(self):
+        self.check_run_again("run-valid")
+
+    def test_an_invalid_run_stays_invalid(self):
+        self.check_run_again("run-illegal")
+
+
+if __name__ == "__main__":
+    unittest.main()
