@@ -1,5 +1,4 @@
-//! Five real containers, cut by iptables and killed by the engine. Skipped, and
-//! said so, where there is no Docker engine or no right to enter containers.
+//! Five real containers, cut by iptables and killed by the engine.
 
 #[path = "lab/node.rs"]
 #[allow(
@@ -279,19 +278,9 @@ fn killed_at_any_moment(cluster: &Cluster, folder: &Path) {
 }
 
 #[test]
+#[ignore = "needs Docker and root"]
 fn containers_are_cut_killed_paused_and_healed() {
-    if !Command::new("docker")
-        .arg("version")
-        .output()
-        .is_ok_and(|output| output.status.success())
-    {
-        println!("SKIPPED: no Docker engine here");
-        return;
-    }
-    if let Err(why) = nemesis::doctor::can_cut_containers() {
-        println!("SKIPPED: {why}");
-        return;
-    }
+    nemesis::doctor::can_cut_containers().expect("the right to enter containers");
     let folder = tempfile::tempdir().expect("a temporary folder");
     let cluster = Cluster::up(folder.path());
     cluster.wait_until_ready();

@@ -5,7 +5,7 @@
 //! alone: no crate links it but as a development dependency, and what goes wrong panics with a word about it.
 //!
 //! ```no_run
-//! let Some(browser) = browser::Browser::start() else { return };
+//! let browser = browser::Browser::start().expect("Chromium and its driver are installed");
 //! browser.open_file(std::path::Path::new("/tmp/report.html"));
 //! assert_eq!(browser.console(), Vec::<String>::new());
 //! browser.press("t");
@@ -13,7 +13,7 @@
 //! ```
 //!
 //! Invariants:
-//! - A test is skipped only where there is no Chromium or no driver, it says so, and never with `CI` set.
+//! - Tests that use it are marked `#[ignore = "needs a browser"]`; `ci/check` runs them where there is one.
 //! - Driver, browser and profile end with the [`Browser`], also when the test panics.
 //! - Nothing waits for a time, only for a condition, and for at most [`PATIENCE`].
 
@@ -90,7 +90,7 @@ impl Browser {
             Ok(programs) => programs,
             Err(missing) => {
                 assert!(env::var_os("CI").is_none(), "CI needs a browser: {missing}");
-                eprintln!("skipped: {missing}");
+                eprintln!("no browser: {missing}");
                 return None;
             }
         };

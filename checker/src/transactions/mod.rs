@@ -61,7 +61,7 @@
 //!   and by nothing else: what only a missing snapshot would show is not looked for.
 //!
 //! How often that matters is counted by the tests against brute force, on small histories of broken stores
-//! (`tests/transactions/random.rs` prints it).
+//! (`tests/it/transactions/random.rs` prints it).
 //!
 //! All passes but two are linear in the history, in time and in memory. The search for cycles with exactly one rw edge
 //! may go a long way; it is bounded by the edges of the component. Where registers are put in order, who precedes whom

@@ -25,3 +25,7 @@ mod security;
 mod slow_follower;
 mod slow_store;
 mod terminal;
+
+#[rustfmt::skip]
+#[path = "../../../ci/released/api/kvnode.rs"]
+mod released_api;

@@ -109,6 +109,9 @@ pub(crate) fn run_all(filter: Option<&str>) -> ExitCode {
         let left = scene.processes();
         let verdict = match (&outcome, left.is_empty()) {
             (Ok(()), true) => "ok",
+            (Err(panic), _) if panic.is::<Skipped>() && std::env::var_os("CI").is_some() => {
+                "FAILED: it cannot run on this machine (see above), and CI skips nothing"
+            }
             (Err(panic), _) if panic.is::<Skipped>() => {
                 "SKIPPED: it cannot be played on this machine (said above)"
             }

@@ -18,8 +18,9 @@ fn write(folder: &Path, name: &str, page: &str) -> PathBuf {
 }
 
 #[test]
+#[ignore = "needs a browser"]
 fn the_page_runs_in_a_browser_without_complaint() {
-    let Some(browser) = Browser::start() else { return };
+    let browser = Browser::start().expect("Chromium and its driver are installed");
     let folder = kept("report-samples");
     let all: [(&str, Sample); 4] = [
         ("valid", samples::valid(40_000)),

@@ -1,0 +1,21 @@
+//! The integration tests of the checker. They are one program, because each program is compiled and linked separately.
+
+mod causes;
+mod cli;
+mod contradictions;
+mod corpus;
+mod forms;
+mod fuzz_seeds;
+mod honest;
+mod limits;
+mod malformed;
+mod measures;
+mod models;
+mod options;
+mod proof;
+mod render;
+mod transactions;
+
+#[rustfmt::skip]
+#[path = "../../../ci/released/api/checker.rs"]
+mod released_api;

@@ -1,0 +1,320 @@
+//! Small random histories of watches, judged by the checker and by trying every order.
+
+use checker::Validity;
+use checker::history::History;
+use checker::transactions::{ConsistencyModel, TransactionOptions, watch};
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt, SeedableRng};
+use serde_json::json;
+
+use super::{proof, setting, streams};
+
+/// Revisions are so far apart that all untold writes have room between any two.
+const STRIDE: i64 = 100;
+const KEYS: [&str; 2] = ["a", "b"];
+
+/// Revision, key and value.
+type Change = (i64, usize, i64);
+
+#[derive(Clone, Debug)]
+enum Deed {
+    Get {
+        key: usize,
+        found: Option<i64>,
+    },
+    /// A cas, where it expects something.
+    Write {
+        key: usize,
+        expects: Option<Option<i64>>,
+        value: i64,
+        rev: Option<i64>,
+    },
+    /// A cas that failed, and does not say what it found.
+    Mismatch {
+        key: usize,
+        expects: Option<i64>,
+        value: i64,
+    },
+    Watch {
+        from: i64,
+        told: Vec<Change>,
+    },
+}
+
+#[derive(Clone, Debug)]
+struct Op {
+    begin: i64,
+    /// Nothing if the outcome is unknown.
+    end: Option<i64>,
+    deed: Deed,
+}
+
+/// A store that now and then answers from its past, and keeps some changes from those who watch.
+fn simulate(seed: u64) -> Vec<Op> {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let (mut log, mut feed): (Vec<Change>, Vec<Change>) = (Vec::new(), Vec::new());
+    let mut ops = Vec::new();
+    let (overlap, telling) = (rng.random_range(8..40), rng.random_range(0.4..1.0));
+    for turn in 1..=rng.random_range(4..12) {
+        let key = rng.random_range(0..KEYS.len());
+        let known = if rng.random_bool(0.25) {
+            rng.random_range(0..=log.len())
+        } else {
+            log.len()
+        };
+        let found = log[..known]
+            .iter()
+            .rfind(|change| change.1 == key)
+            .map(|change| change.2);
+        let mut end = Some(100 + 10 * turn + rng.random_range(1..overlap));
+        let deed = match rng.random_range(0..11) {
+            10 => {
+                let others = log
+                    .iter()
+                    .filter(|change| change.1 == key && Some(change.2) != found);
+                let expects = others.map(|change| change.2).next_back();
+                Deed::Mismatch {
+                    key,
+                    expects: expects.or(found.xor(Some(0))),
+                    value: turn,
+                }
+            }
+            0..3 => Deed::Get { key, found },
+            3..8 => {
+                let change = (turn * STRIDE, key, turn);
+                end = end.filter(|_| rng.random_bool(0.7));
+                let rev = Some(change.0).filter(|_| end.is_some() && rng.random_bool(telling));
+                if end.is_some() || rng.random_bool(0.8) {
+                    log.push(change);
+                    feed.extend((rev.is_some() || rng.random_bool(0.5)).then_some(change));
+                }
+                Deed::Write {
+                    key,
+                    expects: rng.random_bool(0.4).then_some(found),
+                    value: turn,
+                    rev,
+                }
+            }
+            _ => {
+                let from = rng.random_range(0..=turn / 2) * STRIDE;
+                let told = feed.iter().copied().filter(|change| change.0 > from).collect();
+                Deed::Watch { from, told }
+            }
+        };
+        let early = if rng.random_bool(0.1) { 100 } else { overlap };
+        ops.push(Op {
+            begin: 100 + 10 * turn - rng.random_range(1..early),
+            end,
+            deed,
+        });
+    }
+    ops
+}
+
+fn script(ops: &[Op]) -> String {
+    let line = |op: &Op| {
+        let outcome = if op.end.is_some() { "ok" } else { "info" };
+        let said = match &op.deed {
+            Deed::Get { key, found } => format!("get {} null -> ok {}", KEYS[*key], json!(found)),
+            Deed::Write {
+                key,
+                expects,
+                value,
+                rev,
+            } => {
+                let (f, input) = expects.map_or(("set", json!(value)), |old| ("cas", json!([old, value])));
+                let rev = rev.map(|rev| format!(" rev {rev}")).unwrap_or_default();
+                format!("{f} {} {input} -> {outcome} {input}{rev}", KEYS[*key])
+            }
+            Deed::Mismatch { key, expects, value } => {
+                let input = json!([expects, value]);
+                format!(r#"cas {} {input} -> fail {input},"error":"mismatch""#, KEYS[*key])
+            }
+            Deed::Watch { from, told } => {
+                let told: Vec<_> = told
+                    .iter()
+                    .map(|&(rev, key, value)| (rev, KEYS[key], value))
+                    .collect();
+                format!("watch - {} -> ok {}", json!({ "from": from }), json!(told))
+            }
+        };
+        format!("{}..{} {said}\n", op.begin, op.end.unwrap_or(op.begin + 1))
+    };
+    ops.iter().map(line).collect()
+}
+
+/// The lowest revision above `last` that a write can have had.
+fn revision(all: &[Op], value: i64, answered: Option<i64>, last: i64) -> Option<i64> {
+    let watches = all.iter().filter_map(|op| match &op.deed {
+        Deed::Watch { from, told } => Some((*from, told)),
+        _ => None,
+    });
+    let told = watches
+        .clone()
+        .flat_map(|(_, told)| told)
+        .find(|change| change.2 == value);
+    let is_watched = |rev| {
+        watches
+            .clone()
+            .any(|(from, told)| from < rev && told.iter().any(|change| change.0 >= rev))
+    };
+    match answered.or(told.map(|change| change.0)) {
+        Some(rev) => (rev > last).then_some(rev),
+        None => (last + 1..).find(|&rev| !is_watched(rev)),
+    }
+}
+
+/// Whether some order of what is left goes on from these changes.
+fn explains(all: &[Op], left: &[&Op], log: &[Change]) -> bool {
+    let holds = |key: usize| log.iter().rfind(|change| change.1 == key).map(|change| change.2);
+    let goes_on = |at: usize| {
+        let mut rest = left.to_vec();
+        let op = rest.remove(at);
+        if rest
+            .iter()
+            .any(|other| other.end.is_some_and(|end| end < op.begin))
+        {
+            return false;
+        }
+        match op.deed {
+            Deed::Get { key, found } => holds(key) == found && explains(all, &rest, log),
+            Deed::Mismatch { key, expects, .. } => holds(key) != expects && explains(all, &rest, log),
+            Deed::Watch { ref told, .. } => {
+                told.iter().all(|change| log.contains(change)) && explains(all, &rest, log)
+            }
+            Deed::Write {
+                key,
+                expects,
+                value,
+                rev,
+            } => {
+                let rev = revision(all, value, rev, log.last().map_or(-STRIDE, |change| change.0));
+                expects.is_none_or(|expected| expected == holds(key))
+                    && rev.is_some_and(|rev| explains(all, &rest, &[log, &[(rev, key, value)]].concat()))
+            }
+        }
+    };
+    left.iter().all(|op| op.end.is_none()) || (0..left.len()).any(goes_on)
+}
+
+/// Nobody is accused whom an order explains, and nothing is missed.
+#[test]
+fn watches_are_illegal_if_no_order_explains_them() {
+    let (first, cases) = (setting("CHECKER_SEED", 1), setting("CHECKER_CASES", 30_000));
+    let options = TransactionOptions::default();
+    let mut illegal = 0;
+    for seed in first..first + cases {
+        let ops = simulate(seed);
+        let legal = explains(&ops, &ops.iter().collect::<Vec<_>>(), &[]);
+        let script = script(&ops);
+        let history = streams::history("watch", &script);
+        let analysis = watch(&history, &options).expect("watches");
+        // Where too little was watched, a legal history is no evidence.
+        assert_eq!(
+            analysis.valid != Validity::False,
+            legal,
+            "seed {seed}: {:?}\n{script}",
+            analysis.sentence
+        );
+        if analysis.valid != Validity::Unknown {
+            proof::proven(&history, "watch", &options, &analysis, true);
+        }
+        illegal += u64::from(!legal);
+    }
+    println!("{illegal} of {cases} are illegal");
+    assert!(
+        cases < 500 || (cases / 20..cases / 2).contains(&illegal),
+        "{illegal} of {cases} are illegal"
+    );
+}
+
+/// To such a cas, expecting null means any value; here it would mean none.
+#[test]
+fn a_cas_by_revision_is_refused_and_not_misread() {
+    let text = br#"{"ordeal":1,"model":"watch"}
+{"index":0,"time":1,"process":0,"type":"invoke","f":"cas","key":"a","value":[null,3],"rev":1}
+{"index":1,"time":2,"process":0,"type":"ok","f":"cas","key":"a","value":[null,3],"rev":2}
+"#;
+    let history = History::read(text, None, &Default::default()).expect("a history");
+    let refused = watch(&history, &TransactionOptions::default()).expect_err("refused");
+    assert!(refused.to_string().contains("asks for a revision"), "{refused}");
+}
+
+/// The read is looked at before the cas is known to follow revision 9.
+#[test]
+fn a_read_may_begin_before_the_unanswered_cas_whose_value_it_finds() {
+    let script = r#"0..1 set a 1 -> ok 1 rev 4
+        2..3 watch - {"from":0} -> ok [[4,"a",1]]
+        10..50 get a null -> ok 3
+        20..25 set a 2 -> ok 2 rev 9
+        30..35 cas a [2,3] -> info [2,3]"#;
+    let analysis =
+        watch(&streams::history("watch", script), &TransactionOptions::default()).expect("watches");
+    assert_eq!(analysis.valid, Validity::True, "{:?}", analysis.sentence);
+}
+
+/// Each key is a register and no revision is out of order: only both together show it.
+#[test]
+fn a_write_without_a_revision_needs_one_place_for_all_keys() {
+    // Only the set without an answer can have made the cas fail, and it would have been between revisions 20 and 30.
+    let watched_from = |from: i64| {
+        let script = format!(
+            r#"0..1 set c 1 -> ok 1 rev 1
+            2..3 watch - {{"from":0}} -> ok [[1,"c",1]]
+            10..15 set a 1 -> ok 1 rev 10
+            16..20 set b 1 -> ok 1 rev 20
+            30..40 set a 2 -> info 2
+            50..60 cas a [1,4] -> fail [1,4],"error":"mismatch"
+            70..80 set b 2 -> ok 2 rev 30
+            90..99 watch - {{"from":{from}}} -> ok [[30,"b",2]]"#
+        );
+        streams::history("watch", &script)
+    };
+    let (legal, illegal, options) = (watched_from(25), watched_from(20), TransactionOptions::default());
+    let [yes, mut no] = [&legal, &illegal].map(|history| {
+        let analysis = watch(history, &options).expect("watches");
+        proof::proven(history, "watch", &options, &analysis, true);
+        json!(analysis)
+    });
+    assert_eq!((&yes["valid"], &no["valid"]), (&json!(true), &json!(false)));
+    let case = &no["anomalies"][0]["cases"][0];
+    assert!(
+        case.to_string()
+            .contains("no order of T2, T3, T4, T5, T6 and T7 "),
+        "{case}"
+    );
+    no["anomalies"][0]["cases"][0]["transactions"][5]["input"] = json!({ "from": 25 });
+    for (results, history, why) in [
+        (&yes, &illegal, "have a place"),
+        (&no, &legal, "is no no-serial-order"),
+    ] {
+        let proof = proof::proof(results, history, "watch", &options);
+        assert!(format!("{proof:?}").contains(why), "{proof:?}");
+    }
+}
+
+/// A gap, which these models allow, hides nothing either.
+#[test]
+fn a_key_that_is_no_register_is_illegal_wherever_time_counts() {
+    for told in [r#"[[7,"b",1],[8,"a",2]]"#, r#"[[8,"a",2]]"#] {
+        let script = format!(
+            r#"{}
+            51..52 set c 1 -> ok 1
+            53..54 set c 2 -> ok 2
+            55..56 get c null -> ok 1
+            60..70 watch - {{"from":5}} -> ok {told}"#,
+            streams::WRITES
+        );
+        let history = streams::history("watch", &script);
+        let under = |model| TransactionOptions {
+            consistency_models: vec![model],
+            ..TransactionOptions::default()
+        };
+        let timed = under(ConsistencyModel::StrongSnapshotIsolation);
+        let analysis = watch(&history, &timed).expect("watches");
+        assert_eq!(analysis.valid, Validity::False, "{told}");
+        proof::proven(&history, "watch", &timed, &analysis, true);
+        let timeless = watch(&history, &under(ConsistencyModel::Serializable)).expect("watches");
+        assert_ne!(timeless.valid, Validity::False, "{told}");
+    }
+}

@@ -1,0 +1,22 @@
+//! The integration tests of the runner. They are one program, because each program is compiled and linked separately.
+
+mod leftovers;
+mod patience;
+mod program;
+mod schema;
+
+mod architecture;
+mod ci;
+mod command_line;
+mod docs;
+mod faults;
+mod loads;
+mod many;
+mod released;
+mod results;
+mod serve;
+mod stores;
+
+#[rustfmt::skip]
+#[path = "../../../ci/released/api/workloads.rs"]
+mod released_api;
