@@ -165,7 +165,7 @@ pub fn accepting(
     callers: Option<(&Path, Arc<RootCertStore>)>,
 ) -> Result<Arc<ServerConfig>, SecureError> {
     let builder = ServerConfig::builder_with_details(provider(), Arc::new(WallClock))
-        .with_safe_default_protocol_versions()
+        .with_protocol_versions(&[&rustls::version::TLS13])
         .expect("ring speaks TLS 1.3");
     let builder = match callers {
         None => builder.with_no_client_auth(),
@@ -190,7 +190,7 @@ pub fn connecting(
     identity: Option<&Identity>,
 ) -> Result<Arc<ClientConfig>, SecureError> {
     let builder = ClientConfig::builder_with_details(provider(), Arc::new(WallClock))
-        .with_safe_default_protocol_versions()
+        .with_protocol_versions(&[&rustls::version::TLS13])
         .expect("ring speaks TLS 1.3")
         .with_root_certificates(roots);
     let Some(identity) = identity else {

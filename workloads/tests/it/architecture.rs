@@ -41,9 +41,13 @@ fn crate_arrows_point_one_way() {
     let expected = BTreeMap::from([
         ("browser", BTreeSet::new()),
         ("checker", BTreeSet::new()),
-        ("kvnode", BTreeSet::new()),
-        ("nemesis", BTreeSet::new()),
-        ("workloads", BTreeSet::from(["checker", "nemesis"])),
+        ("kvnode", BTreeSet::from(["shared-features"])),
+        ("nemesis", BTreeSet::from(["shared-features"])),
+        ("shared-features", BTreeSet::new()),
+        (
+            "workloads",
+            BTreeSet::from(["checker", "nemesis", "shared-features"]),
+        ),
     ]);
     assert_eq!(arrows(false), expected);
     let expected = BTreeMap::from([
@@ -52,7 +56,47 @@ fn crate_arrows_point_one_way() {
         // It judges what simulated clusters did.
         ("kvnode", BTreeSet::from(["checker"])),
         ("nemesis", BTreeSet::new()),
+        ("shared-features", BTreeSet::new()),
         ("workloads", BTreeSet::from(["browser"])),
     ]);
     assert_eq!(arrows(true), expected);
+}
+
+/// The libraries that a build of these packages compiles, each with its features.
+fn libraries(packages: &[&str]) -> BTreeSet<String> {
+    let output = Command::new(env!("CARGO"))
+        .args([
+            "tree",
+            "--locked",
+            "--edges=normal,build",
+            "--prefix=none",
+            "--format={p} [{f}]",
+        ])
+        .args(packages.iter().map(|name| format!("--package={name}")))
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .output()
+        .expect("cargo tree runs");
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    let tree = String::from_utf8_lossy(&output.stdout);
+    tree.lines()
+        .map(|line| line.trim_end_matches(" (*)").to_owned())
+        .collect()
+}
+
+#[test]
+fn the_first_run_compiles_each_dependency_once() {
+    let programs = ["kvnode", "nemesis", "workloads"];
+    let together = libraries(&programs);
+    for program in programs {
+        let alone = libraries(&[program]);
+        let twice: Vec<_> = alone.difference(&together).collect();
+        assert!(
+            twice.is_empty(),
+            "{program} alone has other features than with the rest; add what they lack to ci/features/Cargo.toml: {twice:#?}"
+        );
+    }
 }
