@@ -3,6 +3,8 @@
 //! A node that is killed is started again, minutes later, and must be the same program then. So what cargo may
 //! replace is never started: nodes start from a copy that is named after its content (`shelf`).
 
+mod cargo;
+mod installed;
 mod package;
 mod shelf;
 

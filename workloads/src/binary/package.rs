@@ -1,14 +1,15 @@
 //! The program of a package of this project: built by cargo where cargo started us, else found beside ourselves.
 
 use std::env;
-use std::ffi::OsString;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
+use super::cargo::{self, HEARTBEAT};
 use super::shelf::{OnShelf, Shelf};
-use super::{PLANTED, sha256};
+use super::{PLANTED, installed, sha256};
 
 /// What marks cargo's target folder, unless somebody had made it before cargo did.
 const TAG: &str = "CACHEDIR.TAG";
@@ -51,35 +52,40 @@ impl Package {
         self.beside.parent().unwrap_or(&self.beside)
     }
 
-    /// The folder of our profile, and how cargo is told so.
-    fn profile(&self) -> (&'static str, &'static [&'static str]) {
-        match self.beside.file_name().and_then(|name| name.to_str()) {
-            Some("debug") => ("debug", &[]),
-            _ => ("release", &["--release"]),
+    /// The name of our profile's folder: `debug`, `release` or `dist`.
+    fn profile(&self) -> &str {
+        let name = self.beside.file_name().and_then(|name| name.to_str());
+        name.unwrap_or("release")
+    }
+
+    /// The profile as cargo's `--profile` takes it.
+    fn cargo_profile(&self) -> &str {
+        match self.profile() {
+            "debug" => "dev",
+            other => other,
         }
     }
 
     /// Where cargo puts the program.
     fn clean(&self) -> PathBuf {
-        self.target().join(self.profile().0).join(&self.name)
+        self.beside.join(&self.name)
     }
 
     /// Where it is put aside when it was built with planted bugs.
     fn planted(&self) -> PathBuf {
         self.target()
             .join("planted")
-            .join(self.profile().0)
+            .join(self.profile())
             .join(&self.name)
     }
 
     /// The program for nodes to start from, as long as they like.
     ///
-    /// In cargo's folder that is a copy on the shelf, for what lies there may be built anew at any time, and for a
-    /// minute with bugs. Elsewhere it is installed, and taken from where it lies.
+    /// In cargo's folder that is a copy on the shelf, because the original may be rebuilt at any time, even with
+    /// bugs. Elsewhere it is installed and is used in place, even if a cargo command of another project started us.
     pub(super) fn provide(&self, planted: bool) -> Result<OnShelf> {
-        let is_cargos = self.target().join(TAG).is_file() || self.beside.join(LOCK).is_file();
-        if self.cargo.is_none() && !is_cargos {
-            let path = self.found(planted)?;
+        if !self.target().join(TAG).is_file() && !self.beside.join(LOCK).is_file() {
+            let path = installed::find(&self.beside, &self.name, planted)?;
             let sha256 = sha256(&path)?;
             return Ok(OnShelf {
                 path,
@@ -87,86 +93,82 @@ impl Package {
                 in_use: None,
             });
         }
-        let shelf = Shelf::open(&self.target().join("nodes").join(self.profile().0))?;
+        let shelf = Shelf::open(&self.target().join("nodes").join(self.profile()))?;
         // Nobody else builds, puts back or copies meanwhile.
-        let alone = shelf.alone(&format!("another `workloads` to have built {}", self.name))?;
+        let alone = shelf.alone(&format!("another `workloads` to finish building {}", self.name))?;
         let built = match &self.cargo {
-            Some(cargo) => self.built(cargo, planted)?,
-            None => self.found(planted)?,
+            Some(cargo) if planted => self.build_planted(cargo)?,
+            Some(cargo) => self.build(cargo, &[], &self.name).map(|()| self.clean())?,
+            None => self.prebuilt(planted)?,
         };
         shelf.keep(&built, &alone)
     }
 
-    /// The program as somebody else has built it.
-    fn found(&self, planted: bool) -> Result<PathBuf> {
-        let candidates = if planted {
-            [self.planted(), self.beside.join(format!("{}-planted", self.name))]
-        } else {
-            [self.clean(), self.beside.join(&self.name)]
+    /// The program as an earlier cargo command left it.
+    fn prebuilt(&self, planted: bool) -> Result<PathBuf> {
+        let candidates = match planted {
+            true => vec![self.planted(), self.beside.join(format!("{}-planted", self.name))],
+            false => vec![self.clean()],
         };
-        candidates.iter().find(|path| path.is_file()).cloned().with_context(|| {
-            format!(
-                "{} is not there; start through cargo (cargo run --release -p workloads), which builds it",
-                candidates[0].display()
-            )
-        })
-    }
-
-    /// The program as cargo builds it now.
-    fn built(&self, cargo: &Path, planted: bool) -> Result<PathBuf> {
-        let clean = self.clean();
-        if !planted {
-            self.build(cargo, &[])?;
-            return Ok(clean);
+        match candidates.iter().find(|path| path.is_file()) {
+            Some(path) => Ok(path.clone()),
+            None => bail!(
+                "{} is not built; start through cargo (cargo run --profile {} -p workloads), which builds it",
+                candidates[0].display(),
+                self.cargo_profile()
+            ),
         }
-        // In the same target folder, so that only the package itself is compiled twice; then the clean program
-        // is put back in its place, from cargo's own store of it. Should this be interrupted in between, the
-        // planted one is refused wherever a clean one is wanted.
-        self.build(cargo, &["--features", PLANTED])?;
-        let built = self.planted();
-        let set_aside = built.parent().unwrap_or(&built);
-        std::fs::create_dir_all(set_aside)
-            .and_then(|()| std::fs::copy(&clean, built.with_extension("part")))
-            .and_then(|_| std::fs::rename(built.with_extension("part"), &built))
-            .with_context(|| format!("cannot write {}", built.display()))?;
-        self.build(cargo, &[])?;
-        Ok(built)
     }
 
-    fn build(&self, cargo: &Path, features: &[&str]) -> Result<()> {
+    /// Builds the program with planted bugs, and returns where it was put aside.
+    ///
+    /// The build shares the target folder, so only the package itself is compiled again. It overwrites the clean
+    /// program, which is put back afterwards. If that is interrupted, the planted program's version gives it away
+    /// and it is refused wherever a clean one is required.
+    fn build_planted(&self, cargo: &Path) -> Result<PathBuf> {
+        let (clean, planted) = (self.clean(), self.planted());
+        let (saved, part) = (planted.with_extension("clean"), planted.with_extension("part"));
+        let cannot_write = || format!("cannot write {}", planted.display());
+        fs::create_dir_all(planted.parent().unwrap_or(&planted)).with_context(cannot_write)?;
+        let had_clean = clean.is_file();
+        if had_clean {
+            fs::copy(&clean, &saved).with_context(cannot_write)?;
+        }
+        let what = format!("{} with planted bugs", self.name);
+        self.build(cargo, &["--features", PLANTED], &what)?;
+        fs::copy(&clean, &part)
+            .and_then(|_| fs::rename(&part, &planted))
+            .and_then(|()| match had_clean {
+                true => fs::rename(&saved, &clean),
+                false => fs::remove_file(&clean),
+            })
+            .with_context(cannot_write)?;
+        Ok(planted)
+    }
+
+    fn build(&self, cargo: &Path, features: &[&str], what: &str) -> Result<()> {
         let mut command = Command::new(cargo);
         command
-            .args(["build", "--quiet", "--package", &self.name])
-            .args(self.profile().1);
-        command.arg("--target-dir").arg(self.target()).args(features);
-        // Cargo set these for us, not for the build of another package.
-        for (name, _) in env::vars_os().filter(|(name, _)| set_by_cargo_run(name)) {
-            command.env_remove(name);
-        }
+            .args([
+                "build",
+                "--package",
+                &self.name,
+                "--profile",
+                self.cargo_profile(),
+            ])
+            .arg("--target-dir")
+            .arg(self.target())
+            .args(features);
         if let Some(from) = &self.from {
             command.current_dir(from);
         }
-        tracing::debug!(?command, "building");
-        let status = command.status().context("cargo does not start")?;
-        if !status.success() {
-            bail!("cargo could not build {}: see above", self.name);
-        }
-        Ok(())
+        cargo::build(command, what, HEARTBEAT, |line| nemesis::complain!("{line}"))
     }
-}
-
-fn set_by_cargo_run(name: &OsString) -> bool {
-    name.to_str().is_some_and(|name| {
-        name.starts_with("CARGO_PKG_")
-            || name.starts_with("CARGO_BIN_")
-            || name.starts_with("CARGO_MANIFEST_")
-    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::fs;
     use std::os::unix::fs::PermissionsExt;
     use std::time::{Duration, Instant};
 
@@ -194,6 +196,7 @@ mod tests {
             let place = Self(tempfile::tempdir().expect("a folder"));
             place.write("cargo", CARGO);
             place.write("source", "first");
+            place.write(TAG, "");
             fs::set_permissions(place.path("cargo"), fs::Permissions::from_mode(0o755)).expect("allowed");
             place
         }
@@ -225,6 +228,8 @@ mod tests {
     fn whoever_wants_the_clean_program_never_gets_the_one_with_bugs_that_lies_in_its_place() {
         let place = Place::new();
         let package = place.package();
+        package.provide(false).expect("built");
+        fs::remove_file(place.path("builds")).expect("removed");
         std::thread::scope(|scope| {
             let planted = scope.spawn(|| package.provide(true).expect("built"));
             let deadline = Instant::now() + PATIENCE;
@@ -235,7 +240,6 @@ mod tests {
             // Now the one with bugs lies in the place, and stays there for a while. One who asks through cargo,
             // one who was started without.
             let through_cargo = scope.spawn(|| package.provide(false).expect("built"));
-            place.write(TAG, "");
             let found = Package {
                 cargo: None,
                 ..place.package()
@@ -266,14 +270,26 @@ mod tests {
     }
 
     #[test]
-    fn what_is_installed_is_taken_from_where_it_lies() {
+    fn the_planted_program_is_built_without_the_clean_one() {
         let place = Place::new();
-        let package = Package {
+        place.write("go", "");
+        let planted = place.package().provide(true).expect("built");
+        assert_eq!(says(&planted), "kvnode 1 planted-bugs first");
+        let builds = fs::read_to_string(place.path("builds")).expect("read");
+        assert_eq!(builds, "planted-bugs\n");
+        let without_cargo = Package {
             cargo: None,
             ..place.package()
         };
-        let error = package.provide(false).expect_err("nothing is there").to_string();
+        let error = without_cargo.provide(false).expect_err("not built").to_string();
         assert!(error.contains("start through cargo"), "{error}");
+    }
+
+    #[test]
+    fn an_installed_program_is_used_in_place_even_under_cargo() {
+        let place = Place::new();
+        fs::remove_file(place.path(TAG)).expect("removed");
+        let package = place.package();
         fs::create_dir(place.path("debug")).expect("made");
         place.write("debug/kvnode", "a program");
         let program = package.provide(false).expect("found");

@@ -10,10 +10,11 @@ use std::fs::{self, File, FileTimes, Permissions, TryLockError};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, bail};
 
+use super::cargo::HEARTBEAT;
 use super::sha256;
 
 /// A copy that nobody has used for so long goes. A program that is built many times an hour leaves many.
@@ -22,6 +23,8 @@ const UNUSED: Duration = Duration::from_secs(3600);
 const DIGITS: usize = 16;
 /// How often a program is copied that changes while it is.
 const TRIES: usize = 5;
+/// Time between two attempts to take the lock.
+const RETRY: Duration = Duration::from_millis(20);
 
 /// The folder of the copies.
 #[derive(Debug)]
@@ -62,13 +65,18 @@ impl Shelf {
         let path = self.0.join(".lock");
         let lock = || {
             let file = File::options().create(true).append(true).open(&path)?;
-            match file.try_lock() {
-                Ok(()) => {}
-                Err(TryLockError::WouldBlock) => {
-                    nemesis::complain!("waiting for {for_whom}");
-                    file.lock()?;
+            let mut reported: Option<Instant> = None;
+            loop {
+                match file.try_lock() {
+                    Ok(()) => break,
+                    Err(TryLockError::WouldBlock) => {}
+                    Err(TryLockError::Error(error)) => return Err(error),
                 }
-                Err(TryLockError::Error(error)) => return Err(error),
+                if reported.is_none_or(|at| at.elapsed() >= HEARTBEAT) {
+                    nemesis::complain!("waiting for {for_whom}");
+                    reported = Some(Instant::now());
+                }
+                std::thread::sleep(RETRY);
             }
             Ok(Alone { _lock: file })
         };
