@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches};
+use clap_complete::Shell;
 use kvnode::backup::store::StoreError;
 use kvnode::bench::{Amounts, Plan, bench};
 use kvnode::cli::{Action, Cli, LogFormat, NodeArgs, NodePlan};
@@ -23,10 +24,25 @@ const BROKEN: u8 = 255;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// The command line, with the subcommand that the library's `Action` does not have.
+fn command() -> clap::Command {
+    let shell = clap::arg!(<SHELL> "Which shell").value_parser(clap::value_parser!(Shell));
+    let completion = clap::Command::new("completion").about("Print a completion script for a shell");
+    Cli::command().subcommand(completion.arg(shell))
+}
+
+fn completion(shell: Shell) -> ExitCode {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut command(), "kvnode", &mut script);
+    told(out::line(String::from_utf8_lossy(&script).trim_end()).map(|()| true))
+}
+
 fn main() -> ExitCode {
-    let parsed = Cli::command()
-        .try_get_matches()
-        .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
+    let matches = command().try_get_matches();
+    if let Ok(Some(("completion", arguments))) = matches.as_ref().map(clap::ArgMatches::subcommand) {
+        return completion(*arguments.get_one("SHELL").expect("a required argument"));
+    }
+    let parsed = matches.and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
     let (cli, matches) = match parsed {
         Ok(parsed) => parsed,
         Err(error) => {

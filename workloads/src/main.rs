@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::FromArgMatches;
 use tracing_subscriber::EnvFilter;
 use workloads::cli::{Cli, Command, one_line};
 use workloads::config::RunConfig;
@@ -24,7 +24,14 @@ const FAILURE: u8 = 255;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
+    if let Some(script) = workloads::cli::completion_script(std::env::args_os()) {
+        nemesis::out::text(script);
+        return ExitCode::SUCCESS;
+    }
+    let cli = match workloads::cli::command()
+        .try_get_matches()
+        .and_then(|it| Cli::from_arg_matches(&it))
+    {
         Ok(cli) => cli,
         Err(error) => {
             if error.use_stderr() {

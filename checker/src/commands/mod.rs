@@ -19,7 +19,7 @@ mod verify_proof;
 
 use std::io::Write;
 
-use clap::Subcommand;
+use clap::{CommandFactory, Subcommand};
 
 /// Exit code for arguments or input that cannot be used.
 pub(crate) const BAD_INPUT: u8 = 254;
@@ -75,6 +75,11 @@ pub(crate) enum Command {
     VerifyProof(verify_proof::VerifyProof),
     /// Measure the checker on histories of simulated stores.
     Bench(bench::Bench),
+    /// Print a completion script for a shell.
+    Completion {
+        /// Which shell.
+        shell: clap_complete::Shell,
+    },
 }
 
 /// Runs a command and says how to exit.
@@ -91,6 +96,20 @@ pub(crate) fn run(command: Command) -> u8 {
         Command::Minimize(minimize) => minimize.run(),
         Command::VerifyProof(verify) => verify.run(),
         Command::Bench(bench) => bench.run(),
+        Command::Completion { shell } => completion(shell),
+    }
+}
+
+fn completion(shell: clap_complete::Shell) -> u8 {
+    // Into memory first: the generator panics if its output is closed.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut crate::Arguments::command(), "checker", &mut script);
+    match std::io::stdout().write_all(&script) {
+        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
+            complain(format_args!("standard output: {error}"));
+            INTERNAL
+        }
+        _ => 0,
     }
 }
 

@@ -1,5 +1,6 @@
 //! What can be typed.
 
+mod completion;
 mod look;
 mod many;
 
@@ -13,6 +14,7 @@ use crate::generator::{Arrivals, KeyChoice};
 use crate::scorecard::{Against, Bug};
 use crate::workload::{Phase, Reserved, WORKLOADS, Weighed, Workload};
 
+pub use completion::completion_script;
 pub use look::{ExportArgs, ServeArgs};
 pub use many::{ManyArgs, MatrixArgs, ReduceArgs, ReductionArgs, SoakArgs};
 
@@ -379,6 +381,12 @@ pub struct BenchArgs {
     /// Folder that keeps the histories
     #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
     pub store: PathBuf,
+}
+
+/// The whole command line: [`Cli`], and what was added since its fields were frozen.
+#[must_use]
+pub fn command() -> clap::Command {
+    <Cli as clap::CommandFactory>::command().subcommand(completion::subcommand())
 }
 
 /// What is wrong with a command line, in one line: what, and what would mend it.
