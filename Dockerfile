@@ -10,10 +10,10 @@
 ARG RUST_IMAGE=rust:1.95-slim-bookworm
 
 # ---- runtime: the image without a compiler in sight.
-# `bin/kvnode` is there only in the build context that ci/image puts together; in a
+# `rootfs` is there only in the build context that ci/image puts together; in a
 # plain checkout the pattern matches nothing, which COPY allows beside a file that exists.
 FROM scratch AS runtime
-COPY LICENSE-APACHE LICENSE-MIT bin/kvnod[e] /
+COPY LICENSE-APACHE LICENSE-MIT rootf[s] /
 LABEL org.opencontainers.image.title="kvnode" \
       org.opencontainers.image.description="The replicated key-value store that Ordeal puts to the test" \
       org.opencontainers.image.licenses="MIT OR Apache-2.0"
@@ -35,6 +35,7 @@ ENV RUSTFLAGS="-C target-feature=+crt-static"
 COPY Cargo.toml Cargo.lock ./
 COPY checker/Cargo.toml checker/
 COPY checker/browser/Cargo.toml checker/browser/
+COPY ci/features ci/features
 COPY kvnode/Cargo.toml kvnode/
 COPY nemesis/Cargo.toml nemesis/
 COPY workloads/Cargo.toml workloads/
@@ -44,7 +45,7 @@ RUN set -eu; \
         echo 'fn main() {}' >$crate/src/main.rs; \
         : >$crate/src/lib.rs; \
     done; \
-    cargo build --release --locked -p kvnode --features "$FEATURES" \
+    cargo build --profile dist --locked -p kvnode --features "$FEATURES" \
         --target "$(rustc -vV | sed -n 's/^host: //p')"
 
 COPY kvnode kvnode
@@ -52,8 +53,8 @@ COPY kvnode kvnode
 RUN set -eu; \
     touch kvnode/src/lib.rs kvnode/src/main.rs; \
     target="$(rustc -vV | sed -n 's/^host: //p')"; \
-    cargo build --release --locked -p kvnode --features "$FEATURES" --target "$target"; \
-    strip --strip-debug -o /kvnode "target/$target/release/kvnode"; \
+    cargo build --profile dist --locked -p kvnode --features "$FEATURES" --target "$target"; \
+    strip --strip-debug -o /kvnode "target/$target/dist/kvnode"; \
     /kvnode --version
 
 # ---- the image.

@@ -21,7 +21,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 40
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Rust
         run: rustup toolchain install stable --profile minimal --component rustfmt,clippy && rustup default stable
       - uses: Swatinem/rust-cache@v2
@@ -35,10 +35,10 @@ jobs:
         if: always()
         # The gate's own run is annotated and summed up by ci/action/run, which ci/check calls.
         run: |
-          target/release/workloads bundle store --out "$RUNNER_TEMP/runs" --cap 100MB
+          target/debug/workloads bundle store --out "$RUNNER_TEMP/runs" --cap 100MB
       - name: Reports and histories
         if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: runs
           path: ${{ runner.temp }}/runs
@@ -46,7 +46,7 @@ jobs:
           retention-days: 14
       - name: The pages as the browser showed them
         if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: screenshots
           path: target/debug/*-samples/**/*.png
@@ -58,7 +58,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: The ordeal
         id: ordeal
         uses: ./ci/action
@@ -75,7 +75,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Build and start
         run: |
           docker compose version
@@ -96,7 +96,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 10
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: EmbarkStudios/cargo-deny-action@v2
         with:
           command: check advisories licenses bans sources
