@@ -10,11 +10,14 @@
 #       ORDEAL_COMMIT: COMMIT
 #       ORDEAL_ARGUMENTS: run --system systems/mine.toml --time-limit 60s
 #
+# With ORDEAL_ARCHIVE, the URL of a release archive, nothing is cloned or compiled.
+#
 # The lab is made of user namespaces and a TUN device: the runner needs `privileged = true`, or the
 # shell executor on a machine that has both. docs/ci.md says more.
 .ordeal:
   image: rust:1-bookworm
   variables:
+    ORDEAL_ARCHIVE: ""
     ORDEAL_REPOSITORY: ""
     ORDEAL_COMMIT: main
     ORDEAL_ARGUMENTS: run
@@ -26,16 +29,26 @@
       - .ordeal/cargo/registry
       - .ordeal/target/release
   before_script:
-    - test -n "$ORDEAL_REPOSITORY" || { echo "set ORDEAL_REPOSITORY to the address of Ordeal's repository"; exit 254; }
+    - test -n "$ORDEAL_ARCHIVE$ORDEAL_REPOSITORY" || { echo "set ORDEAL_ARCHIVE to the URL of a release archive, or ORDEAL_REPOSITORY to that of Ordeal's repository"; exit 254; }
     - rm -rf .ordeal/source ordeal-artifacts
-    - git clone --quiet "$ORDEAL_REPOSITORY" .ordeal/source
-    - git -C .ordeal/source checkout --quiet "$ORDEAL_COMMIT"
     - export CARGO_TARGET_DIR="$CI_PROJECT_DIR/.ordeal/target"
-    - (cd .ordeal/source && cargo build --release --locked -p kvnode && cargo build --release --locked -p workloads)
+    - |
+      if [ -n "$ORDEAL_ARCHIVE" ]; then
+        mkdir -p .ordeal/source
+        (cd .ordeal/source &&
+          curl --fail --silent --show-error --location --remote-name-all "$ORDEAL_ARCHIVE" "$ORDEAL_ARCHIVE.sha256" &&
+          sha256sum --check ./*.sha256 && tar -xzf ./*.tar.gz --strip-components 1) || exit 255
+        ordeal_program=.ordeal/source/bin/workloads
+      else
+        git clone --quiet "$ORDEAL_REPOSITORY" .ordeal/source
+        git -C .ordeal/source checkout --quiet "$ORDEAL_COMMIT"
+        (cd .ordeal/source && cargo build --release --locked -p kvnode -p workloads) || exit 255
+        ordeal_program=$CARGO_TARGET_DIR/release/workloads
+      fi
     - test -c /dev/net/tun || { mkdir -p /dev/net && mknod /dev/net/tun c 10 200; }
   script:
     # shellcheck disable=SC2086 -- the arguments are to be split at spaces
-    - .ordeal/source/ci/action/run --store .ordeal/store --cap "$ORDEAL_CAP" -- $ORDEAL_ARGUMENTS
+    - .ordeal/source/ci/action/run --program "$ordeal_program" --store .ordeal/store --cap "$ORDEAL_CAP" -- $ORDEAL_ARGUMENTS
   # A run that is no evidence is a warning; without this line it fails the pipeline, as an illegal one does. It goes for all
   # that the job does: write `make my-store || exit 255` where you build, for make fails with 2, too.
   allow_failure:

@@ -21,8 +21,11 @@ inputs:
   retention-days:
     description: How long GitHub keeps the artefact
     default: "14"
+  archive:
+    description: URL or path of a release archive, with its .sha256 file beside it; used instead of compiling
+    default: ""
   program:
-    description: A workloads binary that is there already; without it Ordeal is built from source and cached
+    description: A workloads binary that is there already; without it or an archive Ordeal is built from source and cached
     default: ""
 
 outputs:
@@ -45,8 +48,18 @@ runs:
         sysctl=/proc/sys/kernel/apparmor_restrict_unprivileged_userns
         if [ -e $sysctl ] && [ "$(cat $sysctl)" = 1 ]; then sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0; fi
         [ -c /dev/net/tun ] || sudo modprobe tun
+    - name: Unpack the release archive
+      if: inputs.program == '' && inputs.archive != ''
+      id: archive
+      shell: bash
+      env:
+        ACTION: ${{ github.action_path }}
+        ARCHIVE: ${{ inputs.archive }}
+      run: |
+        "$ACTION/install" "$ARCHIVE" "$RUNNER_TEMP/ordeal-release"
+        echo "program=$RUNNER_TEMP/ordeal-release/bin/workloads" >>"$GITHUB_OUTPUT"
     - name: Which Ordeal this is
-      if: inputs.program == ''
+      if: inputs.program == '' && inputs.archive == ''
       id: source
       shell: bash
       env:
@@ -54,35 +67,34 @@ runs:
       run: |
         root=$(cd "$ACTION/../.." && pwd)
         echo "root=$root" >>"$GITHUB_OUTPUT"
-        hash=$(cd "$root" && find Cargo.lock Cargo.toml checker kvnode nemesis workloads systems -type f -print0 | sort -z | xargs -0 sha256sum | sha256sum | cut -c1-32)
+        hash=$(cd "$root" && find Cargo.lock Cargo.toml checker ci/features kvnode nemesis workloads systems -type f -print0 | sort -z | xargs -0 sha256sum | sha256sum | cut -c1-32)
         echo "key=ordeal-$RUNNER_OS-$RUNNER_ARCH-$hash" >>"$GITHUB_OUTPUT"
         echo "target=$RUNNER_TEMP/ordeal-target" >>"$GITHUB_OUTPUT"
     - name: Its programs, if they were built before
-      if: inputs.program == ''
+      if: inputs.program == '' && inputs.archive == ''
       id: cache
-      uses: actions/cache@v4
+      uses: actions/cache@v5
       with:
         path: |
           ${{ runner.temp }}/ordeal-target/release/workloads
           ${{ runner.temp }}/ordeal-target/release/kvnode
         key: ${{ steps.source.outputs.key }}
     - name: Build it
-      if: inputs.program == '' && steps.cache.outputs.cache-hit != 'true'
+      if: inputs.program == '' && inputs.archive == '' && steps.cache.outputs.cache-hit != 'true'
       shell: bash
       working-directory: ${{ steps.source.outputs.root }}
       env:
         CARGO_TARGET_DIR: ${{ steps.source.outputs.target }}
       run: |
         rustup toolchain install stable --profile minimal
-        cargo +stable build --release --locked -p kvnode
-        cargo +stable build --release --locked -p workloads
+        cargo +stable build --release --locked -p kvnode -p workloads
     - name: The ordeal
       id: run
       shell: bash
       env:
         ACTION: ${{ github.action_path }}
         ARGUMENTS: ${{ inputs.arguments }}
-        PROGRAM: ${{ inputs.program || format('{0}/release/workloads', steps.source.outputs.target) }}
+        PROGRAM: ${{ inputs.program || steps.archive.outputs.program || format('{0}/release/workloads', steps.source.outputs.target) }}
         OUT: ${{ runner.temp }}/${{ inputs.artifact-name || 'ordeal' }}
         CAP: ${{ inputs.cap }}
         UNKNOWN: ${{ inputs.unknown }}
@@ -91,7 +103,7 @@ runs:
         "$ACTION/run" --program "$PROGRAM" --out "$OUT" --cap "$CAP" --unknown "$UNKNOWN" -- "${arguments[@]}"
     - name: What it left
       if: always() && inputs.artifact-name != '' && steps.run.outputs.artifacts != ''
-      uses: actions/upload-artifact@v4
+      uses: actions/upload-artifact@v7
       with:
         name: ${{ inputs.artifact-name }}
         path: ${{ steps.run.outputs.artifacts }}

@@ -1,0 +1,37 @@
+#!/usr/bin/env python3
+"""Prints the licence texts of the libraries that are linked into the four programs, for the release archive."""
+
+import json
+import re
+import subprocess
+from collections import defaultdict
+from pathlib import Path
+
+PROGRAMS = ["checker", "kvnode", "nemesis", "workloads"]
+LICENCE_FILE = re.compile(r"licen[cs]e|copying|copyright|notice", re.IGNORECASE)
+
+
+def cargo(*arguments: str) -> str:
+    return subprocess.run(["cargo", *arguments, "--locked"], stdout=subprocess.PIPE, text=True, check=True).stdout
+
+
+def main() -> None:
+    selected = [f"--package={program}" for program in PROGRAMS]
+    tree = cargo("tree", *selected, "--edges=normal,no-proc-macro", "--prefix=none")
+    linked = {" ".join(line.split()[:2]) for line in tree.splitlines()}
+    metadata = json.loads(cargo("metadata", "--format-version=1"))
+    users: dict[str, list[str]] = defaultdict(list)
+    print("The programs link the GNU C Library (LGPL-2.1-or-later) and these crates, whose source is on crates.io:\n")
+    for package in metadata["packages"]:
+        name = f"{package['name']} v{package['version']}"
+        if name in linked and package["source"]:
+            print(f"{name}: {package['license']}")
+            for file in sorted(Path(package["manifest_path"]).parent.iterdir()):
+                if file.is_file() and LICENCE_FILE.match(file.name):
+                    users[file.read_text(encoding="utf-8", errors="replace").strip()].append(name)
+    for text, names in users.items():
+        print(f"\n======== {', '.join(names)}\n\n{text}")
+
+
+if __name__ == "__main__":
+    main()
