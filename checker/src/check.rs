@@ -64,6 +64,20 @@ pub enum CheckError {
 /// [`CheckError`] if the history names no known model or has operations that the model does not know; what
 /// runs out is no error but [`Verdict::Unknown`].
 pub fn check(history: &History, options: &CheckOptions) -> Result<Analysis, CheckError> {
+    check_key_first(history, options, None)
+}
+
+/// Like [`check`], but begins with `key`. If several keys are not linearizable and `key` is among them, the
+/// counterexample is about `key`. For callers that have already reported a violation on it, as a
+/// [`Monitor`](crate::Monitor) does.
+///
+/// # Errors
+/// As [`check`].
+pub fn check_key_first(
+    history: &History,
+    options: &CheckOptions,
+    key: Option<&Value>,
+) -> Result<Analysis, CheckError> {
     let budget = Budget::new(options.time_limit, options.memory_limit);
     let model = model_of(history, options)?;
     let init = choose_init(history, options, model);
@@ -77,6 +91,7 @@ pub fn check(history: &History, options: &CheckOptions) -> Result<Analysis, Chec
         options,
         budget: &budget,
         guessed: init.guessed,
+        first: key,
     };
     with_domain(history, &by, question).map_err(|problem| CheckError::Init { model, problem })?
 }
@@ -87,6 +102,8 @@ struct Question<'a> {
     options: &'a CheckOptions,
     budget: &'a Budget,
     guessed: bool,
+    /// The key to begin with.
+    first: Option<&'a Value>,
 }
 
 impl WithDomain for Question<'_> {
@@ -99,7 +116,7 @@ impl WithDomain for Question<'_> {
             options: self.options,
             budget: self.budget,
         };
-        case.analyse(self.guessed, || Subhistories::of(self.history, whole))
+        case.analyse(self.guessed, self.first, || Subhistories::of(self.history, whole))
     }
 }
 
@@ -140,7 +157,7 @@ pub fn check_model<M: Model>(
         budget: &budget,
     };
     let judged = panic::catch_unwind(AssertUnwindSafe(|| {
-        case.analyse(false, || Subhistories::by_key(history))
+        case.analyse(false, None, || Subhistories::by_key(history))
     }));
     // States of the caller's own are compared and copied outside the model's methods.
     judged.unwrap_or_else(|panicked| {
@@ -187,7 +204,12 @@ struct Case<'a, D> {
 }
 
 impl<D: Domain> Case<'_, D> {
-    fn analyse(&self, guessed: bool, split: impl FnOnce() -> Subhistories) -> Result<Analysis, CheckError> {
+    fn analyse(
+        &self,
+        guessed: bool,
+        first: Option<&Value>,
+        split: impl FnOnce() -> Subhistories,
+    ) -> Result<Analysis, CheckError> {
         let Case {
             history,
             domain,
@@ -200,11 +222,11 @@ impl<D: Domain> Case<'_, D> {
         history.refuse_other_values(domain.name())?;
         let subhistories = split();
         let judged = match options.threads {
-            None => judge(history, domain, &subhistories, options, budget),
+            None => judge(history, domain, &subhistories, first, options, budget),
             Some(threads) => {
                 let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build();
                 let pool = pool.map_err(|_| CheckError::Threads(threads))?;
-                pool.install(|| judge(history, domain, &subhistories, options, budget))
+                pool.install(|| judge(history, domain, &subhistories, first, options, budget))
             }
         };
         Ok(Analysis {
@@ -432,10 +454,15 @@ fn judge<D: Domain>(
     history: &History,
     domain: &D,
     subhistories: &Subhistories,
+    first: Option<&Value>,
     options: &CheckOptions,
     budget: &Budget,
 ) -> Found {
-    let order = subhistories.largest_first();
+    let key_of = |at| subhistories.key(at).present().map(|key| history.pool.value(key));
+    let mut order = subhistories.largest_first();
+    if let Some(place) = first.and_then(|_| order.iter().position(|&at| key_of(at).as_ref() == first)) {
+        order[..=place].rotate_right(1);
+    }
     // The first violation by this order is reported, whichever thread finds one first.
     let first_illegal = AtomicUsize::new(usize::MAX);
     let one = |room: &mut Room, (place, &at): (usize, &usize)| {
@@ -465,7 +492,6 @@ fn judge<D: Domain>(
             .map_init(Room::default, one)
             .collect()
     };
-    let key_of = |at| subhistories.key(at).present().map(|key| history.pool.value(key));
     let illegal = |(_, finding): &&(usize, Finding)| matches!(finding, Finding::Illegal(_));
     let illegal_keys = if options.violations == Violations::All {
         findings

@@ -116,7 +116,7 @@ mod subhistory;
 pub mod transactions;
 mod verdict;
 
-pub use check::{CheckError, check, check_model, model_of};
+pub use check::{CheckError, check, check_key_first, check_model, model_of};
 pub use explain::{minimize, timeline};
 pub use monitor::{Monitor, Status};
 pub use options::{CasFail, CheckOptions, Explain, ModelName, Violations};

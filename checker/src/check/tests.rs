@@ -15,6 +15,7 @@ fn asked(history: &History) -> Analysis {
         options: &options,
         budget: &Budget::new(None, None),
         guessed: false,
+        first: None,
     };
     question.run(&fragile::domain(), false).expect("judged")
 }
@@ -93,4 +94,25 @@ fn is_linearizable(events: impl IntoIterator<Item = (u64, u64, EventKind, &'stat
     let history = history.expect("the events pair");
     let verdict = check(&history, &CheckOptions::default()).expect("judged").verdict;
     assert!(matches!(verdict, Verdict::Linearizable(_)), "{verdict:?}");
+}
+
+#[test]
+fn the_counterexample_is_about_the_key_that_was_asked_for_first() {
+    let mut events = Vec::new();
+    for (key, read) in [("a", Value::Int(1)), ("b", Value::Int(2)), ("fine", Value::Nil)] {
+        for (kind, value) in [(Invoke, Value::Nil), (Ok, read)] {
+            let index = events.len() as u64;
+            let mut event = Event::new(index, Nanos(index), ProcessId(0), kind, "get", value);
+            event.key = Some(Value::from(key));
+            events.push(event);
+        }
+    }
+    let history = History::from_events(Header::for_model("kv"), events).expect("a history");
+    for (first, expected) in [("a", "a"), ("b", "b"), ("fine", "a"), ("absent", "a")] {
+        let analysis = check_key_first(&history, &CheckOptions::default(), Some(&Value::from(first)));
+        let Verdict::Illegal(found) = analysis.expect("checked").verdict else {
+            panic!("nobody wrote what was read");
+        };
+        assert_eq!(found.key, Some(Value::from(expected)), "{first} first");
+    }
 }
