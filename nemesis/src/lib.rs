@@ -61,12 +61,12 @@ pub mod ssh;
 pub mod target;
 pub mod watchdog;
 
-mod company;
 mod damage;
 mod kernel;
 mod namespace;
 mod nemesis;
 mod prober;
+mod process_tree;
 
 pub use backend::{Backend, BackendError, Unsupported};
 pub use cluster_file::ClusterFile;
@@ -79,5 +79,6 @@ pub use link::{Link, LinkMatrix};
 pub use nemesis::{Nemesis, NemesisError};
 pub use node::{NodeId, NodeState};
 pub use plan::{Plan, PlanOptions};
+pub use process_tree::ProcessTree;
 pub use record::{Applied, Healed, Record, Status, Undone};
 pub use target::Target;

@@ -1,15 +1,13 @@
 //! All processes of a container: the engine signals the first alone, which may be a shell or an init.
 
-use std::fs::File;
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 
 use super::{DockerBackend, LOOK, engine, refused};
 use crate::backend::{Backend, BackendError};
-use crate::company::{self, Space};
 use crate::node::{NodeId, NodeState};
+use crate::process_tree::{Member, NamespaceId, with_descendants};
 
 /// How long it may take until all of them have stopped.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -57,29 +55,28 @@ impl DockerBackend {
     /// starts others in a container, paused or not: health checks, and what people type after `docker exec`.
     pub(super) fn are_others_still(&self, node: &NodeId) -> bool {
         let Some(first) = self.pid(node) else { return true };
-        let others = self.others(node).unwrap_or_default();
-        let mut family = company::descendants(Pid::from_raw(first), &others).into_iter();
-        family.all(company::is_still)
+        let family = with_descendants(|process| process.shown.as_raw() == first && process.is_addressable());
+        family.iter().all(Member::is_stopped)
     }
 
-    /// The processes of a node's container but the first; none where we may not look.
-    fn others(&self, node: &NodeId) -> Option<Vec<Pid>> {
+    /// The processes of a node's container but the first, also those in nested pid namespaces; none where we may not look.
+    fn others(&self, node: &NodeId) -> Option<Vec<Member>> {
         let first = self.pid(node)?;
-        let space = File::open(format!("/proc/{first}/ns/pid")).ok()?;
-        // In ours there are all of this machine's.
-        if company::is_ours(&space) {
-            return Some(Vec::new());
-        }
-        let all = company::within(&space, Space::Processes, None).into_iter();
-        let others = all.map(|member| member.pid).filter(|pid| pid.as_raw() != first);
-        Some(others.collect())
+        let namespace = NamespaceId::of_process(first, "pid")?;
+        // With `pid: host` its namespace holds every process of this machine.
+        let is_private = NamespaceId::of_process("self", "pid").is_some_and(|ours| ours != namespace);
+        let mut all = with_descendants(|process| {
+            let belongs = process.shown.as_raw() == first || is_private && process.is_in("pid", namespace);
+            belongs && process.is_addressable()
+        });
+        all.retain(|member| member.pid.as_raw() != first);
+        Some(all)
     }
 
     /// Signals every process but the first.
     pub(super) fn tell_others(&self, node: &NodeId, signal: Signal) {
-        for pid in self.others(node).into_iter().flatten() {
-            // One that has ended meanwhile needs no signal; one that does not obey is seen.
-            let _ = kill(pid, signal);
+        for member in self.others(node).into_iter().flatten() {
+            member.signal(signal);
         }
     }
 }

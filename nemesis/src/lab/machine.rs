@@ -15,17 +15,17 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use nix::sched::{CloneFlags, setns};
 use nix::sys::prctl::set_pdeathsig;
-use nix::sys::signal::{SigHandler, Signal, kill, killpg, signal};
+use nix::sys::signal::{SigHandler, Signal, killpg, signal};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
 use nix::unistd::{Pid, getppid};
 use parking_lot::{Condvar, Mutex};
 
 use crate::backend::BackendError;
-use crate::company::{self, Member, Space};
 use crate::lab::clock::Clock;
 use crate::lab::disk::Disk;
 use crate::namespace::Namespace;
 use crate::node::{EndStatus, NodeId, NodeState};
+use crate::process_tree::ProcessTree;
 
 /// How long a signal may take to do its work.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -42,7 +42,7 @@ pub struct NodeSpec {
     /// Its arguments. Addresses are known beforehand: see
     /// [`address_of`](crate::lab::address_of).
     pub args: Vec<OsString>,
-    /// Environment variables besides the inherited ones.
+    /// Environment variables besides the inherited ones. Proxy variables are not inherited.
     pub env: Vec<(OsString, OsString)>,
     /// Its working directory, made if missing.
     pub dir: PathBuf,
@@ -76,6 +76,7 @@ enum Process {
 pub(crate) struct Machine {
     pub(crate) spec: NodeSpec,
     namespace: Namespace,
+    tree: ProcessTree,
     process: Mutex<Process>,
     ended: Condvar,
     /// Whether the next end is asked for. Set before the signal is sent, so
@@ -121,6 +122,7 @@ impl Machine {
     ) -> Arc<Machine> {
         Arc::new(Machine {
             spec,
+            tree: ProcessTree::in_network(namespace.file()),
             namespace,
             disk: Mutex::new(disk),
             clock,
@@ -191,11 +193,8 @@ impl Machine {
             .args(&spec.args)
             .envs(spec.env.iter().cloned())
             .current_dir(&spec.dir);
-        command
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .process_group(0);
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        self.tree.prepare(&mut command);
         if let Some(clock) = &self.clock {
             clock.starting()?;
             command.envs(clock.env());
@@ -226,22 +225,9 @@ impl Machine {
         let process = self.process.lock();
         match *process {
             Process::Dead { asked, status } => Ok(NodeState::Dead { asked, status }),
-            // Stopped altogether, or somebody still answers for it.
-            Process::Alive(pid) => Ok(
-                if is_stopped(pid) && self.company(pid).into_iter().all(Member::is_still) {
-                    NodeState::Paused
-                } else {
-                    NodeState::Running
-                },
-            ),
+            Process::Alive(pid) if self.tree.is_paused(pid.as_raw()) => Ok(NodeState::Paused),
+            Process::Alive(_) => Ok(NodeState::Running),
         }
-    }
-
-    /// The processes of this machine besides the node's own.
-    fn company(&self, node: Pid) -> Vec<Member> {
-        let mut all = company::within(self.namespace.file(), Space::Network, Some(node));
-        all.retain(|other| other.pid != node);
-        all
     }
 
     /// SIGKILL to the process and all that it started.
@@ -255,13 +241,13 @@ impl Machine {
         let mut process = self.process.lock();
         let Process::Alive(pid) = *process else {
             // It ended by itself; what it started may not have.
-            self.kill_company(None);
+            self.kill_tree(None)?;
             and();
-            return Ok(());
+            drop(process);
+            return self.until("the end of all it started", || self.kill_tree(None));
         };
         *self.asked.lock() = !has_ended(pid);
-        self.signal(pid, Signal::SIGKILL)?;
-        self.kill_company(Some(pid));
+        self.kill_tree(Some(pid))?;
         and();
         let alive = |process: &mut Process| matches!(process, Process::Alive(_));
         if self
@@ -275,37 +261,25 @@ impl Machine {
         // The others end without anybody waiting for them here.
         self.until("the end of all it started", || {
             let gone = killpg(pid, None) == Err(Errno::ESRCH);
-            Ok(gone && self.kill_company(None))
+            Ok(self.kill_tree(None)? && gone)
         })
     }
 
-    /// SIGKILL to what runs on the machine besides the node's own process; whether there was nothing.
-    fn kill_company(&self, node: Option<Pid>) -> bool {
-        let mut all = company::within(self.namespace.file(), Space::Network, node);
-        all.retain(|other| Some(other.pid) != node);
-        // One that has ended meanwhile is as good.
-        for other in &all {
-            let _ = kill(other.pid, Signal::SIGKILL);
-        }
-        all.is_empty()
+    /// SIGKILL to all of its processes; true if none was left.
+    fn kill_tree(&self, leader: Option<Pid>) -> Result<bool, BackendError> {
+        let killed = self.tree.kill(leader.map(Pid::as_raw));
+        killed.map_err(self.refused(Signal::SIGKILL))
     }
 
     /// SIGSTOP to all of its processes.
     pub(crate) fn pause(&self) -> Result<(), BackendError> {
-        let process = self.process.lock();
-        let Process::Alive(pid) = *process else {
-            return Err(self.dead());
-        };
-        self.signal(pid, Signal::SIGSTOP)?;
-        drop(process);
         self.until("the pause", || {
-            // What has left the group; again and again, since one that still ran may have started another.
-            for other in self.company(pid) {
-                if !other.is_still() {
-                    let _ = kill(other.pid, Signal::SIGSTOP);
-                }
-            }
-            self.state().map(|state| state == NodeState::Paused)
+            let Process::Alive(pid) = *self.process.lock() else {
+                return Err(self.dead());
+            };
+            let leader = pid.as_raw();
+            self.tree.pause(leader).map_err(self.refused(Signal::SIGSTOP))?;
+            Ok(self.tree.is_paused(leader))
         })
     }
 
@@ -315,11 +289,8 @@ impl Machine {
         let Process::Alive(pid) = *process else {
             return Err(self.dead());
         };
-        // Those first that the others wait for: whoever asks the node must find all of it.
-        for other in self.company(pid) {
-            let _ = kill(other.pid, Signal::SIGCONT);
-        }
-        self.signal(pid, Signal::SIGCONT)?;
+        let resumed = self.tree.resume(pid.as_raw());
+        resumed.map_err(self.refused(Signal::SIGCONT))?;
         drop(process);
         self.until("the resumption", || {
             self.state().map(|state| state != NodeState::Paused)
@@ -341,13 +312,8 @@ impl Machine {
         drop(self.disk.lock().take());
     }
 
-    fn signal(&self, group: Pid, what: Signal) -> Result<(), BackendError> {
-        match killpg(group, what) {
-            Ok(()) | Err(Errno::ESRCH) => Ok(()),
-            Err(errno) => Err(BackendError::system(format!("{what} to node {}", self.spec.id))(
-                errno.into(),
-            )),
-        }
+    fn refused(&self, signal: Signal) -> impl FnOnce(std::io::Error) -> BackendError {
+        BackendError::system(format!("{signal} to node {}", self.spec.id))
     }
 
     fn dead(&self) -> BackendError {
@@ -444,14 +410,6 @@ fn end_status(status: ExitStatus) -> Option<EndStatus> {
         .code()
         .map(EndStatus::Exited)
         .or(status.signal().map(EndStatus::Signaled))
-}
-
-/// Whether a child of ours is stopped. The kernel reports a stop once all
-/// threads have stopped; nobody else here waits for stops, and looking leaves
-/// the report in place.
-fn is_stopped(pid: Pid) -> bool {
-    let flags = WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
-    matches!(waitid(Id::Pid(pid), flags), Ok(WaitStatus::Stopped(..)))
 }
 
 /// Whether a child of ours has ended that nobody has waited for yet: it died a

@@ -1,7 +1,9 @@
-//! A node of several processes, one of which leaves the group that it was started in, as PostgreSQL's do.
+//! A node of several processes. One leaves its process group, as PostgreSQL's do, or also its parent and its network
+//! namespace, as a sandbox does.
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use nemesis::fault::Fault;
@@ -16,17 +18,25 @@ const SECOND: u16 = 7001;
 const PATIENCE: Duration = Duration::from_secs(10);
 
 pub(crate) fn play(lab: &Lab, folder: &Path) {
+    pause_and_kill(lab, folder, "spawn", "second");
+    let sandbox = Command::new("unshare").args(["--user", "--net", "true"]).status();
+    if sandbox.is_ok_and(|status| status.success()) {
+        pause_and_kill(lab, folder, "sandbox", "sandboxed");
+    } else {
+        eprintln!("SKIPPED: a node may not make namespaces here");
+    }
+}
+
+/// `start` makes the node start its second process, which calls itself `name`.
+fn pause_and_kill(lab: &Lab, folder: &Path, start: &str, name: &str) {
     let n1 = NodeId::numbered(1);
     let mut nemesis = Nemesis::new(Box::new(lab.backend()), &folder.join("journal"), 1).expect("a nemesis");
     let at = |port| SocketAddr::from((lab.address(&n1).expect("a node of the lab"), port));
     let second = |what: &str| ask(at(SECOND), what, Duration::from_secs(1));
-    let begin = || {
-        let said = ask(at(PORT), &format!("spawn {SECOND}"), PATIENCE).expect("answers");
-        assert_eq!(said, "ok");
-        lab.wait_until(&n1, || second("id").is_ok(), PATIENCE)
-            .expect("it listens");
-    };
-    begin();
+    let said = ask(at(PORT), &format!("{start} {SECOND}"), PATIENCE).expect("answers");
+    assert_eq!(said, "ok");
+    lab.wait_until(&n1, || second("id").is_ok(), PATIENCE)
+        .expect("it listens");
 
     let target = "n1".parse().expect("a target");
     let paused = nemesis.apply(&Fault::Pause { target }).expect("pauses");
@@ -37,7 +47,7 @@ pub(crate) fn play(lab: &Lab, folder: &Path) {
         "a paused node answers nobody, whoever of it is asked"
     );
     assert!(nemesis.undo(paused.id).expect("resumes").healed);
-    assert_eq!(second("id").expect("answers"), "second");
+    assert_eq!(ask(at(SECOND), "id", PATIENCE).expect("answers"), name);
 
     let target = "n1".parse().expect("a target");
     let killed = nemesis.apply(&Fault::Kill { target }).expect("kills");
@@ -46,6 +56,5 @@ pub(crate) fn play(lab: &Lab, folder: &Path) {
     assert!(nemesis.undo(killed.id).expect("starts it").healed);
     lab.wait_until(&n1, || ask(at(PORT), "id", PATIENCE).is_ok(), PATIENCE)
         .expect("is back");
-    begin();
     assert!(nemesis.heal().expect("heals").healed);
 }

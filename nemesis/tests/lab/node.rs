@@ -2,12 +2,14 @@
 //!
 //! `id` gets its name; `reach HOST:PORT` gets the answer of the node there to
 //! `id`, or `error ...`; `pid` its process id; `clock` its wall clock in seconds;
-//! `exit N` ends it; `spawn PORT` starts another there, in a process group of its own.
+//! `exit N` ends it; `spawn PORT` starts another there, in a process group of its own;
+//! `sandbox PORT` starts an orphan that serves there from other namespaces.
 //! `append TEXT` (and `append-unsynced`), `rename-unsynced`, `remove TEXT`, `read` and
 //! `list` work on the folder `data`.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -17,7 +19,10 @@ pub(crate) fn serve(id: &str, port: u16) -> ExitCode {
         println!("this node is broken");
         return ExitCode::from(7);
     }
-    let listener = TcpListener::bind(("0.0.0.0", port)).expect("the port is free");
+    let listener = match id {
+        "sandboxed" => TcpListener::from(std::io::stdin().as_fd().try_clone_to_owned().expect("a socket")),
+        _ => TcpListener::bind(("0.0.0.0", port)).expect("the port is free"),
+    };
     println!("{id} listens");
     for client in listener.incoming().flatten() {
         let mut line = String::new();
@@ -54,6 +59,7 @@ pub(crate) fn serve(id: &str, port: u16) -> ExitCode {
                 names.join(" ")
             }
             ["spawn", port] => said(spawn(port)),
+            ["sandbox", port] => said(sandbox(port)),
             ["reach", whom] => {
                 let whom = whom.parse().expect("an address");
                 ask(whom, "id", Duration::from_millis(500)).unwrap_or_else(|error| format!("error {error}"))
@@ -73,6 +79,18 @@ fn spawn(port: &str) -> std::io::Result<()> {
         .args(["node", "second", port])
         .process_group(0)
         .spawn()
+        .map(drop)
+}
+
+/// Only the listening socket, passed as standard input, still ties the new process to this node's network.
+fn sandbox(port: &str) -> std::io::Result<()> {
+    let listener = TcpListener::bind(format!("0.0.0.0:{port}"))?;
+    Command::new("setsid")
+        .args(["--fork", "env", "-i", "unshare", "--user", "--net"])
+        .arg(std::env::current_exe()?)
+        .args(["node", "sandboxed", port])
+        .stdin(OwnedFd::from(listener))
+        .status()
         .map(drop)
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader, Write};
-use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -10,11 +10,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 use nemesis::node::EndStatus;
-use nemesis::{BackendError, NodeId, NodeState};
-use nix::errno::Errno;
-use nix::sys::signal::{Signal, killpg};
-use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
-use nix::unistd::Pid;
+use nemesis::{BackendError, NodeId, NodeState, ProcessTree};
 use parking_lot::{Condvar, Mutex};
 
 use super::{Message, Network};
@@ -43,12 +39,13 @@ pub(super) struct Start {
 pub(super) struct Process {
     start: Start,
     network: Arc<Network>,
+    tree: ProcessTree,
     life: Arc<(Mutex<Life>, Condvar)>,
 }
 
 #[derive(Debug)]
 enum Life {
-    Alive { pid: Pid, asked: bool },
+    Alive { pid: i32, asked: bool },
     Dead { asked: bool, status: Option<EndStatus> },
 }
 
@@ -61,6 +58,7 @@ impl Process {
         Self {
             start,
             network,
+            tree: ProcessTree::default(),
             life: Arc::new((Mutex::new(dead), Condvar::new())),
         }
     }
@@ -84,7 +82,7 @@ impl Process {
             why: format!("{}: {error}", self.start.words[0]),
             log: String::new(),
         })?;
-        let pid = Pid::from_raw(i32::try_from(child.id()).expect("a pid fits in an i32"));
+        let pid = i32::try_from(child.id()).expect("a pid fits in an i32");
         *life = Life::Alive { pid, asked: false };
         let (input, lines) = channel();
         // Nobody can reach it before this waits for it: the protocol promises that it comes first.
@@ -114,14 +112,15 @@ impl Process {
             .create(true)
             .append(true)
             .open(&self.start.log)?;
-        Command::new(&self.start.words[0])
+        let mut command = Command::new(&self.start.words[0]);
+        self.tree.prepare(&mut command);
+        command
             .args(&self.start.words[1..])
             .envs(self.start.env.iter().cloned())
             .current_dir(&self.start.dir)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(log)
-            .process_group(0)
             .spawn()
     }
 
@@ -129,7 +128,7 @@ impl Process {
     pub(super) fn state(&self) -> NodeState {
         match *self.life.0.lock() {
             Life::Dead { asked, status } => NodeState::Dead { asked, status },
-            Life::Alive { pid, .. } if is_stopped(pid) => NodeState::Paused,
+            Life::Alive { pid, .. } if self.tree.is_paused(pid) => NodeState::Paused,
             Life::Alive { .. } => NodeState::Running,
         }
     }
@@ -137,37 +136,51 @@ impl Process {
     /// SIGKILL to it and all that it started; returns when it is gone.
     pub(super) fn kill(&self) -> Result<(), BackendError> {
         let mut life = self.life.0.lock();
-        let Life::Alive { pid, asked } = &mut *life else {
-            return Ok(());
-        };
-        // Set before the signal, so that no end is taken for a crash that we caused.
-        *asked = true;
-        signal(*pid, Signal::SIGKILL, &self.start.id)?;
-        let alive = |life: &mut Life| matches!(life, Life::Alive { .. });
-        if self.life.1.wait_while_for(&mut life, alive, PATIENCE).timed_out() {
-            return Err(self.late("the end"));
+        if let Life::Alive { pid, asked } = &mut *life {
+            // Set before the signal, so that no end is taken for a crash that we caused.
+            *asked = true;
+            self.tree.kill(Some(*pid)).map_err(self.refused("SIGKILL"))?;
+            let alive = |life: &mut Life| matches!(life, Life::Alive { .. });
+            if self.life.1.wait_while_for(&mut life, alive, PATIENCE).timed_out() {
+                return Err(self.late("the end"));
+            }
+        }
+        drop(life);
+        self.until("the end of all it started", || {
+            self.tree.kill(None).map_err(self.refused("SIGKILL"))
+        })
+    }
+
+    /// SIGSTOP or SIGCONT to it and all that it started; returns when that has taken effect.
+    pub(super) fn set_paused(&self, paused: bool) -> Result<(), BackendError> {
+        self.until(if paused { "the pause" } else { "the resumption" }, || {
+            let Life::Alive { pid, .. } = *self.life.0.lock() else {
+                return Err(BackendError::Refused {
+                    what: format!("node {}", self.start.id),
+                    message: "it is dead; `nemesis restart` starts it".into(),
+                });
+            };
+            match paused {
+                true => self.tree.pause(pid).map_err(self.refused("SIGSTOP"))?,
+                false => self.tree.resume(pid).map_err(self.refused("SIGCONT"))?,
+            }
+            Ok(self.tree.is_paused(pid) == paused)
+        })
+    }
+
+    fn until(&self, what: &str, done: impl Fn() -> Result<bool, BackendError>) -> Result<(), BackendError> {
+        let deadline = Instant::now() + PATIENCE;
+        while !done()? {
+            if Instant::now() > deadline {
+                return Err(self.late(what));
+            }
+            std::thread::sleep(Duration::from_millis(1));
         }
         Ok(())
     }
 
-    /// SIGSTOP or SIGCONT; returns when it has done its work.
-    pub(super) fn set_paused(&self, paused: bool) -> Result<(), BackendError> {
-        let Life::Alive { pid, .. } = *self.life.0.lock() else {
-            return Err(BackendError::Refused {
-                what: format!("node {}", self.start.id),
-                message: "it is dead; `nemesis restart` starts it".into(),
-            });
-        };
-        let what = if paused { Signal::SIGSTOP } else { Signal::SIGCONT };
-        signal(pid, what, &self.start.id)?;
-        let deadline = Instant::now() + PATIENCE;
-        while (self.state() == NodeState::Paused) != paused {
-            if Instant::now() > deadline {
-                return Err(self.late(if paused { "the pause" } else { "the resumption" }));
-            }
-            std::thread::sleep(Duration::from_micros(200));
-        }
-        Ok(())
+    fn refused(&self, signal: &str) -> impl FnOnce(std::io::Error) -> BackendError {
+        BackendError::system(format!("{signal} to node {}", self.start.id))
     }
 
     fn late(&self, what: &str) -> BackendError {
@@ -176,21 +189,6 @@ impl Process {
             waited: PATIENCE,
         }
     }
-}
-
-fn signal(group: Pid, what: Signal, node: &NodeId) -> Result<(), BackendError> {
-    match killpg(group, what) {
-        Ok(()) | Err(Errno::ESRCH) => Ok(()),
-        Err(errno) => Err(BackendError::system(format!("{what} to node {node}"))(
-            errno.into(),
-        )),
-    }
-}
-
-/// Whether a child of ours is stopped; looking leaves the kernel's report in place.
-fn is_stopped(pid: Pid) -> bool {
-    let flags = WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
-    matches!(waitid(Id::Pid(pid), flags), Ok(WaitStatus::Stopped(..)))
 }
 
 /// Writes what the network has for the node until either ends.
