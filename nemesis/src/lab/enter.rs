@@ -73,7 +73,8 @@ pub struct Seat {
 ///
 /// The calling process stays outside for good, as a supervisor, and exits with
 /// the exit code of the runner (128 + number if a signal ended that). `enter`
-/// returns `Ok` only in the runner, a new process inside.
+/// returns `Ok` only in the runner, a new process inside. `HTTP_PROXY` and the
+/// other proxy variables are removed from the runner's environment.
 ///
 /// # Errors
 /// An [`EnterError`], returned in the calling process, that says what would mend it.
@@ -389,10 +390,32 @@ fn init(line: OwnedFd, map: Option<(u32, u32)>) -> Seat {
             if let Err(errno) = ignored.and(say(line.as_fd(), &Word::Ready, None)) {
                 give_up("reporting to the outer process", errno);
             }
+            // SAFETY: this process has one thread.
+            unsafe { remove_proxy_variables() };
             Seat {
                 line,
                 unprivileged: map.is_some(),
             }
+        }
+    }
+}
+
+/// No proxy is reachable from the lab, and a node that inherited these variables would send its peer traffic to one.
+///
+/// # Safety
+/// No other thread may be running.
+unsafe fn remove_proxy_variables() {
+    const PREFIXES: [&str; 11] = [
+        "http", "https", "all", "ftp", "grpc", "socks", "socks5", "ws", "wss", "no", "no_grpc",
+    ];
+    for (name, _) in std::env::vars_os() {
+        let lowercase = name.to_string_lossy().to_ascii_lowercase();
+        if lowercase
+            .strip_suffix("_proxy")
+            .is_some_and(|prefix| PREFIXES.contains(&prefix))
+        {
+            // SAFETY: guaranteed by the caller.
+            unsafe { std::env::remove_var(name) };
         }
     }
 }
