@@ -38,13 +38,14 @@ pub enum StreamForm {
 pub(crate) type Change = (i64, Value, Value);
 
 impl Stream {
-    /// Takes the whole pieces off the front of what has arrived, and says what they tell.
+    /// Takes the complete pieces off the front of `arrived` and returns their changes. The caller starts with an empty
+    /// buffer and only appends to it.
     ///
     /// # Errors
     /// Names what a piece holds that is no change: nothing of it can be trusted then.
     pub(crate) fn take(&self, arrived: &mut Vec<u8>, encoding: Encoding) -> Result<Vec<Change>, String> {
         let mut changes = Vec::new();
-        while let Some(piece) = self.form.piece(arrived) {
+        for piece in self.form.take_pieces(arrived) {
             if piece.trim().is_empty() {
                 continue;
             }
@@ -70,27 +71,65 @@ impl Stream {
 }
 
 impl StreamForm {
-    /// The first whole piece, taken off the front; one that is not whole stays.
-    fn piece(self, arrived: &mut Vec<u8>) -> Option<String> {
-        let ends: &[&[u8]] = match self {
-            Self::Events => &[b"\n\n", b"\r\n\r\n"],
-            Self::Lines => &[b"\n"],
-        };
-        let end = |end: &&[u8]| {
-            let at = arrived.windows(end.len()).position(|window| window == *end)?;
-            Some((at, end.len()))
-        };
-        let (at, length) = ends.iter().filter_map(end).min()?;
-        let rest = arrived.split_off(at + length);
-        let piece = std::mem::replace(arrived, rest);
-        let text = String::from_utf8_lossy(&piece[..at]).into_owned();
-        Some(match self {
-            Self::Lines => text,
-            Self::Events => {
-                let data = text.lines().filter_map(|line| line.strip_prefix("data:"));
-                data.map(str::trim_start).collect::<Vec<_>>().join("\n")
+    /// Takes the complete pieces off the front; an incomplete one stays.
+    ///
+    /// The last byte of the last line ending stays too. So a CR still pairs with an LF in the next chunk, and a byte order
+    /// mark is at the front of the buffer only at the start of the stream.
+    fn take_pieces(self, arrived: &mut Vec<u8>) -> Vec<String> {
+        const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+        let mut rest = arrived.strip_prefix(BYTE_ORDER_MARK).unwrap_or(arrived);
+        let (mut pieces, mut taken) = (Vec::new(), 0);
+        let mut event = Event::default();
+        while let Some((line, after)) = self.split_line(rest) {
+            rest = after;
+            let line = String::from_utf8_lossy(line);
+            match self {
+                Self::Lines => pieces.push(line.into_owned()),
+                Self::Events if line.is_empty() => pieces.extend(std::mem::take(&mut event).into_piece()),
+                Self::Events => {
+                    event.add_field(&line);
+                    continue;
+                }
             }
-        })
+            taken = arrived.len() - rest.len() - 1;
+        }
+        arrived.drain(..taken);
+        pieces
+    }
+
+    /// The first complete line, and what follows its ending. Lines of an event stream end in LF, CRLF or CR.
+    fn split_line(self, bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+        let ends_line = |byte: &u8| *byte == b'\n' || (*byte == b'\r' && self == Self::Events);
+        let (line, rest) = bytes.split_at(bytes.iter().position(ends_line)?);
+        Some((line, rest.strip_prefix(b"\r\n").unwrap_or(&rest[1..])))
+    }
+}
+
+/// A server-sent event being read: <https://html.spec.whatwg.org/multipage/server-sent-events.html#event-stream-interpretation>.
+#[derive(Default)]
+struct Event {
+    /// Whether it has a type other than the default, `message`.
+    is_named: bool,
+    data: String,
+}
+
+impl Event {
+    fn add_field(&mut self, line: &str) {
+        let (name, value) = line.split_once(':').unwrap_or((line, ""));
+        let value = value.strip_prefix(' ').unwrap_or(value);
+        match name {
+            "event" => self.is_named = !matches!(value, "" | "message"),
+            "data" => self.data.extend([value, "\n"]),
+            // Comments and unknown fields mean nothing. `id` and `retry` serve reconnection, and a watch resumes by
+            // revision instead.
+            _ => {}
+        }
+    }
+
+    /// Its data. A named event of plain text, such as a heartbeat, cannot hold changes and is skipped.
+    fn into_piece(self) -> Option<String> {
+        let is_text = !self.data.trim_start().starts_with(['{', '[']);
+        (!(self.is_named && is_text)).then_some(self.data)
     }
 }
 
@@ -118,11 +157,70 @@ mod tests {
             changes,
             [change(4, "a", Value::Int(7)), change(4, "b", Value::Nil)]
         );
-        assert_eq!(arrived, b"data: {\"index\":5,", "half an event stays");
+        assert_eq!(arrived, b"\ndata: {\"index\":5,", "half an event stays");
         arrived.extend_from_slice(b"\"changes\":[{\"key\":\"a\"}]}\r\n\r\n");
         let changes = stream.take(&mut arrived, Encoding::String).expect("changes");
         assert_eq!(changes, [change(5, "a", Value::Nil)]);
-        assert!(arrived.is_empty());
+        assert_eq!(arrived, b"\n");
+    }
+
+    /// The revisions in a stream, which must not depend on the size of its chunks. `@7` stands for a change at revision 7.
+    fn revisions(form: &str, text: &str) -> Result<Vec<i64>, String> {
+        let pointers = "changes = \"\"\nrev = \"/0\"\nkey = \"/1\"\nvalue = \"/2\"";
+        let stream = stream(form, pointers);
+        let expand = |text: String, rev| text.replace(&format!("@{rev}"), &format!("[[{rev},\"é\"]]"));
+        let text = (1..=9).fold(text.to_owned(), expand);
+        let read = |size: usize| {
+            let (mut arrived, mut changes) = (Vec::new(), Vec::new());
+            for chunk in text.as_bytes().chunks(size) {
+                arrived.extend_from_slice(chunk);
+                changes.extend(stream.take(&mut arrived, Encoding::String)?);
+            }
+            assert!(changes.iter().all(|(_, key, _)| *key == Value::from("é")));
+            Ok(changes.into_iter().map(|(rev, ..)| rev).collect())
+        };
+        let whole = read(text.len());
+        for size in 1..text.len() {
+            assert_eq!(read(size), whole, "{text:?} in chunks of {size}");
+        }
+        whole
+    }
+
+    #[test]
+    fn event_streams_are_parsed_as_the_html_standard_specifies() {
+        let cases: [(&str, &[i64]); 12] = [
+            ("data: @1\r\rdata: @2\r\r", &[1, 2]),
+            (
+                "data: @1\r\n\r\ndata: @2\n\rdata: @3\r\n\ndata:@4\r\r\n",
+                &[1, 2, 3, 4],
+            ),
+            ("\u{feff}data: @1\n\n", &[1]),
+            // Anywhere else the mark is part of an unknown field's name.
+            (
+                "\u{feff}\u{feff}data: @1\n\ndata: @2\n\n\u{feff}data: @3\n\n",
+                &[2],
+            ),
+            ("data: [[1,\r\ndata\r: comment\ndata: \"é\"]]\r\n\r\n", &[1]),
+            ("\n\n: data: @1\n\nid: 3\nretry: 10\nother\ndata: @2\n\n", &[2]),
+            ("Data: @1\n\n data: @2\n\ndata : @3\n\ndatabase: @4\n\n", &[]),
+            ("data\n\ndata:\ndata:\n\n", &[]),
+            ("data: @1\n\ndata: @2\n", &[1]),
+            ("data: @1\r\n", &[]),
+            ("event: ping\ndata: still here\n\ndata: @1\n\n", &[1]),
+            ("data: @1\nevent: put\n\n", &[1]),
+        ];
+        for (text, expected) in cases {
+            assert_eq!(revisions("events", text).as_deref(), Ok(expected), "{text:?}");
+        }
+        // Skipping these might lose a change, which would look like a gap in the watch.
+        for damaged in ["event: put\ndata: [[1,\n\n", "event: ping\n\ndata: text\n\n"] {
+            assert!(revisions("events", damaged).is_err(), "{damaged:?}");
+        }
+    }
+
+    #[test]
+    fn json_lines_may_have_a_byte_order_mark_and_crlf() {
+        assert_eq!(revisions("lines", "\u{feff}@1\r\n\r\n@2\n@3"), Ok(vec![1, 2]));
     }
 
     #[test]
