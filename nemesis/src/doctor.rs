@@ -22,6 +22,8 @@ trait Surroundings {
     fn run(&self, command: &[&str]) -> Option<Result<(), String>>;
     /// What the kernel can do to links.
     fn links(&self, ability: Ability) -> Result<(), Unsupported>;
+    /// Whether the kernel accepts a duplicating netem beside another netem.
+    fn mixes_duplication(&self) -> Result<(), Unsupported>;
 }
 
 /// The machine that we are on.
@@ -74,6 +76,10 @@ impl Surroundings for ThisMachine {
 
     fn links(&self, ability: Ability) -> Result<(), Unsupported> {
         self.means.can(ability)
+    }
+
+    fn mixes_duplication(&self) -> Result<(), Unsupported> {
+        crate::kernel::can_mix_duplication()
     }
 }
 
@@ -265,6 +271,11 @@ fn examined(here: &impl Surroundings) -> Vec<Finding> {
             "delay, duplication, reordering without the lab's switch",
             here.links(Ability::Links),
         ),
+        finding(
+            "tc netem, mixed",
+            "duplication beside different link faults without the lab's switch",
+            here.mixes_duplication(),
+        ),
         finding("ssh", "clusters on other machines", ssh(here)),
     ]
 }
@@ -431,6 +442,10 @@ mod tests {
         }
 
         fn links(&self, _: Ability) -> Result<(), Unsupported> {
+            Ok(())
+        }
+
+        fn mixes_duplication(&self) -> Result<(), Unsupported> {
             Ok(())
         }
     }

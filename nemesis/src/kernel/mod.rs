@@ -137,12 +137,26 @@ impl Means {
             Ability::Bandwidth => 2,
             _ => 3,
         };
-        self.tried[place].get_or_init(|| can_here(ability)).clone()
+        self.tried[place]
+            .get_or_init(|| in_spare_network(|| try_out(&Here, ability)))
+            .clone()
     }
 }
 
-fn can_here(ability: Ability) -> Result<(), Unsupported> {
-    let tried = Namespace::new(|| Ok(try_out(&Here, ability)));
+/// Whether this kernel can duplicate packets on one link of a node while another link of it is bad in a different way.
+pub(crate) fn can_mix_duplication() -> Result<(), Unsupported> {
+    in_spare_network(|| try_mixed_duplication(&Here))
+}
+
+fn try_mixed_duplication(shell: &impl Shell) -> Result<(), Unsupported> {
+    try_out(shell, Ability::Links)?;
+    let link = queues::sample(Ability::Links);
+    let other = Link { delay: None, ..link };
+    queues::try_on_loopback(shell, [link, other]).map_err(|error| queues::no_mixed_duplication(&error))
+}
+
+fn in_spare_network(trial: impl FnOnce() -> Result<(), Unsupported> + Send) -> Result<(), Unsupported> {
+    let tried = Namespace::new(|| Ok(trial()));
     match tried {
         Ok((_, outcome)) => outcome,
         Err(error) => Err(Unsupported::new(
@@ -154,7 +168,7 @@ fn can_here(ability: Ability) -> Result<(), Unsupported> {
 
 /// Tries on the loopback device of a network that nobody else uses.
 pub(crate) fn try_out(shell: &impl Shell, ability: Ability) -> Result<(), Unsupported> {
-    let shape = |link: &Link| queues::try_on_loopback(shell, link);
+    let shape = |link: &Link| queues::try_on_loopback(shell, [*link; 2]);
     let cut = |link: Link| chain::lay(shell, &[(Ipv4Addr::new(192, 0, 2, 1), link)], Counting::Stopped);
     match ability {
         Ability::Partition => cut(Link::CUT).map_err(|error| no_iptables(&error)),
@@ -286,6 +300,7 @@ pub(crate) mod tests {
     /// has the word `lacks` in it fails.
     pub(crate) struct Scribe {
         pub(crate) lacks: &'static str,
+        mixes_duplication: bool,
         ran: Mutex<Vec<String>>,
     }
 
@@ -293,7 +308,16 @@ pub(crate) mod tests {
         pub(crate) fn lacking(lacks: &'static str) -> Scribe {
             Scribe {
                 lacks,
+                mixes_duplication: true,
                 ran: Mutex::default(),
+            }
+        }
+
+        /// A machine whose kernel refuses a duplicating netem beside another netem.
+        pub(crate) fn refusing_mixed_duplication() -> Scribe {
+            Scribe {
+                mixes_duplication: false,
+                ..Scribe::lacking("no such word")
             }
         }
 
@@ -309,6 +333,10 @@ pub(crate) mod tests {
             self.ran.lock().push(line.clone());
             if line.contains(self.lacks) {
                 return Err(std::io::Error::other("Error: Specified qdisc kind is unknown."));
+            }
+            if !self.mixes_duplication && line.contains("duplicate") && line.matches("netem").count() > 1 {
+                let message = "Error: netem: cannot mix duplicating netems with other netems in tree.";
+                return Err(std::io::Error::other(message));
             }
             Ok(match command {
                 ["ip", ..] => "10.0.0.2 dev eth0 src 10.0.0.1 uid 0\n".to_owned(),
@@ -342,6 +370,18 @@ pub(crate) mod tests {
         let why = try_out(&shell, Ability::Loss).expect_err("there is no xt_statistic");
         assert!(why.mend.contains("modprobe xt_statistic"), "{why}");
         assert_eq!(try_out(&shell, Ability::Links), Ok(()));
+    }
+
+    #[test]
+    fn a_kernel_that_cannot_mix_duplicating_netems_is_detected_and_keeps_its_other_faults() {
+        let shell = Scribe::refusing_mixed_duplication();
+        assert_eq!(try_out(&shell, Ability::Links), Ok(()));
+        let why = try_mixed_duplication(&shell).expect_err("two netems");
+        assert!(
+            why.reason.starts_with("this kernel refuses a duplicating netem"),
+            "{why}"
+        );
+        assert_eq!(try_mixed_duplication(&Scribe::lacking("no such word")), Ok(()));
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! tc queues at a node's device: what it sends over bad links is held back there.
 //!
-//! A root of ours (`htb`) has one class for each address that is sent to badly,
-//! found by `u32`; in the class a `netem` does what netem can, or a short queue
-//! waits for a narrow link. All other traffic goes straight through the root.
+//! A root of ours (`htb`) has a class for each kind of bad link, to which `u32`
+//! sends packets by address; in the class a `netem` does what netem can, or a short
+//! queue waits for a narrow link. All other traffic goes straight through the root.
 //! Loss is not here: iptables can lose on more kernels than tc can.
 
 use std::collections::BTreeMap;
@@ -10,6 +10,7 @@ use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
 use super::Shell;
+use crate::backend::Unsupported;
 use crate::fault::Ability;
 use crate::link::{Delay, Distribution, Link, Probability};
 
@@ -57,9 +58,11 @@ pub(super) fn sample(ability: Ability) -> Link {
     }
 }
 
-/// Whether tc takes such a link, on the loopback device of a spare network.
-pub(super) fn try_on_loopback(shell: &impl Shell, link: &Link) -> std::io::Result<()> {
-    let text = batch("lo", &[(Ipv4Addr::LOCALHOST, *link)]);
+/// Whether tc takes these links side by side, on the loopback device of a spare network.
+pub(super) fn try_on_loopback(shell: &impl Shell, links: [Link; 2]) -> std::io::Result<()> {
+    let addresses = [1, 2].map(|host| Ipv4Addr::new(127, 0, 0, host));
+    let sent: Vec<(Ipv4Addr, Link)> = addresses.into_iter().zip(links).collect();
+    let text = batch("lo", &sent);
     let outcome = shell.run(&["tc", "-batch", "-"], Some(&text)).map(drop);
     let _ = shell.run(&["tc", "qdisc", "del", "dev", "lo", "root"], None);
     outcome
@@ -69,7 +72,7 @@ pub(super) fn try_on_loopback(shell: &impl Shell, link: &Link) -> std::io::Resul
 /// to these addresses.
 fn batch(device: &str, sent: &[(Ipv4Addr, Link)]) -> String {
     let mut text = format!("qdisc add dev {device} root handle {ROOT} htb default 0\n");
-    for (class, (address, link)) in (1..).zip(sent) {
+    for (class, (link, addresses)) in (1..).zip(classes(sent)) {
         let rate = link
             .bandwidth
             .map_or_else(|| "10gbit quantum 60000".to_owned(), |bits| format!("{bits}bit"));
@@ -77,7 +80,7 @@ fn batch(device: &str, sent: &[(Ipv4Addr, Link)]) -> String {
             text,
             "class add dev {device} parent {ROOT} classid {ROOT}{class:x} htb rate {rate}"
         );
-        let queue = match (netem(link), link.bandwidth) {
+        let queue = match (netem(&link), link.bandwidth) {
             (Some(netem), _) => netem,
             (None, Some(bits)) => format!("bfifo limit {}", (bits / 8 * QUEUE_MS / 1000).max(3000)),
             (None, None) => continue,
@@ -87,12 +90,36 @@ fn batch(device: &str, sent: &[(Ipv4Addr, Link)]) -> String {
             "qdisc add dev {device} parent {ROOT}{class:x} handle {:x}: {queue}",
             0xd1e + class
         );
-        let _ = writeln!(
-            text,
-            "filter add dev {device} parent {ROOT} protocol ip prio 1 u32 match ip dst {address}/32 flowid {ROOT}{class:x}"
-        );
+        for address in addresses {
+            let _ = writeln!(
+                text,
+                "filter add dev {device} parent {ROOT} protocol ip prio 1 u32 match ip dst {address}/32 flowid {ROOT}{class:x}"
+            );
+        }
     }
     text
+}
+
+/// Groups equal links, so that they share one netem: some kernels, such as 6.12.50, refuse a duplicating netem beside
+/// any other on a device (`check_netem_in_tree` in `sch_netem.c`). A narrow link keeps its bandwidth to itself.
+fn classes(sent: &[(Ipv4Addr, Link)]) -> Vec<(Link, Vec<Ipv4Addr>)> {
+    let mut classes: Vec<(Link, Vec<Ipv4Addr>)> = Vec::new();
+    for (address, link) in sent {
+        let shared = |(other, _): &&mut (Link, _)| other == link && link.bandwidth.is_none();
+        match classes.iter_mut().find(shared) {
+            Some((_, addresses)) => addresses.push(*address),
+            None => classes.push((*link, vec![*address])),
+        }
+    }
+    classes
+}
+
+/// Explains why tc refused duplicating links that could not share one netem.
+pub(super) fn no_mixed_duplication(error: &std::io::Error) -> Unsupported {
+    Unsupported::new(
+        format!("this kernel refuses a duplicating netem beside another netem on one device ({error})"),
+        "give all bad links of a node the same settings and no bandwidth limit, or use the lab's switch",
+    )
 }
 
 /// What netem must do for a link; none if nothing.
@@ -100,20 +127,30 @@ fn netem(link: &Link) -> Option<String> {
     let mut text = format!("netem limit {HELD}");
     let before = text.len();
     let percent = |share: Probability| format!("{}%", share.get() * 100.0);
-    if let Some(delay) = &link.delay {
-        let us = |span: crate::Span| format!("{}us", span.0.as_micros());
-        let _ = write!(text, " delay {} {}", us(delay.mean), us(delay.jitter));
-        match delay.distribution {
-            Distribution::Normal => text += " distribution normal",
-            Distribution::Pareto => text += " distribution pareto",
-            Distribution::Uniform => {}
+    let reorders = link.reorder != Probability::NEVER;
+    let micros = |delay: Delay| {
+        (
+            delay.mean.0.as_micros(),
+            delay.jitter.0.as_micros(),
+            delay.distribution,
+        )
+    };
+    match link.delay.map(micros) {
+        // netem reorders only what it delays.
+        None | Some((0, 0, _)) if reorders => text += " delay 1000us",
+        None => {}
+        // tc refuses a distribution unless both mean and jitter are above zero.
+        Some((mean, 0, _)) => text += &format!(" delay {mean}us 0us"),
+        Some((mean, jitter, distribution)) => {
+            let _ = write!(text, " delay {}us {jitter}us", mean.max(1));
+            text += match distribution {
+                Distribution::Normal => " distribution normal",
+                Distribution::Pareto => " distribution pareto",
+                Distribution::Uniform => "",
+            };
         }
     }
-    if link.reorder != Probability::NEVER {
-        // netem reorders only what it delays.
-        if link.delay.is_none() {
-            text += " delay 1000us";
-        }
+    if reorders {
         let _ = write!(text, " reorder {}", percent(link.reorder));
     }
     if link.duplicate != Probability::NEVER {
@@ -163,6 +200,9 @@ pub(super) fn lay(shell: &impl Shell, sent: &[(Ipv4Addr, Link)]) -> std::io::Res
         if let Err(error) = shell.run(&["tc", "-batch", "-"], Some(&text)) {
             // Half of it is none.
             let _ = shell.run(&["tc", "qdisc", "del", "dev", device, "root"], None);
+            if error.to_string().contains("duplicating netems") {
+                return Err(std::io::Error::other(no_mixed_duplication(&error)));
+            }
             return Err(error);
         }
     }
@@ -240,8 +280,39 @@ filter add dev eth0 parent d1e: protocol ip prio 1 u32 match ip dst 10.0.0.3/32 
                 r#"{"delay":{"mean":"10ms","jitter":"2ms","distribution":"pareto"}}"#,
                 Some("netem limit 100000 delay 10000us 2000us distribution pareto"),
             ),
+            // tc refuses a distribution with a mean or jitter of zero, and reordering with a mean of zero.
+            (
+                r#"{"delay":{"mean":"10ms","distribution":"normal"}}"#,
+                Some("netem limit 100000 delay 10000us 0us"),
+            ),
+            (
+                r#"{"delay":{"mean":"0ms","jitter":"2ms","distribution":"normal"}}"#,
+                Some("netem limit 100000 delay 1us 2000us distribution normal"),
+            ),
+            (
+                r#"{"delay":{"mean":"0ms","distribution":"pareto"},"reorder":0.5}"#,
+                Some("netem limit 100000 delay 1000us reorder 50%"),
+            ),
         ] {
             assert_eq!(netem(&shaped(&link(json))).as_deref(), expected, "{json}");
+        }
+    }
+
+    #[test]
+    fn duplication_needs_one_netem_unless_links_differ() {
+        let shell = Scribe::refusing_mixed_duplication();
+        let doubled = link(r#"{"duplicate":0.2}"#);
+        lay(&shell, &[(N2, doubled), (N3, doubled)]).expect("one netem serves both");
+        let ran = shell.ran();
+        for address in [N2, N3] {
+            assert!(ran.contains(&format!("dst {address}/32 flowid d1e:1")), "{ran}");
+        }
+        let slow = link(r#"{"delay":{"mean":"10ms"}}"#);
+        let narrow = link(r#"{"duplicate":0.2,"bandwidth":1000000}"#);
+        for (one, other) in [(doubled, slow), (narrow, narrow)] {
+            let error = lay(&shell, &[(N2, one), (N3, other)]).expect_err("two netems");
+            assert!(error.to_string().ends_with("or use the lab's switch"), "{error}");
+            assert!(shell.ran().ends_with("$ tc qdisc del dev eth0 root\n"));
         }
     }
 
