@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::command::SshCommand;
 use crate::kernel::Shell;
 
 /// How long a script may take.
@@ -25,8 +26,7 @@ const SAID: usize = 5;
 /// A line to one machine. It is opened when first used, and again after it broke.
 #[derive(Debug)]
 pub(super) struct Line {
-    /// `ssh` and all its arguments.
-    command: Vec<String>,
+    pub(super) command: SshCommand,
     open: Mutex<Option<Open>>,
     /// When it was last not reached, and why.
     away: Mutex<Option<(Instant, String)>>,
@@ -42,7 +42,7 @@ struct Open {
 
 impl Line {
     /// A line by this command, which ends in a shell that reads scripts.
-    pub(super) fn new(command: Vec<String>) -> Line {
+    pub(super) fn new(command: SshCommand) -> Line {
         Line {
             command,
             open: Mutex::new(None),
@@ -60,7 +60,7 @@ impl Line {
             Some(open) => open,
             None => self.reach()?,
         };
-        let (status, printed) = open.script(script)?;
+        let (status, printed) = open.script(script, PATIENCE)?;
         *slot = Some(open);
         if status == "0" {
             return Ok(printed);
@@ -87,9 +87,9 @@ impl Line {
 }
 
 impl Open {
-    fn new(command: &[String]) -> std::io::Result<Open> {
-        let mut ssh = Command::new(&command[0])
-            .args(&command[1..])
+    fn new(command: &SshCommand) -> std::io::Result<Open> {
+        let mut ssh = Command::new(&command.words[0])
+            .args(&command.words[1..])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             // What ssh says (a host key, a refusal) must not mix with a terminal.
@@ -116,12 +116,13 @@ impl Open {
             from,
             scripts: 0,
         };
-        open.script("PATH=$PATH:/usr/sbin:/sbin; LC_ALL=C; export PATH LC_ALL")?;
+        let prelude = "PATH=$PATH:/usr/sbin:/sbin; LC_ALL=C; export PATH LC_ALL";
+        open.script(prelude, command.connect_timeout + PATIENCE)?;
         Ok(open)
     }
 
     /// The exit status, and everything before it.
-    fn script(&mut self, script: &str) -> std::io::Result<(String, String)> {
+    fn script(&mut self, script: &str, timeout: Duration) -> std::io::Result<(String, String)> {
         self.scripts += 1;
         let mark = format!("ordeal-{}-{}:", std::process::id(), self.scripts);
         // In braces and not in a subshell: what the first one sets must stay.
@@ -129,7 +130,7 @@ impl Open {
         if self.to.write_all(framed.as_bytes()).is_err() {
             return Err(self.broken());
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + timeout;
         let mut printed = String::new();
         loop {
             match self
@@ -148,7 +149,7 @@ impl Open {
                 Err(RecvTimeoutError::Timeout) => {
                     return Err(Error::new(
                         ErrorKind::TimedOut,
-                        format!("no answer by ssh within {PATIENCE:?}"),
+                        format!("no answer by ssh within {timeout:?}"),
                     ));
                 }
             }
@@ -224,13 +225,16 @@ mod tests {
     use super::*;
 
     /// What ssh would lead to, without ssh.
-    fn line() -> Line {
-        Line::new(vec!["sh".to_owned()])
+    fn line(words: &[&str]) -> Line {
+        Line::new(SshCommand {
+            words: words.iter().map(ToString::to_string).collect(),
+            connect_timeout: Duration::ZERO,
+        })
     }
 
     #[test]
     fn scripts_follow_each_other_in_one_shell() {
-        let line = line();
+        let line = line(&["sh"]);
         assert_eq!(line.script("printf one; X=7").expect("runs"), "one");
         assert_eq!(line.script("echo $X; echo two").expect("runs"), "7\ntwo\n");
         let error = line.script("echo why >&2; false").expect_err("it fails");
@@ -244,7 +248,7 @@ mod tests {
 
     #[test]
     fn commands_take_input_and_awkward_words() {
-        let line = line();
+        let line = line(&["sh"]);
         let printed = line.run(&["cat", "-"], Some("a $b\n'c'\n")).expect("runs");
         assert_eq!(printed, "a $b\n'c'\n");
         let words = ["printf", "%s|", "it's", "", "$HOME", "a b"];
@@ -253,11 +257,7 @@ mod tests {
 
     #[test]
     fn a_machine_that_is_not_reached_is_told_in_its_own_words() {
-        let line = Line::new(
-            ["sh", "-c", "echo no route >&2; exit 255"]
-                .map(str::to_owned)
-                .to_vec(),
-        );
+        let line = line(&["sh", "-c", "echo no route >&2; exit 255"]);
         assert_eq!(line.script("true").expect_err("no shell").to_string(), "no route");
     }
 }

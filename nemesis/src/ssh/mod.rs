@@ -6,6 +6,7 @@
 //! but a shell. Rules name addresses of nodes, so whoever works from another
 //! machine is never cut off.
 
+mod command;
 mod line;
 mod pings;
 
@@ -28,6 +29,7 @@ use crate::node::{NodeId, NodeState};
 use crate::probe::{LinkProbe, Probe};
 use crate::prober;
 
+use command::SshCommand;
 use line::{Line, Spare, quoted};
 
 /// Time between two looks whether a machine has lost its rules.
@@ -145,7 +147,7 @@ impl SshBackend {
                 address: node.address.clone(),
             })?;
             addresses.insert(node.id.clone(), vec![address]);
-            lines.insert(node.id.clone(), Line::new(command(cluster, node)));
+            lines.insert(node.id.clone(), Line::new(SshCommand::new(cluster, node)));
         }
         let mut backend = SshBackend {
             cluster: cluster.clone(),
@@ -165,7 +167,7 @@ impl SshBackend {
                 Ok(addresses) => told.push((node.id.clone(), addresses)),
                 Err(source) => away.push(SshError::Unreachable {
                     node: node.id.clone(),
-                    command: command(cluster, node).join(" "),
+                    command: backend.lines[&node.id].command.words.join(" "),
                     source,
                 }),
             }
@@ -273,30 +275,6 @@ impl SshBackend {
             })
             .collect()
     }
-}
-
-/// The ssh that leads to a shell on a node's machine.
-fn command(cluster: &SshCluster, node: &ClusterNode) -> Vec<String> {
-    let mut words: Vec<String> = ["ssh", "-T", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5"]
-        .map(str::to_owned)
-        .to_vec();
-    words.extend(["-o".to_owned(), "ServerAliveInterval=5".to_owned()]);
-    words.extend(cluster.options.iter().cloned());
-    if let Some(user) = &cluster.user {
-        words.extend(["-l".to_owned(), user.clone()]);
-    }
-    words.push("--".to_owned());
-    words.push(cluster.hosts.get(&node.id).unwrap_or(&node.address).clone());
-    words.push(
-        if cluster.sudo {
-            // sudo forgets by which port we came, which rules must leave open.
-            "exec sudo -n sh -c 'export SSH_CONNECTION=\"$1\"; exec sh' sh \"$SSH_CONNECTION\""
-        } else {
-            "exec sh"
-        }
-        .to_owned(),
-    );
-    words
 }
 
 impl Backend for SshBackend {
