@@ -56,12 +56,14 @@ pub enum SiteError {
 }
 
 impl SiteError {
-    /// True if it may be another matter in a while: another nemesis works on the cluster now, or nobody is reached.
+    /// True if it may be another matter in a while: another nemesis works on the cluster now, nobody is reached, or a
+    /// container was removed while the cluster was being opened.
     pub fn is_passing(&self) -> bool {
         matches!(
             self,
-            SiteError::Docker(DockerError::Claimed(_) | DockerError::Unreachable { .. })
-                | SiteError::Ssh(SshError::Unreachable { .. })
+            SiteError::Docker(
+                DockerError::Claimed(_) | DockerError::Unreachable { .. } | DockerError::Gone(_)
+            ) | SiteError::Ssh(SshError::Unreachable { .. })
                 | SiteError::Nemesis(NemesisError::Journal(JournalError::Held(_)))
         )
     }

@@ -133,22 +133,42 @@ pub(crate) fn docker(args: &[&str]) -> Result<String, DockerError> {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let message = String::from_utf8_lossy(&output.stderr).trim().replace('\n', "; ");
-    let unreachable =
-        message.contains("permission denied") || message.contains("Cannot connect to the Docker daemon");
-    if unreachable {
-        // What follows is the address that was tried, and all of the question.
-        let said = ["permission denied", "Cannot connect to the Docker daemon"];
-        let said = said.into_iter().find(|said| message.contains(said));
-        let message = said.unwrap_or_default().to_owned();
-        return Err(DockerError::Unreachable { message });
+    let is_up = || {
+        let version = Command::new("docker")
+            .arg("version")
+            .stdin(Stdio::null())
+            .output();
+        version.is_ok_and(|version| version.status.success())
+    };
+    Err(classify(args, message, is_up))
+}
+
+/// What the error message of a docker command means. Clients word a failed connection differently from version to version,
+/// so for a message that is not known here `is_up` decides whether the engine responds.
+fn classify(args: &[&str], message: String, is_up: impl FnOnce() -> bool) -> DockerError {
+    const UNREACHABLE: [&str; 4] = [
+        "permission denied while trying to connect",
+        "cannot connect to the docker daemon",
+        "failed to connect to the docker api",
+        "error during connect",
+    ];
+    let lowercase = message.to_lowercase();
+    // The rest of such a message is the address and the whole request.
+    if let Some(reason) = UNREACHABLE.into_iter().find(|reason| lowercase.contains(reason)) {
+        let message = reason.to_owned();
+        return DockerError::Unreachable { message };
     }
-    if message.to_lowercase().contains("no such") {
-        return Err(DockerError::Gone(message));
+    // Not just "no such": a socket, a host or a mounted file can be missing too.
+    if lowercase.contains("no such container") || lowercase.contains("no such object") {
+        return DockerError::Gone(message);
     }
-    Err(DockerError::Command {
+    if !is_up() {
+        return DockerError::Unreachable { message };
+    }
+    DockerError::Command {
         command: format!("docker {}", args.join(" ")),
         message,
-    })
+    }
 }
 
 /// The compose projects that have containers of kvnode, running or not. Whoever has another store names its project: what
@@ -276,6 +296,38 @@ fn natural(name: &str, number: u32) -> (String, u64, u32) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_engine_can_report_a_container_as_gone() {
+        let kind = |message: &str, is_up: bool| match classify(&["ps"], message.to_owned(), || is_up) {
+            DockerError::Unreachable { .. } => "unreachable",
+            DockerError::Gone(_) => "gone",
+            _ => "failed",
+        };
+        // Also if the engine is back by the time of the second request.
+        for message in [
+            "failed to connect to the docker API at unix:///run/docker.sock; check if the path is correct and if the \
+             daemon is running: dial unix /run/docker.sock: connect: no such file or directory",
+            "Cannot connect to the Docker daemon at unix:///run/docker.sock. Is the docker daemon running?",
+            "error during connect: Get \"http://engine:2375/_ping\": dial tcp: lookup engine: no such host",
+            "permission denied while trying to connect to the docker API at unix:///run/docker.sock",
+        ] {
+            assert_eq!(kind(message, true), "unreachable", "{message}");
+        }
+        assert_eq!(
+            kind("some new wording: no such file or directory", false),
+            "unreachable"
+        );
+        for (response, expected) in [
+            ("No such container: abc", "gone"),
+            ("Cannot kill container: abc: No such container: abc", "gone"),
+            ("exec: \"/node\": stat /node: no such file or directory", "failed"),
+            ("Cannot kill container: abc: permission denied", "failed"),
+        ] {
+            let message = format!("Error response from daemon: {response}");
+            assert_eq!(kind(&message, true), expected, "{message}");
+        }
+    }
 
     #[test]
     fn a_dead_container_keeps_its_fixed_address() {
