@@ -1,5 +1,6 @@
 //! What a nemesis needs of a cluster, however that cluster is run.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use crate::fault::{Ability, ClockFault, Damage, DiskFault};
@@ -128,6 +129,15 @@ pub trait Backend: Send {
     /// that they must be laid again. Cheap enough to be asked ten times a second.
     fn forgot_links(&mut self) -> bool {
         false
+    }
+
+    /// What each node runs on now, such as a container's id, for clusters whose nodes can be removed or replaced from
+    /// outside. A fault applies only to the instances that existed when it was applied.
+    ///
+    /// A node is missing from the result only if its instance is certainly gone. This is the only method that may move
+    /// a node to a new instance, so that no other can hit one by accident. Called ten times a second.
+    fn instances(&mut self) -> BTreeMap<NodeId, String> {
+        BTreeMap::new()
     }
 }
 

@@ -5,6 +5,7 @@
 //! ended must be undone by whoever opens the journal next. A torn last line is a
 //! fault that was never applied: it is cut off.
 
+use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
@@ -14,6 +15,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::effect::Effect;
 use crate::fault::Fault;
+use crate::node::NodeId;
+
+/// See [`Backend::instances`](crate::Backend::instances).
+pub(crate) type Instances = BTreeMap<NodeId, String>;
 
 /// Number of a fault within its journal, counted from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -43,10 +48,19 @@ pub struct Entry {
     pub until_ms: Option<u64>,
 }
 
+/// A fault, and what the nodes ran on when it was applied.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Begun {
+    #[serde(flatten)]
+    pub(crate) entry: Entry,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) instances: Instances,
+}
+
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "lowercase")]
 enum Line {
-    Begin(Entry),
+    Begin(Begun),
     Amend { id: FaultId, effect: Effect },
     End { id: FaultId },
 }
@@ -94,6 +108,12 @@ impl Journal {
     /// # Errors
     /// If another process has it open, it cannot be written, or is damaged.
     pub fn open(path: &Path) -> Result<(Journal, Vec<Entry>), JournalError> {
+        let (journal, held) = Journal::open_with_instances(path)?;
+        Ok((journal, held.into_iter().map(|begun| begun.entry).collect()))
+    }
+
+    /// As [`Journal::open`], with the instances that each fault was applied to.
+    pub(crate) fn open_with_instances(path: &Path) -> Result<(Journal, Vec<Begun>), JournalError> {
         let io = |source| JournalError::Io {
             path: path.to_owned(),
             source,
@@ -164,6 +184,18 @@ impl Journal {
         sentence: &str,
         until_ms: Option<u64>,
     ) -> Result<Entry, JournalError> {
+        self.begin_on(Instances::new(), fault, effect, sentence, until_ms)
+    }
+
+    /// As [`Journal::begin`], for a fault that applies to these instances only.
+    pub(crate) fn begin_on(
+        &mut self,
+        instances: Instances,
+        fault: &Fault,
+        effect: &Effect,
+        sentence: &str,
+        until_ms: Option<u64>,
+    ) -> Result<Entry, JournalError> {
         let entry = Entry {
             id: FaultId(self.next),
             fault: fault.clone(),
@@ -171,7 +203,10 @@ impl Journal {
             sentence: sentence.to_owned(),
             until_ms,
         };
-        self.write(&Line::Begin(entry.clone()))?;
+        self.write(&Line::Begin(Begun {
+            entry: entry.clone(),
+            instances,
+        }))?;
         self.next += 1;
         Ok(entry)
     }
@@ -216,24 +251,23 @@ impl Journal {
 }
 
 /// The entries that have begun and not ended, and the highest number given.
-fn replay(text: &[u8]) -> Result<(Vec<Entry>, u64), (usize, String)> {
-    let mut held: Vec<Entry> = Vec::new();
+fn replay(text: &[u8]) -> Result<(Vec<Begun>, u64), (usize, String)> {
+    let mut held: Vec<Begun> = Vec::new();
     let mut last = 0;
     let lines = text.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
     for (number, line) in (1..).zip(lines) {
         let line: Line = serde_json::from_slice(line).map_err(|error| (number, error.to_string()))?;
         match line {
-            Line::Begin(entry) => {
-                last = last.max(entry.id.0);
-                held.push(entry);
+            Line::Begin(begun) => {
+                last = last.max(begun.entry.id.0);
+                held.push(begun);
             }
             Line::Amend { id, effect } => {
-                let entry = held.iter_mut().find(|entry| entry.id == id);
-                entry
-                    .ok_or_else(|| (number, format!("{id} was not begun")))?
-                    .effect = effect;
+                let begun = held.iter_mut().find(|begun| begun.entry.id == id);
+                let begun = begun.ok_or_else(|| (number, format!("{id} was not begun")))?;
+                begun.entry.effect = effect;
             }
-            Line::End { id } => held.retain(|entry| entry.id != id),
+            Line::End { id } => held.retain(|begun| begun.entry.id != id),
         }
     }
     Ok((held, last))

@@ -480,6 +480,18 @@ fn containers_are_cut_killed_paused_and_healed() {
     until_clean("the warden keeps the appointment");
     assert!(by_hand(&["status"]).contains("no fault in force"));
 
+    // `docker compose down`, then `up`: the faults went with the old containers.
+    by_hand(&["partition", "one", "n5"]);
+    by_hand(&["kill", "n2"]);
+    for n in 1..=5 {
+        cluster.docker(&["rm", "-f", &format!("{}-n{n}", cluster.project)]);
+    }
+    (1..=5).for_each(|n| cluster.run(n));
+    let said = by_hand(&["status"]);
+    assert!(said.contains("no fault in force"), "{said}");
+    cluster.wait_until_ready();
+    assert!((1..=5).all(|n| !cluster.table(n).contains("ORDEAL")));
+
     // An owner that is gone without a goodbye: its watchdog heals.
     let deadline = Instant::now() + PATIENCE;
     let backend = loop {

@@ -83,8 +83,9 @@ pub enum DockerError {
 pub struct DockerBackend {
     project: String,
     nodes: Vec<NodeId>,
+    /// The container of each node. Only [`Backend::instances`] changes it.
     ids: BTreeMap<NodeId, String>,
-    /// What the engine said of each last.
+    /// What the engine said of each last; nothing of one that was removed.
     known: BTreeMap<NodeId, Container>,
     /// When it did.
     learned: BTreeMap<NodeId, Instant>,
@@ -220,45 +221,50 @@ impl DockerBackend {
                     self.learn(node, container);
                 }
             }
-            Err(DockerError::Gone(_)) => self.find_again()?,
+            Err(DockerError::Gone(_)) => self.forget_removed()?,
             Err(error) => return Err(refused("asking the engine")(error)),
         }
         self.glanced = Instant::now();
         Ok(())
     }
 
-    /// Learns which containers are the nodes now: somebody has taken the cluster down,
-    /// or made some of them anew.
-    fn find_again(&mut self) -> Result<(), BackendError> {
+    /// Finds out which containers were removed, and refreshes the others, which may still need healing.
+    fn forget_removed(&mut self) -> Result<(), BackendError> {
         let containers = engine::containers(&self.project).map_err(refused("asking the engine"))?;
-        let mut found = BTreeMap::new();
-        for container in containers {
-            let node = node_of(&container).map_err(refused("asking the engine"))?;
-            found.insert(node, container);
+        for (node, id) in self.ids.clone() {
+            match containers.iter().find(|container| container.id == id) {
+                Some(container) => self.learn(node, container.clone()),
+                None => drop(self.known.remove(&node)),
+            }
         }
-        let gone: Vec<NodeId> = self
-            .nodes
-            .iter()
-            .filter(|node| !found.contains_key(node))
-            .cloned()
-            .collect();
-        // The others may be waiting to be healed.
-        gone.iter().for_each(|node| drop(self.known.remove(node)));
-        for (node, container) in found {
-            if let Some(id) = self.ids.get_mut(&node) {
-                id.clone_from(&container.id);
+        self.first_removed()
+            .map_or(Ok(()), |node| Err(self.removed(node)))
+    }
+
+    fn first_removed(&self) -> Option<&NodeId> {
+        self.nodes.iter().find(|node| !self.known.contains_key(node))
+    }
+
+    fn removed(&self, node: &NodeId) -> BackendError {
+        BackendError::Refused {
+            what: format!("node {node} of compose project {}", self.project),
+            message: "its container is gone; start the cluster again (docker-compose up -d), \
+                      then run: nemesis heal"
+                .to_owned(),
+        }
+    }
+
+    /// Gives each node whose container was removed the project's new container of its name, if there is one.
+    fn adopt_replacements(&mut self) -> Result<(), DockerError> {
+        for container in engine::containers(&self.project)? {
+            let node = node_of(&container)?;
+            if self.ids.contains_key(&node) && !self.known.contains_key(&node) {
+                self.asked.remove(&node);
+                self.ids.insert(node.clone(), container.id.clone());
                 self.learn(node, container);
             }
         }
-        match gone.first() {
-            None => Ok(()),
-            Some(node) => Err(BackendError::Refused {
-                what: format!("node {node} of compose project {}", self.project),
-                message: "its container is gone; start the cluster again (docker-compose up -d), \
-                          then run: nemesis heal"
-                    .to_owned(),
-            }),
-        }
+        Ok(())
     }
 
     /// Asks the engine about all nodes, unless what it said is no older than a
@@ -286,7 +292,10 @@ impl DockerBackend {
                 }
                 Ok(())
             }
-            Err(DockerError::Gone(_)) => self.find_again(),
+            Err(DockerError::Gone(_)) => {
+                self.known.remove(node);
+                Err(self.removed(node))
+            }
             Err(error) => Err(refused("asking the engine")(error)),
         }
     }
@@ -606,6 +615,16 @@ impl Backend for DockerBackend {
         damage::empty(self.volumes(node)?).map_err(BackendError::system(format!(
             "emptying the volumes of node {node}"
         )))
+    }
+
+    fn instances(&mut self) -> BTreeMap<NodeId, String> {
+        // If the engine does not respond, the containers are taken to exist. Other calls report the error.
+        let _ = self.refresh_if_stale();
+        if self.first_removed().is_some() {
+            let _ = self.adopt_replacements();
+        }
+        let instance = |node: &NodeId| Some((node.clone(), self.known.get(node)?.id.clone()));
+        self.nodes.iter().filter_map(instance).collect()
     }
 
     fn forgot_links(&mut self) -> bool {

@@ -20,13 +20,16 @@ impl Nemesis {
     }
 
     fn apply_until(&mut self, fault: &Fault, lasting: Option<Duration>) -> Result<Applied, NemesisError> {
+        let instances = self.notice_removals()?;
         // Who died by itself must not be taken for one whom this fault killed.
         self.notice_crashes();
         let (effect, description) = self.preview(fault)?;
         self.choices += 1;
         let until = lasting.map(|lasting| Instant::now() + lasting);
         let until_ms = lasting.map(|lasting| since_1970_ms().saturating_add(millis(lasting)));
-        let entry = self.journal.begin(fault, &effect, &description, until_ms)?;
+        let entry = self
+            .journal
+            .begin_on(instances.clone(), fault, &effect, &description, until_ms)?;
         let id = entry.id;
         // To whom, and to what, it can still do something.
         let (mut states, links) = (BTreeMap::new(), self.desired_links());
@@ -38,6 +41,7 @@ impl Nemesis {
         let begun = Instant::now();
         self.active.push(Active {
             entry,
+            instances,
             withdrawn: false,
             since: None,
             until,

@@ -3,6 +3,7 @@
 mod apply;
 mod election;
 mod enforce;
+mod instances;
 mod members;
 mod undo;
 mod upkeep;
@@ -20,7 +21,7 @@ use crate::backend::{Backend, BackendError, Unsupported};
 use crate::effect::{Effect, ProcessChange};
 use crate::fault::{Ability, ClockFault, DiskFault, Fault, MembershipChange};
 use crate::grudge::ShapeError;
-use crate::journal::{Entry, FaultId, Journal, JournalError};
+use crate::journal::{Begun, Entry, FaultId, Instances, Journal, JournalError};
 use crate::link::LinkMatrix;
 use crate::node::{EndStatus, NodeId, NodeState};
 use crate::plan::Plan;
@@ -90,7 +91,7 @@ type Observer = Box<dyn FnMut(&Record) + Send>;
 ///
 /// Invariants:
 /// - a fault is in the journal, on disk, before anything of it is done;
-/// - it leaves the journal only after it has been undone;
+/// - it leaves the journal only after it has been undone, or its containers are gone;
 /// - every application and every undoing has been looked at by probe.
 pub struct Nemesis {
     backend: Box<dyn Backend>,
@@ -131,6 +132,8 @@ pub struct Nemesis {
 /// A fault in force.
 struct Active {
     entry: Entry,
+    /// The instances that it was applied to and that still exist; empty where the backend has none.
+    instances: Instances,
     /// Whether it is to be undone and could not be, or not wholly: nothing of it is desired any more.
     withdrawn: bool,
     /// None while it is being struck: a rhythm begins once it has been seen to bite,
@@ -157,7 +160,7 @@ impl Nemesis {
     /// # Errors
     /// If another nemesis holds the journal, or it is damaged or not writable.
     pub fn new(backend: Box<dyn Backend>, journal: &Path, seed: u64) -> Result<Nemesis, NemesisError> {
-        let (journal, found) = Journal::open(journal)?;
+        let (journal, found) = Journal::open_with_instances(journal)?;
         let choices = journal.next();
         let mut nemesis = Nemesis {
             backend,
@@ -181,9 +184,10 @@ impl Nemesis {
             observers: Vec::new(),
             over: Arc::default(),
         };
-        for entry in found {
-            nemesis.adopt(entry);
+        for begun in found {
+            nemesis.adopt(begun);
         }
+        nemesis.notice_removals()?;
         nemesis.leave_who_lives()?;
         Ok(nemesis)
     }
@@ -205,7 +209,11 @@ impl Nemesis {
 
     /// Takes over a fault of an earlier nemesis, so that undoing it finds out
     /// what must be put right. Its appointment is kept.
-    fn adopt(&mut self, entry: Entry) {
+    fn adopt(&mut self, Begun { entry, mut instances }: Begun) {
+        // Older journals name no instances.
+        if instances.is_empty() {
+            instances = self.backend.instances();
+        }
         for node in entry.effect.processes.keys() {
             // A restart that was cut short left its node dead.
             let state = entry.effect.wants(node, Duration::ZERO).unwrap_or(KILLED);
@@ -231,6 +239,7 @@ impl Nemesis {
         });
         self.active.push(Active {
             entry,
+            instances,
             withdrawn: false,
             since: Some(Instant::now()),
             until,
@@ -401,6 +410,7 @@ impl Nemesis {
     /// # Errors
     /// If it cannot be looked at.
     pub fn status(&mut self) -> Result<Status, NemesisError> {
+        self.notice_removals()?;
         let nodes = self.backend.nodes().to_vec();
         let states = nodes
             .iter()

@@ -107,6 +107,7 @@ impl Nemesis {
     /// # Errors
     /// The first thing that could not be undone, after trying all of them.
     pub fn heal(&mut self) -> Result<Healed, NemesisError> {
+        self.notice_removals()?;
         let mut undone = Vec::new();
         let mut failed = None;
         // Newest first, but membership last: to change it the cluster must be well.

@@ -14,6 +14,9 @@ impl Nemesis {
     /// Whoever owns the nemesis calls it often, or has a
     /// [`Keeper`](crate::Keeper) do so.
     pub fn tick(&mut self) -> Option<Duration> {
+        if let Err(error) = self.notice_removals() {
+            self.trouble(format!("ending the faults of removed containers: {error}"));
+        }
         // Before anything is enforced: who is to be dead anyway would not be seen to have died by itself.
         self.notice_crashes();
         let now = Instant::now();

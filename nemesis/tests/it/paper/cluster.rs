@@ -32,6 +32,8 @@ pub(crate) struct Sheet {
     pub(crate) journal: Option<PathBuf>,
     /// Who seems to run though he is paused: a visitor does.
     pub(crate) visited: BTreeSet<NodeId>,
+    /// The container of each node, where a test gives them any.
+    pub(crate) instances: BTreeMap<NodeId, String>,
 }
 
 impl Sheet {
@@ -50,6 +52,12 @@ impl Sheet {
             status: Some(EndStatus::Exited(1)),
         };
         self.states.insert(node.clone(), dead);
+    }
+
+    /// The node runs in a new container.
+    pub(crate) fn recreate(&mut self, node: &NodeId, id: &str) {
+        self.instances.insert(node.clone(), id.to_owned());
+        self.states.insert(node.clone(), NodeState::Running);
     }
 
     fn act(&mut self, what: String) -> Result<(), BackendError> {
@@ -188,6 +196,10 @@ impl Backend for Paper {
 
     fn resume(&mut self, node: &NodeId) -> Result<(), BackendError> {
         self.turn("resume", node, NodeState::Running)
+    }
+
+    fn instances(&mut self) -> BTreeMap<NodeId, String> {
+        self.sheet.lock().instances.clone()
     }
 
     fn set_disk(&mut self, node: &NodeId, faults: &[DiskFault]) -> Result<Probe, BackendError> {

@@ -3,6 +3,7 @@
 //! dies), at exactly the moment that a test picks.
 
 mod cluster;
+mod recreated;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
