@@ -2,7 +2,7 @@
 //!
 //! The first word of a command is the type of the message, the others are names and values of its fields, in
 //! turn; a value that is a whole number travels as a number, `null` as null. The answer is the body of the reply;
-//! one of type `error` has status 500.
+//! one of type `error` has status 500. For `lin-kv` nodes the network turns the field `key` into an integer.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

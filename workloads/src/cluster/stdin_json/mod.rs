@@ -6,6 +6,7 @@
 //! <https://github.com/jepsen-io/maelstrom/blob/main/doc/protocol.md>.
 
 mod backend;
+mod keys;
 mod network;
 mod process;
 
@@ -25,6 +26,7 @@ pub(crate) use network::Network;
 use super::lab::{LabPlan, furnish, stops};
 use super::{Cluster, Kind, Member, Parts};
 use backend::StdinJsonBackend;
+use keys::IntegerKeys;
 use process::Process;
 
 /// One message.
@@ -70,7 +72,7 @@ impl Cluster {
         runtime: &tokio::runtime::Handle,
     ) -> Result<Self> {
         let ids: Vec<NodeId> = (1..=plan.nodes).map(NodeId::numbered).collect();
-        let network = Network::new(&ids, plan.seed, runtime.clone());
+        let network = Network::new(&ids, plan.seed, IntegerKeys::of(plan.system), runtime.clone());
         let mut processes = Vec::new();
         let mut members = Vec::new();
         for (place, id) in ids.iter().enumerate() {

@@ -16,6 +16,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::Message;
+use super::keys::IntegerKeys;
 
 /// How long a message waits that others are to overtake.
 const HELD_BACK: Duration = Duration::from_millis(20);
@@ -38,6 +39,8 @@ pub(crate) struct Network {
     /// Whom nodes asked who is not here.
     missed: Mutex<BTreeSet<String>>,
     next_id: AtomicU64,
+    /// None where keys are sent by name.
+    keys: Option<Mutex<IntegerKeys>>,
 }
 
 #[derive(Debug)]
@@ -59,7 +62,12 @@ pub(super) enum Fate {
 }
 
 impl Network {
-    pub(super) fn new(nodes: &[NodeId], seed: u64, runtime: Handle) -> std::sync::Arc<Self> {
+    pub(super) fn new(
+        nodes: &[NodeId],
+        seed: u64,
+        keys: Option<IntegerKeys>,
+        runtime: Handle,
+    ) -> std::sync::Arc<Self> {
         std::sync::Arc::new(Self {
             nodes: nodes.to_vec(),
             runtime,
@@ -73,6 +81,7 @@ impl Network {
             waiting: Mutex::new(HashMap::new()),
             missed: Mutex::default(),
             next_id: AtomicU64::new(1_000_000),
+            keys: keys.map(Mutex::new),
         })
     }
 
@@ -225,6 +234,9 @@ impl Network {
         let to = usize::from(node.port()) - 1;
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         body["msg_id"] = id.into();
+        if let (Some(keys), Some(key)) = (&self.keys, body["key"].as_str()) {
+            body["key"] = keys.lock().number(key).into();
+        }
         let (reply, replied) = oneshot::channel();
         self.waiting.lock().insert(id, reply);
         let guard = Forget { network: self, id };
@@ -261,7 +273,7 @@ mod tests {
     #[tokio::test]
     async fn who_asks_a_service_that_is_not_here_is_told() {
         let nodes = [NodeId::numbered(1), NodeId::numbered(2)];
-        let network = Network::new(&nodes, 1, Handle::current());
+        let network = Network::new(&nodes, 1, None, Handle::current());
         let (input, heard) = std::sync::mpsc::channel();
         network.plug_in(&nodes[0], input);
         let ask = |dest: &str, body: Json| {
