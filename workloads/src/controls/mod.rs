@@ -6,6 +6,7 @@
 //! its time; what they gave is kept beside the runs, so that an interrupted round goes on where it stopped.
 //! Ctrl-C ends the run under way and forgets it.
 
+mod known_bugs;
 mod table;
 
 use std::io::Write;
@@ -22,6 +23,7 @@ use crate::campaign::{self, Attempts, forget};
 use crate::cli::ControlsArgs;
 use crate::store::write_whole;
 use crate::system::{System, nearest};
+use known_bugs::{Expected, version_of};
 
 /// What a row may take beside its load: a cluster that starts slowly, heals, is read and judged.
 const BESIDE_THE_LOAD: Duration = Duration::from_secs(240);
@@ -71,13 +73,6 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    fn is(&self, verdict: Verdict) -> bool {
-        matches!(
-            (self, verdict),
-            (Self::Legal, Verdict::Legal) | (Self::Illegal, Verdict::Illegal)
-        )
-    }
-
     fn word(&self) -> String {
         match self {
             Self::Legal => "legal".to_owned(),
@@ -86,6 +81,22 @@ impl Outcome {
             Self::Missing(mend) => format!("not installed ({mend})"),
             Self::Broken(why) => format!("no verdict ({why})"),
         }
+    }
+}
+
+/// An entry of the results file.
+#[derive(Debug, Serialize, Deserialize)]
+struct Record {
+    #[serde(flatten)]
+    found: Found,
+    /// The checker's name for the violation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    anomaly: Option<String>,
+}
+
+impl Record {
+    fn is_as_expected(&self, row: &Row) -> bool {
+        Expected::of(row, &self.found.version).accepts(&self.found.verdict, self.anomaly.as_deref())
     }
 }
 
@@ -110,12 +121,12 @@ pub fn run(args: &ControlsArgs) -> Result<u8> {
     let runner = sha256(&std::env::current_exe().context("where is this program?")?)?;
     let mut found = if args.fresh { Vec::new() } else { earlier(&file)? };
     // What another program found says nothing of this one.
-    found.retain(|old| old.runner == runner);
-    let wanted = |found: &[Found]| {
+    found.retain(|old| old.found.runner == runner);
+    let wanted = |records: &[Record]| {
         let of = |row: &Row, round| {
-            found
+            records
                 .iter()
-                .any(|found| found.row == row.name && found.round == round)
+                .any(|Record { found, .. }| found.row == row.name && found.round == round)
         };
         (1..=args.times)
             .flat_map(|round| rows.iter().map(move |row| (round, *row)))
@@ -123,7 +134,7 @@ pub fn run(args: &ControlsArgs) -> Result<u8> {
     };
     if wanted(&found).is_none() {
         // The last round is whole: a new one begins.
-        found.retain(|old| !rows.iter().any(|row| row.name == old.row));
+        found.retain(|old| !rows.iter().any(|row| row.name == old.found.row));
     } else if !found.is_empty() {
         nemesis::say!("going on where {} stopped (--fresh begins anew)", file.display());
     }
@@ -138,18 +149,18 @@ pub fn run(args: &ControlsArgs) -> Result<u8> {
             nemesis::say!("stopped; the same command goes on");
             return Ok(2);
         };
-        let as_expected = one.verdict.is(row.expected);
+        let expected = Expected::of(row, &one.found.version);
         nemesis::say!(
             "{:<34} {} {} in {:.0} s{}",
             "",
-            if as_expected {
-                "as expected:"
-            } else {
-                "NOT as expected:"
+            match (one.is_as_expected(row), expected, &one.found.verdict) {
+                (true, Expected::LegalOr(_), Outcome::Illegal) => "matches a published bug of this version:",
+                (true, ..) => "as expected:",
+                (false, ..) => "NOT as expected:",
             },
-            one.verdict.word(),
-            one.took_s,
-            when(&one),
+            one.found.verdict.word(),
+            one.found.took_s,
+            when(&one.found),
         );
         found.push(one);
         write_whole(&file, &serde_json::to_vec_pretty(&found).context(FILE)?)?;
@@ -157,22 +168,18 @@ pub fn run(args: &ControlsArgs) -> Result<u8> {
     let text = as_table(&rows, &found);
     nemesis::say!("\n{text}");
     write_whole(&folder.join("controls.md"), text.as_bytes())?;
-    let of_rows = || {
-        found
-            .iter()
-            .filter_map(|found| Some((rows.iter().find(|row| row.name == found.row)?, found)))
+    let is_unexpected = |record: &&Record| {
+        let row = rows.iter().find(|row| row.name == record.found.row);
+        row.is_some_and(|row| !record.is_as_expected(row))
     };
-    let wrong = of_rows().any(|(row, found)| {
-        matches!(found.verdict, Outcome::Legal | Outcome::Illegal) && !found.verdict.is(row.expected)
-    });
-    let open = of_rows().any(|(row, found)| !found.verdict.is(row.expected));
-    Ok(if wrong {
-        1
-    } else if open {
-        2
-    } else {
-        0
-    })
+    let codes = found
+        .iter()
+        .filter(is_unexpected)
+        .map(|record| match record.found.verdict {
+            Outcome::Legal | Outcome::Illegal => 1,
+            _ => 2,
+        });
+    Ok(codes.min().unwrap_or(0))
 }
 
 /// The rows whose names begin with one of `only`; all where nothing is named.
@@ -214,7 +221,7 @@ fn names(typed: &str) -> Vec<String> {
     names
 }
 
-fn earlier(file: &Path) -> Result<Vec<Found>> {
+fn earlier(file: &Path) -> Result<Vec<Record>> {
     match std::fs::read(file) {
         Ok(bytes) => serde_json::from_slice(&bytes)
             .with_context(|| format!("{} is damaged; --fresh begins anew", file.display())),
@@ -229,7 +236,7 @@ fn carry_out(
     round: u32,
     (folder, runner): (&Path, &str),
     attempts: &Attempts,
-) -> Result<Option<Found>> {
+) -> Result<Option<Record>> {
     let system = System::find(row.system)?;
     let mut found = Found {
         row: row.name.to_owned(),
@@ -245,10 +252,10 @@ fn carry_out(
         runner: runner.to_owned(),
     };
     match Binary::provide(&system, None) {
-        Ok(binary) => found.version = installed_package(&system).unwrap_or(binary.version),
+        Ok(binary) => found.version = version_of(row, installed_package(&system), binary.version),
         Err(error) => {
             found.verdict = Outcome::Missing(format!("{error}"));
-            return Ok(Some(found));
+            return Ok(Some(Record { found, anomaly: None }));
         }
     }
     let log = folder.join(format!("{}.{round}.log", row.name.replace([' ', ',', '='], "-")));
@@ -275,15 +282,16 @@ fn carry_out(
     if let Some(path) = ran.folder {
         found.folder = path;
     }
-    if found.verdict == Outcome::Illegal {
-        date(&mut found)?;
+    let mut record = Record { found, anomaly: None };
+    if record.found.verdict == Outcome::Illegal {
+        read_violation(&mut record)?;
     }
-    Ok(Some(found))
+    Ok(Some(record))
 }
 
-/// Reads from the run's results when the violation was there to be seen. A run can be illegal without one: a
+/// Reads from the run's results what the violation was and when it was visible. A run can be illegal without one: a
 /// node that died unasked is named as the fault.
-fn date(found: &mut Found) -> Result<()> {
+fn read_violation(Record { found, anomaly }: &mut Record) -> Result<()> {
     let path = found.folder.join("results.json");
     let text = std::fs::read(&path).with_context(|| path.display().to_string())?;
     let results: serde_json::Value =
@@ -294,6 +302,9 @@ fn date(found: &mut Found) -> Result<()> {
         found.verdict = Outcome::Broken(sentence);
         return Ok(());
     }
+    *anomaly = results["analysis"]["counterexample"]["anomaly"]
+        .as_str()
+        .map(str::to_owned);
     found.violation_s = violation["at_s"].as_f64();
     found.since_fault_s = violation["since_fault_s"].as_f64();
     found.fault = violation["fault"].as_str().map(str::to_owned);
@@ -311,13 +322,14 @@ fn when(found: &Found) -> String {
 }
 
 /// The table, in Markdown, which terminals show as well.
-fn as_table(rows: &[&Row], found: &[Found]) -> String {
+fn as_table(rows: &[&Row], records: &[Record]) -> String {
     let mut text = String::from(
         "| subject | fault | expected | found | first violation seen | took | version |\n|---|---|---|---|---|---|---|\n",
     );
     for row in rows {
-        for one in found.iter().filter(|found| found.row == row.name) {
-            let mark = if one.verdict.is(row.expected) {
+        for record in records.iter().filter(|record| record.found.row == row.name) {
+            let one = &record.found;
+            let mark = if record.is_as_expected(row) {
                 ""
             } else {
                 " **(!)**"
@@ -333,7 +345,7 @@ fn as_table(rows: &[&Row], found: &[Found]) -> String {
                 "| {} | {} | {} | {}{mark} | {seen} | {:.0} s | {} |\n",
                 row.name,
                 row.nemesis,
-                row.expected.word(),
+                Expected::of(row, &one.version),
                 one.verdict.word(),
                 one.took_s,
                 one.version
@@ -418,6 +430,10 @@ mod tests {
             folder: PathBuf::new(),
             runner: String::new(),
         };
-        assert!(as_table(&[row], &[found]).contains("unknown (too few) **(!)**"));
+        // As an earlier version stored it, without an anomaly.
+        let stored = serde_json::to_string(&found).expect("plain data");
+        let record: Record = serde_json::from_str(&stored).expect("still opens");
+        assert_eq!(record.found, found);
+        assert!(as_table(&[row], &[record]).contains("unknown (too few) **(!)**"));
     }
 }

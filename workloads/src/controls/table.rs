@@ -45,7 +45,7 @@ pub struct Row {
     pub timeout: Duration,
     /// Decides load and faults.
     pub seed: u64,
-    /// The verdict that it must get.
+    /// The verdict that it must get in Debian 12. A published bug, or its fix, can change that for other versions.
     pub expected: Verdict,
 }
 
@@ -206,8 +206,7 @@ pub const ROWS: &[Row] = &[
         rate: 200,
         ..LEGAL
     },
-    // Before 2.10 the leader of a stream holds a conditional write against what it has applied, not against what
-    // it has proposed (nats-server issue 4320): of two at once both are accepted.
+    // Legal from 2.9.21 on: see `known_bugs`.
     Row {
         name: "nats, conditional writes",
         system: "nats",
