@@ -209,6 +209,62 @@ stop = ["sh", "-c", "cat {{data}}/seen >&2; exit 7"]
 }
 
 #[test]
+fn nodes_and_their_stop_commands_inherit_no_proxy() {
+    let dir = folder();
+    let system = dir.path().join("proxied.toml");
+    let text = format!(
+        r#"name = "proxied"
+driver = "stdin-json"
+[node]
+command = ["sh", "-c", "env >{{data}}/env; exec python3 {ROOT}/workloads/examples/maelstrom/node.py"]
+env = {{ ftp_proxy = "from the file" }}
+stop = ["sh", "-c", "env | cat - {{data}}/env | grep -i _proxy= | sed 's/^/sees /' >&2"]
+"#
+    );
+    fs::write(&system, text).expect("written");
+    let proxies = [
+        "HTTP_PROXY",
+        "http_proxy",
+        "Https_Proxy",
+        "ALL_PROXY",
+        "grpc_proxy",
+        "NO_PROXY",
+        "ftp_proxy",
+    ];
+    let output = workloads(dir.path())
+        .envs(proxies.map(|name| (name, "http://127.0.0.1:1")))
+        .env("STORE_PROXY", "a setting of the store")
+        .args("run --nodes 1 --nemesis none --time-limit 1s --rate 50 --seed 1 --system".split(' '))
+        .arg(&system)
+        .output()
+        .expect("starts");
+    let (_, out, errors) = said(&output);
+    assert!(!errors.contains("http://127.0.0.1:1"), "{errors}");
+    for kept in [
+        "sees ftp_proxy=from the file",
+        "sees STORE_PROXY=a setting of the store",
+    ] {
+        assert!(errors.contains(kept), "{kept}: {out}{errors}");
+    }
+}
+
+#[test]
+fn server_sent_events_may_have_a_byte_order_mark_or_end_lines_in_cr() {
+    for variant in ["bom", "cr"] {
+        let dir = folder();
+        let output = workloads(dir.path())
+            .args(
+                "run --nodes 1 --nemesis none --workload watch --time-limit 3s --rate 50 --seed 1".split(' '),
+            )
+            .args(["--system", &format!("workloads/tests/mocks/sse.toml:{variant}")])
+            .output()
+            .expect("starts");
+        let (code, out, errors) = said(&output);
+        assert_eq!(code, Some(0), "{variant}, seed 1: {out}{errors}");
+    }
+}
+
+#[test]
 fn a_full_disk_stops_the_run_and_leaves_a_history_that_can_be_judged() {
     let dir = folder();
     let mount = dir.path().join("small");
@@ -336,6 +392,24 @@ fn a_maelstrom_node_that_reads_its_own_copy_is_not() {
     let (code, out) = maelstrom(dir.path(), system, "7");
     assert_eq!(code, Some(1), "seed 7: {out}");
     assert!(out.contains("Illegal:"), "{out}");
+}
+
+#[test]
+fn a_pause_reaches_a_maelstrom_node_in_a_session_of_its_own() {
+    let dir = folder();
+    let system = dir.path().join("wrapped.toml");
+    let node = format!("{ROOT}/workloads/examples/maelstrom/node.py");
+    let text = format!(
+        "name = 'wrapped'\ndriver = 'stdin-json'\nnode.command = ['setsid', '--fork', '--wait', 'python3', '{node}']"
+    );
+    fs::write(&system, text).expect("written");
+    let output = workloads(dir.path())
+        .args(["doctor", "--timeout", "2s", "--system"])
+        .arg(&system)
+        .output()
+        .expect("starts");
+    let (code, out, errors) = said(&output);
+    assert_eq!(code, Some(0), "{out}{errors}");
 }
 
 /// kvnode's file with something changed, and what the doctor says of it.
