@@ -21,6 +21,8 @@ pub(super) const NAMES: &[&str] = &[
 ///
 /// The codes are the protocol's: 0 (timeout) and 13 (crash) leave the outcome open, as does any that is not
 /// listed; 20 is a key that does not exist, 22 a value that is another one.
+///
+/// There is no `create`: `lin-kv` has no cas from nothing, and typed nodes crash on `from: null`. Such a cas fails unsent.
 const MAELSTROM: &str = r#"
 [get]
 command = ["read", "key", "{key}"]
@@ -52,18 +54,6 @@ rules = [
   { outcome = "fail", json = { "/code" = 12 } },
   { outcome = "fail", json = { "/code" = 14 } },
   { outcome = "fail", json = { "/code" = 30 } },
-]
-# The protocol has no cas from nothing: one is refused because the key does not exist, which is what was
-# expected and so shows nothing; and some nodes say then that the value is another.
-[create]
-command = ["cas", "key", "{key}", "from", "null", "to", "{new}"]
-rules = [
-  { outcome = "fail", json = { "/code" = 22 } },
-  { outcome = "fail", json = { "/code" = 20 } },
-  { outcome = "fail", json = { "/code" = 10 } },
-  { outcome = "fail", json = { "/code" = 11 } },
-  { outcome = "fail", json = { "/code" = 12 } },
-  { outcome = "fail", json = { "/code" = 14 } },
 ]
 "#;
 

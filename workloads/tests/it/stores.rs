@@ -412,6 +412,19 @@ fn a_pause_reaches_a_maelstrom_node_in_a_session_of_its_own() {
     assert_eq!(code, Some(0), "{out}{errors}");
 }
 
+#[test]
+fn a_typed_maelstrom_node_gets_only_integers() {
+    let dir = folder();
+    let system = dir.path().join("typed.toml");
+    let node = format!("{ROOT}/workloads/tests/mocks/typed.py");
+    let text = format!("name = 'typed'\ndriver = 'stdin-json'\nnode.command = ['python3', '{node}']");
+    fs::write(&system, text).expect("written");
+    let (code, out, errors) = short_run_of("cas-register", dir.path(), &system);
+    assert_eq!(code, Some(0), "seed 1: {out}{errors}");
+    let history = fs::read_to_string(dir.path().join("store/latest/history.jsonl")).expect("a history");
+    assert!(history.contains("[null,"), "seed 1 has a cas from nothing");
+}
+
 /// kvnode's file with something changed, and what the doctor says of it.
 fn doctor(dir: &Path, from: &str, to: &str) -> (Option<i32>, String) {
     let text = include_str!("../../../systems/kvnode.toml");
