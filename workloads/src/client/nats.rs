@@ -199,7 +199,78 @@ fn garbage(line: &str) -> std::io::Error {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use tokio::net::TcpListener;
+
     use super::*;
+    use crate::client::Client;
+    use crate::system::{Outcome, System};
+
+    #[test]
+    fn a_write_refused_for_contention_certainly_failed() {
+        let system = System::find("nats").expect("shipped");
+        for operation in ["cas", "create"] {
+            for (code, is_certain) in [(10071, true), (10164, true), (10077, false)] {
+                let reply = format!(r#"{{"error":{{"code":400,"err_code":{code}}},"seq":0}}"#);
+                let outcome = system.classify(operation, &Answer::new(200, reply.as_bytes()));
+                assert_eq!(
+                    matches!(outcome, Outcome::Fail { .. }),
+                    is_certain,
+                    "{operation}: {outcome:?}"
+                );
+            }
+        }
+    }
+
+    /// Serves one connection as JetStream would; returns the replicas of the stream that it created.
+    async fn create_stream(listener: TcpListener) -> u64 {
+        let mut stream = BufStream::new(listener.accept().await.expect("a client").0);
+        let (mut response, mut inbox, mut created) = ("INFO {}\r\n".to_owned(), String::new(), None);
+        loop {
+            stream.write_all(response.as_bytes()).await.expect("sent");
+            stream.flush().await.expect("sent");
+            if let Some(replicas) = created {
+                return replicas;
+            }
+            let mut line = String::new();
+            assert_ne!(stream.read_line(&mut line).await.expect("a line"), 0);
+            response = match line.split_whitespace().collect::<Vec<_>>()[..] {
+                ["PING"] => "PONG\r\n".to_owned(),
+                ["PUB", _, reply_to, _] => {
+                    inbox = reply_to.to_owned();
+                    String::new()
+                }
+                [payload] => {
+                    let config: Json = serde_json::from_str(payload).expect("a stream's configuration");
+                    created = config["num_replicas"].as_u64().filter(|replicas| *replicas <= 5);
+                    let reply = match created {
+                        Some(_) => r#"{"config":{}}"#,
+                        None => {
+                            r#"{"error":{"code":500,"err_code":10052,"description":"maximum replicas is 5"}}"#
+                        }
+                    };
+                    format!("MSG {inbox} 1 {}\r\n{reply}\r\n", reply.len())
+                }
+                _ => String::new(),
+            };
+        }
+    }
+
+    #[tokio::test]
+    async fn the_stream_has_a_replica_on_every_node_up_to_five() {
+        let system = System::find("nats").expect("shipped");
+        let setup = system.setup.as_ref().expect("a setup");
+        for (nodes, replicas) in [(3, 3), (7, 5)] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+            let address = listener.local_addr().expect("bound");
+            let server = tokio::spawn(create_stream(listener));
+            let client = Client::speaking(system.driver, Login::default(), Duration::from_secs(60));
+            let client = client.expect("a client");
+            assert_eq!(client.set_up(&system, setup, address, nodes).await, Ok(()));
+            assert_eq!(server.await.expect("no panic"), replicas);
+        }
+    }
 
     #[test]
     fn a_status_in_the_headers_is_the_answers() {
