@@ -1,6 +1,7 @@
 //! What was typed, checked once and for all.
 
 mod faults;
+mod options;
 mod told;
 
 use std::path::PathBuf;
@@ -21,6 +22,7 @@ use crate::workload::{Load, LoadOptions, Phase, Reserved, Timing, Weighed, Workl
 pub use faults::{DEFAULT_FAULTS, is_fault};
 use faults::{families, planned, usual};
 pub(crate) use told::quoted;
+pub use options::RunOptions;
 
 /// Sets the choice between weighed operations apart from the load's own choices, which do not shift with it.
 const WEIGHTS_STREAM: u64 = 0x7765_6967_6874_7321;

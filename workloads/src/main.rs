@@ -3,10 +3,9 @@
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use clap::FromArgMatches;
 use tracing_subscriber::EnvFilter;
-use workloads::cli::{Cli, Command, one_line};
-use workloads::config::RunConfig;
+use workloads::cli::{Command, one_line, parse};
+use workloads::config::RunOptions;
 use workloads::matrix::Matrix;
 use workloads::reduce::Failing;
 use workloads::system::System;
@@ -28,11 +27,8 @@ fn main() -> ExitCode {
         nemesis::out::text(script);
         return ExitCode::SUCCESS;
     }
-    let cli = match workloads::cli::command()
-        .try_get_matches()
-        .and_then(|it| Cli::from_arg_matches(&it))
-    {
-        Ok(cli) => cli,
+    let (cli, options) = match parse(std::env::args_os()) {
+        Ok(parsed) => parsed,
         Err(error) => {
             if error.use_stderr() {
                 nemesis::complain!("workloads: {}", one_line(&error));
@@ -48,8 +44,8 @@ fn main() -> ExitCode {
         .with_ansi(std::io::stderr().is_terminal())
         .init();
     let code = match cli.command {
-        None => run(&cli.run),
-        Some(Command::Run(args)) => run(&args),
+        None => run(&cli.run, &options),
+        Some(Command::Run(args)) => run(&args, &options),
         Some(Command::Up(args)) => System::find(&args.system)
             .map_err(|error| (BAD_INPUT, error.into()))
             .and_then(|system| done(hand::up(&args, &system))),
@@ -59,10 +55,11 @@ fn main() -> ExitCode {
             runner::analyze(&args.path, args.check_limit).map_err(|e| (BAD_INPUT, e))
         }
         Some(Command::Scorecard(args)) => scorecard::run(&args).map_err(|error| (FAILURE, error)),
-        Some(Command::Soak(args)) => RunConfig::new(&args.many.run)
+        Some(Command::Soak(args)) => options
+            .configure(&args.many.run)
             .map_err(|error| (BAD_INPUT, error))
-            .and_then(|config| soak::run(config, &args).map_err(|error| (FAILURE, error))),
-        Some(Command::Matrix(args)) => Matrix::new(&args)
+            .and_then(|config| soak::run_with(config, &args, &options).map_err(|error| (FAILURE, error))),
+        Some(Command::Matrix(args)) => Matrix::with_options(&args, &options)
             .map_err(|error| (BAD_INPUT, error))
             .and_then(|matrix| matrix.run(&args).map_err(|error| (FAILURE, error))),
         Some(Command::Reduce(args)) => Failing::open(&args)
@@ -99,7 +96,7 @@ fn told(outcome: anyhow::Result<()>) -> Result<u8, (u8, anyhow::Error)> {
     outcome.map(|()| 0).map_err(|error| (BAD_INPUT, error))
 }
 
-fn run(args: &workloads::cli::RunArgs) -> Result<u8, (u8, anyhow::Error)> {
-    let config = RunConfig::new(args).map_err(|error| (BAD_INPUT, error))?;
-    runner::run(&config).map_err(|error| (FAILURE, error))
+fn run(args: &workloads::cli::RunArgs, options: &RunOptions) -> Result<u8, (u8, anyhow::Error)> {
+    let config = options.configure(args).map_err(|error| (BAD_INPUT, error))?;
+    runner::run_with(&config, options).map_err(|error| (FAILURE, error))
 }

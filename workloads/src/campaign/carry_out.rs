@@ -14,7 +14,7 @@ use super::attempts::bound;
 use super::tally::span;
 use super::{Attempts, Edition, Journal, Verdict, keep};
 use crate::cli::ManyArgs;
-use crate::config::RunConfig;
+use crate::config::{RunConfig, RunOptions};
 use crate::reduce::{self, Reduced};
 
 /// What a run takes beside its load, by experience; for budgets.
@@ -69,6 +69,7 @@ pub struct Ending {
 #[derive(Debug)]
 pub struct Campaign<'a> {
     args: &'a ManyArgs,
+    options: RunOptions,
     out: &'a Path,
     runs: PathBuf,
     journal: Journal<Trial>,
@@ -93,6 +94,7 @@ impl<'a> Campaign<'a> {
         let journal = Journal::open(&path, edition)?;
         let campaign = Self {
             args,
+            options: RunOptions::default(),
             out,
             runs,
             journal,
@@ -109,10 +111,18 @@ impl<'a> Campaign<'a> {
         Ok(campaign)
     }
 
+    /// Gives every run these options.
+    pub(crate) fn with_options(self, options: &RunOptions) -> Self {
+        Self {
+            options: options.clone(),
+            ..self
+        }
+    }
+
     /// The trial of this task, where it was made; the last, if it was made again.
     #[must_use]
     pub fn trial(&self, task: &Task) -> Option<&Trial> {
-        let arguments = task.config.arguments();
+        let arguments = task.config.arguments_with(&self.options);
         let mut made = self.journal.entries().iter().rev();
         made.find(|trial| trial.arguments == arguments)
     }
@@ -195,9 +205,9 @@ impl<'a> Campaign<'a> {
 
     /// Makes one run; none where it was interrupted.
     fn run(&self, task: &Task, head: &str) -> Result<Option<Trial>> {
-        let arguments = task.config.arguments();
+        let arguments = task.config.arguments_with(&self.options);
         let progress = progress(head);
-        let bound = bound(task.config.time_limit, task.config.check_limit);
+        let bound = bound(self.options.longest_load(&task.config), task.config.check_limit);
         let ran = self.attempts.run(&arguments, &self.runs, bound, |line| {
             progress.set_message(line.trim().to_owned());
         });
@@ -225,7 +235,7 @@ impl<'a> Campaign<'a> {
             load_s: found.as_ref().map_or(0.0, super::Results::lasted),
             operations: found.as_ref().map_or(0, super::Results::operations),
             wall_s: ran.took.as_secs_f64(),
-            again: task.config.again(),
+            again: task.config.again_with(&self.options),
             folder: ran
                 .folder
                 .and_then(|folder| folder.strip_prefix(&self.runs).map(Path::to_owned).ok()),
@@ -275,7 +285,7 @@ impl<'a> Campaign<'a> {
         else {
             return Ok(());
         };
-        match reduce::reduce(&folder, &task.config, &reduction, &self.attempts)? {
+        match reduce::reduce_with(&folder, &task.config, &self.options, &reduction, &self.attempts)? {
             Some(reduced) => nemesis::say!("{:11}{reduced}", ""),
             None => ending.interrupted = true,
         }

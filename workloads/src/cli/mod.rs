@@ -4,12 +4,15 @@ mod completion;
 mod look;
 mod many;
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::parser::ValueSource;
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 
 use crate::ci::{AnnotateArgs, BundleArgs};
+use crate::config::RunOptions;
 use crate::generator::{Arrivals, KeyChoice};
 use crate::scorecard::{Against, Bug};
 use crate::workload::{Phase, Reserved, WORKLOADS, Weighed, Workload};
@@ -151,7 +154,8 @@ pub struct RunArgs {
     /// What carries packets in the lab: switch (our own), iptables (the kernel's bridge), or auto
     #[arg(long, default_value_t = nemesis::lab::Net::Auto, value_name = "NET")]
     pub net: nemesis::lab::Net,
-    /// How long the load lasts, as 30, 30s or 2m
+    /// How long the load lasts, as 30, 30s or 2m. Without this flag a slow system gets up to 5m, so that each fault has
+    /// its turn
     #[arg(long, default_value = "30s", value_parser = duration, value_name = "TIME")]
     pub time_limit: Duration,
     /// End the load after so many operations, where the time limit does not come first
@@ -383,10 +387,37 @@ pub struct BenchArgs {
     pub store: PathBuf,
 }
 
-/// The whole command line: [`Cli`], and what was added since its fields were frozen.
-#[must_use]
-pub fn command() -> clap::Command {
-    <Cli as clap::CommandFactory>::command().subcommand(completion::subcommand())
+/// The commands that take [`RunOptions`], besides the program without a command.
+const RUN_COMMANDS: [&str; 3] = ["run", "soak", "matrix"];
+
+/// The whole command line: [`Cli`], [`RunOptions`] wherever it has [`RunArgs`], and `completion`.
+fn command() -> clap::Command {
+    // Only the flags are copied: `augment_args` would replace a command's description as well.
+    let options = RunOptions::augment_args(clap::Command::new("options").next_display_order(100));
+    let extend = |command: clap::Command| command.args(options.get_arguments());
+    let all = extend(Cli::command()).subcommand(completion::subcommand());
+    (RUN_COMMANDS.iter()).fold(all, |all, name| all.mut_subcommand(name, extend))
+}
+
+/// Parses a command line, the program's name included.
+///
+/// # Errors
+/// When it is wrong, or asks for help or the version.
+pub fn parse(
+    words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
+) -> Result<(Cli, RunOptions), clap::Error> {
+    let matches = command().try_get_matches_from(words)?;
+    let cli = Cli::from_arg_matches(&matches)?;
+    let run = match matches.subcommand() {
+        None => &matches,
+        Some((name, run)) if RUN_COMMANDS.contains(&name) => run,
+        Some(_) => return Ok((cli, RunOptions::default())),
+    };
+    let options = RunOptions {
+        open_ended: run.value_source("time_limit") == Some(ValueSource::DefaultValue),
+        ..RunOptions::from_arg_matches(run)?
+    };
+    Ok((cli, options))
 }
 
 /// What is wrong with a command line, in one line: what, and what would mend it.
@@ -426,11 +457,10 @@ fn positive(text: &str) -> Result<f64, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory;
 
     #[test]
     fn the_command_line_is_well_formed() {
-        Cli::command().debug_assert();
+        command().debug_assert();
     }
 
     #[test]

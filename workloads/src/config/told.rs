@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::{RunConfig, joined};
+use super::{RunConfig, RunOptions, joined};
 use crate::cli::ClusterKind;
 use crate::generator::{Arrivals, KeyChoice, Pace};
 
@@ -22,6 +22,11 @@ struct TestFile<'a> {
     plan: Option<&'a Path>,
     cluster: &'a str,
     time_limit_s: f64,
+    open_ended: bool,
+    consistency: Option<&'a str>,
+    fault_duration: Option<String>,
+    recovery: Option<String>,
+    discard_data: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     ops: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -52,6 +57,10 @@ impl RunConfig {
     /// Every setting by name, in the order in which people read them.
     #[must_use]
     pub fn settings(&self) -> Vec<(String, String)> {
+        self.settings_with(&RunOptions::default())
+    }
+
+    pub(crate) fn settings_with(&self, options: &RunOptions) -> Vec<(String, String)> {
         let faults = match &self.plan {
             Some((path, plan)) => format!("the {} of {}", plan.steps.len(), path.display()),
             None if self.nemesis.is_empty() => "none".to_owned(),
@@ -70,10 +79,14 @@ impl RunConfig {
             [] => format!("{} operations a second", self.rate),
             phases => format!("phases {}, operations a second", joined(phases)),
         };
-        let limit = match self.ops {
-            None => format!("{:?}", self.time_limit),
-            Some(ops) => format!("{:?}, or {ops} operations", self.time_limit),
-        };
+        let mut limit = format!("{:?}", self.time_limit);
+        let longest = options.longest_load(self);
+        if longest > self.time_limit {
+            limit += &format!(", up to {longest:?} if the faults need it");
+        }
+        if let Some(ops) = self.ops {
+            limit += &format!(", or {ops} operations");
+        }
         let clients = if self.reserve.is_empty() {
             self.concurrency.to_string()
         } else {
@@ -119,7 +132,8 @@ impl RunConfig {
         }
         settings
             .into_iter()
-            .map(|(name, value)| (name.to_owned(), value))
+            .chain(options.values())
+            .map(|(name, value)| (name.replace('-', " "), value))
             .collect()
     }
 
@@ -133,13 +147,17 @@ impl RunConfig {
     /// The command that repeats the run.
     #[must_use]
     pub fn again(&self) -> String {
+        self.again_with(&RunOptions::default())
+    }
+
+    pub(crate) fn again_with(&self, options: &RunOptions) -> String {
         // People go on from where they are; and what is below that folder may be carried elsewhere with it.
         let here = std::env::current_dir().unwrap_or_default();
         let from_here = |word: &String| match Path::new(word).strip_prefix(&here) {
             Ok(path) if !path.as_os_str().is_empty() => quoted(&path.to_string_lossy()),
             _ => quoted(word),
         };
-        let words: Vec<String> = self.arguments().iter().map(from_here).collect();
+        let words: Vec<String> = self.arguments_with(options).iter().map(from_here).collect();
         // Where cargo did not start us, its package need not be there.
         let program = match std::env::var_os("CARGO_MANIFEST_DIR") {
             Some(_) => "cargo run --release -p workloads --".to_owned(),
@@ -156,6 +174,10 @@ impl RunConfig {
     /// store.
     #[must_use]
     pub fn arguments(&self) -> Vec<String> {
+        self.arguments_with(&RunOptions::default())
+    }
+
+    pub(crate) fn arguments_with(&self, options: &RunOptions) -> Vec<String> {
         let mut words = vec!["run".to_owned()];
         let mut option = |name: &str, value: String| words.extend([format!("--{name}"), value]);
         option("system", self.system_name.clone());
@@ -166,7 +188,9 @@ impl RunConfig {
             None => option("nemesis", self.nemesis.join(",")),
         }
         option("cluster", self.cluster_name().to_owned());
-        option("time-limit", format!("{}s", self.time_limit.as_secs_f64()));
+        if !options.open_ended {
+            option("time-limit", format!("{}s", self.time_limit.as_secs_f64()));
+        }
         if self.phases.is_empty() {
             option("rate", self.rate.to_string());
         } else {
@@ -206,6 +230,10 @@ impl RunConfig {
         if let Some(bug) = &self.bug {
             option("bug", bug.clone());
         }
+        options.values().for_each(|(name, value)| option(name, value));
+        if options.discard_data {
+            words.push("--discard-data".to_owned());
+        }
         if self.pace == Pace::Open {
             words.push("--open-loop".to_owned());
         }
@@ -218,6 +246,10 @@ impl RunConfig {
     /// The text of `test.toml`: all settings and the seed.
     #[must_use]
     pub fn to_toml(&self) -> String {
+        self.to_toml_with(&RunOptions::default())
+    }
+
+    pub(crate) fn to_toml_with(&self, options: &RunOptions) -> String {
         let file = TestFile {
             system: &self.system_name,
             workload: self.workload.name,
@@ -225,6 +257,11 @@ impl RunConfig {
             plan: self.plan.as_ref().map(|(path, _)| path.as_path()),
             cluster: self.cluster_name(),
             time_limit_s: self.time_limit.as_secs_f64(),
+            open_ended: options.open_ended,
+            consistency: options.consistency.as_deref(),
+            fault_duration: options.fault_duration.map(|range| range.to_string()),
+            recovery: options.recovery.map(|range| range.to_string()),
+            discard_data: options.discard_data,
             ops: self.ops,
             rate: self.phases.is_empty().then_some(self.rate),
             phases: self.phases.iter().map(ToString::to_string).collect(),
@@ -241,8 +278,8 @@ impl RunConfig {
             timeout_s: self.timeout.as_secs_f64(),
             check_limit_s: self.check_limit.as_secs_f64(),
             bug: self.bug.as_deref(),
-            again: self.again(),
-            arguments: self.arguments(),
+            again: self.again_with(options),
+            arguments: self.arguments_with(options),
         };
         toml::to_string(&file).expect("settings are plain data")
     }

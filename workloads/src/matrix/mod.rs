@@ -11,7 +11,7 @@ use nemesis::plan::FAULT_NAMES;
 use crate::binary::Binary;
 use crate::campaign::{Campaign, Edition, Tally, Task, Trial};
 use crate::cli::{ClusterKind, MatrixArgs, RunArgs};
-use crate::config::{RunConfig, is_fault, unspeakable};
+use crate::config::{RunConfig, RunOptions, is_fault, unspeakable};
 use crate::soak::{failures, folder, remainder, seeds, settings};
 use crate::store::write_whole;
 use crate::system::System;
@@ -28,7 +28,7 @@ struct Combination {
 }
 
 /// What is to be run, checked.
-pub struct Matrix(Vec<Combination>);
+pub struct Matrix(Vec<Combination>, RunOptions);
 
 impl Matrix {
     /// Checks everything that was typed before anything is run.
@@ -36,6 +36,14 @@ impl Matrix {
     /// # Errors
     /// When a system, a workload or a fault is not known, or no combination makes sense.
     pub fn new(args: &MatrixArgs) -> Result<Self> {
+        Self::with_options(args, &RunOptions::default())
+    }
+
+    /// Like [`Matrix::new`], with further options for every run.
+    ///
+    /// # Errors
+    /// As [`Matrix::new`].
+    pub fn with_options(args: &MatrixArgs, options: &RunOptions) -> Result<Self> {
         let run = &args.many.run;
         if run.plan.is_some() {
             bail!("--plan is for one run: leave it away, or give it to `soak`");
@@ -90,7 +98,7 @@ impl Matrix {
                     };
                     let config = match unspeakable(workload, system).or_else(|| missing.clone()) {
                         Some(why) => Err(why),
-                        None => RunConfig::new(&args).map_err(|error| format!("{error:#}")),
+                        None => options.configure(&args).map_err(|error| format!("{error:#}")),
                     };
                     combinations.push(Combination {
                         system: called.to_owned(),
@@ -109,7 +117,7 @@ impl Matrix {
         {
             bail!("no combination makes sense; the first: {why}");
         }
-        Ok(Self(combinations))
+        Ok(Self(combinations, options.clone()))
     }
 
     /// Runs it; returns the worst verdict as an exit code (see [`Tally::exit_code`]).
@@ -118,13 +126,16 @@ impl Matrix {
     /// When nothing can be run, or the folder cannot be written.
     pub fn run(&self, args: &MatrixArgs) -> Result<u8> {
         let configs: Vec<RunConfig> = self.0.iter().filter_map(|one| one.run.clone().ok()).collect();
-        let common: Vec<String> = configs.iter().flat_map(settings).collect();
+        let common: Vec<String> = configs
+            .iter()
+            .flat_map(|config| settings(config, &self.1))
+            .collect();
         let out = folder(&args.many, "matrix", "matrix", &common);
         let edition = Edition::of(common, &configs)?;
         // One seed of everything before the next seed of anything.
         let seeds = seeds(&args.many, args.runs);
         let tasks: Vec<Task> = seeds.clone().flat_map(|seed| self.tasks(seed)).collect();
-        let mut campaign = Campaign::open(&args.many, &out, &edition)?;
+        let mut campaign = Campaign::open(&args.many, &out, &edition)?.with_options(&self.1);
         let ending = campaign.carry_out(&tasks)?;
         let cells = self.0.iter().map(|one| {
             let tasks = seeds.clone().filter_map(|seed| one.task(seed));

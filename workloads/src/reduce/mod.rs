@@ -15,14 +15,13 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use clap::Parser;
 use serde::{Deserialize, Serialize};
 
 pub use shrink::{Answer, Candidate, Shrunk, shrink};
 
 use crate::campaign::{Attempts, Edition, Journal, Results, Verdict, bound, forget, progress};
-use crate::cli::{Cli, Command, ReduceArgs, ReductionArgs};
-use crate::config::RunConfig;
+use crate::cli::{Command, ReduceArgs, ReductionArgs, parse};
+use crate::config::{RunConfig, RunOptions};
 use crate::store::write_whole;
 
 /// What a run takes beside its load, by experience; for budgets.
@@ -84,6 +83,7 @@ struct Tried {
 pub struct Failing {
     folder: PathBuf,
     config: RunConfig,
+    options: RunOptions,
 }
 
 impl Failing {
@@ -97,12 +97,16 @@ impl Failing {
             .run
             .canonicalize()
             .with_context(|| format!("no run is at {shown}"))?;
-        let config = config_of(&folder)?;
+        let (config, options) = config_of(&folder)?;
         let valid = valid_of(&folder)?;
         if valid != serde_json::Value::Bool(false) {
             bail!("{shown}: valid is {valid}; only a run that was found illegal can be reduced");
         }
-        Ok(Self { folder, config })
+        Ok(Self {
+            folder,
+            config,
+            options,
+        })
     }
 
     /// Reduces it; returns 1 where it fails again, 2 where it does not or somebody asked us to end.
@@ -115,7 +119,14 @@ impl Failing {
             let _ = fs::remove_file(self.folder.join(FOLDER).join(RESULT));
         }
         let attempts = Attempts::new()?;
-        let Some(reduced) = reduce(&self.folder, &self.config, &args.reduction, &attempts)? else {
+        let Some(reduced) = reduce_with(
+            &self.folder,
+            &self.config,
+            &self.options,
+            &args.reduction,
+            &attempts,
+        )?
+        else {
             nemesis::say!("stopped; the same command goes on");
             return Ok(2);
         };
@@ -125,7 +136,7 @@ impl Failing {
 }
 
 /// The settings of the run in `folder`.
-fn config_of(folder: &Path) -> Result<RunConfig> {
+fn config_of(folder: &Path) -> Result<(RunConfig, RunOptions)> {
     #[derive(Deserialize)]
     struct TestFile {
         arguments: Vec<String>,
@@ -135,11 +146,9 @@ fn config_of(folder: &Path) -> Result<RunConfig> {
     let text = fs::read_to_string(&path).with_context(|| format!("no run is there: {shown}"))?;
     let file: TestFile = toml::from_str(&text).with_context(|| format!("{shown} is of another version"))?;
     let words = [vec!["workloads".to_owned()], file.arguments].concat();
-    match Cli::try_parse_from(words)
-        .with_context(|| format!("{shown}: arguments"))?
-        .command
-    {
-        Some(Command::Run(args)) => RunConfig::new(&args),
+    let (cli, options) = parse(words).with_context(|| format!("{shown}: arguments"))?;
+    match cli.command {
+        Some(Command::Run(args)) => Ok((options.configure(&args)?, options)),
         _ => bail!("{shown}: its arguments are no run"),
     }
 }
@@ -168,6 +177,22 @@ pub fn reduce(
     args: &ReductionArgs,
     attempts: &Attempts,
 ) -> Result<Option<Reduced>> {
+    reduce_with(folder, config, &RunOptions::default(), args, attempts)
+}
+
+/// Like [`reduce`], for a run that had these options.
+pub(crate) fn reduce_with(
+    folder: &Path,
+    config: &RunConfig,
+    options: &RunOptions,
+    args: &ReductionArgs,
+    attempts: &Attempts,
+) -> Result<Option<Reduced>> {
+    // Each candidate has a time limit of its own.
+    let options = &RunOptions {
+        open_ended: false,
+        ..options.clone()
+    };
     let out = make(folder)?;
     let path = folder.join("plan.json");
     let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
@@ -177,9 +202,10 @@ pub fn reduce(
         clients: config.concurrency,
         time_limit: config.time_limit,
     };
-    let edition = Edition::of(config.arguments(), std::slice::from_ref(config))?;
+    let edition = Edition::of(config.arguments_with(options), std::slice::from_ref(config))?;
     let mut bench = Bench {
         config,
+        options,
         args,
         attempts,
         journal: Journal::open(&out.join("trials.jsonl"), &edition)?,
@@ -228,7 +254,7 @@ pub fn reduce(
         anomalies,
         runs: bench.journal.entries().len(),
         complete: shrunk.complete,
-        again: configured(config, best, plan.clone()).again(),
+        again: configured(config, best, plan.clone()).again_with(options),
         plan,
     };
     let json = serde_json::to_vec_pretty(&reduced).context(RESULT)?;
@@ -239,6 +265,7 @@ pub fn reduce(
 /// Runs candidates and remembers what came of them.
 struct Bench<'a> {
     config: &'a RunConfig,
+    options: &'a RunOptions,
     args: &'a ReductionArgs,
     attempts: &'a Attempts,
     out: PathBuf,
@@ -314,9 +341,11 @@ impl Bench<'_> {
         let runs = self.out.join("runs");
         fs::create_dir_all(&runs).with_context(|| runs.display().to_string())?;
         let bound = bound(config.time_limit, config.check_limit);
-        let ran = self.attempts.run(&config.arguments(), &runs, bound, |line| {
-            progress.set_message(line.trim().to_owned());
-        });
+        let ran = self
+            .attempts
+            .run(&config.arguments_with(self.options), &runs, bound, |line| {
+                progress.set_message(line.trim().to_owned());
+            });
         progress.finish_and_clear();
         let ran = ran?;
         self.interrupted = self.attempts.interrupted();

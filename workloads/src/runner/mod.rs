@@ -36,7 +36,7 @@ use crate::binary::{Binary, installed_package};
 use crate::cli::ClusterKind;
 use crate::client::Client;
 use crate::cluster::{self, Cluster, LabPlan};
-use crate::config::RunConfig;
+use crate::config::{RunConfig, RunOptions};
 use crate::evidence::{FINAL, LOAD, Minimum, Note, Plan};
 use crate::generator::{FinalReads, Invocation};
 use crate::live::{Live, Tally};
@@ -81,6 +81,15 @@ const PULSE: Duration = Duration::from_millis(100);
 /// # Errors
 /// When the cluster could not be started, or the harness broke: no verdict then.
 pub fn run(config: &RunConfig) -> Result<u8> {
+    run_with(config, &RunOptions::default())
+}
+
+/// Like [`run`], with further options.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_with(config: &RunConfig, options: &RunOptions) -> Result<u8> {
+    let options = &options.resolved(config);
     let owner = std::process::id();
     room::make_room(config.concurrency)?;
     let (subject, seat) = match config.cluster {
@@ -96,7 +105,7 @@ pub fn run(config: &RunConfig) -> Result<u8> {
     };
     room::reserve(config.concurrency)?;
     let dir = RunDir::create(&config.store, &config.test_name(), jiff::Timestamp::now())?;
-    write_whole(&dir.join("test.toml"), config.to_toml().as_bytes())?;
+    write_whole(&dir.join("test.toml"), config.to_toml_with(options).as_bytes())?;
     nemesis::say!(
         "{}: seed {}, {}",
         config.test_name(),
@@ -129,6 +138,7 @@ pub fn run(config: &RunConfig) -> Result<u8> {
         let outcome = plan_faults(config, &cluster, &dir).and_then(|faults| {
             let run = Run {
                 config,
+                options,
                 subject: &subject,
                 cluster: &cluster,
                 dir: &dir,
@@ -190,6 +200,8 @@ impl Subject {
 
 struct Run<'a> {
     config: &'a RunConfig,
+    /// With the system file's defaults filled in.
+    options: &'a RunOptions,
     subject: &'a Subject,
     cluster: &'a Cluster,
     dir: &'a RunDir,
@@ -430,12 +442,12 @@ impl Run<'_> {
         let particulars = Particulars {
             test: config.test_name(),
             plan: self.plan(),
-            settings: config.settings(),
+            settings: config.settings_with(self.options),
             versions: versions
                 .into_iter()
                 .map(|(name, value)| (name.to_owned(), value))
                 .collect(),
-            again: config.again(),
+            again: config.again_with(self.options),
             addresses: self
                 .cluster
                 .members

@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 
 use crate::campaign::{Campaign, Edition, Ending, Tally, Task, Trial, Verdict};
 use crate::cli::{ManyArgs, SoakArgs};
-use crate::config::RunConfig;
+use crate::config::{RunConfig, RunOptions};
 use crate::reduce::Reduced;
 use crate::store::write_whole;
 
@@ -21,7 +21,15 @@ pub(crate) const FIRST_SEED: u64 = 1;
 /// # Errors
 /// When nothing can be run, or the folder cannot be written.
 pub fn run(config: RunConfig, args: &SoakArgs) -> Result<u8> {
-    let settings = settings(&config);
+    run_with(config, args, &RunOptions::default())
+}
+
+/// Like [`run`], with further options for every run.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_with(config: RunConfig, args: &SoakArgs, options: &RunOptions) -> Result<u8> {
+    let settings = settings(&config, options);
     let out = folder(&args.many, "soak", &config.test_name(), &settings);
     let edition = Edition::of(settings, std::slice::from_ref(&config))?;
     let tasks: Vec<Task> = seeds(&args.many, args.runs)
@@ -33,7 +41,7 @@ pub fn run(config: RunConfig, args: &SoakArgs) -> Result<u8> {
             },
         })
         .collect();
-    let mut campaign = Campaign::open(&args.many, &out, &edition)?;
+    let mut campaign = Campaign::open(&args.many, &out, &edition)?.with_options(options);
     let ending = campaign.carry_out(&tasks)?;
     let trials: Vec<&Trial> = tasks.iter().filter_map(|task| campaign.trial(task)).collect();
     let tally = Tally::of(trials.iter().copied());
@@ -54,12 +62,12 @@ pub fn run(config: RunConfig, args: &SoakArgs) -> Result<u8> {
 }
 
 /// The settings of a run, all but the seed.
-pub(crate) fn settings(config: &RunConfig) -> Vec<String> {
+pub(crate) fn settings(config: &RunConfig, options: &RunOptions) -> Vec<String> {
     let mut words = RunConfig {
         seed: 0,
         ..config.clone()
     }
-    .arguments();
+    .arguments_with(options);
     // A plan may change while its name stays.
     words.extend(config.plan.iter().map(|(_, plan)| plan.to_json()));
     words

@@ -24,7 +24,7 @@ fn fields(after: &str) -> Vec<String> {
 #[test]
 fn the_template_is_valid() {
     let system = System::parse(TEMPLATE, std::path::Path::new("systems/template.toml"));
-    assert_eq!(system.expect("valid").operation.len(), 7);
+    assert_eq!(system.expect("valid").system.operation.len(), 7);
 }
 
 #[test]

@@ -127,7 +127,9 @@ mod tests {
         let text = format!(
             "name = \"s\"\ndriver = \"{driver}\"\n[login]\n{login}\n[node]\ncommand = [\"s\"]\nport = 1\n[ready]\ncommand = [\"PING\"]\n"
         );
-        let system = System::parse(&text, Path::new("s.toml")).map_err(|error| error.to_string())?;
+        let system = System::parse(&text, Path::new("s.toml"))
+            .map_err(|error| error.to_string())?
+            .system;
         Ok(system.login)
     }
 

@@ -15,18 +15,22 @@
 mod check;
 #[cfg(test)]
 mod documented;
+mod file;
 mod login;
 mod node;
 mod operation;
 mod parts;
 mod pointer;
 mod problem;
+mod range;
 mod requests;
 mod rules;
 mod shipped;
 mod stream;
 mod template;
 
+pub(crate) use file::RunDefaults;
+use file::{RawVariant, SystemFile};
 pub use login::{Login, Secret};
 pub use node::{Node, Ready, StateProbe};
 pub use operation::{Body, BodyTemplate, Call, CallTemplate, LeaderProbe, Method, Operation, Step};
@@ -34,6 +38,7 @@ pub use parts::Parts;
 pub use pointer::{Filter, Pointer};
 pub use problem::SystemError;
 pub(crate) use problem::nearest;
+pub use range::DurationRange;
 pub use rules::{Answer, Outcome, OutcomeKind, Rule, StatusPattern};
 pub(crate) use rules::{Ruling, classify, is_elsewhere};
 pub(crate) use stream::Change;
@@ -50,59 +55,45 @@ use serde::Deserialize;
 
 /// A store under test, as its system file describes it.
 #[derive(Debug, Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(from = "SystemFile")]
 pub struct System {
     /// The name used in histories, reports and folders.
     pub name: String,
     /// One line for `workloads list`.
-    #[serde(default)]
     pub about: String,
     /// What the clients speak.
-    #[serde(default)]
     pub driver: DriverKind,
     /// As whom native clients speak.
-    #[serde(default)]
     pub login: Login,
     /// The Debian packages that bring the store.
-    #[serde(default)]
     pub packages: Vec<String>,
     /// What a run in the lab that names no faults injects besides the usual ones.
-    #[serde(default)]
     pub faults: Vec<String>,
     /// Settings of the file's own, as placeholders everywhere; variants may change them.
-    #[serde(default)]
     pub params: BTreeMap<String, String>,
     /// Which nodes clients speak to.
-    #[serde(default)]
     pub clients: Clients,
     /// How a node is started.
     pub node: Node,
     /// When a node can serve.
-    #[serde(default)]
     pub ready: Option<Ready>,
     /// Sent once, through the first node, when all are ready: makes tables, buckets and the like.
     pub setup: Option<Operation>,
     /// How to find out who leads and to change the membership over HTTP, where the store can.
-    #[serde(default, deserialize_with = "requests::read")]
     pub requests: nemesis::requests::Requests,
     /// How to find out who leads where `requests.leader` cannot say it.
     pub leader: Option<LeaderProbe>,
     /// How to compare replicas, where the store tells.
     pub state: Option<StateProbe>,
     /// How values look on the wire.
-    #[serde(default)]
     pub values: Values,
     /// The operations the store can do, by their name in histories. Maelstrom's are known.
-    #[serde(default)]
     pub operation: BTreeMap<String, Operation>,
     /// Other ways to use the same store, by their names: `--system NAME:VARIANT`.
-    #[serde(default)]
     pub variant: BTreeMap<String, Variant>,
     /// The folder of the file, for programs that lie beside it; none for a shipped one.
-    #[serde(skip)]
     pub here: Option<PathBuf>,
     /// The file; none for a shipped one.
-    #[serde(skip)]
     pub file: Option<PathBuf>,
 }
 
@@ -157,18 +148,15 @@ pub enum Clients {
 
 /// A change to a system: operations spoken otherwise, params set otherwise.
 #[derive(Debug, Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(from = "RawVariant")]
 pub struct Variant {
     /// One line for `workloads list`.
-    #[serde(default)]
     pub about: String,
     /// Which nodes clients speak to, if others than the file says.
     pub clients: Option<Clients>,
     /// Params that are other than the file's.
-    #[serde(default)]
     pub params: BTreeMap<String, String>,
     /// Operations that replace the file's.
-    #[serde(default)]
     pub operation: BTreeMap<String, Operation>,
 }
 
@@ -243,18 +231,23 @@ impl System {
     /// When the file cannot be read, is not TOML, has an unknown or missing field, or names a placeholder
     /// that does not exist; the message names file, line and what was probably meant.
     pub fn open(path: &Path) -> Result<Self, SystemError> {
+        Self::open_file(path).map(Self::from)
+    }
+
+    fn open_file(path: &Path) -> Result<SystemFile, SystemError> {
         let text = std::fs::read_to_string(path).map_err(|source| SystemError::Read {
             path: path.to_owned(),
             source,
         })?;
-        let mut system = Self::parse(&text, path)?;
+        let mut file = Self::parse(&text, path)?;
+        let system = &mut file.system;
         let folder = path.parent().filter(|folder| *folder != Path::new(""));
         system.here = folder.unwrap_or(Path::new(".")).canonicalize().ok();
         if let (Some(here), Some(identity)) = (&system.here, &mut system.login.identity) {
             *identity = identity.from_folder(here);
         }
         system.file = path.canonicalize().ok();
-        Ok(system)
+        Ok(file)
     }
 
     /// Finds a system by what a user typed: the name of a shipped one (`etcd`), or a path; behind a colon may
@@ -263,23 +256,33 @@ impl System {
     /// # Errors
     /// As [`System::open`], and where there is no such variant.
     pub fn find(name_or_path: &str) -> Result<Self, SystemError> {
+        Self::find_file(name_or_path).map(Self::from)
+    }
+
+    /// The settings for runs that the system found by [`System::find`] has in its file.
+    pub(crate) fn run_defaults(name_or_path: &str) -> Result<RunDefaults, SystemError> {
+        Self::find_file(name_or_path).map(|file| file.defaults)
+    }
+
+    fn find_file(name_or_path: &str) -> Result<SystemFile, SystemError> {
         let (base, variant) = match name_or_path.rsplit_once(':') {
             Some((base, variant)) if !variant.contains('/') => (base, Some(variant)),
             _ => (name_or_path, None),
         };
-        let system = match shipped::text(base) {
+        let mut file = match shipped::text(base) {
             Some(text) => Self::parse(text, &shipped::path(base))?,
             None if !base.contains(['/', '.']) => {
                 return Err(SystemError::Variant {
                     message: shipped::unknown(base),
                 });
             }
-            None => Self::open(Path::new(base))?,
+            None => Self::open_file(Path::new(base))?,
         };
-        match variant {
-            Some(variant) => system.varied(variant),
-            None => Ok(system),
+        if let Some(variant) = variant {
+            file.system = file.system.varied(variant)?;
+            file.defaults = file.variant_defaults.remove(variant).unwrap_or_default();
         }
+        Ok(file)
     }
 
     /// Whether there are nodes that send their clients to another.
@@ -325,15 +328,17 @@ impl System {
         Ok(self)
     }
 
-    fn parse(text: &str, path: &Path) -> Result<Self, SystemError> {
-        let mut system: Self = toml::from_str(text).map_err(|error| problem::syntax(path, text, &error))?;
+    fn parse(text: &str, path: &Path) -> Result<SystemFile, SystemError> {
+        let mut file: SystemFile =
+            toml::from_str(text).map_err(|error| problem::syntax(path, text, &error))?;
+        let system = &mut file.system;
         if system.driver == DriverKind::StdinJson {
             for (name, operation) in shipped::maelstrom() {
                 system.operation.entry(name).or_insert(operation);
             }
         }
-        check::check(&system).map_err(|problem| problem.locate(path, text))?;
-        Ok(system)
+        check::check(system).map_err(|problem| problem.locate(path, text))?;
+        Ok(file)
     }
 
     /// The operation that speaks `f` with this value: `create` where a cas expects that nothing is there and
@@ -552,7 +557,7 @@ command = [\"./node\"]
     #[test]
     fn maelstrom_s_operations_need_not_be_written() {
         let text = "name = \"m\"\ndriver = \"stdin-json\"\n[node]\ncommand = [\"./node\"]\n";
-        let system = System::parse(text, Path::new("s.toml")).expect("valid");
+        let system = System::parse(text, Path::new("s.toml")).expect("valid").system;
         let refused = |code: u64| Answer::refused(serde_json::json!({"type": "error", "code": code}));
         assert!(matches!(
             system.classify("set", &refused(11)),

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use clap::Parser;
-use workloads::cli::{Cli, one_line};
+use workloads::cli::{one_line, parse};
 use workloads::workload::WORKLOADS;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
@@ -253,7 +252,7 @@ fn every_command_in_the_docs_can_be_typed() {
                 continue;
             }
             count += 1;
-            let parsed = Cli::try_parse_from(std::iter::once("workloads".to_owned()).chain(arguments));
+            let parsed = parse(std::iter::once("workloads".to_owned()).chain(arguments));
             if let Err(error) = parsed
                 && error.use_stderr()
             {

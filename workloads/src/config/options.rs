@@ -1,0 +1,140 @@
+//! Settings of a run beyond [`RunArgs`] and [`RunConfig`], whose fields are frozen by the public API.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::Args;
+
+use super::RunConfig;
+use crate::cli::RunArgs;
+use crate::system::{DurationRange, System};
+
+/// The longest that a run without `--time-limit` extends its load to.
+const LONGEST_LOAD: Duration = Duration::from_secs(300);
+
+/// Further flags of `run`, `soak` and `matrix`. They travel beside a [`RunConfig`].
+#[derive(Debug, Clone, Default, PartialEq, Args)]
+#[group(skip)]
+#[non_exhaustive]
+pub struct RunOptions {
+    /// The consistency model that the system promises. Default: the system file's, or linearizable
+    #[arg(long, value_name = "NAME")]
+    pub consistency: Option<String>,
+    /// How long each fault lasts, as 20s. With a range, as 1s..60s, faults last at least the first and wait up to the
+    /// second for a failover. Default: short faults, which wait up to 30s
+    #[arg(long, value_name = "TIME[..TIME]")]
+    pub fault_duration: Option<DurationRange>,
+    /// How long the system serves between two faults, as 5s. With a range, as 5s..3m, the second is how long it may
+    /// return errors after a fault before that is a finding. Default: measured
+    #[arg(long, value_name = "TIME[..TIME]")]
+    pub recovery: Option<DurationRange>,
+    /// Delete the nodes' data folders after a valid run; their logs stay
+    #[arg(long)]
+    pub discard_data: bool,
+    /// Whether `--time-limit` was omitted, so that the load may outlast [`RunConfig::time_limit`].
+    #[arg(skip)]
+    pub open_ended: bool,
+}
+
+impl RunOptions {
+    /// Like [`RunConfig::new`], for a run with these options.
+    ///
+    /// # Errors
+    /// As [`RunConfig::new`].
+    pub fn configure(&self, args: &RunArgs) -> Result<RunConfig> {
+        RunConfig::new(args)
+    }
+
+    /// These options, with what they leave open taken from the system file of `config`.
+    pub(crate) fn resolved(&self, config: &RunConfig) -> Self {
+        // A caller of the library may have built its system without a file.
+        let file = System::run_defaults(&config.system_name).unwrap_or_default();
+        Self {
+            consistency: self.consistency.clone().or(file.consistency),
+            fault_duration: self.fault_duration.or(file.fault_duration),
+            recovery: self.recovery.or(file.recovery),
+            ..*self
+        }
+    }
+
+    /// The longest that the load of `config` may last.
+    pub(crate) fn longest_load(&self, config: &RunConfig) -> Duration {
+        match self.open_ended && !config.families.is_empty() {
+            true => config.time_limit.max(LONGEST_LOAD),
+            false => config.time_limit,
+        }
+    }
+
+    /// The flags that have a value, by name.
+    pub(super) fn values(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let values = [
+            ("consistency", self.consistency.clone()),
+            ("fault-duration", self.fault_duration.map(|it| it.to_string())),
+            ("recovery", self.recovery.map(|it| it.to_string())),
+        ];
+        values
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value?)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::{Command, parse};
+
+    fn parsed(words: &[String]) -> (RunConfig, RunOptions) {
+        let (cli, options) = parse([&["workloads".to_owned()], words].concat()).expect("parsed");
+        let args = match cli.command {
+            Some(Command::Run(args)) => args,
+            Some(Command::Soak(args)) => args.many.run,
+            _ => cli.run,
+        };
+        let config = options.configure(&args).expect("consistent");
+        let options = options.resolved(&config);
+        (config, options)
+    }
+
+    fn typed(line: &str) -> (RunConfig, RunOptions) {
+        parsed(&line.split(' ').map(str::to_owned).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn options_survive_the_command_that_repeats_a_run() {
+        for (line, open_ended) in [
+            ("--consistency sequential --fault-duration 1s..9s", true),
+            ("run --recovery 2s --discard-data --time-limit 30s", false),
+            ("soak --discard-data", true),
+        ] {
+            let (config, options) = typed(line);
+            assert_eq!(options.open_ended, open_ended, "{line}");
+            let flags = RunOptions {
+                open_ended: false,
+                ..options.clone()
+            };
+            assert_ne!(flags, RunOptions::default(), "{line}");
+            assert_eq!(parsed(&config.arguments_with(&options)).1, options, "{line}");
+        }
+    }
+
+    #[test]
+    fn a_flag_overrides_the_variant_which_overrides_the_file() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("s.toml");
+        let text = format!(
+            "consistency = \"sequential\"\nfault_duration = \"1s\"\nrecovery = \"2s\"\n{}\n[variant.v]\nrecovery = \"3s\"",
+            include_str!("../../../systems/kvnode.toml")
+        );
+        std::fs::write(&path, text).expect("written");
+        let values = |rest: &str| {
+            let (_, options) = typed(&format!("run --system {}{rest}", path.display()));
+            options.values().map(|(_, value)| value).collect::<Vec<_>>()
+        };
+        assert_eq!(values(""), ["sequential", "1s", "2s"]);
+        assert_eq!(values(":v"), ["sequential", "1s", "3s"]);
+        assert_eq!(
+            values(":v --recovery 4s --consistency linearizable"),
+            ["linearizable", "1s", "4s"]
+        );
+    }
+}

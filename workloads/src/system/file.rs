@@ -1,0 +1,142 @@
+//! A system file as it is written: a [`System`], and beside it the file's defaults for runs.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+
+use super::{
+    Clients, DriverKind, DurationRange, LeaderProbe, Login, Node, Operation, Ready, StateProbe, System,
+    Values, Variant, requests,
+};
+
+/// Settings of a run that a system file or one of its variants may give. Flags override them.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct RunDefaults {
+    pub(crate) consistency: Option<String>,
+    pub(crate) fault_duration: Option<DurationRange>,
+    pub(crate) recovery: Option<DurationRange>,
+}
+
+/// Everything that a system file holds.
+#[derive(Debug, Deserialize)]
+#[serde(from = "RawSystem")]
+pub(super) struct SystemFile {
+    pub(super) system: System,
+    pub(super) defaults: RunDefaults,
+    /// The defaults of each variant, with the file's own filled in.
+    pub(super) variant_defaults: BTreeMap<String, RunDefaults>,
+}
+
+/// The fields are documented at [`System`].
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RawSystem {
+    name: String,
+    #[serde(default)]
+    about: String,
+    #[serde(default)]
+    driver: DriverKind,
+    #[serde(default)]
+    login: Login,
+    #[serde(default)]
+    packages: Vec<String>,
+    #[serde(default)]
+    faults: Vec<String>,
+    consistency: Option<String>,
+    fault_duration: Option<DurationRange>,
+    recovery: Option<DurationRange>,
+    #[serde(default)]
+    params: BTreeMap<String, String>,
+    #[serde(default)]
+    clients: Clients,
+    node: Node,
+    ready: Option<Ready>,
+    setup: Option<Operation>,
+    #[serde(default, deserialize_with = "requests::read")]
+    requests: nemesis::requests::Requests,
+    leader: Option<LeaderProbe>,
+    state: Option<StateProbe>,
+    #[serde(default)]
+    values: Values,
+    #[serde(default)]
+    operation: BTreeMap<String, Operation>,
+    #[serde(default)]
+    variant: BTreeMap<String, RawVariant>,
+}
+
+/// The fields are documented at [`Variant`].
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RawVariant {
+    #[serde(default)]
+    about: String,
+    clients: Option<Clients>,
+    consistency: Option<String>,
+    fault_duration: Option<DurationRange>,
+    recovery: Option<DurationRange>,
+    #[serde(default)]
+    params: BTreeMap<String, String>,
+    #[serde(default)]
+    operation: BTreeMap<String, Operation>,
+}
+
+impl From<RawSystem> for SystemFile {
+    fn from(raw: RawSystem) -> Self {
+        let variant_defaults = raw.variant.iter().map(|(name, variant)| {
+            let defaults = RunDefaults {
+                consistency: variant.consistency.clone().or_else(|| raw.consistency.clone()),
+                fault_duration: variant.fault_duration.or(raw.fault_duration),
+                recovery: variant.recovery.or(raw.recovery),
+            };
+            (name.clone(), defaults)
+        });
+        Self {
+            variant_defaults: variant_defaults.collect(),
+            defaults: RunDefaults {
+                consistency: raw.consistency,
+                fault_duration: raw.fault_duration,
+                recovery: raw.recovery,
+            },
+            system: System {
+                name: raw.name,
+                about: raw.about,
+                driver: raw.driver,
+                login: raw.login,
+                packages: raw.packages,
+                faults: raw.faults,
+                params: raw.params,
+                clients: raw.clients,
+                node: raw.node,
+                ready: raw.ready,
+                setup: raw.setup,
+                requests: raw.requests,
+                leader: raw.leader,
+                state: raw.state,
+                values: raw.values,
+                operation: raw.operation,
+                variant: (raw.variant.into_iter())
+                    .map(|(name, variant)| (name, variant.into()))
+                    .collect(),
+                here: None,
+                file: None,
+            },
+        }
+    }
+}
+
+impl From<SystemFile> for System {
+    fn from(file: SystemFile) -> Self {
+        file.system
+    }
+}
+
+impl From<RawVariant> for Variant {
+    fn from(raw: RawVariant) -> Self {
+        Self {
+            about: raw.about,
+            clients: raw.clients,
+            params: raw.params,
+            operation: raw.operation,
+        }
+    }
+}
