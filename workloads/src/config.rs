@@ -15,14 +15,14 @@ use rand::RngExt;
 use crate::cli::{ClusterKind, RunArgs};
 use crate::cluster::DOCKER_NODES;
 use crate::generator::{Arrivals, KeyChoice, Pace};
-use crate::runner::schedule;
+use crate::runner::schedule::{self, Schedule};
 use crate::system::{System, is_write};
 use crate::workload::{Load, LoadOptions, Phase, Reserved, Timing, Weighed, Workload, reserve, weigh};
 
 pub use faults::{DEFAULT_FAULTS, is_fault};
 use faults::{families, planned, usual};
-pub(crate) use told::quoted;
 pub use options::RunOptions;
+pub(crate) use told::quoted;
 
 /// Sets the choice between weighed operations apart from the load's own choices, which do not shift with it.
 const WEIGHTS_STREAM: u64 = 0x7765_6967_6874_7321;
@@ -97,11 +97,15 @@ impl RunConfig {
     /// # Errors
     /// When the system file is wrong, a fault is unknown, or things do not fit together.
     pub fn new(args: &RunArgs) -> Result<Self> {
+        Self::with_options(args, &RunOptions::default())
+    }
+
+    fn with_options(args: &RunArgs, options: &RunOptions) -> Result<Self> {
         let system = System::find(&args.system)?;
         let plan = args
             .plan
             .as_deref()
-            .map(|path| planned(path, args.time_limit))
+            .map(|path| planned(path, (!options.open_ended).then_some(args.time_limit)))
             .transpose()?;
         let (typed, mut left_out) = match &plan {
             Some(_) => (Vec::new(), Vec::new()),
@@ -112,7 +116,7 @@ impl RunConfig {
             Some((_, plan)) => (
                 vec![plan.steps.iter().map(|step| step.fault.clone()).collect()],
                 1,
-                None,
+                Vec::new(),
             ),
             None => families(&typed, &system, args.nodes.into())?,
         };
@@ -165,6 +169,16 @@ impl RunConfig {
         if args.bug.is_some() && system.node.cargo.is_none() {
             bail!("--bug plants bugs in kvnode only, not in {}", system.name);
         }
+        let replayed = plan.as_ref().map(|(_, plan)| plan);
+        let time_limit = match replayed {
+            Some(plan) if options.open_ended && !plan.length.0.is_zero() => plan.length.0,
+            _ => args.time_limit,
+        };
+        // The plan of a run is replayed with that run's seed, which chose the nodes of each fault.
+        let recorded_seed = replayed.map(|plan| plan.seed ^ schedule::STREAM);
+        let seed = args
+            .seed
+            .or(recorded_seed.filter(|seed| u32::try_from(*seed).is_ok()));
         let config = Self {
             system_name: args.system.clone(),
             system,
@@ -176,7 +190,7 @@ impl RunConfig {
             at_once,
             cluster: args.cluster,
             net: args.net,
-            time_limit: args.time_limit,
+            time_limit,
             ops: args.ops,
             rate: args.rate,
             phases: args.phases.clone(),
@@ -187,8 +201,7 @@ impl RunConfig {
             weights: args.weights.clone(),
             nodes: usize::from(args.nodes),
             // Short enough to be read over a shoulder and typed again.
-            seed: args
-                .seed
+            seed: seed
                 .unwrap_or_else(|| rand::make_rng::<rand::rngs::ChaCha12Rng>().random_range(0..1_000_000)),
             keys: usize::from(args.keys),
             key_choice: args.key_distribution,
@@ -202,9 +215,7 @@ impl RunConfig {
         if let Err(why) = config.load() {
             bail!(why);
         }
-        if config.plan.is_none() {
-            schedule::of(&config)?;
-        }
+        Schedule::of(&config, &options.resolved(&config))?;
         Ok(config)
     }
 
@@ -235,6 +246,11 @@ impl RunConfig {
             );
         }
         Ok(load)
+    }
+
+    /// Whether the system's file says how to ask who leads.
+    pub(crate) fn knows_leader(&self) -> bool {
+        faults::says_who_leads(&self.system)
     }
 
     /// When operations are due.

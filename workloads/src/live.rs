@@ -177,6 +177,13 @@ impl Live {
         }
     }
 
+    /// The load may last as long as `limit` now.
+    pub(crate) fn extend(&self, limit: Duration) {
+        if let Some(screen) = &self.inner.lock().screen {
+            screen.progress.set_length(limit.as_millis() as u64);
+        }
+    }
+
     /// The faults that are on now.
     pub fn faults(&self, faults: Vec<String>) {
         self.inner.lock().faults = faults;

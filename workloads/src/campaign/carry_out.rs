@@ -176,7 +176,12 @@ impl<'a> Campaign<'a> {
                 self.reduce(task, &trial, &mut ending)?;
                 continue;
             }
-            let longest = task.config.time_limit + AROUND;
+            let mut longest = task.config.time_limit + AROUND;
+            if self.options.open_ended {
+                // A slow system extends its runs.
+                let earlier = self.journal.entries().iter().map(|trial| trial.wall_s);
+                longest = longest.max(Duration::from_secs_f64(earlier.fold(0.0, f64::max)));
+            }
             let late = self
                 .args
                 .budget

@@ -133,6 +133,7 @@ fn remarks(run: &Found) -> Vec<Remark> {
             again(&anomaly.sentence),
         )
     });
+    let text = [&[text], &results.coverage.summary[..]].concat().join("\n");
     let first = remark(level, format!("{what}{test}"), text);
     std::iter::once(first).chain(anomalies).collect()
 }

@@ -37,6 +37,14 @@ struct Results {
     doubts: Vec<String>,
     anomalies: Vec<Anomaly>,
     analysis: Analysis,
+    /// Absent from the results of older versions.
+    #[serde(default)]
+    coverage: Coverage,
+}
+
+#[derive(Debug, Default, Deserialize)]
+struct Coverage {
+    summary: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]

@@ -14,6 +14,7 @@ use nemesis::plan::{FAULT_NAMES, Plan, Preset, faults_named};
 use nemesis::target::Target;
 
 use crate::cli::{ClusterKind, RunArgs};
+use crate::evidence::SKIPPED;
 use crate::system::{Bindings, DriverKind, System, nearest};
 
 /// The faults of a run that names none, as far as the cluster can do them, together with those of the system's file.
@@ -39,12 +40,12 @@ const PARTED: usize = 3;
 /// Simulated disks, which know what was synced, are served through it.
 const FUSE: &str = "/dev/fuse";
 
-/// Reads a plan of faults that must fit into a load of this length.
-pub(super) fn planned(path: &Path, load: Duration) -> Result<(PathBuf, Plan)> {
+/// Reads a plan of faults that must fit into a load of this length, if one is given.
+pub(super) fn planned(path: &Path, load: Option<Duration>) -> Result<(PathBuf, Plan)> {
     let shown = path.display();
     let text = fs::read_to_string(path).with_context(|| format!("the plan of faults {shown}"))?;
     let plan = Plan::from_json(&text).with_context(|| format!("{shown}"))?;
-    if plan.calm_from().0 > load {
+    if let Some(load) = load.filter(|load| plan.calm_from().0 > *load) {
         bail!(
             "{shown}: its faults last until {}, longer than the load of {load:?}; give --time-limit more",
             plan.calm_from()
@@ -113,7 +114,7 @@ pub(super) fn usual(args: &RunArgs, system: &System) -> (Vec<String>, Vec<String
     for name in names {
         match why_not(name) {
             None => usual.push(name.to_owned()),
-            Some(why) => left_out.push(format!("skipped, not passed: {name} ({why})")),
+            Some(why) => left_out.push(format!("{SKIPPED}{name} ({why})")),
         }
     }
     (usual, left_out)
@@ -132,7 +133,7 @@ fn program(system: &System) -> PathBuf {
 }
 
 /// Whether anybody can be asked who leads.
-fn says_who_leads(system: &System) -> bool {
+pub(super) fn says_who_leads(system: &System) -> bool {
     system.leader.is_some() || system.requests.leader.is_some()
 }
 
@@ -163,15 +164,15 @@ fn at_a_node(name: &str) -> Option<(usize, Fault)> {
     Some((number, fault))
 }
 
-/// The faults that the typed names stand for, a family a name, how many may be on at once, and a word where some of
-/// them are left out since nobody can say who leads; `none` stands alone.
+/// The faults that the typed names stand for, a family a name, how many may be on at once, and a note for each one
+/// that is left out since nobody can say who leads; `none` stands alone.
 pub(super) fn families(
     typed: &[String],
     system: &System,
     nodes: usize,
-) -> Result<(Vec<Vec<Fault>>, usize, Option<String>)> {
+) -> Result<(Vec<Vec<Fault>>, usize, Vec<String>)> {
     if typed == ["none"] {
-        return Ok((Vec::new(), 1, None));
+        return Ok((Vec::new(), 1, Vec::new()));
     }
     let says_who_leads = says_who_leads(system);
     let mut families: Vec<Vec<Fault>> = Vec::new();
@@ -203,20 +204,24 @@ pub(super) fn families(
             bail!("unknown fault `{name}`{meant}; `workloads list` names all, and `none` means none");
         }
     }
-    let planned: usize = families.iter().map(Vec::len).sum();
+    let needs_leader = families
+        .iter()
+        .flatten()
+        .filter(|it| !says_who_leads && it.needs_leader());
+    let leaderless = needs_leader
+        .map(|fault| {
+            format!(
+                "{SKIPPED}{fault} (the file of system {} has no [leader])",
+                system.name
+            )
+        })
+        .collect();
     if !says_who_leads {
         families
             .iter_mut()
             .for_each(|family| family.retain(|fault| !fault.needs_leader()));
         families.retain(|family| !family.is_empty());
     }
-    let left_out = planned - families.iter().map(Vec::len).sum::<usize>();
-    let leaderless = (left_out > 0).then(|| {
-        format!(
-            "skipped, not passed: {left_out} faults that strike at the leader (the file of system {} has no [leader])",
-            system.name
-        )
-    });
     Ok((families, at_once, leaderless))
 }
 
@@ -236,14 +241,14 @@ mod tests {
         for typed in [names(&["partition", "pause"]), names(&["hostile"])] {
             let (all, _, nothing) = families(&typed, &knows, 5).expect("known");
             assert!(all.iter().flatten().any(Fault::needs_leader), "{typed:?}");
-            assert_eq!(nothing, None);
+            assert_eq!(nothing, [""; 0]);
             let (some, _, said) = families(&typed, &silent, 5).expect("known");
             assert!(
                 !some.is_empty() && !some.iter().flatten().any(Fault::needs_leader),
                 "{some:?}"
             );
             assert!(some.iter().all(|family| !family.is_empty()), "{some:?}");
-            let said = said.expect("said");
+            let said = &said[0];
             assert!(
                 said.starts_with("skipped, not passed: ") && said.contains("no [leader]"),
                 "{said}"

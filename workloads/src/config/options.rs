@@ -42,7 +42,7 @@ impl RunOptions {
     /// # Errors
     /// As [`RunConfig::new`].
     pub fn configure(&self, args: &RunArgs) -> Result<RunConfig> {
-        RunConfig::new(args)
+        RunConfig::with_options(args, self)
     }
 
     /// These options, with what they leave open taken from the system file of `config`.

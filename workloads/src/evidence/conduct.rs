@@ -12,6 +12,7 @@ use nemesis::probe::Probe;
 use nemesis::{Fault, FaultId, LinkMatrix, NodeId, Record};
 use serde::{Deserialize, Serialize};
 
+use super::coverage::{Isolation, Measurements, is_mutation};
 use super::reach::{Availability, Reach};
 use super::{FINAL, LOAD};
 use crate::cluster::ReplicaState;
@@ -188,6 +189,10 @@ pub(crate) enum Note {
     Standing(Standing),
     /// Every node is ready again after a fault.
     Ready {},
+    /// A fault that isolated the leader is about to end.
+    Isolation(Isolation),
+    /// What the runner measured while the load was on.
+    Measured(Measurements),
     /// The load is over, and why if it was cut short.
     LoadOver { cut_short: Option<String> },
     /// The judge found a violation while the history was made.
@@ -240,11 +245,7 @@ fn is_kill(how: &str) -> bool {
 
 /// Whether an operation that was done put something there.
 fn is_change(operation: Operation<'_>) -> bool {
-    let looks = |step: &Value| step.as_list().and_then(<[Value]>::first).and_then(Value::as_str) == Some("r");
-    match operation.f() {
-        "txn" => !operation.input().as_list().unwrap_or_default().iter().all(looks),
-        f => is_write(f),
-    }
+    is_write(operation.f()) && is_mutation(operation.f(), &operation.input())
 }
 
 /// The kind of an operation where others bear the same name.
@@ -420,6 +421,7 @@ impl Reader {
                 });
             }
             Note::Standing(standing) => self.conduct.standings.push((at.0, standing)),
+            Note::Isolation(_) | Note::Measured(_) => {}
             Note::Ready {} => {
                 self.recovering.clear();
                 self.changed(at);

@@ -10,13 +10,17 @@
 
 mod cause;
 mod conduct;
+mod coverage;
 mod reach;
+mod recovery;
 mod revisions;
 
 pub use cause::{Cause, cause};
 pub use conduct::{Conduct, FaultRecord, Role, Standing, Violated};
 pub(crate) use conduct::{Note, READ_TOGETHER, READING_TXN, REPEATED_APPEND, WRITING_TXN};
+pub(crate) use coverage::{Coverage, FEWEST_OPERATIONS, Isolation, Measurements, SKIPPED, is_mutation};
 pub use reach::{Availability, Reach};
+pub(crate) use recovery::lost_data;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -196,11 +196,13 @@ pub(crate) fn reduce_with(
     let out = make(folder)?;
     let path = folder.join("plan.json");
     let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
+    let plan = nemesis::plan::Plan::from_json(&text).with_context(|| path.display().to_string())?;
     let start = Candidate {
-        plan: nemesis::plan::Plan::from_json(&text).with_context(|| path.display().to_string())?,
         keys: config.keys,
         clients: config.concurrency,
-        time_limit: config.time_limit,
+        // The run may have extended its load.
+        time_limit: config.time_limit.max(plan.length.0),
+        plan,
     };
     let edition = Edition::of(config.arguments_with(options), std::slice::from_ref(config))?;
     let mut bench = Bench {

@@ -8,6 +8,7 @@ use super::escape::Escaped;
 use super::promise::promise;
 use super::verdict::{counterexample, headline};
 use super::{ReportInput, RunOutcome, proof};
+use crate::evidence::Coverage;
 
 /// The run as a JUnit test suite: a case for the verdict, one for each kind of anomaly looked for outside the
 /// history, one for whether the run was evidence.
@@ -64,9 +65,12 @@ pub fn junit(input: &ReportInput<'_>) -> String {
     );
     let seed = run.seed.map(|seed| ("seed".to_owned(), seed.to_string()));
     let command = Some(("command".to_owned(), run.command.clone()));
+    let coverage = Coverage::of(input.history);
+    let covered = ("coverage".to_owned(), coverage.summary().join(". "));
     for (key, value) in seed
         .iter()
         .chain(&command)
+        .chain([&covered])
         .chain(&run.settings)
         .chain(&run.versions)
     {
@@ -81,6 +85,7 @@ pub fn junit(input: &ReportInput<'_>) -> String {
     for case in &cases {
         case.write(&mut xml, &run.name);
     }
+    let _ = writeln!(xml, "<system-out>{}</system-out>", Escaped(&covered.1));
     xml.push_str("</testsuite>\n</testsuites>\n");
     xml
 }

@@ -49,7 +49,7 @@ pub use html::{html, plot};
 pub use junit::junit;
 pub use logs::LogExcerpt;
 pub(crate) use promise::{capital, promise};
-pub(crate) use scale::count;
+pub(crate) use scale::{count, percent};
 pub use summary::summary;
 
 /// All that a report needs to know.

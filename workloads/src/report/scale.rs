@@ -159,7 +159,7 @@ pub(crate) fn count(number: u64) -> String {
 }
 
 /// A share in per cent that never rounds up to all or down to none.
-pub(super) fn percent(part: u64, whole: u64) -> String {
+pub(crate) fn percent(part: u64, whole: u64) -> String {
     match (part, whole) {
         (_, 0) => "–".to_owned(),
         (0, _) => "0%".to_owned(),

@@ -7,6 +7,7 @@ use super::proof;
 use super::scale::{count, duration, percent, seconds};
 use super::verdict::{counterexample, headline, where_from, word};
 use super::{ReportInput, RunOutcome, doubts};
+use crate::evidence::Coverage;
 
 /// Operations and faults listed; the page has them all.
 const ROWS: usize = 20;
@@ -51,6 +52,10 @@ pub fn summary(input: &ReportInput<'_>) -> String {
         text.push('\n');
     }
     proof_rows(&mut text, input);
+    for line in Coverage::of(input.history).summary() {
+        let _ = writeln!(text, "- {}", markdown(line));
+    }
+    text.push('\n');
     text.push_str("| operation | total | ok | mismatch | fail | unknown | answered | p50 | p99 |\n|---|--:|--:|--:|--:|--:|--:|--:|--:|\n");
     let all = ("all".to_owned(), series.all.clone());
     for (name, group) in series.by_f.iter().chain([(&all.0, &all.1)]) {

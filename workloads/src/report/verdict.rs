@@ -10,7 +10,7 @@ use super::proof::shown;
 use super::scale::{clock, count, duration, percent};
 use super::series::{Counts, Series};
 use super::{ReportInput, RunOutcome, doubts};
-use crate::evidence::Availability;
+use crate::evidence::{Availability, Coverage};
 
 /// The verdict in a word.
 pub(super) fn word(outcome: RunOutcome) -> &'static str {
@@ -222,6 +222,10 @@ pub(super) fn tiles(input: &ReportInput<'_>, series: &Series) -> String {
             Escaped(name)
         );
     }
+    html.push_str("</ul>\n<ul id=\"coverage\" aria-label=\"What the run covered\">\n");
+    for line in Coverage::of(input.history).summary() {
+        let _ = writeln!(html, "<li>{}</li>", Escaped(line));
+    }
     html.push_str("</ul>\n");
     html
 }
@@ -234,7 +238,14 @@ fn available(input: &ReportInput<'_>, counts: &Counts) -> (String, String) {
             percent(counts.answered(), counts.total()),
             "ok or a definite mismatch".to_owned(),
         ),
-        _ => (percent(kept, owed), "available at nodes of a majority".to_owned()),
+        _ => (
+            percent(kept, owed),
+            format!(
+                "available at nodes of a majority, which got {} of {} operations",
+                count(owed),
+                count(counts.total())
+            ),
+        ),
     }
 }
 

@@ -21,7 +21,7 @@ use super::json;
 use super::signals::Signals;
 use super::suspicion;
 use crate::cluster::divergences;
-use crate::evidence::{Cause, Conduct, Plan, Role, cause, doubts};
+use crate::evidence::{Cause, Conduct, Coverage, Plan, Role, cause, doubts, lost_data};
 use crate::report::{
     self, FaultSpan, Finding, LogExcerpt, NodeReport, NodeState, ReportInput, RunInfo, RunOutcome,
 };
@@ -106,6 +106,7 @@ struct Results<'a> {
     cause: Option<&'a Cause>,
     analysis: &'a Analysis,
     conduct: &'a Conduct,
+    coverage: &'a Coverage,
     figures: report::Figures,
     again: &'a str,
 }
@@ -150,7 +151,11 @@ pub(super) fn conclude(dir: &Path, check_limit: Duration, signals: Option<&Signa
     let history = &*history;
     let (particulars, unread) = Particulars::of(history.header());
     let conduct = Conduct::of(history);
-    let mut doubts = doubts(&conduct, &particulars.plan);
+    let coverage = Coverage::of(history);
+    let (lost, unrecovered) = lost_data(history, &conduct, &coverage);
+    let mut doubts = doubts(&conduct, &coverage.adjust(&particulars.plan));
+    doubts.extend(coverage.doubt().filter(|_| conduct.cut_short.is_none()));
+    doubts.extend(unrecovered);
     doubts.extend(unread);
     if history.operations().len() == 0 && doubts.is_empty() {
         doubts.push("the history holds no operation".to_owned());
@@ -162,6 +167,7 @@ pub(super) fn conclude(dir: &Path, check_limit: Duration, signals: Option<&Signa
         ));
     }
     let mut anomalies = anomalies(&conduct, dir);
+    anomalies.extend(lost);
     if let Some(violated) = &conduct.violated {
         let mut options = options;
         if interrupted.is_some() {
@@ -223,6 +229,7 @@ pub(super) fn conclude(dir: &Path, check_limit: Duration, signals: Option<&Signa
         cause: cause.as_ref(),
         analysis: &analysis,
         conduct: &conduct,
+        coverage: &coverage,
         figures: report::figures(&input),
         again: &particulars.again,
     };
@@ -231,14 +238,11 @@ pub(super) fn conclude(dir: &Path, check_limit: Duration, signals: Option<&Signa
     if let Some(cause) = &cause {
         nemesis::say!("Cause: {}: {}", cause.class.replace('-', " "), cause.sentence);
     }
-    if let Some(share) = conduct.available.share() {
-        nemesis::say!(
-            "{:.1} % of the operations at nodes of a connected majority succeeded",
-            share * 100.0
-        );
-    }
     if outcome == RunOutcome::Unknown {
         doubts.iter().for_each(|doubt| nemesis::say!("  - {doubt}"));
+    }
+    for line in coverage.summary() {
+        nemesis::say!("{line}");
     }
     if !particulars.again.is_empty() && outcome != RunOutcome::Valid {
         nemesis::say!("again: {}", particulars.again);

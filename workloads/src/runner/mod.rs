@@ -9,15 +9,20 @@ mod alarm;
 mod attempts;
 pub mod bench;
 mod conclude;
+mod driver;
 mod faults;
 mod json;
+mod node_data;
+mod observer;
 mod online;
 mod room;
 mod rush;
 pub(crate) mod schedule;
+mod sides;
 mod signals;
 mod standing;
 mod suspicion;
+mod takeover;
 mod workers;
 
 use std::net::SocketAddr;
@@ -37,7 +42,7 @@ use crate::cli::ClusterKind;
 use crate::client::Client;
 use crate::cluster::{self, Cluster, LabPlan};
 use crate::config::{RunConfig, RunOptions};
-use crate::evidence::{FINAL, LOAD, Minimum, Note, Plan};
+use crate::evidence::{FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, Plan};
 use crate::generator::{FinalReads, Invocation};
 use crate::live::{Live, Tally};
 use crate::recorder::Recorder;
@@ -45,7 +50,10 @@ use crate::store::{RunDir, write_whole};
 use crate::system::Clients;
 use crate::workload::Load;
 use conclude::{Particulars, conclude, report_is_in};
-use faults::{Driver, Watch};
+use driver::Driver;
+use faults::Watch;
+use observer::Observer;
+use schedule::Schedule;
 use signals::Signals;
 use workers::{Crew, client_threads};
 
@@ -71,8 +79,8 @@ const LEVEL_AGAIN: Duration = Duration::from_secs(1);
 const LEAST_SHARE: f64 = 0.02;
 /// A greater rate, in operations a second, asks for as many as can be: how many that is nobody knows before.
 const GREATEST_RATE: f64 = 2500.0;
-/// And at least so many of each, however short the run.
-const LEAST: u64 = 5;
+/// The longest that final reads wait for a system to recover.
+const LONGEST_RECOVERY: Duration = Duration::from_secs(180);
 /// How often the history is handed to the system and the view redrawn.
 const PULSE: Duration = Duration::from_millis(100);
 
@@ -113,7 +121,16 @@ pub fn run_with(config: &RunConfig, options: &RunOptions) -> Result<u8> {
         dir.path().display()
     );
     config.left_out.iter().for_each(|note| nemesis::say!("  {note}"));
+    let longest = options.longest_load(config);
+    if longest > config.time_limit {
+        nemesis::say!(
+            "  no --time-limit: the load lasts {}, or up to {} if the system is slow and each fault is to have its turn",
+            nemesis::Span(config.time_limit),
+            nemesis::Span(longest)
+        );
+    }
     let runtime = runtime()?;
+    let launched = Instant::now();
     let cluster = match (&subject, seat) {
         (Subject::Program(binary), Some(seat)) => {
             let plan = LabPlan {
@@ -135,14 +152,15 @@ pub fn run_with(config: &RunConfig, options: &RunOptions) -> Result<u8> {
     let live = Arc::new(Live::new(config.time_limit));
     let signals = Signals::heed(&runtime, &live)?;
     let outcome = cluster.and_then(|cluster| {
-        let outcome = plan_faults(config, &cluster, &dir).and_then(|faults| {
+        let outcome = plan_faults(config, options, &cluster, &dir).and_then(|schedule| {
             let run = Run {
                 config,
                 options,
                 subject: &subject,
                 cluster: &cluster,
                 dir: &dir,
-                faults: &faults,
+                schedule: &schedule,
+                launched,
             };
             runtime.block_on(run.go(&signals, &live))
         });
@@ -157,6 +175,9 @@ pub fn run_with(config: &RunConfig, options: &RunOptions) -> Result<u8> {
         nemesis::complain!("the links of the store: {error}");
         dir.path().to_owned()
     });
+    if let Some(line) = node_data::tidy(dir.path(), config.nodes, code == 0, options.discard_data) {
+        nemesis::say!("{line}");
+    }
     report_is_in(&folder);
     nemesis::say!("{}", last_line(code));
     // What was interrupted may still be under way; it ends with us.
@@ -205,24 +226,27 @@ struct Run<'a> {
     subject: &'a Subject,
     cluster: &'a Cluster,
     dir: &'a RunDir,
-    faults: &'a nemesis::plan::Plan,
+    schedule: &'a Schedule,
+    /// When the cluster was started.
+    launched: Instant,
 }
 
-/// Draws the plan of faults, or takes the one given, checks that the cluster can do all of it, and saves it.
-fn plan_faults(config: &RunConfig, cluster: &Cluster, dir: &RunDir) -> Result<nemesis::plan::Plan> {
-    let plan = match &config.plan {
-        Some((_, plan)) => nemesis::plan::Plan {
-            length: nemesis::Span(config.time_limit),
-            ..plan.clone()
-        },
-        None => schedule::of(config)?,
-    };
+/// Draws the schedule of faults, or takes the plan given, and checks that the cluster can do all of it. `plan.json` holds
+/// the schedule until the load is over, and then what was really done.
+fn plan_faults(
+    config: &RunConfig,
+    options: &RunOptions,
+    cluster: &Cluster,
+    dir: &RunDir,
+) -> Result<Schedule> {
+    let schedule = Schedule::of(config, options)?;
+    let plan = schedule.plan(config.time_limit);
     cluster.nemesis.lock().check(&plan)?;
     write_whole(&dir.join("plan.json"), plan.to_json().as_bytes())?;
-    schedule::skipped(config, &plan)
-        .iter()
-        .for_each(|note| nemesis::say!("  {note}"));
-    Ok(plan)
+    for note in schedule.skipped(config) {
+        nemesis::say!("  {note}");
+    }
+    Ok(schedule)
 }
 
 impl Run<'_> {
@@ -237,6 +261,7 @@ impl Run<'_> {
                 bail!("{name} while the cluster was starting: nothing was recorded, there is nothing to check")
             }
         }
+        let startup = self.launched.elapsed();
         for member in &self.cluster.members {
             if let Some(host) = member.host {
                 nemesis::say!("  {} {}://{host}", member.id, config.system.driver.scheme());
@@ -263,6 +288,7 @@ impl Run<'_> {
             .map(|member| (member.id.to_string(), member.client))
             .collect();
         let node_count = nodes.len();
+        let observer = Arc::new(Observer::new((!config.keep_going).then(|| stop.clone())));
         let mut crew = Crew {
             system: Arc::new(config.system.clone()),
             nodes: nodes.into(),
@@ -270,17 +296,34 @@ impl Run<'_> {
             workload: config.workload,
             recorder: recorder.clone(),
             tally: Arc::new(Tally::default()),
+            observer: observer.clone(),
             concurrency: config.concurrency,
             threads: client_threads(None),
             first_process: 0,
             signals: signals.clone(),
         };
         let council = self.cluster.council(&config.system, &client);
-        let standing = council.map(|council| standing::watch(council, recorder.clone()));
+        let standing = council.map(|council| standing::watch(council, recorder.clone(), observer.clone()));
         let pulse = Pulse::start(&recorder, live, &crew.tally, stop.clone())?;
+        let context = driver::Context {
+            config,
+            options: self.options,
+            nemesis: self.cluster.nemesis.clone(),
+            recorder: recorder.clone(),
+            live: live.clone(),
+            observer: observer.clone(),
+            stop: stop.clone(),
+            nodes: self.cluster.members.iter().map(|it| it.id.clone()).collect(),
+            clients: node_count,
+            startup,
+        };
+        let mut driver = Driver::new(context, self.schedule.clone());
+        let ready = || async { self.cluster.wait_ready(&config.system, &client).await.is_ok() };
 
         let load = async {
-            let load = crew.work(self.load(), stopped.clone()).await;
+            let load = crew
+                .work(self.load(self.options.longest_load(config)), stopped)
+                .await;
             // The load has the time limit; faults end with it.
             stop.send_replace(true);
             load
@@ -288,7 +331,7 @@ impl Run<'_> {
         // A fault that is being applied is not waited for when somebody asks to end.
         let faults = async {
             tokio::select! {
-                () = self.break_things(&recorder, live, &client, stopped.clone()) => {}
+                () = driver.carry_out(ready) => {}
                 _ = signals.first() => { stop.send_replace(true); }
             }
         };
@@ -305,9 +348,16 @@ impl Run<'_> {
                         .filter(|_| !config.keep_going)
                         .map(ToString::to_string)
                 })
-                .or_else(|| watch.ended_by()),
+                .or_else(|| watch.ended_by())
+                .or_else(|| observer.ended_by()),
             Err(error) => Some(format!("the history cannot be written: {error}")),
         };
+        let timing = config.timing();
+        let rate = timing.due(GREATEST_RATE) / timing.at_least().as_secs_f64();
+        let executed = driver.finish(cut_short.is_some(), rate);
+        if let Err(error) = write_whole(&self.dir.join("plan.json"), executed.to_json().as_bytes()) {
+            nemesis::complain!("{error:#}");
+        }
         let over = Note::LoadOver { cut_short }.record(&recorder, "load-over");
         if signals.came().is_none() {
             live.say(&format!(
@@ -317,8 +367,9 @@ impl Run<'_> {
             ));
         }
         let violated = judge.violated.borrow().is_some();
-        let decided = violated || watch.ended_by().is_some();
-        let aftermath = self.aftermath(&mut crew, &recorder, last, node_count, violated, decided);
+        let decided = violated || watch.ended_by().or_else(|| observer.ended_by()).is_some();
+        let recovery = driver.recovery_deadline().filter(|_| !decided);
+        let aftermath = self.aftermath(&mut crew, last, recovery, violated, decided);
         let ended = tokio::select! {
             ended = aftermath => Some(ended?),
             _ = signals.first() => None,
@@ -353,16 +404,17 @@ impl Run<'_> {
     }
 
     /// What comes after the load: heals, reads everything through every node, compares the replicas. Where a violation or a
-    /// dead node has `decided` the run, nobody who is silent is waited for long.
+    /// dead node has `decided` the run, nobody who is silent is waited for long. A system that has not served since the last
+    /// fault is read until `recovery`, on the run's clock.
     async fn aftermath(
         &self,
         crew: &mut Crew,
-        recorder: &Arc<Recorder>,
         last: impl Fn(usize) -> Vec<Invocation>,
-        node_count: usize,
+        recovery: Option<Duration>,
         violated: bool,
         decided: bool,
     ) -> Result<Note> {
+        let (recorder, node_count) = (&crew.recorder.clone(), crew.nodes.len());
         let mut patience = self.config.system.ready_within();
         if decided {
             patience = patience.min(READY_AGAIN);
@@ -373,15 +425,21 @@ impl Run<'_> {
         Note::Healed { not_ready }.record(recorder, "healed");
         // Every node is asked, however few workers there were.
         crew.concurrency = crew.concurrency.max(node_count);
+        let load_lasted = Duration::from_nanos(recorder.now().0).min(self.options.longest_load(self.config));
         // The final reads end by themselves.
         let (_running, never) = watch::channel(false);
         let reading = |patience: Duration| {
             let now = recorder.now();
-            let in_all = patience.max(self.config.time_limit);
+            let in_all = patience.max(self.config.time_limit).max(load_lasted);
             let deadline = Nanos(now.0.saturating_add(in_all.as_nanos() as u64));
             FinalReads::new(&last, node_count, now, patience, deadline)
         };
-        let patience = if hopeless { READ_AGAIN } else { FINAL_READS };
+        let now = Duration::from_nanos(recorder.now().0);
+        let patience = match recovery {
+            _ if hopeless => READ_AGAIN,
+            Some(deadline) => deadline.saturating_sub(now).clamp(READ_AGAIN, LONGEST_RECOVERY),
+            None => FINAL_READS,
+        };
         let mut reads = crew.work(reading(patience), never.clone()).await?;
         if violated {
             // A leader that was cut off may not know yet that it leads no more. Once more, when it does: only then
@@ -454,7 +512,7 @@ impl Run<'_> {
                 .iter()
                 .map(|member| member.client.to_string())
                 .collect(),
-            notes: [config.left_out.clone(), schedule::skipped(config, self.faults)].concat(),
+            notes: [config.left_out.clone(), self.schedule.skipped(config)].concat(),
         };
         particulars.into_header(&mut header);
         header
@@ -463,9 +521,9 @@ impl Run<'_> {
     /// What the run must do to count: some of everything while faults are on, and reads after them.
     fn plan(&self) -> Plan {
         let config = self.config;
-        let (load, timing) = (self.load(), config.timing());
+        let (load, timing) = (self.load(config.time_limit), config.timing());
         let planned = timing.due(GREATEST_RATE);
-        let of = |share: f64| ((planned * share * LEAST_SHARE) as u64).max(LEAST);
+        let of = |share: f64| ((planned * share * LEAST_SHARE) as u64).max(FEWEST_OPERATIONS);
         let shares = load.shares();
         let part = |(f, part, share): (&str, &'static str, f64)| {
             let of_f = shares.iter().find(|(known, _)| *known == f);
@@ -492,12 +550,7 @@ impl Run<'_> {
             f: f.to_owned(),
             ok,
         });
-        let mut faults: Vec<String> = self
-            .faults
-            .steps
-            .iter()
-            .map(|step| step.fault.family().to_owned())
-            .collect();
+        let mut faults: Vec<String> = self.schedule.owed().map(|it| it.family().to_owned()).collect();
         faults.sort();
         faults.dedup();
         Plan {
@@ -510,28 +563,13 @@ impl Run<'_> {
         }
     }
 
-    /// What the clients do, and when.
-    fn load(&self) -> Box<dyn Load> {
-        self.config.load().expect("checked with the settings")
-    }
-
-    /// Carries the plan of faults out until it or the load is over.
-    async fn break_things(
-        &self,
-        recorder: &Arc<Recorder>,
-        live: &Arc<Live>,
-        client: &Client,
-        stop: watch::Receiver<bool>,
-    ) {
-        let driver = Driver {
-            nemesis: self.cluster.nemesis.clone(),
-            recorder: recorder.clone(),
-            live: live.clone(),
-            stop,
-            may_leave_out: self.config.plan.is_none(),
+    /// What the clients do, and when, for at most `time_limit`.
+    fn load(&self, time_limit: Duration) -> Box<dyn Load> {
+        let config = RunConfig {
+            time_limit,
+            ..self.config.clone()
         };
-        let ready = || async { self.cluster.wait_ready(&self.config.system, client).await.is_ok() };
-        driver.carry_out(self.faults, ready).await;
+        config.load().expect("checked with the settings")
     }
 
     /// Undoes whatever is in force, has the whole cluster looked at, and waits until it serves, for as long as

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
+use super::observer::Observer;
 use crate::client::Leader;
 use crate::cluster::Council;
 use crate::evidence::{Note, Role, Standing};
@@ -17,20 +18,21 @@ const EVERY: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_millis(400);
 
 /// Asks until it is aborted.
-pub(super) fn watch(council: Council, recorder: Arc<Recorder>) -> JoinHandle<()> {
+pub(super) fn watch(council: Council, recorder: Arc<Recorder>, observer: Arc<Observer>) -> JoinHandle<()> {
     tokio::spawn(async move {
         let mut last = BTreeMap::new();
         let mut beat = tokio::time::interval(EVERY);
         beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             beat.tick().await;
-            for (node, said) in council.standings(PATIENCE).await {
+            for (place, (node, said)) in council.standings(PATIENCE).await.into_iter().enumerate() {
                 let role = match said.as_ref().map(|said| &said.leader) {
                     Some(Leader::Itself) => Role::Leader,
                     Some(Leader::Named(name)) if *name == node.as_str() => Role::Leader,
                     Some(_) => Role::Follower,
                     None => Role::Silent,
                 };
+                observer.role(place, role == Role::Leader);
                 let standing = Standing {
                     node: node.to_string(),
                     role,

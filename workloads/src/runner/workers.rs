@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 
 use super::alarm::AlarmClock;
 use super::attempts;
+use super::observer::Observer;
 use super::rush;
 use super::signals::Signals;
 use crate::client::Client;
@@ -44,6 +45,8 @@ pub(super) struct Crew {
     pub(super) recorder: Arc<Recorder>,
     /// Counts it.
     pub(super) tally: Arc<Tally>,
+    /// Tells the driver of the faults whether the system serves.
+    pub(super) observer: Arc<Observer>,
     /// How many workers there are.
     pub(super) concurrency: usize,
     /// How many threads they share.
@@ -187,6 +190,7 @@ impl Crew {
             let invoked = self
                 .recorder
                 .invoke(ProcessId(process), name, &invocation, intended);
+            self.observer.invoked(worker, node, &invocation, invoked);
             let (outcome, answered) = tokio::select! {
                 biased;
                 said = self.speak(node, &invocation) => said,
@@ -201,6 +205,8 @@ impl Crew {
             let completed = self
                 .recorder
                 .complete(ProcessId(process), name, &invocation, &outcome);
+            self.observer
+                .completed(worker, answered, &outcome, invoked, completed);
             let since = intended.unwrap_or(invoked);
             self.tally.add(
                 &outcome,

@@ -172,7 +172,8 @@ pub(super) fn compare(a: &Run, b: &Run) -> String {
     both("succeeded at nodes of a connected majority", &|run| {
         let available = &run.results.conduct.available;
         if available.owed > 0 {
-            format!("{:.2} %", available.kept as f64 / available.owed as f64 * 100.0)
+            let share = available.kept as f64 / available.owed as f64 * 100.0;
+            format!("{share:.2} % ({} of {})", available.kept, available.owed)
         } else {
             nothing()
         }

@@ -40,7 +40,7 @@ pub use problem::SystemError;
 pub(crate) use problem::nearest;
 pub use range::DurationRange;
 pub use rules::{Answer, Outcome, OutcomeKind, Rule, StatusPattern};
-pub(crate) use rules::{Ruling, classify, is_elsewhere};
+pub(crate) use rules::{Ruling, classify, is_elsewhere, is_lost, is_reply};
 pub(crate) use stream::Change;
 pub use stream::{Stream, StreamForm};
 pub use template::{Bindings, JsonTemplate, Template, TemplateError};
@@ -405,7 +405,7 @@ impl System {
 
 /// What an answer means that no rule matches.
 pub(crate) fn unmatched(reads_only: bool, answer: &Answer) -> Outcome {
-    let error = format!("no rule matches: {answer}");
+    let error = format!("{}{answer}", rules::UNMATCHED);
     if reads_only {
         Outcome::Fail { error }
     } else {

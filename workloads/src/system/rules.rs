@@ -46,6 +46,28 @@ pub(crate) fn is_elsewhere(error: &str) -> bool {
     error.starts_with(ELSEWHERE)
 }
 
+/// How the error starts when a `lost` rule matched.
+const LOST: &str = "data lost: ";
+/// How it starts when no rule matched.
+pub(super) const UNMATCHED: &str = "no rule matches: ";
+const STRAY_CURRENT: &str = "`current` belongs to a mismatch";
+
+/// Whether an error says that data is gone.
+pub(crate) fn is_lost(error: &str) -> bool {
+    error.starts_with(LOST)
+}
+
+/// Whether an error is a node's own reply, which starts with its status, and not a timeout or a broken connection.
+pub(crate) fn is_reply(error: &str) -> bool {
+    let reply = [ELSEWHERE, LOST, UNMATCHED]
+        .iter()
+        .find_map(|prefix| error.strip_prefix(prefix));
+    let status = reply.unwrap_or(error).split(' ').next().unwrap_or_default();
+    status
+        .parse::<u16>()
+        .is_ok_and(|status| (100..600).contains(&status))
+}
+
 impl Outcome {
     /// It happened, and returned nothing.
     pub const DONE: Self = Self::Ok {
@@ -96,7 +118,7 @@ pub enum OutcomeKind {
 
 /// One rule: all conditions that it names must hold.
 #[derive(Debug, Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(try_from = "RawRule")]
 pub struct Rule {
     /// What it means when this rule matches.
     pub outcome: OutcomeKind,
@@ -104,16 +126,12 @@ pub struct Rule {
     /// that the store told.
     pub status: Option<StatusPattern>,
     /// Condition: JSON pointers and the values that must stand there.
-    #[serde(default)]
     pub json: BTreeMap<Pointer, JsonTemplate>,
     /// Condition: JSON pointers at which the same value must stand.
-    #[serde(default)]
     pub same: Vec<Pointer>,
     /// Condition: JSON pointers that must lead somewhere.
-    #[serde(default)]
     pub present: Vec<Pointer>,
     /// Condition: JSON pointers that must lead nowhere.
-    #[serde(default)]
     pub absent: Vec<Pointer>,
     /// Condition: a text that the body contains.
     pub contains: Option<String>,
@@ -122,7 +140,6 @@ pub struct Rule {
     /// JSON pointer to the value that was read; the rule does not match where it leads nowhere.
     pub value: Option<Pointer>,
     /// The key does not exist: the read returned nothing.
-    #[serde(default)]
     pub missing: bool,
     /// JSON pointer to what a cas found instead.
     pub current: Option<Pointer>,
@@ -131,8 +148,80 @@ pub struct Rule {
     pub rev: Option<Pointer>,
     /// For `next`: names for later steps, and where in the answer their values stand. The rule does not match
     /// where one leads nowhere.
-    #[serde(default)]
     pub capture: BTreeMap<String, Pointer>,
+}
+
+/// A rule as it is written. [`Rule`] and [`OutcomeKind`] are frozen by the public API, so `lost` becomes an `info` rule
+/// with a `current`, which a file cannot write.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RawRule {
+    outcome: RawOutcome,
+    status: Option<StatusPattern>,
+    #[serde(default)]
+    json: BTreeMap<Pointer, JsonTemplate>,
+    #[serde(default)]
+    same: Vec<Pointer>,
+    #[serde(default)]
+    present: Vec<Pointer>,
+    #[serde(default)]
+    absent: Vec<Pointer>,
+    contains: Option<String>,
+    lacks: Option<String>,
+    value: Option<Pointer>,
+    #[serde(default)]
+    missing: bool,
+    current: Option<Pointer>,
+    rev: Option<Pointer>,
+    #[serde(default)]
+    capture: BTreeMap<String, Pointer>,
+}
+
+#[derive(Clone, Copy, PartialEq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum RawOutcome {
+    Ok,
+    Mismatch,
+    Fail,
+    Elsewhere,
+    Info,
+    Lost,
+    Next,
+}
+
+impl TryFrom<RawRule> for Rule {
+    type Error = String;
+
+    fn try_from(raw: RawRule) -> Result<Self, String> {
+        if raw.current.is_some() && matches!(raw.outcome, RawOutcome::Info | RawOutcome::Lost) {
+            return Err(STRAY_CURRENT.to_owned());
+        }
+        Ok(Self {
+            outcome: match raw.outcome {
+                RawOutcome::Ok => OutcomeKind::Ok,
+                RawOutcome::Mismatch => OutcomeKind::Mismatch,
+                RawOutcome::Fail => OutcomeKind::Fail,
+                RawOutcome::Elsewhere => OutcomeKind::Elsewhere,
+                RawOutcome::Info | RawOutcome::Lost => OutcomeKind::Info,
+                RawOutcome::Next => OutcomeKind::Next,
+            },
+            current: match raw.outcome {
+                RawOutcome::Lost => Some(Pointer::try_from(String::new())?),
+                _ => raw.current,
+            },
+            status: raw.status,
+            json: raw.json,
+            same: raw.same,
+            present: raw.present,
+            absent: raw.absent,
+            contains: raw.contains,
+            lacks: raw.lacks,
+            value: raw.value,
+            missing: raw.missing,
+            rev: raw.rev,
+            capture: raw.capture,
+        })
+    }
 }
 
 /// A pattern over HTTP status codes.
@@ -215,6 +304,11 @@ impl Rule {
         }
     }
 
+    /// Whether the file calls its outcome `lost`; see [`RawRule`].
+    fn means_lost(&self) -> bool {
+        self.outcome == OutcomeKind::Info && self.current.is_some()
+    }
+
     /// Whether it matches every answer, so that no rule behind it is ever asked.
     fn matches_all(&self) -> bool {
         let any_status = self.status.is_none_or(|status| status == StatusPattern::Any);
@@ -258,8 +352,8 @@ impl Rule {
             }
             _ => {}
         }
-        if self.current.is_some() && self.outcome != OutcomeKind::Mismatch {
-            return Err("`current` belongs to a mismatch".to_owned());
+        if self.current.is_some() && self.outcome != OutcomeKind::Mismatch && !self.means_lost() {
+            return Err(STRAY_CURRENT.to_owned());
         }
         if self.rev.is_some() && (self.outcome != OutcomeKind::Ok || is_read(operation)) {
             return Err("`rev` belongs to an ok write".to_owned());
@@ -338,6 +432,9 @@ impl Rule {
                 error: answer.to_string(),
             },
             OutcomeKind::Elsewhere => Outcome::elsewhere(answer),
+            OutcomeKind::Info if self.means_lost() => Outcome::Info {
+                error: format!("{LOST}{answer}"),
+            },
             OutcomeKind::Info => Outcome::Info {
                 error: answer.to_string(),
             },

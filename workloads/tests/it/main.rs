@@ -12,6 +12,7 @@ mod docs;
 mod faults;
 mod loads;
 mod many;
+mod pacing;
 mod released;
 mod results;
 mod serve;

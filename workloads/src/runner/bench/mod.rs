@@ -205,6 +205,7 @@ impl Bench<'_> {
             workload,
             recorder: recorder.clone(),
             tally: tally.clone(),
+            observer: Arc::default(),
             concurrency: usize::from(self.args.concurrency),
             threads: client_threads(self.args.client_threads),
             first_process: 0,

@@ -1,0 +1,554 @@
+//! Carries out a schedule of faults at the pace of the system under test.
+//!
+//! A fault that isolates a minority is held until the other nodes have taken over; after a slow failover the same fault
+//! comes once more, too short for one. The next fault starts when the system serves again. A plan given with `--plan`
+//! keeps its own times.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use nemesis::effect::Effect;
+use nemesis::grudge::ShapeError;
+use nemesis::plan::{Plan, Step};
+use nemesis::{Applied, Fault, FaultId, Nemesis, NemesisError, NodeId, Span};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::observer::Observer;
+use super::schedule::{Schedule, Turn, aimed_at, removes_leader};
+use super::sides::{Nodes, quorum_side};
+use super::takeover::{Before, Takeover};
+use crate::config::{RunConfig, RunOptions};
+use crate::evidence::{Measurements, Note};
+use crate::live::Live;
+use crate::recorder::Recorder;
+
+/// How often the driver looks at the cluster.
+const TICK: Duration = Duration::from_millis(20);
+/// How often a fault that needs a leader is tried while there is none.
+const RETRY: Duration = Duration::from_millis(100);
+/// How much longer than its own duration such a fault waits for a leader.
+const LEADERLESS: Duration = Duration::from_secs(3);
+/// The longest that a fault goes on after a failover, and that a system is left alone after a recovery.
+const SETTLE: Duration = Duration::from_secs(5);
+/// Writes that the system should acknowledge between two faults, so that each fault has new data to lose.
+const FRESH_WRITES: u64 = 10;
+/// The system serves if it acknowledged a write that started at most this long ago.
+const JUST_NOW: Duration = Duration::from_millis(500);
+/// What applying and undoing a fault is expected to take.
+const OVERHEAD: Duration = Duration::from_secs(1);
+/// The least time after a heal that a system may return errors, unless `--recovery` gives another.
+const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
+/// The same as a multiple of the system's slowest start, failover or recovery.
+const RECOVERY_FACTOR: u32 = 5;
+
+/// What the driver needs of the runner.
+pub(super) struct Context<'a> {
+    pub(super) config: &'a RunConfig,
+    pub(super) options: &'a RunOptions,
+    pub(super) nemesis: Arc<Mutex<Nemesis>>,
+    pub(super) recorder: Arc<Recorder>,
+    pub(super) live: Arc<Live>,
+    pub(super) observer: Arc<Observer>,
+    /// Turns true when the load ends, in time or early.
+    pub(super) stop: watch::Sender<bool>,
+    pub(super) nodes: Vec<NodeId>,
+    /// Clients use this many of the nodes, from the first on.
+    pub(super) clients: usize,
+    /// How long the cluster took to start.
+    pub(super) startup: Duration,
+}
+
+/// A fault that is applied.
+struct Active {
+    id: FaultId,
+    effect: Effect,
+    turn: Turn,
+    /// Its place in the executed plan.
+    step: usize,
+    /// When it ends, unless it is held.
+    due: Duration,
+    /// When it ends at the latest.
+    deadline: Duration,
+    takeover: Option<Takeover>,
+    /// Whether it is part of a search for the leader.
+    searching: bool,
+}
+
+/// All times are on the run's clock.
+pub(super) struct Driver<'a> {
+    run: Context<'a>,
+    schedule: Schedule,
+    active: Vec<Active>,
+    /// What was applied, and when.
+    executed: Vec<Step>,
+    /// Seeds the nemesis' choice of nodes: the number of a step in `plan.json`.
+    number: u64,
+    next_start: Duration,
+    /// Up to when delays are already added to `next_start`.
+    delayed_until: Duration,
+    /// Since when no fault is active and no write was acknowledged.
+    recovering: Option<Duration>,
+    slowest_recovery: Option<Duration>,
+    slowest_failover: Option<Duration>,
+    /// Faults that were held to the limit in vain, and are not held again.
+    futile: Vec<Fault>,
+    /// For a system without `[leader]`: by kind of fault, the nodes that may be the leader and were not tried yet.
+    suspects: BTreeMap<&'static str, Nodes>,
+    /// Whether a search tried every node and none was missed for long.
+    leaderless: bool,
+    /// How many writes were acknowledged when each fault started.
+    progress: Vec<u64>,
+    announced: bool,
+}
+
+impl<'a> Driver<'a> {
+    pub(super) fn new(run: Context<'a>, schedule: Schedule) -> Self {
+        Self {
+            run,
+            next_start: schedule.first,
+            schedule,
+            active: Vec::new(),
+            executed: Vec::new(),
+            number: 0,
+            delayed_until: Duration::ZERO,
+            recovering: None,
+            slowest_recovery: None,
+            slowest_failover: None,
+            futile: Vec::new(),
+            suspects: BTreeMap::new(),
+            leaderless: false,
+            progress: Vec::new(),
+            announced: false,
+        }
+    }
+
+    /// Applies and undoes faults until the load ends, and ends a load without a time limit. What is active then is left to
+    /// the final heal. `ready` waits until all nodes are ready.
+    pub(super) async fn carry_out<F: Future<Output = bool>>(&mut self, ready: impl Fn() -> F) {
+        while !self.stopped() {
+            let now = self.observe();
+            if let Some(place) = self.active.iter().position(|it| self.is_over(it, now)) {
+                self.end(place).await;
+                if self.active.is_empty() {
+                    self.recover(ready()).await;
+                }
+            } else if now < self.next_start || !self.has_room(now) {
+                let due = self.active.iter().map(|it| it.due).chain([self.next_start]);
+                let next = due.filter(|due| *due > now).fold(now + TICK, Duration::min);
+                self.sleep_until(next).await;
+            } else if self.is_paced() && self.active.is_empty() && self.is_waiting_for_service(now) {
+                if !self.await_writes(now.saturating_sub(JUST_NOW)).await {
+                    break;
+                }
+                self.start_next(&ready).await;
+            } else if !self.start_next(&ready).await {
+                if self.active.is_empty() {
+                    break;
+                }
+                self.sleep_until(now + TICK).await;
+            }
+        }
+        // Without a time limit the load ends here; an explicit one is left to the generator.
+        if self.run.options.longest_load(self.run.config) > self.run.config.time_limit {
+            self.sleep_until(self.run.config.time_limit).await;
+            self.run.stop.send_replace(true);
+        }
+    }
+
+    /// Records what is still open and what was measured; returns the plan that was really carried out. Unless the load
+    /// was `cut_short`, the faults that the run still owes are recorded as skipped.
+    pub(super) fn finish(&mut self, cut_short: bool, rate: f64) -> Plan {
+        let now = self.observe();
+        for active in std::mem::take(&mut self.active) {
+            self.record_end(&active, now);
+            self.recovering = Some(now);
+        }
+        let why = match self.recovering {
+            Some(_) => "the load ended while the system was under a fault or recovering from one",
+            None => "the load ended before its turn",
+        };
+        let mut skipped: Vec<&Fault> = Vec::new();
+        for fault in self.schedule.owed().filter(|_| !cut_short) {
+            let had_turn = skipped.contains(&fault) || self.executed.iter().any(|step| step.fault == *fault);
+            if !had_turn || !self.is_paced() {
+                self.refuse(fault, format!("{why}; a longer --time-limit gives it time"));
+                skipped.push(fault);
+            }
+        }
+        let millis = |duration: Duration| duration.as_millis() as u64;
+        Note::Measured(Measurements {
+            startup_ms: millis(self.run.startup),
+            recovery_ms: self.slowest_recovery.map(millis),
+            recovery_limit_ms: millis(self.recovery_limit()),
+            planned_rate: rate.ceil() as u64,
+        })
+        .record(&self.run.recorder, "measured");
+        let config = self.run.config;
+        let length = whole_millis(now).clamp(config.time_limit, self.run.options.longest_load(config));
+        let mut plan = Plan::calm(self.schedule.seed, length);
+        plan.steps = std::mem::take(&mut self.executed);
+        let mut next = length;
+        for step in plan.steps.iter_mut().rev() {
+            step.at.0 = step.at.0.min(length);
+            step.lasting.0 = step.lasting.0.min(length - step.at.0);
+            step.recovery.0 = next.saturating_sub(step.at.0 + step.lasting.0);
+            next = step.at.0;
+        }
+        plan
+    }
+
+    /// Until when a system that has not served since the last heal is given time to recover.
+    pub(super) fn recovery_deadline(&self) -> Option<Duration> {
+        // Requests must still start and end after the limit.
+        let margin = self.run.config.timeout + SETTLE;
+        Some(self.recovering? + self.recovery_limit() + margin)
+    }
+
+    fn recovery_limit(&self) -> Duration {
+        let given = self.run.options.recovery.and_then(|range| range.max);
+        let least = given.unwrap_or(RECOVERY_LIMIT.max(self.run.config.system.ready_within()));
+        let measured = self.slowest_recovery.max(self.slowest_failover);
+        least.max(measured.unwrap_or_default().max(self.run.startup) * RECOVERY_FACTOR)
+    }
+
+    fn is_paced(&self) -> bool {
+        self.run.config.plan.is_none()
+    }
+
+    fn stopped(&self) -> bool {
+        *self.run.stop.borrow()
+    }
+
+    /// Takes in what the clients have seen; returns the time.
+    fn observe(&mut self) -> Duration {
+        let now = self.now();
+        let observer = &self.run.observer;
+        for takeover in self.active.iter_mut().filter_map(|it| it.takeover.as_mut()) {
+            takeover.observe(observer, now);
+        }
+        if let Some(healed) = self
+            .recovering
+            .take_if(|healed| !observer.writers(*healed).is_empty())
+        {
+            self.slowest_recovery = self.slowest_recovery.max(Some(now - healed));
+        }
+        now
+    }
+
+    fn is_over(&self, active: &Active, now: Duration) -> bool {
+        let is_held = |takeover: &Takeover| {
+            // Faults that overlap it may have taken the quorum away.
+            let effects: Vec<&Effect> = self.active.iter().map(|it| &it.effect).collect();
+            let dwell = self.run.config.timeout.min(SETTLE);
+            !takeover.is_complete(&self.run.observer, dwell, now)
+                && !quorum_side(&self.run.nodes, &effects).is_disjoint(&takeover.others)
+        };
+        now >= active.due && (now >= active.deadline || !active.takeover.as_ref().is_some_and(is_held))
+    }
+
+    /// Whether another fault may start beside the active ones.
+    fn has_room(&self, now: Duration) -> bool {
+        if !self.is_paced() || self.active.is_empty() {
+            return true;
+        }
+        // The first failover is measured without interference.
+        let measures = |it: &Active| {
+            self.slowest_failover.is_none() && it.takeover.as_ref().is_some_and(|takeover| takeover.aimed)
+        };
+        // Overlap tests nothing once the system has served under none of the last faults.
+        let earlier = self.progress.iter().rev().nth(self.schedule.at_once);
+        self.active.len() < self.schedule.at_once
+            && !self.active.iter().any(|it| now >= it.due || measures(it))
+            && earlier != Some(&self.run.observer.acknowledged())
+    }
+
+    fn is_waiting_for_service(&self, now: Duration) -> bool {
+        let wanted = |turn: &Turn| self.is_wanted(turn, now);
+        self.run.observer.writers(now.saturating_sub(JUST_NOW)).is_empty()
+            && self.schedule.turns.iter().any(wanted)
+    }
+
+    fn is_wanted(&self, turn: &Turn, now: Duration) -> bool {
+        match turn.owed {
+            true => now < self.run.options.longest_load(self.run.config),
+            false => now + turn.lasting + self.schedule.calm / 2 <= self.run.config.time_limit,
+        }
+    }
+
+    /// How much longer the load may last than the faults that are still owed need.
+    fn spare_time(&self) -> Duration {
+        let each = OVERHEAD + self.slowest_recovery.unwrap_or_default();
+        let owed = self.schedule.turns.iter().filter(|turn| turn.owed);
+        let needed: Duration = owed.map(|turn| turn.period.max(turn.lasting) + each).sum();
+        let end = match self.run.config.ops {
+            Some(_) => self.run.config.time_limit,
+            None => self.run.options.longest_load(self.run.config),
+        };
+        end.saturating_sub(self.now() + needed + self.schedule.calm)
+    }
+
+    /// Starts the next fault that is owed or that there is time for; false if there is none.
+    async fn start_next<F: Future<Output = bool>>(&mut self, ready: &impl Fn() -> F) -> bool {
+        let now = self.now();
+        let Some(place) = self.schedule.turns.iter().position(|it| self.is_wanted(it, now)) else {
+            return false;
+        };
+        let turn = self
+            .schedule
+            .turns
+            .drain(..=place)
+            .next_back()
+            .expect("it was found");
+        self.announce_extension(now + turn.lasting);
+        let suspect = self.next_suspect(&turn.fault);
+        let fault = suspect.as_ref().unwrap_or(&turn.fault);
+        let Some((applied, before)) = self.apply(fault, now + turn.lasting + LEADERLESS).await else {
+            self.number += u64::from(!self.is_paced());
+            self.next_start = now + turn.period;
+            return true;
+        };
+        let started = before.at;
+        self.number += 1;
+        self.next_start = started + turn.period;
+        self.recovering = None;
+        self.progress.push(self.run.observer.acknowledged());
+        self.executed.push(Step {
+            at: Span(whole_millis(started)),
+            fault: fault.clone(),
+            lasting: Span::default(),
+            recovery: Span::default(),
+        });
+        if !applied.over && !turn.lasting.is_zero() {
+            self.activate(turn, applied, before, suspect.is_some());
+        } else if self.active.is_empty() {
+            self.recover(ready()).await;
+        }
+        true
+    }
+
+    fn activate(&mut self, turn: Turn, applied: Applied, before: Before, searching: bool) {
+        let (started, run) = (before.at, &self.run);
+        let aimed = removes_leader(&turn.fault);
+        let takeover = Takeover::of(&applied, &run.nodes, run.clients, aimed, before, self.now());
+        let futile = |fault: &Fault| *fault == turn.fault || !aimed && fault.name() == turn.fault.name();
+        let holds = turn.may_hold
+            && takeover.as_ref().is_some_and(Takeover::is_visible)
+            && !self.futile.iter().any(futile);
+        let longest = match holds {
+            false => turn.lasting,
+            true if aimed || searching && self.search_is_binding(&turn.fault) => self.schedule.limit,
+            // It must not cost other faults their turns.
+            true => self.schedule.limit.min(turn.lasting + self.spare_time()),
+        };
+        self.active.push(Active {
+            id: applied.id,
+            effect: applied.effect,
+            step: self.executed.len() - 1,
+            due: started + turn.lasting,
+            deadline: started + longest,
+            turn,
+            takeover,
+            searching,
+        });
+    }
+
+    /// Whether a search for the leader counts as a fault aimed at it: that of `partition-one`, when it was asked for by
+    /// that name or by default.
+    fn search_is_binding(&self, fault: &Fault) -> bool {
+        let mut families = self.run.config.families.iter();
+        fault.name() == "partition" && families.any(|family| family.iter().eq([fault]))
+    }
+
+    /// Without `[leader]`, a fault of one random node tries the nodes in turn until it meets the leader.
+    fn next_suspect(&mut self, fault: &Fault) -> Option<Fault> {
+        let nodes = &self.run.nodes;
+        if !self.is_paced() || self.leaderless || nodes.len() < 2 || self.run.config.knows_leader() {
+            return None;
+        }
+        aimed_at(fault, &nodes[0])?;
+        let writers = self.run.observer.writers(self.now().saturating_sub(JUST_NOW));
+        let suspects = (self.suspects.entry(fault.name())).or_insert_with(|| (0..nodes.len()).collect());
+        let node = *suspects.intersection(&writers).next().or(suspects.first())?;
+        suspects.remove(&node);
+        aimed_at(fault, &nodes[node])
+    }
+
+    /// Undoes an active fault, and adapts the schedule to what it showed.
+    async fn end(&mut self, place: usize) {
+        let active = self.active.remove(place);
+        let now = self.now();
+        self.next_start += now.saturating_sub(active.due.max(self.delayed_until));
+        self.delayed_until = now;
+        self.record_end(&active, now);
+        if let Some(takeover) = active.takeover.as_ref().filter(|_| self.is_paced()) {
+            self.adapt(&active, takeover, now);
+        }
+        let (nemesis, id) = (self.run.nemesis.clone(), active.id);
+        let undone = tokio::task::spawn_blocking(move || nemesis.lock().undo(id)).await;
+        if let Err(error) = undone.expect("the nemesis does not panic") {
+            tracing::warn!(%error, "a fault was not undone; the final heal tries again");
+        }
+    }
+
+    fn record_end(&mut self, active: &Active, now: Duration) {
+        let step = &mut self.executed[active.step];
+        step.lasting = Span(whole_millis(now - step.at.0));
+        let Some(takeover) = &active.takeover else { return };
+        self.slowest_failover = self.slowest_failover.max(takeover.failover());
+        let binding = active.searching && self.search_is_binding(&active.turn.fault);
+        if let Some(isolation) = takeover.summary(self.schedule.limit, binding, now) {
+            Note::Isolation(isolation).record(&self.run.recorder, "isolation");
+        }
+    }
+
+    fn adapt(&mut self, active: &Active, takeover: &Takeover, now: Duration) {
+        let turn = &active.turn;
+        if self.executed[active.step].lasting.0 >= self.schedule.limit {
+            self.futile.push(turn.fault.clone());
+        }
+        if let Some(failover) = takeover.failover().filter(|it| *it > self.schedule.short) {
+            self.say(&format!("the other nodes took over after {failover:.1?}"));
+            // Other bugs need the old leader to return before the failover.
+            let extends = self.run.options.open_ended && self.run.config.ops.is_none();
+            let next = self.schedule.turns.iter_mut().find(|it| it.fault == turn.fault);
+            if let Some(next) = next.filter(|_| turn.may_hold) {
+                let longer = (failover / 2).saturating_sub(next.lasting);
+                (next.lasting, next.period) = (next.lasting + longer, next.period + longer);
+                next.may_hold = false;
+                next.owed |= extends && takeover.aimed;
+            }
+        }
+        if active.searching {
+            let has_time = self.spare_time() > turn.period + OVERHEAD;
+            let suspects = self.suspects.entry(turn.fault.name()).or_default();
+            if takeover.found_leader(self.schedule.short, now) {
+                suspects.clear();
+            } else if suspects.is_empty() {
+                self.leaderless = true;
+            } else if has_time {
+                self.schedule.turns.push_front(turn.clone());
+            }
+        }
+    }
+
+    /// Waits until all nodes are ready and, unless a plan is replayed, until the system has served for a while.
+    async fn recover(&mut self, ready: impl Future<Output = bool>) {
+        let healed = self.now();
+        self.recovering = Some(healed);
+        let mut stop = self.run.stop.subscribe();
+        let is_ready = tokio::select! {
+            is_ready = ready => is_ready,
+            _ = stop.wait_for(|stop| *stop) => false,
+        };
+        if is_ready {
+            Note::Ready {}.record(&self.run.recorder, "ready");
+        }
+        if !self.is_paced() {
+            return;
+        }
+        if !self.await_writes(healed).await {
+            return;
+        }
+        // A system that is slow to recover is also slow to catch up.
+        let serving = self.now();
+        let rest = (self.run.options.recovery).map_or((serving - healed).min(SETTLE), |range| range.min);
+        self.next_start = self.next_start.max(serving + rest);
+        let enough = self.run.observer.acknowledged() + FRESH_WRITES;
+        while self.run.observer.acknowledged() < enough && self.now() < serving + SETTLE && !self.stopped() {
+            self.sleep_until(self.now() + TICK).await;
+        }
+    }
+
+    /// Waits for the acknowledgement of a write that started at `since` or later. Returns false when the load ends first;
+    /// a load without a time limit is ended once the system has had its time to recover.
+    async fn await_writes(&mut self, since: Duration) -> bool {
+        while !self.stopped() {
+            let now = self.observe();
+            if !self.run.observer.writers(since).is_empty() {
+                return true;
+            }
+            self.recovering.get_or_insert(since);
+            self.announce_extension(now);
+            if self.run.options.open_ended && self.recovery_deadline().is_some_and(|end| now > end) {
+                self.say(&format!(
+                    "no write was acknowledged for {:.0?}; ending the load",
+                    now - since
+                ));
+                self.run.stop.send_replace(true);
+            }
+            self.sleep_until(now + TICK).await;
+        }
+        false
+    }
+
+    /// Says once that the load outlasts its usual length, if it will go on `until` then.
+    fn announce_extension(&mut self, until: Duration) {
+        let usual = self.run.config.time_limit;
+        let longest = self.run.options.longest_load(self.run.config);
+        if until > usual && longest > usual && !std::mem::replace(&mut self.announced, true) {
+            self.say(&format!("extending the load, to at most {}", Span(longest)));
+            self.run.live.extend(longest);
+        }
+    }
+
+    /// Applies a fault. While there is no leader, one that needs a leader is tried again until `deadline`.
+    async fn apply(&self, fault: &Fault, deadline: Duration) -> Option<(Applied, Before)> {
+        loop {
+            let before = Before::observe(&self.run.observer, self.now());
+            Note::Begin {}.record(&self.run.recorder, fault.name());
+            let (nemesis, wanted, number) = (self.run.nemesis.clone(), fault.clone(), self.number);
+            let apply = move || {
+                let mut nemesis = nemesis.lock();
+                nemesis.set_turn(number);
+                nemesis.apply(&wanted)
+            };
+            let applied = tokio::task::spawn_blocking(apply).await;
+            let error = match applied.expect("the nemesis does not panic") {
+                Ok(applied) => return Some((applied, before)),
+                Err(error) => error,
+            };
+            let patience = deadline + self.slowest_failover.unwrap_or_default();
+            if matches!(error, NemesisError::Shape(ShapeError::NoLeader)) && self.now() < patience {
+                self.sleep_until(self.now() + RETRY).await;
+                if !self.stopped() {
+                    continue;
+                }
+            }
+            self.refuse(fault, error.to_string());
+            return None;
+        }
+    }
+
+    /// Records that a fault is not applied, and why.
+    fn refuse(&self, fault: &Fault, why: String) {
+        self.say(&format!("{fault} could not be applied: {why}"));
+        let note = Note::Refused {
+            fault: fault.clone(),
+            why,
+        };
+        note.record(&self.run.recorder, fault.name());
+    }
+
+    fn say(&self, line: &str) {
+        self.run
+            .live
+            .say(&format!("{:>6.1} s  {line}", self.now().as_secs_f64()));
+    }
+
+    fn now(&self) -> Duration {
+        Duration::from_nanos(self.run.recorder.now().0)
+    }
+
+    /// Sleeps until `at`, or until the load ends.
+    async fn sleep_until(&self, at: Duration) {
+        let mut stop = self.run.stop.subscribe();
+        let stopped = stop.wait_for(|stop| *stop);
+        let _ = tokio::time::timeout(at.saturating_sub(self.now()), stopped).await;
+    }
+}
+
+fn whole_millis(time: Duration) -> Duration {
+    Duration::from_millis(time.as_millis() as u64)
+}

@@ -1,0 +1,178 @@
+//! What the clients and the leader probe see right now: the driver paces faults by it.
+//!
+//! All times are on the run's clock. Nodes are numbered by their place in the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use checker::history::Nanos;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::sides::Nodes;
+use crate::evidence::is_mutation;
+use crate::generator::Invocation;
+use crate::system::{Outcome, is_lost};
+
+/// A write that takes longer than this is waiting for something.
+const SLOW: Duration = Duration::from_millis(500);
+
+/// Collects what the workers and the leader probe report.
+#[derive(Debug, Default)]
+pub(super) struct Observer {
+    state: Mutex<State>,
+    /// Ends the load when a node reports lost data.
+    stop: Option<watch::Sender<bool>>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    nodes: BTreeMap<usize, Writes>,
+    /// By worker, the node and the start of its open write.
+    open: BTreeMap<usize, (usize, Duration)>,
+    leaders: Nodes,
+    first_acknowledged: Option<Duration>,
+    lost: bool,
+}
+
+/// The writes sent to one node.
+#[derive(Debug, Default, Clone, Copy)]
+struct Writes {
+    acknowledged: u64,
+    /// The latest start of an acknowledged write.
+    latest: Option<Duration>,
+    /// Start and end of the last write that was slow and then not acknowledged.
+    stuck: Option<(Duration, Duration)>,
+}
+
+impl Observer {
+    pub(super) fn new(stop: Option<watch::Sender<bool>>) -> Self {
+        Self {
+            state: Mutex::default(),
+            stop,
+        }
+    }
+
+    pub(super) fn invoked(&self, worker: usize, node: usize, invocation: &Invocation, at: Nanos) {
+        if is_mutation(invocation.f, &invocation.value) {
+            let open = (node, Duration::from_nanos(at.0));
+            self.state.lock().open.insert(worker, open);
+        }
+    }
+
+    /// `node` is the one that answered, which after retries is not the one that was asked first.
+    pub(super) fn completed(&self, worker: usize, node: usize, outcome: &Outcome, from: Nanos, to: Nanos) {
+        let (from, to) = (Duration::from_nanos(from.0), Duration::from_nanos(to.0));
+        let state = &mut *self.state.lock();
+        if matches!(outcome, Outcome::Info { error } | Outcome::Fail { error } if is_lost(error))
+            && state.first_acknowledged.is_some_and(|first| first < from)
+            && let Some(stop) = &self.stop
+        {
+            state.lost = true;
+            stop.send_replace(true);
+        }
+        let Some((asked, _)) = state.open.remove(&worker) else {
+            return;
+        };
+        match outcome {
+            Outcome::Ok { .. } => {
+                let writes = state.nodes.entry(node).or_default();
+                writes.acknowledged += 1;
+                writes.latest = writes.latest.max(Some(from));
+                state.first_acknowledged.get_or_insert(to);
+            }
+            Outcome::Fail { .. } | Outcome::Info { .. } if to - from > SLOW => {
+                state.nodes.entry(asked).or_default().stuck = Some((from, to));
+            }
+            _ => {}
+        }
+    }
+
+    /// Notes whether a node says that it is the leader.
+    pub(super) fn role(&self, node: usize, leads: bool) {
+        let leaders = &mut self.state.lock().leaders;
+        match leads {
+            true => leaders.insert(node),
+            false => leaders.remove(&node),
+        };
+    }
+
+    /// The nodes that say that they are the leader.
+    pub(super) fn leaders(&self) -> Nodes {
+        self.state.lock().leaders.clone()
+    }
+
+    /// Why the load was ended, if a node reported lost data.
+    pub(super) fn ended_by(&self) -> Option<String> {
+        (self.state.lock().lost).then(|| "a node reported lost data".to_owned())
+    }
+
+    /// The nodes that acknowledged a write which started at `since` or later.
+    pub(super) fn writers(&self, since: Duration) -> Nodes {
+        let state = self.state.lock();
+        let writers = state.nodes.iter().filter(|(_, it)| it.latest >= Some(since));
+        writers.map(|(node, _)| *node).collect()
+    }
+
+    /// How many writes were acknowledged in all.
+    pub(super) fn acknowledged(&self) -> u64 {
+        self.state.lock().nodes.values().map(|it| it.acknowledged).sum()
+    }
+
+    /// Whether writes that started after `since` still hang at one of these nodes. In a sharded system they do while some
+    /// shards serve and others wait for a failover.
+    pub(super) fn writes_hang(&self, nodes: &BTreeSet<usize>, since: Duration, now: Duration) -> bool {
+        let state = self.state.lock();
+        let open = state.open.values().map(|(node, from)| (node, *from, now));
+        let stuck = (state.nodes.iter()).filter_map(|(node, it)| it.stuck.map(|(from, to)| (node, from, to)));
+        open.chain(stuck).any(|(node, from, to)| {
+            nodes.contains(node) && from >= since && to > from + SLOW && now <= to + SLOW
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use checker::history::Value;
+
+    fn invocation(f: &'static str) -> Invocation {
+        Invocation {
+            f,
+            key: "k".to_owned(),
+            value: Value::Int(1),
+            repeat: None,
+        }
+    }
+
+    #[test]
+    fn only_writes_that_started_late_enough_count_as_service() {
+        let ms = |ms: u64| Nanos(ms * 1_000_000);
+        let at = Duration::from_millis;
+        let observer = Observer::default();
+        for (node, f) in ["set", "get"].into_iter().enumerate() {
+            observer.invoked(node, node, &invocation(f), ms(10));
+            observer.completed(node, node, &Outcome::DONE, ms(10), ms(30));
+        }
+        assert_eq!(observer.writers(at(10)), Nodes::from([0]));
+        assert_eq!(observer.writers(at(20)), Nodes::new());
+
+        let node = Nodes::from([1]);
+        observer.invoked(1, 1, &invocation("set"), ms(100));
+        assert!(!observer.writes_hang(&node, at(0), at(200)), "it is not slow yet");
+        assert!(observer.writes_hang(&node, at(0), at(900)));
+        assert!(
+            !observer.writes_hang(&node, at(150), at(900)),
+            "it started earlier"
+        );
+        let timeout = Outcome::Info {
+            error: "timeout".to_owned(),
+        };
+        observer.completed(1, 1, &timeout, ms(100), ms(2100));
+        assert!(
+            observer.writes_hang(&node, at(0), at(2200)),
+            "the next one may hang as well"
+        );
+        assert!(!observer.writes_hang(&node, at(0), at(3000)));
+    }
+}

@@ -1,0 +1,159 @@
+//! Follows one fault that isolates a minority, until the other nodes have taken over.
+
+use std::time::Duration;
+
+use nemesis::{Applied, Fault, NodeId};
+
+use super::observer::Observer;
+use super::sides::{Nodes, quorum_side};
+use crate::evidence::Isolation;
+
+/// A shorter gap in the writes is never taken for a failover: a busy machine causes such gaps, too.
+const SHORTEST_GAP: Duration = Duration::from_secs(1);
+/// Nor is a gap of fewer than this many average intervals between two writes.
+const GAP_INTERVALS: f64 = 10.0;
+
+/// What was known of the cluster just before a fault.
+#[derive(Debug)]
+pub(super) struct Before {
+    pub(super) at: Duration,
+    leaders: Nodes,
+    writers: Nodes,
+    /// A longer gap in the writes is no accident.
+    gap: Duration,
+}
+
+impl Before {
+    pub(super) fn observe(observer: &Observer, at: Duration) -> Self {
+        let interval = at.div_f64(observer.acknowledged().max(1) as f64);
+        let gap = SHORTEST_GAP.max(interval.mul_f64(GAP_INTERVALS));
+        Self {
+            at,
+            leaders: observer.leaders(),
+            writers: observer.writers(at.saturating_sub(gap)),
+            gap,
+        }
+    }
+}
+
+/// A cut, pause or kill that leaves a quorum.
+#[derive(Debug)]
+pub(super) struct Takeover {
+    before: Before,
+    /// When the fault was seen to be active.
+    applied: Duration,
+    /// The nodes that should take over.
+    pub(super) others: Nodes,
+    /// Whether the fault was meant for the leader.
+    pub(super) aimed: bool,
+    /// Whether clients send requests to any of the others.
+    has_clients: bool,
+    /// When the others were first seen to serve.
+    resumed: Option<Duration>,
+}
+
+impl Takeover {
+    /// None if the fault isolates no node, or leaves none that could take over. Clients use the first `clients` nodes.
+    pub(super) fn of(
+        applied: &Applied,
+        nodes: &[NodeId],
+        clients: usize,
+        aimed: bool,
+        before: Before,
+        now: Duration,
+    ) -> Option<Self> {
+        let isolates = matches!(
+            applied.fault,
+            Fault::Partition { .. }
+                | Fault::Kill { .. }
+                | Fault::KillElection
+                | Fault::Pause { .. }
+                | Fault::PowerFailure { .. }
+        );
+        let mut others = quorum_side(nodes, &[&applied.effect]);
+        if nodes.len() == 2 && others.len() == 2 {
+            // A cut between a primary and its standby.
+            let primary = before.leaders.first().or(before.writers.first());
+            others.retain(|node| Some(node) != primary);
+        }
+        (isolates && applied.bit && (1..nodes.len()).contains(&others.len())).then(|| Self {
+            has_clients: others.iter().any(|node| *node < clients),
+            before,
+            applied: now,
+            others,
+            aimed,
+            resumed: None,
+        })
+    }
+
+    /// Whether the nodes that said that they lead are all isolated.
+    fn isolates_leader(&self) -> bool {
+        !self.before.leaders.is_empty() && self.before.leaders.is_disjoint(&self.others)
+    }
+
+    /// Whether the nodes that acknowledged writes are all isolated.
+    fn isolates_writers(&self) -> bool {
+        !self.before.writers.is_empty() && self.before.writers.is_disjoint(&self.others)
+    }
+
+    /// Whether a takeover could be seen at all.
+    pub(super) fn is_visible(&self) -> bool {
+        self.has_clients || self.aimed
+    }
+
+    /// Looks whether the others acknowledge writes and, if the leader is isolated, have a new one.
+    pub(super) fn observe(&mut self, observer: &Observer, now: Duration) {
+        if self.resumed.is_some() {
+            return;
+        }
+        let write = !observer.writers(self.applied).is_disjoint(&self.others);
+        let lead = !observer.leaders().is_disjoint(&self.others);
+        let resumed = match self.isolates_leader() {
+            true => lead && (write || !self.has_clients),
+            false => write,
+        };
+        self.resumed = resumed.then_some(now);
+    }
+
+    /// Whether the others have served for long enough that a client of the isolated nodes could see a stale value:
+    /// for as long as the failover took, and at most for `dwell`.
+    pub(super) fn is_complete(&self, observer: &Observer, dwell: Duration, now: Duration) -> bool {
+        self.resumed.is_some_and(|resumed| {
+            now >= resumed + dwell.min(resumed - self.before.at)
+                && !observer.writes_hang(&self.others, resumed, now)
+        })
+    }
+
+    /// How long the failover took, if there was one. Without a known leader it shows as a change of the nodes that
+    /// acknowledge writes, or as a gap in the writes.
+    pub(super) fn failover(&self) -> Option<Duration> {
+        let resumed = self.resumed?;
+        let failed_over = match self.before.leaders.is_empty() {
+            false => self.isolates_leader() || self.aimed && !self.before.leaders.is_subset(&self.others),
+            true => self.isolates_writers() || resumed - self.applied >= self.before.gap || self.aimed,
+        };
+        failed_over.then(|| resumed - self.before.at)
+    }
+
+    /// Whether the others could not serve without the isolated nodes, for `long` or as the only writers.
+    pub(super) fn found_leader(&self, long: Duration, now: Duration) -> bool {
+        self.isolates_writers() || self.resumed.unwrap_or(now) - self.applied >= long
+    }
+
+    /// What the history records when the fault ends; nothing if the others served all along.
+    pub(super) fn summary(&self, limit: Duration, searching: bool, now: Duration) -> Option<Isolation> {
+        let lasted = now.saturating_sub(self.before.at);
+        let stalled = self.resumed.is_none()
+            && (self.aimed
+                || self.isolates_leader()
+                || self.has_clients && (searching || lasted >= self.before.gap));
+        let millis = |duration: Duration| duration.as_millis() as u64;
+        let failover = self.failover();
+        (stalled || failover.is_some()).then(|| Isolation {
+            aimed: self.aimed || searching,
+            lasted_ms: millis(lasted),
+            failover_ms: failover.map(millis),
+            limit_ms: millis(limit),
+        })
+    }
+}

@@ -1,0 +1,51 @@
+"""A one-node register store for tests: fragile.py DATA MODE.
+
+After a restart it serves at once (sound), after two seconds of errors (late), never again (wedged), or says that its
+table is gone (forgetful). Each request takes 10 ms, one at a time.
+"""
+
+import sys
+import threading
+import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+DATA, MODE = Path(sys.argv[1]), sys.argv[2]
+RESTARTED = (DATA / "started").exists()
+STARTED = time.monotonic()
+(DATA / "started").touch()
+lock = threading.Lock()
+
+
+def answer(path: str) -> tuple[int, str]:
+    if path == "/ready":
+        return 200, "ready"
+    if RESTARTED and MODE == "forgetful":
+        return 410, "no such table"
+    if RESTARTED and (MODE == "wedged" or MODE == "late" and time.monotonic() < STARTED + 2):
+        return 503, "recovering"
+    _, key, *value = path.split("/")
+    with lock:
+        time.sleep(0.01)
+        if value:
+            (DATA / "new").write_text(value[0])
+            (DATA / "new").rename(DATA / key)
+        return (200, (DATA / key).read_text()) if (DATA / key).exists() else (404, "no such key")
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    wbufsize = -1
+
+    def log_message(self, format: str, *args: object) -> None:
+        pass
+
+    def do_GET(self) -> None:
+        status, body = answer(self.path)
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body.encode())
+
+
+ThreadingHTTPServer(("0.0.0.0", 8000), Handler).serve_forever()

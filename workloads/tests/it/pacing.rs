@@ -1,0 +1,179 @@
+//! Stores that are slow to fail over or to recover, or never do: faults keep their pace, and no pass is empty.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use nemesis::Plan;
+use serde_json::Value;
+
+use crate::program::{folder, said, workloads};
+use crate::schema;
+
+const FRAGILE: &str =
+    "--workload register --nodes 1 --concurrency 4 --system workloads/tests/data/fragile.toml";
+
+/// What a run left.
+struct Run {
+    out: String,
+    results: Value,
+    plan: Plan,
+}
+
+/// A run with these flags, which must exit with `code`.
+fn run(dir: &Path, flags: &str, code: i32) -> Run {
+    let output = workloads(dir).arg("run").args(flags.split(' ')).output();
+    let (exit, out, errors) = said(&output.expect("starts"));
+    assert_eq!(exit, Some(code), "{flags}: {out}{errors}");
+    let latest = dir.join("store/latest");
+    schema::results(&latest.join("results.json")).expect("as its schema says");
+    schema::history(&latest.join("history.jsonl")).expect("as its schema says");
+    let read = |name| fs::read_to_string(latest.join(name)).expect(name);
+    Run {
+        out,
+        results: serde_json::from_str(&read("results.json")).expect("JSON"),
+        plan: Plan::from_json(&read("plan.json")).expect("a plan"),
+    }
+}
+
+/// The flags for kvnode with timeouts 30 times as long, with or without a way to ask who leads.
+fn slow_kvnode(dir: &Path, knows_leader: bool) -> String {
+    let timeouts = r#""--heartbeat-ms", "1200", "--election-min-ms", "2400", "--election-max-ms", "3600","#;
+    let mut text = include_str!("../../../systems/kvnode.toml")
+        .replace("\"--insecure\",", &format!("\"--insecure\", {timeouts}"))
+        .replace("within_s = 20", "within_s = 90");
+    if !knows_leader {
+        let from = text.find("[requests.leader]").expect("it has one");
+        let to = text.find("[requests.members]").expect("the next table");
+        text.replace_range(from..to, "");
+    }
+    let path = dir.join("slow.toml");
+    fs::write(&path, text).expect("written");
+    format!(
+        "--system {} --nodes 3 --rate 200 --keys 3 --seed 1",
+        path.display()
+    )
+}
+
+#[test]
+fn a_cut_lasts_until_a_slow_store_has_failed_over_whether_or_not_its_leader_is_known() {
+    let case = |knows_leader| {
+        let dir = folder();
+        let flags = slow_kvnode(dir.path(), knows_leader);
+        let found = run(dir.path(), &format!("{flags} --bug leader-local-read"), 1);
+        assert!(found.out.contains("or up to 5m"), "{}", found.out);
+        let held = found
+            .plan
+            .steps
+            .iter()
+            .any(|step| step.lasting.0 > Duration::from_millis(2400));
+        assert!(held, "{}", found.plan);
+        assert!(
+            found.results["coverage"]["failovers"].as_u64() >= Some(1),
+            "{}",
+            found.out
+        );
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| case(true));
+        case(false);
+    });
+}
+
+#[test]
+fn a_time_limit_that_is_too_short_for_a_failover_is_obeyed_and_inconclusive() {
+    let dir = folder();
+    let flags = format!(
+        "{} --nemesis pause-leader --time-limit 2s",
+        slow_kvnode(dir.path(), true)
+    );
+    let short = run(dir.path(), &flags, 2);
+    assert_eq!(short.plan.length.0, Duration::from_secs(2));
+    for expected in ["no failover was seen", "give at least 4"] {
+        assert!(short.out.contains(expected), "{}", short.out);
+    }
+}
+
+#[test]
+fn a_store_that_never_fails_over_is_valid_and_every_output_says_so() {
+    let dir = folder();
+    let flags = "--system workloads/examples/maelstrom/maelstrom.toml --nodes 3 --rate 200 --timeout 500ms --seed 1 \
+                 --nemesis partition-one --fault-duration 500ms..2s --time-limit 6s";
+    let valid = run(dir.path(), flags, 0);
+    assert_eq!(
+        valid.results["coverage"]["never_failed_over"], true,
+        "{}",
+        valid.out
+    );
+    let latest = dir.path().join("store/latest");
+    let annotations = workloads(dir.path()).arg("annotate").arg(&latest).output();
+    let files = ["report.html", "summary.md", "junit.xml"];
+    let files = files.map(|name| fs::read_to_string(latest.join(name)).expect(name));
+    for text in files
+        .iter()
+        .chain([&valid.out, &said(&annotations.expect("starts")).1])
+    {
+        for expected in ["applied, ", "never failed over", "during faults", "indeterminate"] {
+            assert!(text.contains(expected), "{expected}: {text}");
+        }
+    }
+}
+
+#[test]
+fn the_next_fault_waits_for_service_and_a_replay_keeps_the_recorded_times() {
+    let dir = folder();
+    let flags = format!("{FRAGILE}:late --nemesis kill-one --recovery 200ms --time-limit 8s --seed 1");
+    let first = run(dir.path(), &format!("{flags} --discard-data"), 0);
+    let node = dir.path().join("store/latest/n1");
+    assert!(node.join("node.log").exists() && !node.join("data").exists());
+    let (_, earlier) = first.plan.steps.split_last().expect("a fault");
+    assert!(!earlier.is_empty(), "{}", first.plan);
+    assert!(
+        earlier.iter().all(|step| step.recovery.0.as_secs() >= 2),
+        "{}",
+        first.plan
+    );
+    assert_eq!(first.results["coverage"]["restarts"], first.plan.steps.len());
+
+    let plan = dir.path().join("plan.json");
+    fs::write(&plan, first.plan.to_json()).expect("written");
+    let second = run(dir.path(), &format!("{FRAGILE} --plan {}", plan.display()), 0);
+    assert_eq!(second.results["seed"], 1);
+    assert_eq!(second.plan.steps.len(), first.plan.steps.len());
+    for (replayed, recorded) in second.plan.steps.iter().zip(&first.plan.steps) {
+        assert!(
+            replayed.at >= recorded.at && replayed.lasting >= recorded.lasting,
+            "{}",
+            second.plan
+        );
+    }
+}
+
+#[test]
+fn faults_last_as_long_as_a_load_that_is_slower_than_its_rate() {
+    let dir = folder();
+    let flags = format!("{FRAGILE} --nemesis pause-one --ops 300 --rate 150 --time-limit 60s --seed 1");
+    let slow = run(dir.path(), &flags, 0);
+    let load = Duration::from_nanos(slow.results["conduct"]["load_end_ns"].as_u64().expect("a time"));
+    assert!(
+        slow.plan.steps.len() >= 3 && slow.plan.calm_from().0 > load / 2,
+        "{load:?}: {}",
+        slow.plan
+    );
+}
+
+#[test]
+fn lost_data_is_a_finding_whether_the_store_says_so_or_only_returns_errors() {
+    let case = |variant: &str, anomaly: &str| {
+        let dir = folder();
+        let flags =
+            format!("{FRAGILE}:{variant} --nemesis kill-one --recovery 200ms..2s --time-limit 3s --seed 1");
+        let lost = run(dir.path(), &format!("{flags} --rate 100 --discard-data"), 1);
+        assert_eq!(lost.results["anomalies"][0]["kind"], anomaly, "{}", lost.out);
+        assert!(dir.path().join("store/latest/n1/data").exists());
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| case("forgetful", "data-lost"));
+        case("wedged", "no-recovery");
+    });
+}
