@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{LOAD, Note, Plan};
 use crate::report::{count, percent};
-use crate::system::is_read;
+use crate::system::{is_elsewhere, is_read};
 
 /// How a note in a history's header starts if it is about a fault that the run leaves out.
 pub(crate) const SKIPPED: &str = "skipped, not passed: ";
@@ -81,7 +81,11 @@ pub(crate) fn is_mutation(f: &str, input: &Value) -> bool {
 impl Coverage {
     pub(crate) fn of(history: &History) -> Self {
         let mut coverage = Self::default();
-        let notes = history.header().other.get("notes").and_then(|it| it.as_array());
+        let notes = history
+            .header()
+            .other
+            .get("notes")
+            .and_then(serde_json::Value::as_array);
         let left_out = notes
             .into_iter()
             .flatten()
@@ -168,7 +172,9 @@ impl Coverage {
                 self.writes_during_faults += u64::from(ok && during_a_fault(operation));
                 self.writes_indeterminate += u64::from(info);
             }
-            if operation.completed_at().is_some_and(|at| Some(at) <= calm_until) {
+            // A node that sends its clients to another does none of the work.
+            let redirected = operation.error().is_some_and(is_elsewhere);
+            if !redirected && operation.completed_at().is_some_and(|at| Some(at) <= calm_until) {
                 calm += 1;
                 calm_succeeded += u64::from(succeeded);
             }

@@ -26,7 +26,7 @@ pub(crate) fn lost_data(
         .operations()
         .filter(|it| is_write(*it) && it.outcome() == Outcome::Ok);
     // A system that has acknowledged nothing has nothing to lose.
-    let Some(first_write) = writes.filter_map(|it| it.completed_at()).min() else {
+    let Some(first_write) = writes.filter_map(Operation::completed_at).min() else {
         return (Vec::new(), None);
     };
     let outage = Outage::of(history, conduct, coverage, first_write);
@@ -102,14 +102,16 @@ impl<'a> Outage<'a> {
     /// Every node that clients use still returns errors after the limit: to writes, or to everything.
     fn finding(&self) -> Option<Finding> {
         let nothing_works = self.operations.iter().all(|it| it.outcome() != Outcome::Ok);
-        let errors = self.operations.iter().filter(|it| {
+        let mut errors = self.operations.iter().filter(|it| {
             self.since_heal_ms(it) >= self.limit_ms
                 && (nothing_works || is_write(**it))
                 && it.error().is_some_and(is_reply)
         });
         let asked: BTreeSet<_> = self.operations.iter().map(|it| it.node()).collect();
         let answering: BTreeSet<_> = errors.clone().map(|it| it.node()).collect();
-        let last = errors.last().filter(|_| answering == asked && !self.excused)?;
+        let last = errors
+            .next_back()
+            .filter(|_| answering == asked && !self.excused)?;
         Some(Finding {
             kind: "no-recovery".to_owned(),
             sentence: format!(

@@ -15,7 +15,8 @@ pub(super) fn tidy(run: &Path, nodes: usize, valid: bool, discard: bool) -> Opti
             let error = fs::remove_dir_all(folder).err()?;
             Some(format!("cannot delete {}: {error}", folder.display()))
         };
-        return folders.iter().filter_map(failure).last();
+        let failures: Vec<String> = folders.iter().filter_map(failure).collect();
+        return (!failures.is_empty()).then(|| failures.join("\n"));
     }
     let (all, data) = (size(run), folders.iter().map(|folder| size(folder)).sum::<u64>());
     (all > LARGE && data > 0 && !discard).then(|| {
