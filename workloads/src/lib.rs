@@ -39,6 +39,7 @@ pub mod cli;
 pub mod client;
 pub mod cluster;
 pub mod config;
+mod consistency;
 pub mod controls;
 pub mod doctor;
 pub mod evidence;

@@ -7,7 +7,9 @@ use clap::Args;
 
 use super::RunConfig;
 use crate::cli::RunArgs;
+use crate::consistency::Consistency;
 use crate::system::{DurationRange, System};
+use crate::workload::WORKLOADS;
 
 /// The longest that a run without `--time-limit` extends its load to.
 const LONGEST_LOAD: Duration = Duration::from_secs(300);
@@ -17,7 +19,8 @@ const LONGEST_LOAD: Duration = Duration::from_secs(300);
 #[group(skip)]
 #[non_exhaustive]
 pub struct RunOptions {
-    /// The consistency model that the system promises. Default: the system file's, or linearizable
+    /// What the system promises: linearizable, sequential, durable, or for transactions one of Elle's models, such as
+    /// snapshot-isolation. Default: the system file's, or linearizable
     #[arg(long, value_name = "NAME")]
     pub consistency: Option<String>,
     /// How long each fault lasts, as 20s. With a range, as 1s..60s, faults last at least the first and wait up to the
@@ -40,9 +43,20 @@ impl RunOptions {
     /// Like [`RunConfig::new`], for a run with these options.
     ///
     /// # Errors
-    /// As [`RunConfig::new`].
+    /// As [`RunConfig::new`], and when the consistency model is unknown or does not fit the workload.
     pub fn configure(&self, args: &RunArgs) -> Result<RunConfig> {
-        RunConfig::with_options(args, self)
+        let from_file = || System::run_defaults(&args.system).unwrap_or_default().consistency;
+        let consistency = Consistency::named(self.consistency.clone().or_else(from_file).as_deref())?;
+        let mut args = args.clone();
+        // The default workload overwrites its values, so it cannot show that every write has survived.
+        if consistency == Consistency::Durable && args.workload.name == WORKLOADS[0].name {
+            args.workload = WORKLOADS
+                .iter()
+                .find(|it| it.name == "set")
+                .expect("there is a set workload");
+        }
+        consistency.require_fit(args.workload.name, args.workload.model)?;
+        RunConfig::with_options(&args, self)
     }
 
     /// These options, with what they leave open taken from the system file of `config`.

@@ -16,6 +16,8 @@ pub(crate) fn promise(analysis: &Analysis) -> String {
             let names: Vec<String> = models.map(|model| model.as_str().replace('-', " ")).collect();
             names.join(" and ")
         }
+        (Asked::Sequential, _) => "sequentially consistent".to_owned(),
+        (Asked::SetFull, _) => "durable".to_owned(),
         _ => "linearizable".to_owned(),
     }
 }
@@ -43,6 +45,14 @@ pub(super) fn kept(analysis: &Analysis) -> String {
         (Asked::Transactions, _) => {
             format!("{operations} transactions, and nothing among them that this rules out.")
         }
+        (Asked::Sequential, _) => format!(
+            "{operations} operations fit one order that keeps each client's own. Stale reads would not show, nor a lost \
+             write that no later operation depends on."
+        ),
+        (Asked::SetFull, _) => format!(
+            "{operations} operations, and every acknowledged write was read at the end. Reads during the load were not \
+             checked."
+        ),
         _ => format!(
             "{operations} operations{}, and for each one a moment between its invocation and its answer at which it took \
              effect, such that every answer is right.",

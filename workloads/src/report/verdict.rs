@@ -104,6 +104,7 @@ fn kind(input: &ReportInput<'_>, outcome: RunOutcome) -> String {
                 .unwrap_or_default();
             match input.analysis.map(|analysis| analysis.question) {
                 Some(Asked::Transactions) => format!("{name}{key}"),
+                Some(Asked::Sequential) => format!("not sequentially consistent: {name}{key}"),
                 _ => format!("not linearizable: {name}{key}"),
             }
         }

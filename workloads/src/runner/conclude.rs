@@ -21,6 +21,7 @@ use super::json;
 use super::signals::Signals;
 use super::suspicion;
 use crate::cluster::divergences;
+use crate::consistency;
 use crate::evidence::{Cause, Conduct, Coverage, Plan, Role, cause, doubts, lost_data};
 use crate::report::{
     self, FaultSpan, Finding, LogExcerpt, NodeReport, NodeState, ReportInput, RunInfo, RunOutcome,
@@ -286,11 +287,11 @@ fn checked(
     signals: Option<&Signals>,
 ) -> Result<(Analysis, Option<String>)> {
     let Some(signals) = signals else {
-        return Ok((checker::check(history, &options)?, None));
+        return Ok((consistency::check(history, &options)?, None));
     };
     let (told, found) = mpsc::channel();
     let (theirs, wanted) = (history.clone(), options.clone());
-    let work = move || drop(told.send(checker::check(&theirs, &wanted)));
+    let work = move || drop(told.send(consistency::check(&theirs, &wanted)));
     thread::Builder::new()
         .name("check".into())
         .spawn(work)
@@ -312,7 +313,7 @@ fn checked(
                 explain: Explain::Prefix,
                 ..options
             };
-            return Ok((checker::check(history, &options)?, Some(name)));
+            return Ok((consistency::check(history, &options)?, Some(name)));
         }
     }
 }

@@ -487,6 +487,9 @@ impl Run<'_> {
         for (name, value) in config.workload.header {
             header.other.insert((*name).to_owned(), (*value).into());
         }
+        if let Some(name) = &self.options.consistency {
+            (header.other).insert(crate::consistency::HEADER_FIELD.to_owned(), name.as_str().into());
+        }
         let mut versions = vec![("ordeal", env!("CARGO_PKG_VERSION").to_owned())];
         versions.extend(self.subject.versions());
         versions.extend(installed_package(&config.system).map(|package| ("installed package", package)));

@@ -12,6 +12,7 @@ use checker::history::{Event, Header};
 use checker::{CheckOptions, Monitor, Status};
 use tokio::sync::watch;
 
+use crate::consistency::Consistency;
 use crate::evidence::Violated;
 use crate::live::{Live, nothing_found};
 
@@ -35,9 +36,14 @@ pub(super) struct Judge {
 /// Has a thread judge what it is sent, and say in the live view how far it is; turns `stop` true a moment after the first
 /// violation, where there is one to turn.
 pub(super) fn judge(header: &Header, stop: Option<watch::Sender<bool>>, live: &Arc<Live>) -> Result<Judge> {
-    let mut monitor = Monitor::new(header, &CheckOptions::default())?;
     let (events, heard) = channel::<Event>();
     let (found, violated) = watch::channel(None);
+    let consistency = Consistency::of(header)?;
+    if !consistency.is_checked_online() {
+        live.judged("checked at the end".to_owned());
+        return Ok(Judge { events, violated });
+    }
+    let mut monitor = Monitor::new(header, &consistency.options(CheckOptions::default()))?;
     let live = live.clone();
     let work = move || {
         let mut told = Instant::now();
