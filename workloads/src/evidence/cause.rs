@@ -41,7 +41,7 @@ pub fn cause(
             class: first.kind.clone(),
             sentence: match at {
                 Some(_) => format!(
-                    "a node stopped by itself, which a store does when it finds what cannot be{}",
+                    "a node exited unexpectedly, often a failed assertion; see its log{}",
                     during(
                         conduct,
                         conduct.load_end_ns.saturating_sub(AFTERMATH_NS),
@@ -169,7 +169,7 @@ fn name(anomaly: Anomaly) -> String {
 fn meaning_of(anomaly: Anomaly) -> &'static str {
     match anomaly {
         Anomaly::StaleRead => {
-            "a read was answered from an old state: whoever answered did not make sure of being up to date"
+            "a read missed an acknowledged write: either the node answered from an old state, or the write was lost before anybody read it"
         }
         Anomaly::ReadsGoBackwards => {
             "a later read showed an older state: either it was answered from an old state, or what was seen got lost"
@@ -375,7 +375,7 @@ mod tests {
         is(
             caused(5, &Conduct::default(), &[finding("crash")]),
             "crash",
-            "stopped by itself",
+            "exited unexpectedly",
         );
         is(
             caused(5, &Conduct::default(), &[finding("divergence")]),
@@ -456,9 +456,9 @@ mod tests {
              but the get of key other through n1 at 0.032 s had shown revision 7 before",
         );
         // In a store of many logs, or of which nobody knows, it says nothing; nor does it where nodes were hit.
-        is(stale_while([7, 8, 9], 500), "stale-read", "not make sure");
+        is(stale_while([7, 8, 9], 500), "stale-read", "missed an");
         let hit = one_log(fault("kill", 35, 38).faults);
-        is(stale_in([7, 8, 9], 500, &hit), "stale-read", "not make sure");
+        is(stale_in([7, 8, 9], 500, &hit), "stale-read", "missed an");
         let later = one_log(fault("kill", 600, 700).faults);
         is(stale_in([7, 8, 9], 500, &later), "divergence", "has left out");
     }
@@ -476,7 +476,7 @@ mod tests {
             "n3 stopped by itself (exit code 255)",
         );
         // Whoever was killed has found nothing.
-        is(stale(crashed("signal SIGKILL")), "stale-read", "not make sure");
+        is(stale(crashed("signal SIGKILL")), "stale-read", "missed an");
         // What was lost is lost, whatever came of it.
         is(
             stale_in([7, 7, 8], 500, &crashed("exit code 255")),
@@ -488,7 +488,7 @@ mod tests {
 
     #[test]
     fn a_revision_that_is_given_twice_tells_of_two_logs() {
-        is(stale_while([7, 8, 9], 500), "stale-read", "not make sure");
+        is(stale_while([7, 8, 9], 500), "stale-read", "missed an");
         is(
             stale_while([7, 7, 8], 500),
             "lost-write",
@@ -496,6 +496,6 @@ mod tests {
         );
         is(stale_while([7, 8, 7], 500), "lost-write", "two logs");
         // Two that race may be told what was expected of one of them.
-        is(stale_while([7, 7, 8], 120), "stale-read", "not make sure");
+        is(stale_while([7, 7, 8], 120), "stale-read", "missed an");
     }
 }

@@ -32,7 +32,7 @@ pub fn summary(input: &ReportInput<'_>) -> String {
     if let Some(cause) = &run.cause {
         let _ = writeln!(
             text,
-            "Cause: **{}**: {}\n",
+            "Likely cause (not proved): **{}**: {}\n",
             markdown(&cause.class.replace('-', " ")),
             markdown(&cause.sentence)
         );

@@ -143,7 +143,7 @@ pub(super) fn verdict(input: &ReportInput<'_>, outcome: RunOutcome) -> String {
         let class = cause.class.replace('-', " ");
         let _ = writeln!(
             html,
-            "<p class=\"cause\">Cause: <b>{}</b>: {}</p>",
+            "<p class=\"cause\">Likely cause (not proved): <b>{}</b>: {}</p>",
             Escaped(class),
             Escaped(&cause.sentence)
         );

@@ -237,7 +237,11 @@ pub(super) fn conclude(dir: &Path, check_limit: Duration, signals: Option<&Signa
     // Before anything is written: a full disk must not keep it back.
     nemesis::say!("\n{sentence}");
     if let Some(cause) = &cause {
-        nemesis::say!("Cause: {}: {}", cause.class.replace('-', " "), cause.sentence);
+        nemesis::say!(
+            "Likely cause (not proved): {}: {}",
+            cause.class.replace('-', " "),
+            cause.sentence
+        );
     }
     if outcome == RunOutcome::Unknown {
         doubts.iter().for_each(|doubt| nemesis::say!("  - {doubt}"));
