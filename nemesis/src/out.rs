@@ -3,6 +3,9 @@
 //! `println!` panics when its reader has gone, as in `workloads run | head -1`. That is no failure of ours: a run
 //! goes on to its verdict, a cluster is healed, and the exit code says what came of it. So whoever has stopped
 //! reading is noticed and told nothing more; [`is_read`] ends what has nothing else to do than to talk.
+//!
+//! Messages quote a store's responses and logs, so [`say!`](crate::say) and [`complain!`](crate::complain) print them
+//! [`inert`].
 
 use std::fmt::{Arguments, Display};
 use std::io::{self, Write};
@@ -25,10 +28,10 @@ macro_rules! complain {
 
 /// Says a line.
 pub fn line(said: Arguments<'_>) {
-    text(format_args!("{said}\n"));
+    text(format_args!("{}\n", inert(&said.to_string())));
 }
 
-/// Says something that has its own line ends.
+/// Prints text that has its own line ends, unescaped. It must hold nothing from a store that is not [`inert`].
 pub fn text(said: impl Display) {
     if GONE.load(Ordering::Relaxed) {
         return;
@@ -40,7 +43,38 @@ pub fn text(said: impl Display) {
 
 /// Says a line on standard error. Nothing is left to do when nobody hears that.
 pub fn complaint(said: Arguments<'_>) {
-    let _ = write(io::stderr().lock(), &format!("{said}\n"));
+    let _ = write(io::stderr().lock(), &format!("{}\n", inert(&said.to_string())));
+}
+
+/// `text` with nothing that a terminal or a CI system would obey.
+///
+/// Control characters other than newline and tab, marks that turn the writing direction, and the beginnings of GitHub's
+/// and Azure's log commands are written as `\uXXXX`. Inside a JSON string that stands for the same character.
+#[must_use]
+pub fn inert(text: &str) -> String {
+    let mut safe = String::with_capacity(text.len());
+    let mut line_start = true;
+    for (at, c) in text.char_indices() {
+        let active = match c {
+            '\n' | '\t' => false,
+            ':' => line_start && text[at..].starts_with("::"),
+            '[' => text[..at].ends_with("##") || text[..at].ends_with("##vso"),
+            '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => true,
+            _ => c.is_control(),
+        };
+        match active {
+            true => safe.push_str(&format!("\\u{:04x}", u32::from(c))),
+            false => safe.push(c),
+        }
+        line_start = c == '\n' || (line_start && c.is_whitespace());
+    }
+    safe
+}
+
+/// `text` [`inert`] and on one line, so that it cannot pass for a line of ours.
+#[must_use]
+pub fn one_line(text: &str) -> String {
+    inert(&text.replace('\n', "\\n"))
 }
 
 /// Whether anybody reads standard output still, as far as is known.
@@ -91,6 +125,25 @@ mod tests {
         fn flush(&mut self) -> io::Result<()> {
             Ok(())
         }
+    }
+
+    #[test]
+    fn nothing_is_left_for_a_terminal_or_a_ci_system_to_obey() {
+        for (text, expected) in [
+            ("a\tb\n[::1]:80 ヽ(‘ー`)ノ", "a\tb\n[::1]:80 ヽ(‘ー`)ノ"),
+            ("\u{1b}[2J\u{9b}\r\u{202e}", r"\u001b[2J\u009b\u000d\u202e"),
+            (
+                "::error::a\n  ::warning::b",
+                "\\u003a:error::a\n  \\u003a:warning::b",
+            ),
+            ("x ##[error]y ##vso[task]", r"x ##\u005berror]y ##vso\u005btask]"),
+        ] {
+            assert_eq!(inert(text), expected);
+            assert_eq!(inert(expected), expected, "escaping twice changes nothing");
+            let json = inert(&serde_json::to_string(text).expect("a string"));
+            assert_eq!(serde_json::from_str::<String>(&json).expect("still JSON"), text);
+        }
+        assert_eq!(one_line("a\nb"), r"a\nb");
     }
 
     #[test]

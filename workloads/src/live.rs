@@ -171,7 +171,7 @@ impl Live {
     pub fn say(&self, line: &str) {
         match &self.inner.lock().screen {
             Some(screen) => {
-                let _ = screen.lines.println(line);
+                let _ = screen.lines.println(nemesis::out::inert(line));
             }
             None => nemesis::say!("{line}"),
         }
@@ -232,8 +232,8 @@ impl Live {
             Some(screen) => {
                 screen.progress.set_position(elapsed.as_millis() as u64);
                 screen.progress.set_message(line);
-                screen.faults.set_message(faults);
-                screen.verdict.set_message(inner.verdict.clone());
+                screen.faults.set_message(nemesis::out::one_line(&faults));
+                screen.verdict.set_message(nemesis::out::one_line(&inner.verdict));
             }
             None => nemesis::say!("{line}  [{faults}]  {}", inner.verdict),
         }

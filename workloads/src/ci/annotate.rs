@@ -58,7 +58,8 @@ pub fn annotate(args: &AnnotateArgs) -> Result<()> {
         });
     let runs = runs(&args.paths)?;
     for remark in runs.iter().flat_map(remarks) {
-        nemesis::say!("{}", remark.said(form));
+        // The only workflow commands that we print; their text is escaped already.
+        nemesis::out::text(remark.said(form) + "\n");
     }
     let Some(path) = &args.summary else { return Ok(()) };
     let cannot = || format!("cannot add to the summary {}", path.display());
@@ -159,7 +160,7 @@ impl Remark {
                     .chars()
                     .map(|c| if c.is_control() { ' ' } else { c })
                     .collect();
-                format!("{}: {}: {text}", self.level, self.title)
+                nemesis::out::one_line(&format!("{}: {}: {text}", self.level, self.title))
             }
         }
     }
@@ -167,7 +168,7 @@ impl Remark {
 
 /// Text after the second pair of colons; a line break would end the command, and could begin another one.
 fn message(text: &str) -> String {
-    text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A")
+    nemesis::out::inert(&text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A"))
 }
 
 /// Text before it, where commas and colons have a meaning.

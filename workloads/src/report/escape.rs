@@ -72,7 +72,12 @@ pub(crate) fn markdown(text: &str) -> String {
             '>' => safe.push_str("&gt;"),
             '&' => safe.push_str("&amp;"),
             c if c.is_control() => safe.push(' '),
+            '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => safe.push('\u{fffd}'),
             c => safe.push(c),
+        }
+        // Bare addresses become links even where they are escaped. A word joiner, which is invisible, breaks them.
+        if c == '@' || safe.ends_with(":/") || safe.ends_with("www") {
+            safe.push_str("&#8288;");
         }
     }
     safe
@@ -135,6 +140,10 @@ mod tests {
 
     #[test]
     fn markdown_stays_in_its_cell() {
+        assert_eq!(
+            markdown("http://a.b www.a.b me@a.b \u{202e}"),
+            "http:/&#8288;/a.b www&#8288;.a.b me\\@&#8288;a.b \u{fffd}"
+        );
         assert_eq!(markdown("a|b\n<b>[x](y)`"), "a\\|b &lt;b&gt;\\[x\\](y)\\`");
     }
 

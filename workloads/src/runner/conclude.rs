@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use checker::history::{Header, History, Nanos};
 use checker::{Analysis, CheckOptions, Explain, Limit, Verdict};
+use nemesis::out::one_line;
 use serde::{Deserialize, Serialize};
 
 use super::json;
@@ -235,16 +236,18 @@ pub(super) fn conclude(dir: &Path, check_limit: Duration, signals: Option<&Signa
         again: &particulars.again,
     };
     // Before anything is written: a full disk must not keep it back.
-    nemesis::say!("\n{sentence}");
+    nemesis::say!("\n{}", one_line(&sentence));
     if let Some(cause) = &cause {
         nemesis::say!(
             "Likely cause (not proved): {}: {}",
             cause.class.replace('-', " "),
-            cause.sentence
+            one_line(&cause.sentence)
         );
     }
     if outcome == RunOutcome::Unknown {
-        doubts.iter().for_each(|doubt| nemesis::say!("  - {doubt}"));
+        doubts
+            .iter()
+            .for_each(|doubt| nemesis::say!("  - {}", one_line(doubt)));
     }
     for line in coverage.summary() {
         nemesis::say!("{line}");
