@@ -360,10 +360,6 @@ mod tests {
             let done = unshare.arg(program).args(arguments).output();
             done.expect("unshare is a part of util-linux")
         };
-        if !apart("true".as_ref(), &[]).status.success() {
-            println!("skipped, not passed: this user may make no namespaces");
-            return;
-        }
         let program = std::env::current_exe().expect("this program");
         let name = "process_tree::tests::workers_are_found_however_they_detach";
         let done = apart(&program, &["--exact", name]);

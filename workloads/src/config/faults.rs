@@ -95,9 +95,12 @@ pub(super) fn usual(args: &RunArgs, system: &System) -> (Vec<String>, Vec<String
             let fuse = File::options().read(true).write(true).open(FUSE);
             fuse.err().map(|error| format!("{FUSE}: {error}"))
         }
-        // A library is put before the nodes' own, which those that are built without any do not look for.
-        name if name.starts_with("clock") && cfg!(target_feature = "crt-static") => {
-            Some("programs of this build load no library".to_owned())
+        // The kvnode beside a static `workloads` is static too. Other stores are examined below.
+        name if name.starts_with("clock")
+            && cfg!(target_feature = "crt-static")
+            && system.node.cargo.is_some() =>
+        {
+            Some("this kvnode is a static program, which libfaketime cannot reach".to_owned())
         }
         name if name.starts_with("clock") => {
             // The first word of the command may be a shell that starts the program.
