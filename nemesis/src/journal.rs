@@ -60,7 +60,7 @@ pub(crate) struct Begun {
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "lowercase")]
 enum Line {
-    Begin(Begun),
+    Begin(Box<Begun>),
     Amend { id: FaultId, effect: Effect },
     End { id: FaultId },
 }
@@ -203,10 +203,10 @@ impl Journal {
             sentence: sentence.to_owned(),
             until_ms,
         };
-        self.write(&Line::Begin(Begun {
+        self.write(&Line::Begin(Box::new(Begun {
             entry: entry.clone(),
             instances,
-        }))?;
+        })))?;
         self.next += 1;
         Ok(entry)
     }
@@ -260,7 +260,7 @@ fn replay(text: &[u8]) -> Result<(Vec<Begun>, u64), (usize, String)> {
         match line {
             Line::Begin(begun) => {
                 last = last.max(begun.entry.id.0);
-                held.push(begun);
+                held.push(*begun);
             }
             Line::Amend { id, effect } => {
                 let begun = held.iter_mut().find(|begun| begun.entry.id == id);

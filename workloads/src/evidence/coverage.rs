@@ -142,7 +142,7 @@ impl Coverage {
                 (_, Ok(Note::Isolation(isolation))) => self.isolations.push((event.time, isolation)),
                 (_, Ok(Note::Measured(measured))) => self.measured = Some(measured),
                 (_, Ok(Note::Begin {} | Note::LoadOver { .. })) => {
-                    calm_until = calm_until.or(Some(event.time))
+                    calm_until = calm_until.or(Some(event.time));
                 }
                 _ => {}
             }
