@@ -26,6 +26,8 @@ mod slow_follower;
 mod slow_store;
 mod terminal;
 
+// The record is of the default features.
+#[cfg(not(feature = "planted-bugs"))]
 #[rustfmt::skip]
 #[path = "../../../ci/released/api/kvnode.rs"]
 mod released_api;
