@@ -32,6 +32,8 @@ const RETRY: Duration = Duration::from_millis(100);
 const LEADERLESS: Duration = Duration::from_secs(3);
 /// The longest that a fault goes on after a failover, and that a system is left alone after a recovery.
 const SETTLE: Duration = Duration::from_secs(5);
+/// A system that recovers faster than this gets no extra time before the next fault.
+const QUICK: Duration = Duration::from_secs(1);
 /// Writes that the system should acknowledge between two faults, so that each fault has new data to lose.
 const FRESH_WRITES: u64 = 10;
 /// The system serves if it acknowledged a write that started at most this long ago.
@@ -453,7 +455,11 @@ impl<'a> Driver<'a> {
         }
         // A system that is slow to recover is also slow to catch up.
         let serving = self.now();
-        let rest = (self.run.options.recovery).map_or((serving - healed).min(SETTLE), |range| range.min);
+        let rest = match (self.run.options.recovery, serving - healed) {
+            (Some(range), _) => range.min,
+            (None, took) if took < QUICK => Duration::ZERO,
+            (None, took) => took.min(SETTLE),
+        };
         self.next_start = self.next_start.max(serving + rest);
         let enough = self.run.observer.acknowledged() + FRESH_WRITES;
         while self.run.observer.acknowledged() < enough && self.now() < serving + SETTLE && !self.stopped() {
