@@ -28,8 +28,8 @@ pub(super) struct Observer {
 #[derive(Debug, Default)]
 struct State {
     nodes: BTreeMap<usize, Writes>,
-    /// By worker, the node and the start of its open write.
-    open: BTreeMap<usize, (usize, Duration)>,
+    /// By worker, the node of its open write, and its start unless the client itself delays it.
+    open: BTreeMap<usize, (usize, Option<Duration>)>,
     leaders: Nodes,
     first_acknowledged: Option<Duration>,
     lost: bool,
@@ -55,7 +55,11 @@ impl Observer {
 
     pub(super) fn invoked(&self, worker: usize, node: usize, invocation: &Invocation, at: Nanos) {
         if is_mutation(invocation.f, &invocation.value) {
-            let open = (node, Duration::from_nanos(at.0));
+            let delayed = invocation
+                .repeat
+                .as_ref()
+                .is_some_and(|repeat| repeat.lost.is_some());
+            let open = (node, (!delayed).then_some(Duration::from_nanos(at.0)));
             self.state.lock().open.insert(worker, open);
         }
     }
@@ -71,7 +75,7 @@ impl Observer {
             state.lost = true;
             stop.send_replace(true);
         }
-        let Some((asked, _)) = state.open.remove(&worker) else {
+        let Some((asked, start)) = state.open.remove(&worker) else {
             return;
         };
         match outcome {
@@ -81,7 +85,7 @@ impl Observer {
                 writes.latest = writes.latest.max(Some(from));
                 state.first_acknowledged.get_or_insert(to);
             }
-            Outcome::Fail { .. } | Outcome::Info { .. } if to - from > SLOW => {
+            Outcome::Fail { .. } | Outcome::Info { .. } if start.is_some() && to - from > SLOW => {
                 state.nodes.entry(asked).or_default().stuck = Some((from, to));
             }
             _ => {}
@@ -123,7 +127,7 @@ impl Observer {
     /// shards serve and others wait for a failover.
     pub(super) fn writes_hang(&self, nodes: &BTreeSet<usize>, since: Duration, now: Duration) -> bool {
         let state = self.state.lock();
-        let open = state.open.values().map(|(node, from)| (node, *from, now));
+        let open = (state.open.values()).filter_map(|(node, from)| Some((node, (*from)?, now)));
         let stuck = (state.nodes.iter()).filter_map(|(node, it)| it.stuck.map(|(from, to)| (node, from, to)));
         open.chain(stuck).any(|(node, from, to)| {
             nodes.contains(node) && from >= since && to > from + SLOW && now <= to + SLOW
@@ -174,5 +178,17 @@ mod tests {
             "the next one may hang as well"
         );
         assert!(!observer.writes_hang(&node, at(0), at(3000)));
+    }
+
+    #[test]
+    fn a_write_that_the_client_delays_before_it_repeats_it_does_not_hang() {
+        let (observer, at) = (Observer::default(), Duration::from_secs);
+        let mut append = invocation("append");
+        append.repeat = Some(crate::generator::Repeat {
+            name: "0:1".into(),
+            lost: Some(at(3)),
+        });
+        observer.invoked(0, 0, &append, Nanos(0));
+        assert!(!observer.writes_hang(&Nodes::from([0]), at(0), at(2)));
     }
 }
