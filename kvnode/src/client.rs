@@ -12,7 +12,8 @@ use hyper_util::rt::TokioIo;
 use serde_json::Value;
 
 use crate::env::{clock, rng};
-use crate::secure::access::{Access, address};
+use crate::secure::access::{Access, NodesArgs, address};
+use crate::secure::pem::SecureError;
 
 /// How long one node may take to answer.
 const ANSWER: Duration = Duration::from_secs(10);
@@ -65,6 +66,17 @@ impl Answer {
             self.body["outcome"] = Value::from("unknown");
         }
         self
+    }
+}
+
+impl NodesArgs {
+    /// A client of these nodes.
+    ///
+    /// # Errors
+    /// [`SecureError`] names the file that cannot be used.
+    pub fn client(self) -> Result<Client, SecureError> {
+        let access = self.access.read()?;
+        Ok(Client::with(self.urls, access))
     }
 }
 

@@ -1,9 +1,7 @@
-//! A Raft-replicated HTTP key-value store, the first subject of Ordeal.
+//! A Raft-replicated HTTP key-value store: Ordeal's reference system under test.
 //!
-//! The question this crate answers: what does a store look like whose answers can be
-//! trusted while its machines fail? Consensus is openraft's; ours is what is around
-//! it, where stores are usually lost: durability, the paths of reads and writes, and
-//! telling a client the truth about what became of its request.
+//! Consensus comes from openraft. This crate adds durable storage, the read and write paths, and errors that
+//! tell a client whether its request took effect. The test suite reaches it over HTTP, like any other system.
 //!
 //! ```sh
 //! kvnode --dev                                   # one node on 127.0.0.1:8000
@@ -12,68 +10,49 @@
 //! curl 'localhost:8000/get?key=a'                # {"key":"a","value":"2","version":3}
 //! ```
 //!
-//! What holds:
-//! - a write is acknowledged after a majority has it on disk, and survives SIGKILL of
-//!   all nodes at once;
-//! - a read reflects every write acknowledged before it began, on every node: a
-//!   quorum confirms the leader after the read has begun (ReadIndex, Ongaro 2014,
-//!   §6.4), and the node answers once it has applied that far;
-//! - `"outcome":"not_applied"` is said only when nothing was proposed; whatever may
-//!   yet take effect is `"unknown"`, and is never sent again by us;
-//! - every request is answered by its deadline.
+//! Guarantees:
+//! - a write is acknowledged after a majority has it on disk, and survives SIGKILL of all nodes at once;
+//! - on every node, a read reflects every write acknowledged before it began: a quorum confirms the leader
+//!   after the read has begun (ReadIndex, Ongaro 2014, §6.4), and the node responds once it has applied that far;
+//! - an error has `"outcome":"not_applied"` only when nothing was proposed. A request that may still take effect
+//!   is `"unknown"`, and the node never resends it;
+//! - every request gets a response by its deadline.
 //!
-//! What it deliberately does not know: who tests it. The test suite reaches it as it
-//! reaches any other store, over HTTP.
-//!
-//! In reading order: [`command`] and [`state`] are the replicated machine, pure;
-//! [`raft`] is openraft wrapped, with the log and snapshots; [`peer`] carries it
-//! between nodes; [`node`] and [`service`] are the paths of reads and writes;
-//! [`http`] is what clients see; [`secure`] is who may; [`bootstrap`] is how a cluster comes to be,
-//! [`backup`] how it comes to be again. [`mod@env`] is the only door to the outside world.
+//! The modules below are layers, bottom first: each imports only those declared before it.
 
-pub mod command;
-pub mod feed;
+pub mod env;
+
+pub mod histogram;
+
+pub mod secure;
+
+pub mod config;
+
+pub mod client;
+
 pub mod state;
 
 pub mod raft;
 
-pub mod peer;
+mod rpc;
 
-pub mod leader_clock;
-pub mod membership;
 pub mod node;
-pub mod proposals;
-pub mod read_gate;
-pub mod service;
-pub mod work;
-
-pub mod secure;
-
-pub mod health;
-pub mod histogram;
-pub mod http;
-pub mod metrics;
-pub mod tag;
 
 pub mod backup;
 
-pub mod bench;
-pub mod bootstrap;
-pub mod cli;
-pub mod client;
-pub mod cluster;
-pub mod config;
-pub mod console;
-pub mod data_dir;
-pub mod env;
-pub mod inspect;
-pub mod out;
+mod api;
+
 pub mod run;
-pub mod seams;
-pub mod settings;
 
 #[cfg(feature = "planted-bugs")]
 pub mod planted;
+
+pub mod bench;
+
+pub mod cli;
+
+mod compat;
+pub use compat::*;
 
 /// The version of this build; it says so when bugs are planted in it.
 pub const VERSION: &str = if cfg!(feature = "planted-bugs") {

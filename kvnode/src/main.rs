@@ -8,10 +8,9 @@ use clap::{CommandFactory, FromArgMatches};
 use clap_complete::Shell;
 use kvnode::backup::store::StoreError;
 use kvnode::bench::{Amounts, Plan, bench};
-use kvnode::cli::{Action, Cli, LogFormat, NodeArgs, NodePlan};
+use kvnode::cli::{Action, Cli, LogFormat, NodeArgs, NodePlan, console, health, inspect};
 use kvnode::client::Client;
-use kvnode::console;
-use kvnode::out;
+use kvnode::env::out;
 use kvnode::run::End;
 
 /// Bad arguments or input.
@@ -64,7 +63,7 @@ fn main() -> ExitCode {
     };
     match cli.action {
         Some(Action::Health { url, access }) => match access.read() {
-            Ok(access) => ExitCode::from(u8::from(!runtime.block_on(kvnode::health::alive(&access, &url)))),
+            Ok(access) => ExitCode::from(u8::from(!runtime.block_on(health::alive(&access, &url)))),
             Err(error) => failed(INPUT, &error),
         },
         Some(Action::Client { nodes, words }) => match nodes.client() {
@@ -119,7 +118,7 @@ fn main() -> ExitCode {
                 }
             }))
         }
-        Some(Action::Inspect { directory }) => match kvnode::inspect::inspect(&directory) {
+        Some(Action::Inspect { directory }) => match inspect::inspect(&directory) {
             Ok(report) => {
                 let said = told(out::line(report.found.join("\n")).map(|()| true));
                 let complain = |damage| failed(INPUT, &format_args!("{damage:#}"));
@@ -147,7 +146,7 @@ fn check(node: NodeArgs, matches: &clap::ArgMatches) -> ExitCode {
             return ExitCode::from(INPUT);
         }
     };
-    let own = kvnode::data_dir::incarnation(&plan.config).map_err(|error| error.to_string());
+    let own = kvnode::raft::data_dir::incarnation(&plan.config).map_err(|error| error.to_string());
     let read = own.and_then(|_| kvnode::run::keyring(&plan.config).map_err(|error| error.to_string()));
     match read.and_then(|_| kvnode::run::backups(&plan.config).map_err(|error| error.to_string())) {
         Ok(_) => told(out::line(plan.effective.trim_end()).map(|()| true)),

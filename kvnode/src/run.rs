@@ -9,23 +9,23 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
+use crate::api::{http, peer};
 use crate::backup::periodic::{Schedule, make_backups};
 use crate::backup::store::{Store, StoreError};
-use crate::bootstrap::bootstrap;
 use crate::config::Config;
-use crate::data_dir::{DataDir, DataDirError};
 use crate::env::fs::off_worker;
 use crate::env::{clock, fs, net};
-use crate::membership::{self, Admin};
 use crate::node::Node;
-use crate::peer::message::Request;
+use crate::node::bootstrap::bootstrap;
+use crate::node::membership;
+use crate::node::service::Service;
+use crate::raft::data_dir::{DataDir, DataDirError};
+use crate::raft::hooks::{LogHooks, Seams};
 use crate::raft::log::Room;
-use crate::seams::{Keeping, Seams};
+use crate::rpc::message::{Admin, Request};
 use crate::secure::keyring::Keyring;
 use crate::secure::pem::SecureError;
-use crate::service::Service;
 use crate::state::State;
-use crate::{http, peer};
 
 /// How often the log is looked at for a snapshot that is due.
 const SNAPSHOT_CHECK: Duration = Duration::from_millis(100);
@@ -106,7 +106,7 @@ pub async fn run<S: Service>(
     ready(&node);
 
     let service = wrap(node.clone());
-    tokio::spawn(peer::server::serve(service.clone(), raft_listener));
+    tokio::spawn(peer::serve(service.clone(), raft_listener));
     tokio::spawn(http::server::serve(service.clone(), http_listener));
     if let Some((schedule, store)) = backups {
         tokio::spawn(make_backups(service.clone(), schedule, store));
@@ -144,7 +144,7 @@ pub async fn run<S: Service>(
 async fn opened(
     config: &Config,
     disk: Arc<dyn fs::Disk>,
-    keeping: Arc<dyn Keeping>,
+    keeping: Arc<dyn LogHooks>,
 ) -> Result<DataDir, DataDirError> {
     let mut told = false;
     loop {
@@ -233,7 +233,7 @@ fn hangups() -> mpsc::Receiver<()> {
 
 /// Ends only if the node must not take part in its cluster.
 async fn wiped(
-    bootstrapping: tokio::task::JoinHandle<Result<(), crate::bootstrap::BootstrapError>>,
+    bootstrapping: tokio::task::JoinHandle<Result<(), crate::node::bootstrap::BootstrapError>>,
 ) -> anyhow::Error {
     match bootstrapping.await {
         Ok(Ok(())) => std::future::pending().await,

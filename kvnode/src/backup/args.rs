@@ -12,11 +12,11 @@ use super::periodic::Schedule;
 use super::restore::{self, Owner};
 use super::store::{Store, StoreOptions};
 use super::{Manifest, salvage, take};
-use crate::cluster::{ClusterSpec, NodeId, PlaceArgs};
+use crate::config::cluster::{ClusterSpec, NodeId, PlaceArgs};
+use crate::config::settings::Settings;
+use crate::env::out;
 use crate::env::worker::aside;
-use crate::out;
 use crate::secure::access::NodesArgs;
-use crate::settings::Settings;
 
 /// How a place for backups is spoken to. Credentials are AWS_ACCESS_KEY_ID,
 /// AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN and AWS_REGION, from the environment alone.

@@ -31,6 +31,8 @@ pub mod upload;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::env::clock::utc;
+
 /// Name of the object that holds the state.
 pub const SNAPSHOT: &str = "snapshot.kv";
 /// Name of the object that says that there is a backup.
@@ -65,12 +67,6 @@ pub struct Manifest {
     pub bytes: u64,
     /// SHA-256 of the snapshot, in hexadecimal.
     pub sha256: String,
-}
-
-/// A time in UTC, as RFC 3339 writes it.
-pub fn utc(ms: u64) -> String {
-    let since = std::time::Duration::from_millis(ms);
-    humantime::format_rfc3339_seconds(std::time::SystemTime::UNIX_EPOCH + since).to_string()
 }
 
 /// A name for a backup taken now: names sort by time, to the millisecond.

@@ -17,10 +17,10 @@ use ring::digest;
 
 use super::store::{Listing, Store, StoreError};
 use super::{Manifest, SNAPSHOT, hex, input};
-use crate::cluster::{NodeId, Peer};
-use crate::data_dir::{self, RESTORING};
+use crate::config::cluster::{NodeId, Peer};
 use crate::env::fs::{self, RealDisk};
 use crate::env::rng;
+use crate::raft::data_dir::{self, RESTORING};
 use crate::raft::snapshot::{SnapshotDir, SnapshotFile};
 use crate::raft::wal::{Record, Wal};
 use crate::raft::{SnapshotMeta, StoredMembership, Vote};

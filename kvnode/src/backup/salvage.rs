@@ -6,13 +6,13 @@ use std::path::Path;
 use anyhow::Context;
 
 use super::input;
-use crate::data_dir::{self, DataDirError};
 use crate::env::fs::{self, RealDisk};
 use crate::raft::Entry;
+use crate::raft::data_dir::{self, DataDirError};
+use crate::raft::hooks::{Honest, Place};
 use crate::raft::machine::Replica;
 use crate::raft::snapshot::SnapshotDir;
 use crate::raft::wal::{self, is_covered};
-use crate::seams::{Honest, Place};
 use crate::state::Changes;
 
 /// What a directory held.

@@ -16,6 +16,7 @@ use object_store::{BackoffConfig, ObjectStore, ObjectStoreExt, RetryConfig};
 
 use super::transport::Connector;
 use super::{FORMAT, MANIFEST, Manifest, SNAPSHOT, is_id};
+pub use crate::config::backup::StoreOptions;
 use crate::env::fs;
 
 /// How often one request is tried again, and how long all tries may take.
@@ -30,21 +31,6 @@ const CREDENTIALS: [&str; 5] = [
     "AWS_CONTAINER_CREDENTIALS_FULL_URI",
     "AWS_METADATA_ENDPOINT",
 ];
-
-/// Where, and how it is spoken to.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StoreOptions {
-    /// `file:///FOLDER` or `s3://BUCKET/PREFIX`.
-    pub url: String,
-    /// `https://HOST:PORT` of an S3-compatible service; none for Amazon's.
-    pub endpoint: Option<String>,
-    /// Whether to speak to it in plain.
-    pub allow_http: bool,
-    /// Whether the bucket stands in the host's name rather than in the path.
-    pub virtual_hosted: bool,
-    /// Authorities to believe instead of the system's (PEM).
-    pub ca: Option<PathBuf>,
-}
 
 /// Why backups cannot be written or read there.
 #[derive(Debug, thiserror::Error)]

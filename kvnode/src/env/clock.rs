@@ -24,6 +24,12 @@ pub fn wall_ms() -> u64 {
         .map_or(0, |since| since.as_millis() as u64)
 }
 
+/// A time in UTC, as RFC 3339 writes it.
+pub fn utc(ms: u64) -> String {
+    let since = Duration::from_millis(ms);
+    humantime::format_rfc3339_seconds(std::time::SystemTime::UNIX_EPOCH + since).to_string()
+}
+
 /// Waits for `duration`.
 pub async fn sleep(duration: Duration) {
     tokio::time::sleep(duration).await;

@@ -10,5 +10,6 @@
 pub mod clock;
 pub mod fs;
 pub mod net;
+pub mod out;
 pub mod rng;
 pub mod worker;

@@ -7,11 +7,11 @@ use openraft::Membership;
 use parking_lot::Mutex;
 
 use super::{Bug, Bugs};
-use crate::cluster::{NodeId, Peer};
-use crate::command::{Command, Operation, Outcome};
+use crate::config::cluster::{NodeId, Peer};
 use crate::env::clock;
+use crate::raft::hooks::{Place, Rules};
 use crate::raft::{SnapshotMeta, StoredMembership};
-use crate::seams::{Place, Rules};
+use crate::state::command::{Command, Operation, Outcome};
 use crate::state::sessions::Sessions;
 use crate::state::{Changes, State};
 

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use anyhow::bail;
 
 use crate::config::Config;
+use crate::raft::hooks::Seams;
 use crate::run::{Ready, Running};
-use crate::seams::Seams;
 
 /// A way to misbehave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

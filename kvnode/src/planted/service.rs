@@ -8,13 +8,13 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, V
 use parking_lot::Mutex;
 
 use super::{Bug, Bugs};
-use crate::cluster::NodeId;
-use crate::command::{Applied, Command, Expected, Operation, Outcome, Txn};
+use crate::config::cluster::NodeId;
 use crate::env::clock::{self, Instant};
 use crate::node::Node;
-use crate::peer::message::{Proof, Refusal};
+use crate::node::service::{Ballot, ReadError, ReadGate, Service, WriteError};
 use crate::raft::TypeConfig;
-use crate::service::{Ballot, ReadError, Service, WriteError};
+use crate::rpc::message::{Proof, Refusal};
+use crate::state::command::{Applied, Command, Expected, Operation, Outcome, Txn};
 
 /// How long a lease that is too long lasts.
 const LEASE: Duration = Duration::from_secs(10);
@@ -158,7 +158,7 @@ impl Service for Planted {
         if self.has(Bug::FollowerRead) {
             return Ok(());
         }
-        let index = crate::read_gate::ReadGate::index(self, deadline).await?;
+        let index = ReadGate::index(self, deadline).await?;
         let applied = self.node.machine().wait_applied(index);
         clock::until(deadline, applied)
             .await

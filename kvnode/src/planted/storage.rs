@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use super::{Bug, Bugs};
 use crate::env::fs::{Disk, DiskFile, RealDisk};
+use crate::raft::hooks::LogHooks;
 use crate::raft::wal::batch::{HEAD, Salt};
 use crate::raft::wal::{Kept, Record};
-use crate::seams::Keeping;
 
 /// How many entries are dropped at a start.
 const DROPPED: usize = 8;
@@ -26,7 +26,7 @@ impl PlantedKeeping {
     }
 }
 
-impl Keeping for PlantedKeeping {
+impl LogHooks for PlantedKeeping {
     fn keeps(&self, record: &Record) -> bool {
         !(self.bugs.has(Bug::VoteNotPersisted) && matches!(record, Record::Vote(_)))
     }

@@ -31,12 +31,12 @@ use tracing::warn;
 use super::queue::{Ended, Haste, Nothing, Receiver, Sender, queue};
 use super::wal::{Kept, Record, Wal, WalError, is_covered};
 use super::{Entry, LogId, TypeConfig, Vote};
-use crate::command::MAX_TXN_BYTES;
 use crate::env::clock;
 use crate::env::fs::{Disk, is_full};
 use crate::env::worker::{Queued, Worker};
 use crate::histogram::Histogram;
-use crate::seams::Keeping;
+use crate::raft::hooks::LogHooks;
+use crate::state::command::MAX_TXN_BYTES;
 
 /// Most bytes of keys and values read for one message to a follower: one more
 /// entry than fits is never added, and one entry always is.
@@ -132,7 +132,7 @@ impl LogStore {
         disk: Arc<dyn Disk>,
         directory: &Path,
         held: Option<LogId>,
-        keeping: Arc<dyn Keeping>,
+        keeping: Arc<dyn LogHooks>,
     ) -> Result<LogStore, WalError> {
         let (wal, kept) = Wal::open_if(disk, directory, |kept| match kept.of_other_rules {
             Some(other) if held.is_none_or(|held| !is_covered(&other, &held)) => Err(WalError::OtherRules {
@@ -410,7 +410,7 @@ pub fn weight(entry: &Entry) -> u64 {
 struct Writer {
     wal: Wal,
     jobs: Receiver<Job>,
-    keeping: Arc<dyn Keeping>,
+    keeping: Arc<dyn LogHooks>,
     commits: Arc<Histogram>,
     behind: Arc<AtomicU64>,
     full: Arc<AtomicBool>,
@@ -637,9 +637,9 @@ mod tests {
     use super::*;
     use crate::env::fs::RealDisk;
     use crate::raft::SnapshotMeta;
+    use crate::raft::hooks::Honest;
     use crate::raft::machine::Machine;
     use crate::raft::snapshot::SnapshotDir;
-    use crate::seams::Honest;
     use crate::state::State;
 
     #[tokio::test]

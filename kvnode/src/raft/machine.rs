@@ -17,12 +17,12 @@ use tracing::warn;
 
 use super::snapshot::{SnapshotDir, SnapshotFile};
 use super::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::command::Outcome;
 use crate::env::fs::off_worker;
 use crate::env::worker::aside;
 use crate::env::{clock, fs};
-use crate::feed::Feed;
-use crate::seams::{Place, Rules};
+use crate::raft::hooks::{Place, Rules};
+use crate::state::change_log::Feed;
+use crate::state::command::Outcome;
 use crate::state::{Changes, State};
 
 /// Pause before a snapshot is tried again on a full disk.

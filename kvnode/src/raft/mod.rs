@@ -10,19 +10,22 @@
 //! - [`machine`] applies committed entries to the [`State`](crate::state::State);
 //! - [`snapshot`] writes that state to files and reads it back.
 
+pub mod data_dir;
+pub(crate) mod hooks;
 pub mod log;
 pub mod machine;
 #[cfg(test)]
 mod mem_disk;
+pub(crate) mod proposals;
 pub mod queue;
 pub mod snapshot;
 pub mod wal;
 
 use openraft::alias as of;
 
-use crate::cluster::{NodeId, Peer};
-use crate::command::{Command, Outcome};
 use crate::config::Config;
+use crate::config::cluster::{NodeId, Peer};
+use crate::state::command::{Command, Outcome};
 
 /// What runs openraft's tasks.
 #[cfg(not(feature = "simulation"))]

@@ -14,10 +14,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::SnapshotMeta;
-use crate::command::{RequestId, Versioned};
 use crate::env::fs::{self, Disk, DiskFile, RealDisk};
 use crate::state::State;
-use crate::state::departed::Departed;
+use crate::state::command::{RequestId, Versioned};
+use crate::state::expired_sessions::Departed;
 use crate::state::sessions::{Answer, Client, Sessions};
 
 mod check;

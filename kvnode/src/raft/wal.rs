@@ -36,9 +36,9 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::{Entry, LogId, Vote};
-use crate::command::Operation;
 use crate::env::fs::{Disk, DiskFile, LEAVING, is_full};
 use crate::state::RULES;
+use crate::state::command::Operation;
 
 pub mod batch;
 

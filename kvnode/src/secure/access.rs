@@ -8,7 +8,6 @@ use tokio_rustls::TlsConnector;
 
 use super::pem::{self, Identity, IdentityFiles, SecureError};
 use super::stream::Stream;
-use crate::client::Client;
 use crate::env::net;
 
 /// The files and the token, as flags or variables give them.
@@ -38,20 +37,9 @@ pub struct NodesArgs {
         value_delimiter = ',',
         env = "KVNODE_URLS"
     )]
-    urls: Vec<String>,
+    pub(crate) urls: Vec<String>,
     #[command(flatten)]
-    access: AccessArgs,
-}
-
-impl NodesArgs {
-    /// A client of these nodes.
-    ///
-    /// # Errors
-    /// [`SecureError`] names the file that cannot be used.
-    pub fn client(self) -> Result<Client, SecureError> {
-        let access = self.access.read()?;
-        Ok(Client::with(self.urls, access))
-    }
+    pub(crate) access: AccessArgs,
 }
 
 /// [`AccessArgs`], read.

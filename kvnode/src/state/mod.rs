@@ -9,8 +9,16 @@
 //! - every key with an end is in `ends`; one whose end the replicated clock has reached is read
 //!   and written as if it were gone, whether or not an entry has removed it yet.
 
-pub mod departed;
+pub(crate) mod change_log;
+pub(crate) mod command;
+pub(crate) mod expired_sessions;
+pub(crate) mod leader_clock;
 pub mod sessions;
+
+/// The released path of `expired_sessions`. `compat` cannot add a path below a module that still exists.
+pub mod departed {
+    pub use super::expired_sessions::*;
+}
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -18,14 +26,14 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::command::{Command, MAX_TXN_BYTES, MAX_VALUE_BYTES, Operation, Outcome, Txn, Versioned};
+use crate::state::command::{Command, MAX_TXN_BYTES, MAX_VALUE_BYTES, Operation, Outcome, Txn, Versioned};
 use sessions::Sessions;
 
 /// Bytes that a key takes in memory beside its own and its value's: a million of eight bytes take 323 MB.
 pub const KEY_BYTES: u64 = 256;
 
 /// The rules by which entries become state. Whoever changes what an entry comes to gives them the next number, and the
-/// [protocol](crate::peer::message::PROTOCOL) too: a node then starts only where a snapshot stands for all that was proposed
+/// [protocol](crate::rpc::message::PROTOCOL) too: a node then starts only where a snapshot stands for all that was proposed
 /// under the old ones.
 pub const RULES: u32 = 6;
 

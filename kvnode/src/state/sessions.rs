@@ -21,8 +21,8 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::departed::Departed;
-use crate::command::{Operation, Outcome, RequestId};
+use super::expired_sessions::Departed;
+use crate::state::command::{Operation, Outcome, RequestId};
 
 /// How long an answer is kept, by the replicated clock.
 pub const ANSWER_MS: u64 = 60 * 60 * 1000;

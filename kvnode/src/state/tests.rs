@@ -1,7 +1,7 @@
-use super::departed::Departed;
+use super::expired_sessions::Departed;
 use super::sessions::{ANSWER_MS, CLIENT_MS, Client, MAX_CLIENTS};
 use super::*;
-use crate::command::{Expected, RequestId};
+use crate::state::command::{Expected, RequestId};
 
 fn versioned(value: &str, version: u64) -> Versioned {
     Versioned {

@@ -153,10 +153,10 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::command::{Command, Operation};
     use crate::raft::SnapshotMeta;
     use crate::raft::snapshot::write_to;
     use crate::state::State;
+    use crate::state::command::{Command, Operation};
 
     fn snapshot() -> (Vec<u8>, State) {
         let mut state = State::default();

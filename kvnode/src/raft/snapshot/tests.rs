@@ -5,9 +5,9 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
 use super::*;
-use crate::command::{Command, Operation};
 use crate::raft::LogId;
 use crate::raft::mem_disk::{Failure, MemDisk};
+use crate::state::command::{Command, Operation};
 
 /// Snapshots that are taken one after the other in a run.
 const SNAPSHOTS: u64 = 4;

@@ -4,8 +4,8 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::command::{Command, Operation};
 use crate::raft::mem_disk::{Failure, MemDisk};
+use crate::state::command::{Command, Operation};
 
 /// Writes a batch and tidies up, as the log does.
 fn commit(wal: &mut Wal, records: &[Record]) -> io::Result<()> {

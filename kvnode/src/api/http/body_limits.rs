@@ -1,0 +1,85 @@
+//! Bodies of requests on their way in, and of answers on their way out: each within its limit, all together within another.
+//!
+//! Clients may be many, and each may send as much as the longest legal request has. What they
+//! have sent counts, not what they announce: whoever announces much and sends little holds little.
+
+use std::sync::atomic::Ordering;
+
+use bytes::{Bytes, BytesMut};
+use http_body_util::BodyExt;
+use hyper::body::{Body, Incoming};
+use hyper::{Method, StatusCode};
+
+use super::reply::Failure;
+use super::request::MAX_BODY_BYTES;
+use super::role;
+use crate::node::body_budget::{Intake, MAX_HELD_BYTES};
+
+/// What a short body is, or a short answer.
+pub const SHORT_BYTES: usize = 4 << 10;
+
+/// A body, which counts until it is dropped.
+#[derive(Debug)]
+pub struct Held<'a> {
+    intake: &'a Intake,
+    counted: usize,
+    /// What was sent.
+    pub bytes: Bytes,
+}
+
+impl Drop for Held<'_> {
+    fn drop(&mut self) {
+        self.intake.held.fetch_sub(self.counted, Ordering::Relaxed);
+    }
+}
+
+impl Held<'_> {
+    fn count(&mut self, bytes: usize) -> Result<(), Failure> {
+        self.counted += bytes;
+        let held = self.intake.held.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        if self.counted > MAX_BODY_BYTES {
+            return Err(Failure::too_large(format!(
+                "the body has more than {MAX_BODY_BYTES} bytes"
+            )));
+        }
+        if held > MAX_HELD_BYTES && self.counted > SHORT_BYTES {
+            return Err(Failure::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "busy",
+                "too many long requests are under way: try again",
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl Intake {
+    /// Reads the body of a request that has one; of others, nothing.
+    ///
+    /// # Errors
+    /// 413 when it is too long, 503 when all together are, 400 when it breaks off.
+    pub async fn whole(&self, method: &Method, path: &str, mut body: Incoming) -> Result<Held<'_>, Failure> {
+        let mut held = Held {
+            intake: self,
+            counted: 0,
+            bytes: Bytes::new(),
+        };
+        if *method != Method::POST || role::is_open(path) {
+            return Ok(held);
+        }
+        let mut pieces = BytesMut::new();
+        while let Some(frame) = body.frame().await {
+            let frame = frame
+                .map_err(|error| Failure::bad_request(format!("the body did not arrive whole: {error}")))?;
+            let Ok(piece) = frame.into_data() else { continue };
+            held.count(piece.len())?;
+            if pieces.is_empty() && body.is_end_stream() {
+                held.bytes = piece;
+                return Ok(held);
+            }
+            pieces.extend_from_slice(&piece);
+        }
+        held.bytes = pieces.freeze();
+        Ok(held)
+    }
+}

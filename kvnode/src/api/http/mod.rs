@@ -1,0 +1,19 @@
+//! The HTTP API.
+//!
+//! - `server` accepts connections and applies `timeouts`, `body_limits` and the token check in `role`;
+//! - `routes` maps each path to a handler in `kv`, `watch` or `cluster`, which receives a `context::Ask`;
+//! - `request` parses and validates a query string or JSON body;
+//! - `reply` builds responses, including errors with their code and outcome.
+
+pub mod body;
+pub(crate) mod body_limits;
+pub mod cluster;
+pub(crate) mod context;
+pub mod kv;
+pub mod reply;
+pub mod request;
+pub mod role;
+pub(crate) mod routes;
+pub mod server;
+pub mod timeouts;
+pub mod watch;

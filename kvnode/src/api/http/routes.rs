@@ -1,0 +1,97 @@
+//! What is at each path.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::http::request::Parts;
+use hyper::{Method, StatusCode};
+use serde_json::json;
+
+use super::context::Ask;
+use super::reply::{Failure, Reply, json_reply, typed};
+use super::{cluster, kv, watch};
+use crate::api::metrics;
+use crate::env::clock;
+use crate::node::service::Service;
+
+/// How long `/ready` looks for a quorum.
+const READY: Duration = Duration::from_millis(500);
+/// The API, for tools.
+const OPENAPI: &str = include_str!("openapi.json");
+
+/// Answers one request.
+pub async fn answer<S: Service>(service: &Arc<S>, parts: &Parts, body: &Bytes) -> Reply {
+    let ask = Ask { service, parts, body };
+    dispatch(&ask).await.unwrap_or_else(Reply::from)
+}
+
+async fn dispatch<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
+    let path = ask.parts.uri.path();
+    match path {
+        "/set" => kv::write(ask, kv::SET).await,
+        "/cas" => kv::write(ask, kv::CAS).await,
+        "/append" => kv::write(ask, kv::APPEND).await,
+        "/delete" => kv::write(ask, kv::DELETE).await,
+        "/txn" => {
+            ask.only(&[Method::POST], "POST")?;
+            kv::write(ask, kv::TXN).await
+        }
+        "/get" => kv::get(ask).await,
+        "/scan" => kv::scan(ask).await,
+        "/watch" => watch::watch(ask).await,
+        "/status" => {
+            ask.only(&[Method::GET], "GET")?;
+            Ok(cluster::status(ask.service.node()))
+        }
+        "/metrics" => {
+            ask.only(&[Method::GET], "GET")?;
+            Ok(typed(
+                StatusCode::OK,
+                "text/plain; version=0.0.4",
+                metrics::text(ask.service.node()),
+            ))
+        }
+        "/health" => {
+            ask.only(&[Method::GET], "GET")?;
+            Ok(json_reply(StatusCode::OK, &json!({ "ok": true })))
+        }
+        "/openapi.json" => {
+            ask.only(&[Method::GET], "GET")?;
+            Ok(typed(StatusCode::OK, "application/json", OPENAPI))
+        }
+        "/ready" => ready(ask).await,
+        // Boxed, or every request would carry the room that these rare ones need.
+        "/cluster/members" => Box::pin(cluster::members(ask)).await,
+        "/cluster/transfer" => Box::pin(cluster::transfer(ask)).await,
+        "/cluster/backup" => Box::pin(cluster::backup(ask)).await,
+        "/cluster/snapshot" => Box::pin(cluster::snapshot(ask)).await,
+        _ => {
+            if let Some(key) = path.strip_prefix("/kvraft/") {
+                kv::kvraft(ask, key).await
+            } else if let Some(id) = path.strip_prefix("/cluster/members/") {
+                Box::pin(cluster::remove(ask, id)).await
+            } else {
+                Err(Failure::new(
+                    StatusCode::NOT_FOUND,
+                    "no_route",
+                    format!("there is nothing at {path}"),
+                ))
+            }
+        }
+    }
+}
+
+/// Ready: a leader is known and confirmed, and this node has applied all that was
+/// acknowledged.
+async fn ready<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
+    ask.only(&[Method::GET], "GET")?;
+    match ask.service.barrier(clock::now() + READY).await {
+        Ok(()) => Ok(json_reply(StatusCode::OK, &json!({ "ready": true }))),
+        Err(error) => Err(Failure::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "not_ready",
+            error.to_string(),
+        )),
+    }
+}

@@ -1,0 +1,158 @@
+//! Numbers for Prometheus.
+
+use std::fmt::Write;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use openraft::ServerState;
+
+use crate::node::Node;
+use crate::node::membership;
+use crate::node::request_stats::ROUTES;
+
+/// The node's metrics in Prometheus' text form.
+pub fn text(node: &Arc<Node>) -> String {
+    let mut out = String::new();
+    gauges(node, &mut out);
+    let _ = writeln!(
+        out,
+        "# HELP kvnode_request_seconds How long answers took, by route."
+    );
+    let _ = writeln!(out, "# TYPE kvnode_request_seconds histogram");
+    for (route, latencies) in ROUTES.iter().zip(&node.requests().latencies) {
+        latencies.write(&mut out, "kvnode_request_seconds", &format!("route=\"{route}\""));
+    }
+    let _ = writeln!(out, "# HELP kvnode_requests_total Answers, by route and status.");
+    let _ = writeln!(out, "# TYPE kvnode_requests_total counter");
+    for ((route, status), count) in node.requests().answers.lock().iter() {
+        let route = ROUTES[*route];
+        let _ = writeln!(
+            out,
+            "kvnode_requests_total{{route=\"{route}\",status=\"{status}\"}} {count}"
+        );
+    }
+    let _ = writeln!(
+        out,
+        "# HELP kvnode_connections_refused_total Connections for which there was no room.\n\
+         # TYPE kvnode_connections_refused_total counter\n\
+         kvnode_connections_refused_total {}",
+        node.requests().refused.load(Ordering::Relaxed)
+    );
+    let _ = writeln!(
+        out,
+        "# HELP kvnode_log_commit_seconds How long a batch took to be on disk, fsync included."
+    );
+    let _ = writeln!(out, "# TYPE kvnode_log_commit_seconds histogram");
+    node.log()
+        .commits()
+        .write(&mut out, "kvnode_log_commit_seconds", "");
+    for (name, help, kind, value) in node.backups().metrics() {
+        let _ = writeln!(
+            out,
+            "# HELP kvnode_{name} {help}\n# TYPE kvnode_{name} {kind}\nkvnode_{name} {value}"
+        );
+    }
+    let _ = writeln!(
+        out,
+        "# HELP kvnode_member_silence_seconds How long a member has not answered this leader."
+    );
+    let _ = writeln!(out, "# TYPE kvnode_member_silence_seconds gauge");
+    for (id, silence) in membership::silence(node) {
+        if let Some(silence) = silence {
+            let _ = writeln!(
+                out,
+                "kvnode_member_silence_seconds{{member=\"{id}\"}} {}",
+                silence.as_secs_f64()
+            );
+        }
+    }
+    out
+}
+
+fn gauges(node: &Arc<Node>, out: &mut String) {
+    let metrics = node.metrics();
+    let (applied, keys, bytes, answers, departed) = node.machine().look(|state| {
+        (
+            state.applied(),
+            state.len(),
+            state.held(),
+            state.sessions().len(),
+            state.sessions().departed().estimate(),
+        )
+    });
+    let mut gauge = |name: &str, help: &str, value: u64| {
+        let _ = writeln!(
+            out,
+            "# HELP kvnode_{name} {help}\n# TYPE kvnode_{name} gauge\nkvnode_{name} {value}"
+        );
+    };
+    gauge(
+        "is_leader",
+        "1 when this node leads.",
+        u64::from(metrics.state == ServerState::Leader),
+    );
+    gauge(
+        "has_leader",
+        "1 when this node knows a leader.",
+        u64::from(metrics.current_leader.is_some()),
+    );
+    gauge(
+        "term",
+        "Current Raft term; it grows with every election.",
+        metrics.current_term,
+    );
+    gauge(
+        "last_index",
+        "Index of the last log entry.",
+        metrics.last_log_index.unwrap_or(0),
+    );
+    let committed = metrics.local_committed.map_or(0, |id| id.index);
+    gauge(
+        "commit_index",
+        "Index of the last entry known to be committed.",
+        committed,
+    );
+    gauge("applied_index", "Index of the last entry applied.", applied);
+    let snapshot = metrics.snapshot.map_or(0, |id| id.index);
+    gauge(
+        "snapshot_index",
+        "Index of the last entry in the newest snapshot.",
+        snapshot,
+    );
+    gauge(
+        "log_bytes",
+        "Bytes of commands retained in the log.",
+        node.log().bytes(),
+    );
+    gauge(
+        "disk_full",
+        "1 while writes are refused for want of room.",
+        u64::from(node.log().is_short_of_room()),
+    );
+    gauge(
+        "work_under_way",
+        "Clients' connections, and requests that other nodes forwarded here.",
+        node.work().under_way() as u64,
+    );
+    gauge(
+        "bodies_bytes",
+        "Bytes of requests' bodies that are held; beyond 64 MiB long ones are refused.",
+        node.intake().held() as u64,
+    );
+    gauge("keys", "Number of keys.", keys as u64);
+    gauge(
+        "state_bytes",
+        "Bytes of all keys and values, and 256 for each key: what max_data_bytes bounds.",
+        bytes,
+    );
+    gauge(
+        "remembered_answers",
+        "Answers kept for repetitions of named requests.",
+        answers as u64,
+    );
+    gauge(
+        "departed_clients",
+        "About how many clients were forgotten whole; from four million on, new names are mistaken for theirs.",
+        departed,
+    );
+}

@@ -1,0 +1,465 @@
+//! Answers other nodes.
+
+use std::collections::VecDeque;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::raft::AppendEntriesResponse;
+use tokio::io::{AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tracing::{debug, error, info, warn};
+
+use crate::config::cluster::NodeId;
+use crate::env::fs::off_worker;
+use crate::env::{clock, fs, net};
+use crate::node::Node;
+use crate::node::in_flight::Working;
+use crate::node::membership;
+use crate::node::service::{Ballot, Service};
+use crate::raft::snapshot::{Check, SYNC_BYTES, SnapshotFile};
+use crate::raft::{Snapshot, SnapshotMeta, Vote};
+use crate::rpc::frame;
+use crate::rpc::message::{Hello, PROTOCOL, Reply, Request, Welcome};
+use crate::rpc::network::{APPEND, HEARTBEAT};
+use crate::secure::stream::Stream;
+
+/// How long a connection may take to introduce itself.
+const HELLO: Duration = Duration::from_secs(2);
+/// Replies that may wait for the writer of one connection.
+const QUEUE: usize = 4096;
+/// Most connections of peers: each has a handful.
+const MAX_CONNECTIONS: usize = 1024;
+/// Most connections that have not introduced themselves yet. When another comes the oldest ends: a peer needs a moment
+/// for it, and those that say nothing must not keep peers out.
+const MAX_STRANGERS: usize = 256;
+/// Bytes written at once.
+const WRITE_BYTES: usize = 256 << 10;
+
+/// Accepts connections until the listener fails.
+pub async fn serve<S: Service>(service: Arc<S>, listener: net::TcpListener) {
+    let room = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let mut strangers: VecDeque<oneshot::Receiver<()>> = VecDeque::new();
+    loop {
+        match listener.accept().await {
+            Ok((stream, from)) => {
+                let (service, room) = (service.clone(), room.clone());
+                let (stranger, known) = oneshot::channel();
+                // Those that are known by now, or gone, have dropped their end.
+                strangers.retain_mut(|known| matches!(known.try_recv(), Err(TryRecvError::Empty)));
+                if strangers.len() >= MAX_STRANGERS {
+                    strangers.pop_front();
+                }
+                strangers.push_back(known);
+                tokio::spawn(async move {
+                    if let Err(error) = connection(service, stream, stranger, &room).await {
+                        debug!(%from, %error, "a peer's connection ended");
+                    }
+                });
+            }
+            Err(error) => {
+                warn!(%error, "cannot accept a peer's connection");
+                clock::sleep(Duration::from_millis(50)).await;
+            }
+        }
+    }
+}
+
+/// Serves a connection, which is a stranger's until it has introduced itself, and then takes a place in `room`.
+async fn connection<S: Service>(
+    service: Arc<S>,
+    stream: net::TcpStream,
+    mut stranger: oneshot::Sender<()>,
+    room: &Semaphore,
+) -> io::Result<()> {
+    net::set_up(&stream)?;
+    let greeted = async {
+        let stream = match service.node().keyring().peer_acceptor() {
+            None => Stream::Plain(stream),
+            Some(tls) => Stream::Accepted(Box::new(tls.accept(stream).await.inspect_err(
+                |error| warn!(%error, "refused a connection that did not prove to be a peer's"),
+            )?)),
+        };
+        let mut stream = BufReader::with_capacity(64 << 10, stream);
+        let hello: Option<Hello> = frame::read_within(&mut stream, frame::MAX_GREETING_BYTES).await?;
+        io::Result::Ok((stream, hello.ok_or(io::ErrorKind::UnexpectedEof)?))
+    };
+    let (mut stream, hello) = tokio::select! {
+        greeted = clock::timeout(HELLO, greeted) => {
+            greeted.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??
+        }
+        () = stranger.closed() => {
+            return Err(io::Error::other("too many came after it before it had introduced itself"));
+        }
+    };
+    let _place = room
+        .try_acquire()
+        .map_err(|_| io::Error::other("no room for another connection of peers"))?;
+    drop(stranger);
+    let welcome = welcome(service.node(), &hello);
+    let mut bytes = Vec::new();
+    frame::encode(&welcome, &mut bytes);
+    stream.write_all(&bytes).await?;
+    stream.flush().await?;
+    if let Welcome::Refused(why) = welcome {
+        warn!(from = %hello.from, "refused a connection: {why}");
+        return Ok(());
+    }
+    let (mut reader, writer) = tokio::io::split(stream);
+    let (replies, pending) = mpsc::channel(QUEUE);
+    let writing = tokio::spawn(write_replies(writer, pending));
+    let mut session = Session {
+        service,
+        from: hello.from,
+        replies,
+        asked_after: clock::now(),
+        incoming: None,
+    };
+    let ended = async {
+        let mut last = 0;
+        while let Some((number, request)) = frame::read::<(u64, Request)>(&mut reader).await? {
+            // A frame that comes again must not be carried out again.
+            if number <= last {
+                return Err(io::Error::new(
+                    io::ErrorKind::InvalidData,
+                    format!("frame {number} after frame {last}"),
+                ));
+            }
+            last = number;
+            session.answer(number, request).await;
+        }
+        Ok(())
+    }
+    .await;
+    session.discard_incoming();
+    writing.abort();
+    ended
+}
+
+fn welcome(node: &Node, hello: &Hello) -> Welcome {
+    let refuse = |why: String| Welcome::Refused(why);
+    // It becomes part of a file's name, so it must be one that a node can have.
+    if hello.from.as_str().parse::<NodeId>().is_err() {
+        return refuse("it has no node's name".to_owned());
+    }
+    if hello.protocol != PROTOCOL {
+        return refuse(format!(
+            "it speaks protocol {}, this node {PROTOCOL}",
+            hello.protocol
+        ));
+    }
+    if hello.cluster != node.config().cluster_id {
+        return refuse(format!(
+            "it is of cluster '{}', this node of '{}'",
+            hello.cluster,
+            node.config().cluster_id
+        ));
+    }
+    if hello.to != *node.id() {
+        return refuse(format!("it wants {}, this is {}", hello.to, node.id()));
+    }
+    match hello.to_incarnation {
+        Some(expected) if expected != node.incarnation() => {
+            error!(
+                from = %hello.from,
+                "the cluster remembers this node with another data directory: it lost what it had promised"
+            );
+            refuse(format!("{} lost its data directory", node.id()))
+        }
+        _ => Welcome::Ready {
+            incarnation: node.incarnation(),
+        },
+    }
+}
+
+async fn write_replies(
+    mut writer: impl AsyncWrite + Unpin,
+    mut pending: mpsc::Receiver<Answered>,
+) -> io::Result<()> {
+    let (mut bytes, mut answered) = (Vec::new(), Vec::new());
+    while let Some(first) = pending.recv().await {
+        // Commands are applied in groups, and the task that answers the first wakes this one ahead of those that answer
+        // the others. Raft's own calls come one at a time, and have nobody to go with.
+        if matches!(first, (_, Reply::Propose(_), _)) {
+            tokio::task::yield_now().await;
+        }
+        bytes.clear();
+        let mut next = Some(first);
+        while let Some((number, reply, working)) = next.take() {
+            frame::encode(&(number, &reply), &mut bytes);
+            answered.extend(working);
+            if bytes.len() < WRITE_BYTES {
+                next = pending.try_recv().ok();
+            }
+        }
+        writer.write_all(&bytes).await?;
+        writer.flush().await?;
+        answered.clear();
+    }
+    Ok(())
+}
+
+/// A reply to the request with this number; the work for a client ends when it is
+/// written.
+type Answered = (u64, Reply, Option<Working>);
+
+/// One connection's requests, in order.
+struct Session<S> {
+    service: Arc<S>,
+    from: NodeId,
+    replies: mpsc::Sender<Answered>,
+    /// When the last of raft's calls was answered, or the connection welcomed. They follow each other, so the next was not
+    /// sent before that, however long it lay here unread.
+    asked_after: clock::Instant,
+    incoming: Option<Incoming>,
+}
+
+/// A snapshot being received.
+struct Incoming {
+    vote: Vote,
+    meta: SnapshotMeta,
+    path: PathBuf,
+    file: Arc<fs::File>,
+    /// Bytes that came since the last sync.
+    unsynced: u64,
+    /// What has come of it so far; a damaged one must not be installed, which would be the end of this node.
+    check: Check,
+}
+
+impl<S: Service> Session<S> {
+    /// Raft's own calls are answered in order; clients' requests each in a task of
+    /// their own, since they wait for a quorum.
+    async fn answer(&mut self, number: u64, request: Request) {
+        let (service, replies) = (self.service.clone(), self.replies.clone());
+        match request {
+            Request::Propose(command, tag) => {
+                let (working, from) = (service.node().work().begin(), self.from.clone());
+                tokio::spawn(async move {
+                    let answer = service.propose(command).await;
+                    if let Some(tag) = tag {
+                        match &answer {
+                            Ok(applied) => {
+                                debug!(request_id = %tag, %from, index = applied.index, "applied for a peer");
+                            }
+                            Err(refusal) => {
+                                debug!(request_id = %tag, %from, %refusal, "not applied for a peer");
+                            }
+                        }
+                    }
+                    let _ = replies
+                        .send((number, Reply::Propose(answer), Some(working)))
+                        .await;
+                });
+            }
+            Request::ReadIndex(proof) => {
+                tokio::spawn(async move {
+                    let reply = Reply::ReadIndex(service.confirm(proof).await);
+                    let _ = replies.send((number, reply, None)).await;
+                });
+            }
+            Request::Admin(admin, tag) => {
+                let (working, from) = (service.node().work().begin(), self.from.clone());
+                tokio::spawn(async move {
+                    let request_id = tag.as_deref().unwrap_or_default();
+                    info!(request_id, %from, ?admin, "an operator's request");
+                    let reply = Reply::Admin(membership::carry_out(service.node(), admin).await);
+                    let _ = replies.send((number, reply, Some(working))).await;
+                });
+            }
+            request => {
+                let reply = self.raft(request).await.unwrap_or_else(Reply::Failed);
+                self.asked_after = clock::now();
+                let _ = replies.send((number, reply, None)).await;
+            }
+        }
+    }
+
+    async fn raft(&mut self, request: Request) -> Result<Reply, String> {
+        let raft = self.service.node().raft().clone();
+        match request {
+            Request::Append(request) => {
+                let at = self.asked_after;
+                let committed = request.leader_commit.map_or(0, |id| id.index);
+                self.service.node().note_call();
+                // It is answered when the disk has written it, and what came before it. A disk that is full for hours
+                // must not leave its connections here.
+                let patience = match request.entries.is_empty() {
+                    true => HEARTBEAT,
+                    false => APPEND,
+                };
+                // What openraft has taken stays with it until the disk has, whoever gives up waiting. So the call keeps its
+                // place, and the leader, who asks again and again, finds none.
+                let late = || "the disk does not keep up".to_owned();
+                let calls = self.service.node().calls(request.entries.is_empty());
+                let place = calls.try_acquire_owned().map_err(|_| late())?;
+                let service = self.service.clone();
+                let taken = tokio::spawn(async move {
+                    let _place = place;
+                    service.append_entries(request).await
+                });
+                let in_time = clock::timeout(patience, taken).await;
+                let answer = in_time.map_err(|_| late())?.map_err(text)??;
+                if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+                    self.service.node().note_heard(at, committed);
+                }
+                Ok(Reply::Append(answer))
+            }
+            Request::Vote(request) => self
+                .service
+                .vote(&self.from, request, Ballot::Vote)
+                .await
+                .map(Reply::Vote),
+            Request::PreVote(request) => self
+                .service
+                .vote(&self.from, request, Ballot::PreVote)
+                .await
+                .map(Reply::Vote),
+            Request::TransferLeader(request) => raft
+                .handle_transfer_leader(request)
+                .await
+                .map(Reply::TransferLeader)
+                .map_err(text),
+            Request::SnapshotBegin { vote, meta } => {
+                self.discard_incoming();
+                let path = self
+                    .service
+                    .node()
+                    .machine()
+                    .snapshots()
+                    .incoming(self.from.as_str());
+                let file = off_worker({
+                    let path = path.clone();
+                    move || fs::create(&path)
+                })
+                .await
+                .map_err(text)?;
+                self.incoming = Some(Incoming {
+                    vote,
+                    meta,
+                    path,
+                    file: Arc::new(file),
+                    unsynced: 0,
+                    check: Check::default(),
+                });
+                Ok(Reply::More)
+            }
+            Request::SnapshotBytes(bytes) => {
+                let incoming = self.incoming.as_mut().ok_or("no snapshot has begun")?;
+                incoming.check.push(&bytes).map_err(text)?;
+                let file = incoming.file.clone();
+                incoming.unsynced += bytes.len() as u64;
+                let sync = incoming.unsynced >= SYNC_BYTES;
+                if sync {
+                    incoming.unsynced = 0;
+                }
+                let write = move || {
+                    io::Write::write_all(&mut &*file, &bytes)?;
+                    if sync { file.sync_data() } else { Ok(()) }
+                };
+                off_worker(write).await.map_err(text)?;
+                Ok(Reply::More)
+            }
+            Request::SnapshotEnd => {
+                let Incoming {
+                    vote,
+                    meta,
+                    path,
+                    file,
+                    check,
+                    ..
+                } = self.incoming.take().ok_or("no snapshot has begun")?;
+                if let Err(error) = check.finish() {
+                    let _ = fs::remove(&path);
+                    return Err(format!("the snapshot is damaged: {error}"));
+                }
+                if let Err(error) = off_worker(move || file.sync_all()).await {
+                    let _ = fs::remove(&path);
+                    return Err(text(error));
+                }
+                let snapshot = Snapshot {
+                    meta,
+                    snapshot: SnapshotFile { path: path.clone() },
+                };
+                let response = raft.install_full_snapshot(vote, snapshot).await;
+                // Adopted snapshots have been renamed; one that was refused is left over.
+                let _ = fs::remove(&path);
+                response.map(Reply::Snapshot).map_err(text)
+            }
+            Request::Room(room) => {
+                self.service.node().note_room_of(&self.from, room);
+                Ok(Reply::More)
+            }
+            Request::Probe => Ok(Reply::Probe(self.service.node().standing(&self.from))),
+            Request::Propose(..) | Request::ReadIndex(_) | Request::Admin(..) => {
+                unreachable!("answered in tasks of their own")
+            }
+        }
+    }
+}
+
+impl<S> Session<S> {
+    fn discard_incoming(&mut self) {
+        if let Some(incoming) = self.incoming.take() {
+            let _ = fs::remove(&incoming.path);
+        }
+    }
+}
+
+fn text(error: impl std::fmt::Display) -> String {
+    error.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::Pin;
+    use std::task::{Context, Poll};
+
+    use super::*;
+    use crate::rpc::message::Refusal;
+
+    /// Keeps each write apart.
+    struct Packets(Vec<Vec<u8>>);
+
+    impl AsyncWrite for Packets {
+        fn poll_write(
+            mut self: Pin<&mut Self>,
+            _: &mut Context<'_>,
+            bytes: &[u8],
+        ) -> Poll<io::Result<usize>> {
+            self.0.push(bytes.to_vec());
+            Poll::Ready(Ok(bytes.len()))
+        }
+
+        fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Poll::Ready(Ok(()))
+        }
+
+        fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+            self.poll_flush(context)
+        }
+    }
+
+    /// On a runtime like the node's: that of one thread takes tasks in turn, and would pass anyhow.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn replies_to_a_group_of_commands_go_together() {
+        let writing = tokio::spawn(async {
+            let (replies, pending) = mpsc::channel(QUEUE);
+            for (number, replies) in (1..).zip(vec![replies; 20]) {
+                let reply = Reply::Propose(Err(Refusal::Busy));
+                tokio::spawn(async move { replies.send((number, reply, None)).await.is_ok() });
+            }
+            let mut packets = Packets(Vec::new());
+            write_replies(&mut packets, pending).await.map(|()| packets.0)
+        });
+        let packets = writing.await.unwrap().unwrap();
+        assert!(packets.len() <= 2, "{} packets", packets.len());
+        let (mut bytes, mut numbers) = (&packets.concat()[..], Vec::new());
+        while let Some((number, _)) = frame::read::<(u64, Reply)>(&mut bytes).await.unwrap() {
+            numbers.push(number);
+        }
+        numbers.sort_unstable();
+        assert_eq!(numbers, Vec::from_iter(1..=20));
+    }
+}

@@ -1,0 +1,96 @@
+//! `kvnode inspect DIR`: what is on disk, checked, without touching it.
+
+use std::path::Path;
+
+use anyhow::{Context, bail};
+use openraft::entry::RaftEntry;
+
+use crate::env::fs::{self, RealDisk};
+use crate::raft::LogId;
+use crate::raft::data_dir::{self, Owner};
+use crate::raft::snapshot::SnapshotDir;
+use crate::raft::wal;
+
+/// What a node's directory holds.
+#[derive(Debug, Default)]
+pub struct Report {
+    /// What it is, a line each.
+    pub found: Vec<String>,
+    /// What is missing or damaged, naming file and, where there is one, offset. The rest was
+    /// read all the same: it may be all that is left.
+    pub damage: Vec<anyhow::Error>,
+}
+
+/// Reads everything in a node's directory and says what it is.
+///
+/// # Errors
+/// When it is no node's directory, or a node uses it.
+pub fn inspect(directory: &Path) -> anyhow::Result<Report> {
+    let shown = directory.display();
+    if fs::is_locked(&directory.join("lock")) {
+        // What is being written would look like damage.
+        bail!("{shown}: a kvnode uses this directory: stop it first")
+    }
+    let mut report = Report::default();
+    match data_dir::owner(directory) {
+        Ok(None) => bail!("{shown}: this is no directory of a kvnode"),
+        Ok(Some(owner)) => report.found.push(about(&owner)),
+        Err(error) => report.damage.push(error.into()),
+    }
+    let purged = report.log(directory).unwrap_or_else(|error| {
+        report.damage.push(error);
+        None
+    });
+    match report.snapshots(directory) {
+        Ok(held) => {
+            let held = data_dir::check_snapshot(directory, purged, held);
+            report.damage.extend(held.err().map(Into::into));
+        }
+        Err(error) => report.damage.push(error),
+    }
+    Ok(report)
+}
+
+fn about(owner: &Owner) -> String {
+    format!(
+        "node {:?} of cluster {:?}, incarnation {}",
+        owner.node, owner.cluster, owner.incarnation
+    )
+}
+
+impl Report {
+    /// Tells the last entry that was let go.
+    fn log(&mut self, directory: &Path) -> anyhow::Result<Option<LogId>> {
+        let log = wal::inspect(&RealDisk, &directory.join("log"))?;
+        self.found.extend(log.files);
+        let kept = log.kept;
+        self.found.extend(kept.vote.map(|vote| format!("vote {vote}")));
+        self.found
+            .extend(kept.purged.map(|id| format!("purged up to {id}")));
+        self.found
+            .push(match (kept.entries.first(), kept.entries.last()) {
+                (Some(first), Some(last)) => format!("entries {} to {}", first.index(), last.index()),
+                _ => "no entries".to_owned(),
+            });
+        Ok(kept.purged)
+    }
+
+    /// Tells the last entry that the newest stands for.
+    fn snapshots(&mut self, directory: &Path) -> anyhow::Result<Option<LogId>> {
+        let mut held = None;
+        let snapshots = SnapshotDir::look(&directory.join("snapshots"));
+        for snapshot in snapshots.snapshots().context("snapshots")? {
+            let (meta, state) = snapshot.read()?;
+            held = meta.last_log_id;
+            self.found.push(format!(
+                "{}: {} keys, {} bytes, {} answers, state {:032x}, stands for {meta}",
+                snapshot.path.display(),
+                state.len(),
+                state.bytes(),
+                state.sessions().len(),
+                state.digest()
+            ));
+        }
+        Ok(held)
+    }
+}

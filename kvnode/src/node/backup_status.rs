@@ -1,0 +1,149 @@
+//! The outcome of this node's backups, for `/status` and `/metrics`.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+
+use crate::config::backup::Schedule;
+use crate::env::clock::utc;
+
+/// How many states may be sent or stored at once: each holds what it froze.
+const AT_ONCE: usize = 2;
+
+/// What came of backups on this node.
+#[derive(Debug)]
+pub struct Backups {
+    made: AtomicU64,
+    failed: AtomicU64,
+    last: Mutex<Last>,
+    room: Arc<Semaphore>,
+}
+
+/// What `/status` and `/metrics` report of a stored backup.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Stored {
+    pub(crate) id: String,
+    pub(crate) index: u64,
+    pub(crate) taken: String,
+    pub(crate) taken_ms: u64,
+    pub(crate) bytes: u64,
+}
+
+#[derive(Debug, Default, Clone)]
+struct Last {
+    backup: Option<Stored>,
+    took: Duration,
+    /// Why the newest try failed, and when the next is, if the newest failed.
+    error: Option<(String, u64)>,
+}
+
+impl Default for Backups {
+    fn default() -> Backups {
+        Backups {
+            made: AtomicU64::new(0),
+            failed: AtomicU64::new(0),
+            last: Mutex::default(),
+            room: Arc::new(Semaphore::new(AT_ONCE)),
+        }
+    }
+}
+
+impl Backups {
+    /// Room for one that is sent or stored now.
+    pub fn room(&self) -> &Arc<Semaphore> {
+        &self.room
+    }
+
+    /// What `/status` says of them.
+    pub fn status(&self, schedule: &Schedule) -> Value {
+        let last = self.last.lock().clone();
+        json!({
+            "to": schedule.store.url,
+            "every_s": schedule.every.as_secs(),
+            "made": self.made.load(Ordering::Relaxed),
+            "failed": self.failed.load(Ordering::Relaxed),
+            "last": last.backup.map(|made| json!({ "id": made.id, "index": made.index, "taken": made.taken })),
+            "error": last.error.as_ref().map(|(why, _)| why.clone()),
+            "next_try": last.error.map(|(_, at)| utc(at)),
+        })
+    }
+
+    /// What `/metrics` says of them: name, help, type, value.
+    pub fn metrics(&self) -> [(&'static str, &'static str, &'static str, f64); 6] {
+        let last = self.last.lock();
+        let made = last.backup.as_ref();
+        let of = |value: fn(&Stored) -> u64| made.map_or(0, value) as f64;
+        [
+            (
+                "backups_total",
+                "Backups that this node made since it started.",
+                "counter",
+                self.made.load(Ordering::Relaxed) as f64,
+            ),
+            (
+                "backup_failures_total",
+                "Backups that this node failed to make.",
+                "counter",
+                self.failed.load(Ordering::Relaxed) as f64,
+            ),
+            (
+                "backup_failing",
+                "1 when the newest try to make one failed.",
+                "gauge",
+                f64::from(u8::from(last.error.is_some())),
+            ),
+            (
+                "backup_last_success_seconds",
+                "When the newest was taken that this node made or found, seconds since the Unix epoch; 0 if none.",
+                "gauge",
+                of(|made| made.taken_ms) / 1e3,
+            ),
+            (
+                "backup_last_bytes",
+                "Length of the last.",
+                "gauge",
+                of(|made| made.bytes),
+            ),
+            (
+                "backup_last_duration_seconds",
+                "How long the last took.",
+                "gauge",
+                last.took.as_secs_f64(),
+            ),
+        ]
+    }
+
+    pub(crate) fn succeeded(&self, backup: Stored, took: Duration) {
+        self.made.fetch_add(1, Ordering::Relaxed);
+        *self.last.lock() = Last {
+            backup: Some(backup),
+            took,
+            error: None,
+        };
+    }
+
+    /// There is this one already, whoever made it.
+    pub(crate) fn found(&self, backup: Stored) {
+        let mut last = self.last.lock();
+        if last.backup.as_ref() != Some(&backup) {
+            *last = Last {
+                backup: Some(backup),
+                ..Last::default()
+            };
+        }
+    }
+
+    pub(crate) fn failed(&self, why: String, next_ms: u64) {
+        self.failed.fetch_add(1, Ordering::Relaxed);
+        self.last.lock().error = Some((why, next_ms));
+    }
+
+    /// Another node makes them now: what failed here is not failing any more.
+    pub(crate) fn not_mine(&self) {
+        self.last.lock().error = None;
+    }
+}

@@ -1,0 +1,389 @@
+//! Nodes of one process, on loopback ports of their own.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use clap::{CommandFactory, FromArgMatches};
+use openraft::EntryPayload;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use tokio::sync::watch;
+
+use super::*;
+use crate::api::peer;
+use crate::cli::Cli;
+use crate::env::fs::RealDisk;
+use crate::env::net;
+use crate::node::service::Service;
+use crate::raft::data_dir::DataDir;
+use crate::raft::hooks::Seams;
+use crate::rpc::message::{Proof, Refusal};
+use crate::secure::keyring::{Keyring, SecureFiles};
+use crate::state::command::{Applied, Command, Operation};
+
+/// Longer than any test takes: what passes it has hung.
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// Nodes that run, the first of them members.
+struct Company {
+    nodes: Vec<Arc<Node>>,
+    members: BTreeMap<NodeId, Peer>,
+    /// Opened, it lets the nodes that are none take entries.
+    gate: watch::Sender<bool>,
+    /// How often one of those was sent some, or a heartbeat.
+    sent: Arc<AtomicUsize>,
+    /// Set, it keeps all nodes from the second half of the change that gives n4 a vote.
+    half_way: Arc<AtomicBool>,
+    _folder: tempfile::TempDir,
+}
+
+/// A node that takes entries only when it may.
+struct Held {
+    node: Arc<Node>,
+    gate: watch::Receiver<bool>,
+    sent: Arc<AtomicUsize>,
+    half_way: Arc<AtomicBool>,
+}
+
+/// Whether the request brings the second half of a change that gives n4 a vote: from then on it has one whatever was.
+fn ends_the_change(request: &AppendEntriesRequest<TypeConfig>) -> bool {
+    request.entries.iter().any(|entry| match &entry.payload {
+        EntryPayload::Membership(members) => {
+            matches!(&members.get_joint_config()[..], [voters] if voters.contains(&name(4)))
+        }
+        _ => false,
+    })
+}
+
+impl Service for Held {
+    fn node(self: &Arc<Self>) -> &Arc<Node> {
+        &self.node
+    }
+
+    async fn propose(&self, command: Command) -> Result<Applied, Refusal> {
+        self.node.propose(command).await
+    }
+
+    async fn confirm(&self, proof: Proof) -> Result<u64, Refusal> {
+        self.node.confirm(proof).await
+    }
+
+    async fn append_entries(
+        self: &Arc<Self>,
+        request: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, String> {
+        self.sent.fetch_add(1, Ordering::SeqCst);
+        let mut gate = self.gate.clone();
+        gate.wait_for(|open| *open)
+            .await
+            .map_err(|error| error.to_string())?;
+        if self.half_way.load(Ordering::SeqCst) && ends_the_change(&request) {
+            return Err("not this half".to_owned());
+        }
+        self.node.append_entries(request).await
+    }
+}
+
+fn name(number: usize) -> NodeId {
+    format!("n{number}").parse().expect("a name")
+}
+
+async fn eventually<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
+    let look = async {
+        loop {
+            if let Some(found) = found() {
+                return found;
+            }
+            clock::sleep(LOOK).await;
+        }
+    };
+    let looked = clock::timeout(LIMIT, look).await;
+    looked.unwrap_or_else(|_| panic!("{what}: not within {LIMIT:?}"))
+}
+
+impl Company {
+    /// So many members, and others that are none yet; n1 was told to begin.
+    async fn begun(members: usize, others: usize) -> Company {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (mut listeners, mut spec) = (Vec::new(), Vec::new());
+        for number in 1..=members + others {
+            let listener = net::listen("127.0.0.1:0").await.expect("a port");
+            let port = listener.local_addr().expect("an address").port();
+            spec.push(format!("n{number}=127.0.0.1:1:{port}"));
+            listeners.push(listener);
+        }
+        let (gate, opened) = watch::channel(false);
+        let (_, open) = watch::channel(true);
+        let sent = Arc::new(AtomicUsize::new(0));
+        let half_way = Arc::new(AtomicBool::new(false));
+        let mut nodes = Vec::new();
+        for (number, listener) in (1..).zip(listeners) {
+            let data = folder.path().join(format!("n{number}"));
+            let node = started(&name(number), &spec.join(","), &data).await;
+            let member = number <= members;
+            let held = Held {
+                node: node.clone(),
+                gate: if member { open.clone() } else { opened.clone() },
+                sent: if member { Arc::default() } else { sent.clone() },
+                half_way: half_way.clone(),
+            };
+            tokio::spawn(peer::serve(Arc::new(held), listener));
+            nodes.push(node);
+        }
+        let all = nodes[0].config().cluster.members().clone();
+        let first = all.clone().into_iter().take(members).collect::<BTreeMap<_, _>>();
+        nodes[0].raft().initialize(first).await.expect("a cluster");
+        Company {
+            nodes,
+            members: all,
+            gate,
+            sent,
+            half_way,
+            _folder: folder,
+        }
+    }
+
+    /// The member that leads, once it has committed that, and a quorum says so.
+    async fn leader(&self) -> Arc<Node> {
+        let leads = |node: &&Arc<Node>| {
+            let metrics = node.metrics();
+            let settled = metrics.committed_membership_config == metrics.membership_config;
+            node.is_leader() && settled && voters(node).contains(node.id())
+        };
+        loop {
+            let found = eventually("a leader", || self.nodes.iter().find(leads).cloned()).await;
+            if found.confirm(Proof::Quorum).await.is_ok() {
+                return found;
+            }
+        }
+    }
+
+    fn add(&self, number: usize) -> Admin {
+        let Peer { http, raft, .. } = self.members[&name(number)].clone();
+        Admin::Add {
+            id: name(number),
+            http,
+            raft,
+            voter: true,
+        }
+    }
+}
+
+async fn started(id: &NodeId, cluster: &str, data: &std::path::Path) -> Arc<Node> {
+    let data = data.to_str().expect("a path in UTF-8");
+    let flags = [
+        "kvnode",
+        "--node",
+        id.as_str(),
+        "--cluster",
+        cluster,
+        "--data-dir",
+        data,
+        // So long that no busy machine has another leader elected.
+        "--heartbeat-ms",
+        "200",
+        "--election-min-ms",
+        "3000",
+        "--election-max-ms",
+        "4000",
+    ];
+    let matches = Cli::command().get_matches_from(flags);
+    let cli = Cli::from_arg_matches(&matches).expect("flags");
+    let config = cli.node.plan(&matches).expect("settings").config;
+    let seams = Seams::default();
+    let data = DataDir::open(&config, Arc::new(RealDisk), seams.keeping).expect("a directory");
+    let keyring = Keyring::read(SecureFiles::default(), "").expect("nothing to read");
+    Node::start(config, Arc::new(keyring), data, seams.rules)
+        .await
+        .expect("it starts")
+}
+
+fn a_learner(number: usize) -> ChangeMembers<NodeId, Peer> {
+    ChangeMembers::AddNodes(BTreeMap::from([(name(number), Peer::default())]))
+}
+
+#[tokio::test]
+async fn a_change_is_made_only_to_the_members_it_was_decided_on() {
+    let company = Company::begun(3, 1).await;
+    company.gate.send_replace(true);
+    let leader = company.leader().await;
+    let before = Basis::now(&leader).unwrap();
+    assert_eq!(carry_out(&leader, company.add(4)).await, Ok(()));
+    assert!(voters(&leader).contains(&name(4)));
+
+    let late = before.change(&leader, a_learner(5), Departing::Stay).await;
+    assert!(
+        matches!(&late, Err(AdminError::Refused(why)) if why.contains("changed meanwhile")),
+        "{late:?}"
+    );
+    let now = Basis::now(&leader).unwrap();
+    assert_eq!(now.peer(&name(5)), None);
+    assert_eq!(now.voters().len(), 4);
+    // What is decided on them as they are is done.
+    let removed = Admin::Remove {
+        id: name(4),
+        force: false,
+    };
+    assert_eq!(carry_out(&leader, removed).await, Ok(()));
+    assert_eq!(Basis::now(&leader).unwrap().peer(&name(4)), None);
+}
+
+/// openraft asserts that nobody does, where assertions are built in; its core would end.
+#[tokio::test]
+async fn a_leader_that_has_removed_itself_changes_nothing_more() {
+    let company = Company::begun(3, 1).await;
+    company.gate.send_replace(true);
+    let leader = company.leader().await;
+    let before = Basis::now(&leader).unwrap();
+    let itself = Admin::Remove {
+        id: leader.id().clone(),
+        force: false,
+    };
+    assert_eq!(carry_out(&leader, itself).await, Ok(()));
+    // Looked before, asked after.
+    let late = before.change(&leader, a_learner(5), Departing::Stay).await;
+    assert!(
+        matches!(late, Err(AdminError::Refused(_) | AdminError::NotLeader(_))),
+        "{late:?}"
+    );
+    let asked = carry_out(&leader, company.add(4)).await;
+    assert!(matches!(asked, Err(AdminError::NotLeader(_))), "{asked:?}");
+    assert_eq!(leader.metrics().running_state, Ok(()));
+
+    let successor = company.leader().await;
+    assert_ne!(successor.id(), leader.id());
+    assert_eq!(carry_out(&successor, company.add(4)).await, Ok(()));
+    assert!(voters(&successor).contains(&name(4)));
+    assert_eq!(leader.metrics().running_state, Ok(()));
+}
+
+/// What was not needed for a while was silent for as long, and is not broken for that.
+#[tokio::test]
+async fn an_idle_link_bears_a_long_request() {
+    let company = Company::begun(3, 1).await;
+    let leader = company.leader().await;
+    let follower = company.nodes.iter().find(|node| node.id() != leader.id());
+    let follower = follower.expect("another member").clone();
+    let asked = follower.ask(leader.id(), Request::ReadIndex(Proof::Quorum)).await;
+    assert!(matches!(asked, Ok(Reply::ReadIndex(Ok(_)))), "{asked:?}");
+    // Longer than a link with unanswered requests may be silent.
+    clock::sleep(Duration::from_millis(1500)).await;
+    let adding = tokio::spawn({
+        let add = company.add(4);
+        async move { request(&follower, add).await }
+    });
+    eventually("it is a learner", || {
+        (company.sent.load(Ordering::SeqCst) > 0).then_some(())
+    })
+    .await;
+    // Longer than until such a link is looked at.
+    clock::sleep(Duration::from_millis(600)).await;
+    company.gate.send_replace(true);
+    assert_eq!(adding.await.expect("an answer"), Ok(()));
+}
+
+/// Whoever leads no more when the new node has caught up has made it a learner all the same.
+#[tokio::test]
+async fn nobody_is_told_that_nothing_was_done_when_a_learner_was_added() {
+    let company = Company::begun(3, 1).await;
+    let leader = company.leader().await;
+    let adding = tokio::spawn({
+        let (leader, add) = (leader.clone(), company.add(4));
+        async move { carry_out(&leader, add).await }
+    });
+    eventually("it is a learner", || {
+        (company.sent.load(Ordering::SeqCst) > 0).then_some(())
+    })
+    .await;
+    let itself = Admin::Remove {
+        id: leader.id().clone(),
+        force: false,
+    };
+    assert_eq!(carry_out(&leader, itself).await, Ok(()));
+    company.gate.send_replace(true);
+    let told = adding.await.expect("an answer");
+    let begun = matches!(told, Err(AdminError::Unknown(_) | AdminError::HalfWay(_)));
+    assert!(begun, "{told:?}");
+}
+
+/// One voter and a second that has nothing yet: as long as it votes not, writes go on.
+#[tokio::test]
+async fn a_new_node_votes_when_it_has_caught_up_and_holds_nobody_up_before() {
+    let company = Company::begun(1, 1).await;
+    let leader = company.leader().await;
+    let set = || async {
+        let operation = Operation::Set {
+            key: "k".into(),
+            value: "v".into(),
+            ttl_ms: None,
+        };
+        let applied = clock::timeout(LIMIT, leader.propose(Command::new(operation))).await;
+        assert!(
+            matches!(applied, Ok(Ok(_))),
+            "a write waits for the new node: {applied:?}"
+        );
+    };
+    set().await;
+    let adding = tokio::spawn({
+        let (leader, add) = (leader.clone(), company.add(2));
+        async move { carry_out(&leader, add).await }
+    });
+    eventually("it is a learner, and is sent entries", || {
+        (company.sent.load(Ordering::SeqCst) > 2).then_some(())
+    })
+    .await;
+    set().await;
+    assert!(!voters(&leader).contains(&name(2)), "it has nothing yet");
+    assert!(!adding.is_finished());
+
+    company.gate.send_replace(true);
+    assert_eq!(adding.await.unwrap(), Ok(()));
+    assert!(voters(&leader).contains(&name(2)));
+    let learner = &company.nodes[1];
+    assert!(learner.machine().look(|state| state.get("k").is_some()));
+    set().await;
+}
+
+/// A leader dies between the two steps of a change. Whoever asks for the change again, of its successor, has it ended:
+/// a node that votes only in the newer half is not taken for added.
+#[tokio::test]
+async fn a_change_that_was_left_half_way_is_ended_by_asking_again() {
+    let company = Company::begun(3, 1).await;
+    company.gate.send_replace(true);
+    let first = company.leader().await;
+    company.half_way.store(true, Ordering::SeqCst);
+    let asked = tokio::spawn({
+        let (first, add) = (first.clone(), company.add(4));
+        async move { carry_out(&first, add).await }
+    });
+    let joint = |node: &Arc<Node>| {
+        let metrics = node.metrics();
+        metrics.committed_membership_config.get_joint_config().len() == 2
+    };
+    let rest: Vec<_> = company
+        .nodes
+        .iter()
+        .filter(|node| node.id() != first.id())
+        .collect();
+    eventually("all others have the first half", || {
+        rest.iter().all(|node| joint(node)).then_some(())
+    })
+    .await;
+    first.raft().shutdown().await.expect("it ends");
+    let lost = asked.await.expect("an answer");
+    assert!(matches!(lost, Err(AdminError::Unknown(_))), "{lost:?}");
+
+    // It is asked when it knows that it leads: before that it says that it does not.
+    let leads = || rest.iter().find(|node| node.is_leader()).copied().cloned();
+    let successor = loop {
+        let found = eventually("another leads", leads).await;
+        if found.confirm(Proof::Quorum).await.is_ok() {
+            break found;
+        }
+    };
+    assert!(joint(&successor));
+    assert!(voters(&successor).contains(&name(4)));
+    company.half_way.store(false, Ordering::SeqCst);
+    assert_eq!(carry_out(&successor, company.add(4)).await, Ok(()));
+    let config = successor.metrics().membership_config;
+    let wanted = BTreeSet::from([1, 2, 3, 4].map(name));
+    assert_eq!(*config.get_joint_config(), [wanted]);
+}

@@ -1,0 +1,65 @@
+//! Request counters and latencies, by route.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::env::clock;
+use crate::histogram::Histogram;
+use crate::rpc::request_id::Tags;
+
+/// The routes that are told apart.
+pub(crate) const ROUTES: [&str; 10] = [
+    "set", "get", "cas", "append", "delete", "txn", "scan", "kvraft", "cluster", "other",
+];
+
+/// What requests took and came to.
+#[derive(Debug, Default)]
+pub struct Requests {
+    pub(crate) latencies: [Histogram; ROUTES.len()],
+    pub(crate) answers: Mutex<BTreeMap<(usize, u16), u64>>,
+    pub(crate) refused: AtomicU64,
+    tags: Tags,
+    told: Mutex<(u64, u32)>,
+}
+
+/// Lines about failed requests in one second's log; beyond that their number is in the
+/// metrics.
+const TOLD_PER_SECOND: u32 = 10;
+
+impl Requests {
+    /// Makes the names of requests.
+    pub fn tags(&self) -> &Tags {
+        &self.tags
+    }
+
+    /// Counts a connection for which there was no room.
+    pub fn count_refused(&self) {
+        self.refused.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Whether the log has room for another line about a failed request: an outage must
+    /// not bury its own cause.
+    pub fn may_tell(&self) -> bool {
+        let now = clock::wall_ms() / 1000;
+        let mut told = self.told.lock();
+        if told.0 != now {
+            *told = (now, 0);
+        }
+        told.1 += 1;
+        told.1 <= TOLD_PER_SECOND
+    }
+
+    /// Counts an answered request.
+    pub fn count(&self, path: &str, status: u16, took: Duration) {
+        let first = path.trim_start_matches('/').split('/').next().unwrap_or("");
+        let route = ROUTES
+            .iter()
+            .position(|route| *route == first)
+            .unwrap_or(ROUTES.len() - 1);
+        self.latencies[route].observe(took);
+        *self.answers.lock().entry((route, status)).or_default() += 1;
+    }
+}

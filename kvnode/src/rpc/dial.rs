@@ -1,0 +1,130 @@
+//! Opens a connection to another node and performs the handshake.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::io::{AsyncWriteExt, BufReader};
+
+use super::frame;
+use super::message::{Hello, PROTOCOL, Reply, Request, Welcome};
+use crate::config::Config;
+use crate::config::cluster::{NodeId, Peer};
+use crate::env::{clock, net};
+use crate::secure::keyring::Keyring;
+use crate::secure::pem;
+use crate::secure::stream::Stream;
+
+/// How long a connection may take to open. Short: after a partition heals, a SYN
+/// sent into it is only repeated a second later, while a fresh one goes through. The
+/// system alone answers it, however busy the process behind it is.
+const CONNECT: Duration = Duration::from_millis(100);
+/// How long that process may take to welcome it.
+const WELCOME: Duration = Duration::from_millis(400);
+
+/// Who this node is when it calls others, and where its flags say they are.
+#[derive(Clone)]
+pub struct Caller {
+    config: Arc<Config>,
+    keyring: Arc<Keyring>,
+}
+
+/// An open connection on which the [`Hello`] was welcomed.
+pub struct Connection {
+    stream: BufReader<Stream>,
+    next: u64,
+    /// The random number in the other side's data directory.
+    pub incarnation: u64,
+}
+
+impl Caller {
+    /// A caller with this node's name, cluster and address book.
+    pub fn new(config: &Config, keyring: Arc<Keyring>) -> Caller {
+        Caller {
+            keyring,
+            config: Arc::new(config.clone()),
+        }
+    }
+
+    /// Connects to `peer` and introduces itself.
+    ///
+    /// # Errors
+    /// When the peer does not answer in time or refuses; nothing was asked of it yet.
+    pub async fn connect(&self, to: &NodeId, peer: &Peer) -> io::Result<Connection> {
+        let hello = Hello {
+            protocol: PROTOCOL,
+            cluster: self.config.cluster_id.clone(),
+            from: self.config.id.clone(),
+            to: to.clone(),
+            to_incarnation: peer.incarnation,
+        };
+        // The operator's flags are newer than the membership: a node may have moved.
+        let address = self
+            .config
+            .cluster
+            .members()
+            .get(to)
+            .map_or(&peer.raft, |member| &member.raft);
+        let timed_out = |_| io::Error::from(io::ErrorKind::TimedOut);
+        let stream = clock::timeout(CONNECT, net::connect(address))
+            .await
+            .map_err(timed_out)??;
+        let open = async {
+            let stream = self.secured(address, stream).await?;
+            let mut stream = BufReader::with_capacity(16 << 10, stream);
+            let mut bytes = Vec::new();
+            frame::encode(&hello, &mut bytes);
+            stream.write_all(&bytes).await?;
+            stream.flush().await?;
+            match frame::read_within(&mut stream, frame::MAX_GREETING_BYTES).await? {
+                Some(Welcome::Ready { incarnation }) => Ok(Connection {
+                    stream,
+                    next: 0,
+                    incarnation,
+                }),
+                Some(Welcome::Refused(why)) => Err(io::Error::other(format!("{to} refused: {why}"))),
+                None => Err(io::ErrorKind::UnexpectedEof.into()),
+            }
+        };
+        clock::timeout(WELCOME, open).await.map_err(timed_out)?
+    }
+
+    /// Encrypts a connection if this node's peers are to be certain of each other.
+    async fn secured(&self, address: &str, stream: net::TcpStream) -> io::Result<Stream> {
+        match self.keyring.peer_connector() {
+            None => Ok(Stream::Plain(stream)),
+            Some(tls) => {
+                let name = pem::server_name(address)?;
+                Ok(Stream::Opened(Box::new(tls.connect(name, stream).await?)))
+            }
+        }
+    }
+}
+
+impl Connection {
+    /// Asks and waits for the answer.
+    ///
+    /// # Errors
+    /// When the connection breaks; whether the request took effect is then unknown.
+    pub async fn call(&mut self, request: &Request) -> io::Result<Reply> {
+        self.next += 1;
+        let mut bytes = Vec::new();
+        frame::encode(&(self.next, request), &mut bytes);
+        self.stream.write_all(&bytes).await?;
+        self.stream.flush().await?;
+        match frame::read::<(u64, Reply)>(&mut self.stream).await? {
+            Some((_, Reply::Failed(why))) => Err(io::Error::other(why)),
+            Some((number, reply)) if number == self.next => Ok(reply),
+            Some(_) => Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "an answer to another question",
+            )),
+            None => Err(io::ErrorKind::UnexpectedEof.into()),
+        }
+    }
+
+    /// The stream, for a caller that keeps its own order.
+    pub fn into_stream(self) -> BufReader<Stream> {
+        self.stream
+    }
+}

@@ -1,0 +1,24 @@
+//! Talk between nodes: length-prefixed postcard frames over TCP.
+//!
+//! A connection opens with a `Hello` that names cluster, sender and
+//! receiver; a node that is not meant, or that lost its disk, refuses. Then come
+//! numbered requests one way and replies the other. Log entries, heartbeats, votes
+//! and snapshots each have connections of their own, so that a heartbeat never waits
+//! behind a megabyte of log; forwarded client requests share one per peer.
+//!
+//! - `frame` splits the byte stream, and `message` defines what frames carry;
+//! - `dial` opens a connection and performs the handshake;
+//! - `network` implements openraft's network traits, with one call at a time per `connection`;
+//! - `piggyback` sends commit notifications together with entries;
+//! - `link` multiplexes forwarded client requests, which carry their `request_id`.
+//!
+//! The server side is `api::peer`.
+
+pub mod connection;
+pub(crate) mod dial;
+pub mod frame;
+pub mod link;
+pub mod message;
+pub(crate) mod network;
+pub mod piggyback;
+pub mod request_id;

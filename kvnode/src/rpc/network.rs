@@ -1,0 +1,292 @@
+//! openraft's side of the wire: calls one at a time, each kind on its own connection.
+
+use std::collections::HashMap;
+use std::future::Future;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::OptionalSend;
+use openraft::base::{BoxFuture, BoxStream};
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::v2::RaftNetworkV2;
+use openraft::network::{RPCOption, RaftNetworkFactory, stream_append_sequential};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, VoteRequest,
+    VoteResponse,
+};
+use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse};
+use parking_lot::Mutex;
+use tracing::warn;
+
+use super::connection::{Late, Line};
+use super::dial::Caller;
+use super::message::{Reply, Request};
+use super::piggyback::in_company;
+use crate::config::cluster::{NodeId, Peer};
+use crate::env::fs::off_worker;
+use crate::env::{clock, fs};
+use crate::raft::log::{self, LogStore};
+use crate::raft::snapshot::SnapshotFile;
+use crate::raft::{Snapshot, TypeConfig, Vote};
+
+/// How long a heartbeat may take, although openraft counts only those that took less than
+/// an interval: beyond it the connection is taken for dead, on both sides.
+pub const HEARTBEAT: Duration = Duration::from_millis(250);
+/// How long one batch of entries may take. On a silent link this is what notices.
+pub const APPEND: Duration = Duration::from_millis(1000);
+/// How often the time for a batch is doubled, at most: behind a slow line a large one takes longer.
+const MOST_DOUBLED: u32 = 5;
+/// A smaller batch that takes too long has met something else than a slow line.
+const LARGE: usize = 64 << 10;
+/// How long a vote may take: it includes an fsync on the other side.
+const VOTE: Duration = Duration::from_millis(500);
+/// How long one part of a snapshot may take, and its installation.
+const SNAPSHOT_PART: Duration = Duration::from_secs(5);
+const SNAPSHOT_INSTALL: Duration = Duration::from_secs(60);
+/// Bytes of a snapshot's file in one frame: it must pass in the time of a part wherever entries do.
+const SNAPSHOT_CHUNK: usize = 256 << 10;
+
+/// Makes openraft's clients.
+#[derive(Clone)]
+pub struct Network {
+    caller: Caller,
+    log: LogStore,
+    ballots: Ballots,
+}
+
+/// The lines on which votes are asked for. openraft makes a client for each ballot and
+/// peer; a line outlives them.
+type Ballots = Arc<Mutex<HashMap<NodeId, (Peer, Arc<tokio::sync::Mutex<Line>>)>>>;
+
+impl Network {
+    /// Clients that call as `caller`, and send what `log` holds.
+    pub fn new(caller: Caller, log: LogStore) -> Network {
+        Network {
+            caller,
+            log,
+            ballots: Ballots::default(),
+        }
+    }
+}
+
+/// One of openraft's clients: to one peer, for one purpose, one call at a time.
+pub struct Client {
+    line: Line,
+    log: LogStore,
+    /// How often the time for a batch was doubled since a large one did not get through.
+    doubled: u32,
+    ballots: Arc<tokio::sync::Mutex<Line>>,
+}
+
+impl RaftNetworkFactory<TypeConfig> for Network {
+    type Network = Client;
+
+    async fn new_client(&mut self, target: NodeId, node: &Peer) -> Client {
+        let line = || Line::new(self.caller.clone(), target.clone(), node.clone());
+        let mut ballots = self.ballots.lock();
+        // A peer that moved has a line of its own; the old one goes with its last client.
+        let of_peer = ballots
+            .get(&target)
+            .filter(|(peer, _)| peer == node)
+            .map(|(_, line)| line.clone());
+        let of_peer = of_peer.unwrap_or_else(|| {
+            let made = Arc::new(tokio::sync::Mutex::new(line()));
+            ballots.insert(target.clone(), (node.clone(), made.clone()));
+            made
+        });
+        Client {
+            line: line(),
+            log: self.log.clone(),
+            doubled: 0,
+            ballots: of_peer,
+        }
+    }
+}
+
+impl Client {
+    async fn ask<T>(
+        &mut self,
+        request: Request,
+        limit: Duration,
+        answer: impl FnOnce(Reply) -> Option<T>,
+    ) -> Result<T, RPCError<TypeConfig>> {
+        // What openraft may give up must go on without it.
+        let reply = match request {
+            Request::Append(append) if append.entries.is_empty() => {
+                self.line
+                    .ask(Request::Append(append), HEARTBEAT, Late::Overtaken)
+                    .await
+            }
+            ballot @ Request::PreVote(_) => self.ballots.lock().await.ask(ballot, limit, Late::Serves).await,
+            ballot @ Request::Vote(_) => self.ballots.lock().await.ask(ballot, limit, Late::Useless).await,
+            Request::Append(append)
+                if append.prev_log_id.as_ref().map_or(0, |id| id.index) < self.log.unsent() =>
+            {
+                Err(io::Error::other(
+                    "it lacks so much of the log that it is sent a snapshot",
+                ))
+            }
+            Request::Append(append) => {
+                let large = append.entries.iter().map(log::weight).sum::<u64>() > LARGE as u64;
+                let limit = limit * (1 << self.doubled);
+                let begun = clock::now();
+                let reply = self.line.call(&Request::Append(append), limit).await;
+                let took = begun.elapsed();
+                self.doubled = match &reply {
+                    Err(_) if large && took >= limit => (self.doubled + 1).min(MOST_DOUBLED),
+                    // Whoever is not there says so sooner, and nothing of the line.
+                    Err(_) => 0,
+                    Ok(_) if took < APPEND / 2 => self.doubled.saturating_sub(1),
+                    Ok(_) => self.doubled,
+                };
+                reply
+            }
+            request => self.line.call(&request, limit).await,
+        };
+        match reply {
+            Ok(reply) => answer(reply).ok_or_else(|| unreachable(&unexpected())),
+            Err(error) => Err(unreachable(&error)),
+        }
+    }
+
+    async fn send_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: &Snapshot,
+    ) -> io::Result<SnapshotResponse<TypeConfig>> {
+        let mut file = SnapshotChunks::open(&snapshot.snapshot).await?;
+        let begin = Request::SnapshotBegin {
+            vote,
+            meta: snapshot.meta.clone(),
+        };
+        self.line.call(&begin, SNAPSHOT_PART).await?;
+        while let Some(chunk) = file.next().await? {
+            self.line
+                .call(&Request::SnapshotBytes(chunk), SNAPSHOT_PART)
+                .await?;
+        }
+        match self.line.call(&Request::SnapshotEnd, SNAPSHOT_INSTALL).await? {
+            Reply::Snapshot(response) => Ok(response),
+            _ => Err(unexpected()),
+        }
+    }
+}
+
+/// What a follower answers to a stream of entries, in order.
+type Answers<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
+
+fn unreachable(error: &io::Error) -> RPCError<TypeConfig> {
+    RPCError::Unreachable(Unreachable::new(error))
+}
+
+fn unexpected() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, "an answer of another kind")
+}
+
+impl RaftNetworkV2<TypeConfig> for Client {
+    type SnapshotData = SnapshotFile;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        self.ask(Request::Append(request), APPEND, |reply| match reply {
+            Reply::Append(response) => Some(response),
+            _ => None,
+        })
+        .await
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<Answers<'s>, RPCError<TypeConfig>>>
+    where
+        S: futures_util::Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        stream_append_sequential(self, in_company(input), option)
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        self.ask(Request::Vote(request), VOTE, vote_response).await
+    }
+
+    // openraft's default grants every pre-vote unasked, which makes it no protection.
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        self.ask(Request::PreVote(request), VOTE, vote_response).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        tokio::select! {
+            closed = cancel => Err(StreamingError::Closed(closed)),
+            sent = self.send_snapshot(vote, &snapshot) => sent.map_err(|error| {
+                // Anything else is a peer that is not there, of which heartbeats tell.
+                if error.kind() == io::ErrorKind::Other {
+                    let snapshot = snapshot.snapshot.path.display();
+                    warn!(%error, %snapshot, "a peer did not take this snapshot; it is given the next, which `kvnode admin snapshot` writes");
+                }
+                StreamingError::Unreachable(Unreachable::new(&error))
+            }),
+        }
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
+        match self.line.call(&Request::TransferLeader(request), VOTE).await {
+            Ok(Reply::TransferLeader(response)) => Ok(response),
+            Ok(_) => Err(RPCError::Network(NetworkError::new(&unexpected()))),
+            Err(error) => Err(unreachable(&error)),
+        }
+    }
+}
+
+fn vote_response(reply: Reply) -> Option<VoteResponse<TypeConfig>> {
+    match reply {
+        Reply::Vote(response) => Some(response),
+        _ => None,
+    }
+}
+
+/// Reads a snapshot's file piece by piece, off the worker thread.
+struct SnapshotChunks {
+    file: Arc<fs::File>,
+}
+
+impl SnapshotChunks {
+    async fn open(snapshot: &SnapshotFile) -> io::Result<SnapshotChunks> {
+        let path = snapshot.path.clone();
+        let file = off_worker(move || fs::open_to_the_end(&path)).await?;
+        Ok(SnapshotChunks { file: Arc::new(file) })
+    }
+
+    async fn next(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let file = self.file.clone();
+        let chunk = off_worker(move || {
+            let mut chunk = Vec::with_capacity(SNAPSHOT_CHUNK);
+            io::Read::read_to_end(&mut io::Read::take(&*file, SNAPSHOT_CHUNK as u64), &mut chunk)?;
+            Ok(chunk)
+        })
+        .await?;
+        Ok(if chunk.is_empty() { None } else { Some(chunk) })
+    }
+}
