@@ -6,14 +6,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
-use hyper::client::conn::http1;
-use hyper::{Method, Request, StatusCode};
+use hyper::body::{Body, Incoming};
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper::http::request::Builder;
+use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 
 use crate::env::{clock, rng};
 use crate::secure::access::{Access, NodesArgs, address};
 use crate::secure::pem::SecureError;
+use crate::secure::stream::Stream;
 
 /// How long one node may take to answer.
 const ANSWER: Duration = Duration::from_secs(10);
@@ -205,39 +208,60 @@ impl Client {
     }
 }
 
+/// Starts an HTTP/1.1 client connection on `stream`, driven by a task of its own.
+pub(crate) async fn connect<B>(stream: Stream) -> io::Result<SendRequest<B>>
+where
+    B: Body<Data: Send, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
+{
+    let handshake = http1::handshake(TokioIo::new(stream)).await;
+    let (sender, connection) = handshake.map_err(io::Error::other)?;
+    tokio::spawn(connection);
+    Ok(sender)
+}
+
+/// Sends one request to `node` on a connection of its own.
+pub(crate) async fn exchange(
+    access: &Access,
+    node: &str,
+    request: Builder,
+    body: Bytes,
+) -> io::Result<Response<Incoming>> {
+    let stream = clock::timeout(ANSWER, access.connect(node)).await;
+    let mut sender = connect(stream.map_err(|_| io::ErrorKind::TimedOut)??).await?;
+    let request = request.header("host", address(node)).body(Full::new(body));
+    let response = sender.send_request(request.map_err(io::Error::other)?).await;
+    response.map_err(io::Error::other)
+}
+
+async fn get(access: &Access, node: &str, target: &str) -> io::Result<Response<Incoming>> {
+    exchange(access, node, authorized(access, target), Bytes::new()).await
+}
+
+/// The body as JSON; null if it is something else.
+async fn json(body: Incoming) -> io::Result<Value> {
+    let bytes = body.collect().await.map_err(io::Error::other)?.to_bytes();
+    Ok(serde_json::from_slice(&bytes).unwrap_or(Value::Null))
+}
+
+/// The status and message of an error response.
+async fn describe_error(status: StatusCode, body: Incoming) -> io::Result<String> {
+    let body = json(body).await?;
+    let message = body["message"].as_str().unwrap_or("no reason given");
+    Ok(format!("{status}: {message}"))
+}
+
 async fn begin_download(access: &Access, node: &str, target: &str) -> io::Result<Download> {
-    let response = get(access, node, target).await?;
-    let (head, body) = response.into_parts();
+    let (head, body) = get(access, node, target).await?.into_parts();
     if head.status.is_success() {
         return Ok(Download { head, body });
     }
-    let bytes = body.collect().await.map_err(io::Error::other)?.to_bytes();
-    let told: Value = serde_json::from_slice(&bytes).unwrap_or(Value::Null);
-    let why = told["message"].as_str().unwrap_or("it does not say why");
-    Err(io::Error::other(format!("{}: {why}", head.status)))
-}
-
-/// One GET on a connection of its own.
-async fn get(
-    access: &Access,
-    node: &str,
-    target: &str,
-) -> io::Result<hyper::Response<hyper::body::Incoming>> {
-    let stream = access.connect(node).await?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(io::Error::other)?;
-    tokio::spawn(connection);
-    let request = asking(access, node, target)
-        .body(Full::<Bytes>::default())
-        .map_err(io::Error::other)?;
-    sender.send_request(request).await.map_err(io::Error::other)
+    Err(io::Error::other(describe_error(head.status, body).await?))
 }
 
 /// An answer that is read piece by piece.
 pub struct Download {
     head: hyper::http::response::Parts,
-    body: hyper::body::Incoming,
+    body: Incoming,
 }
 
 impl Download {
@@ -300,35 +324,23 @@ async fn send(
     name: &str,
     body: Option<&Value>,
 ) -> io::Result<Answer> {
-    let timed_out = |_| io::Error::from(io::ErrorKind::TimedOut);
-    let stream = clock::timeout(ANSWER, access.connect(node))
-        .await
-        .map_err(timed_out)??;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(io::Error::other)?;
-    tokio::spawn(connection);
     let body = body.map_or_else(Bytes::new, |body| Bytes::from(body.to_string()));
-    let request = asking(access, node, target)
+    let request = authorized(access, target)
         .method(method)
-        .header("idempotency-key", name)
-        .body(Full::new(body))
-        .map_err(io::Error::other)?;
-    let response = sender.send_request(request).await.map_err(io::Error::other)?;
-    let (head, body) = response.into_parts();
-    let bytes = body.collect().await.map_err(io::Error::other)?.to_bytes();
+        .header("idempotency-key", name);
+    let (head, body) = exchange(access, node, request, body).await?.into_parts();
     let header = |name: &str| Some(head.headers.get(name)?.to_str().ok()?.to_owned());
     Ok(Answer {
         status: head.status,
-        body: serde_json::from_slice(&bytes).unwrap_or(Value::Null),
+        body: json(body).await?,
         served_by: header("x-ordeal-served-by"),
         leader: header("x-ordeal-leader"),
     })
 }
 
-/// The head of a request, with what it shows.
-fn asking(access: &Access, node: &str, target: &str) -> hyper::http::request::Builder {
-    let request = Request::builder().uri(target).header("host", address(node));
+/// The head of a request, with the bearer token if there is one.
+fn authorized(access: &Access, target: &str) -> Builder {
+    let request = Request::builder().uri(target);
     match access.authorization() {
         Some(token) => request.header("authorization", token),
         None => request,
@@ -413,12 +425,7 @@ impl Client {
         let status = response.status();
         let mut body = response.into_body();
         if !status.is_success() {
-            let bytes = body.collect().await.map_err(io::Error::other)?.to_bytes();
-            let told: Value = serde_json::from_slice(&bytes).unwrap_or(Value::Null);
-            let why = format!(
-                "{status}: {}",
-                told["message"].as_str().unwrap_or("it does not say why")
-            );
+            let why = describe_error(status, body).await?;
             return Err(match is_passing(status) {
                 true => Ended::Broke(io::Error::other(why)),
                 false => Ended::Done(anyhow::anyhow!("{node}: {why}")),

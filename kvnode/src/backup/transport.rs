@@ -9,9 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use http_body_util::BodyExt;
-use hyper::client::conn::http1;
 use hyper::header::{HOST, HeaderValue};
-use hyper_util::rt::TokioIo;
 use object_store::client::{
     ClientConfigKey, ClientOptions, HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest,
     HttpResponse, HttpResponseBody, HttpService,
@@ -19,6 +17,7 @@ use object_store::client::{
 use rustls::RootCertStore;
 use tokio_rustls::TlsConnector;
 
+use crate::client;
 use crate::env::{clock, net};
 use crate::secure::pem;
 use crate::secure::stream::Stream;
@@ -86,8 +85,8 @@ impl OneByOne {
         let stream = clock::timeout(CONNECT, self.open(&parts.uri))
             .await
             .map_err(|elapsed| HttpError::new(HttpErrorKind::Connect, elapsed))??;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
-        tokio::spawn(connection);
+        let connected = client::connect(stream).await;
+        let mut sender = connected.map_err(|error| HttpError::new(HttpErrorKind::Interrupted, error))?;
         // What was signed is the address as it stands in the whole; a server wants the
         // host in its header and the rest in the first line.
         if let Some(authority) = parts.uri.authority()

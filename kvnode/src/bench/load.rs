@@ -6,11 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty};
 use hyper::Request;
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
+use hyper::client::conn::http1::SendRequest;
 
 use super::grpc::Etcd;
+use crate::client;
 use crate::env::{clock, net};
+use crate::secure::stream::Stream;
 
 /// How many keys are used.
 const KEYS: usize = 1000;
@@ -131,10 +132,8 @@ pub(super) struct Http(SendRequest<Empty<Bytes>>);
 
 impl Http {
     pub(super) async fn open(address: &str) -> io::Result<Http> {
-        let stream = TokioIo::new(net::connect(address).await?);
-        let (sender, connection) = http1::handshake(stream).await.map_err(io::Error::other)?;
-        tokio::spawn(connection);
-        Ok(Http(sender))
+        let stream = Stream::Plain(net::connect(address).await?);
+        client::connect(stream).await.map(Http)
     }
 
     /// Asks, and waits for the whole answer.
