@@ -10,6 +10,7 @@ use kvnode::backup::store::StoreError;
 use kvnode::bench::{Amounts, Plan, bench};
 use kvnode::cli::{Action, Cli, LogFormat, NodeArgs, NodePlan, console, health, inspect};
 use kvnode::client::Client;
+use kvnode::config::duration::Seconds;
 use kvnode::env::out;
 use kvnode::run::End;
 
@@ -86,7 +87,6 @@ fn main() -> ExitCode {
             told(said.map(|()| true))
         }
         Some(Action::Bench {
-            seconds,
             connections,
             etcd,
             figure,
@@ -94,10 +94,15 @@ fn main() -> ExitCode {
             keys,
             overwrites,
             idle,
-            load_seconds,
+            ..
         }) => {
+            let turn = bench_duration(&matches, "seconds");
             let plan = Plan {
-                turn: Duration::from_secs(seconds.max(1)),
+                turn: if turn.is_zero() {
+                    Duration::from_secs(1)
+                } else {
+                    turn
+                },
                 connections,
                 etcd,
                 figures: figure,
@@ -106,7 +111,7 @@ fn main() -> ExitCode {
                     keys,
                     overwrites,
                     idle,
-                    load: Duration::from_secs(load_seconds),
+                    load: bench_duration(&matches, "load_seconds"),
                 },
             };
             let mut tell = |line: &str| out::more(line);
@@ -134,6 +139,13 @@ fn main() -> ExitCode {
             Err(mistakes) => failed(INPUT, &mistakes),
         },
     }
+}
+
+/// The exact value of one of `bench`'s duration flags; `Action::Bench` holds whole seconds only.
+fn bench_duration(matches: &clap::ArgMatches, flag: &str) -> Duration {
+    let text = || matches.subcommand()?.1.get_raw(flag)?.next()?.to_str();
+    let parsed = text().and_then(|text| text.parse::<Seconds>().ok());
+    parsed.expect("clap has validated the flag or its default").0
 }
 
 /// Says what the settings are, or all that is wrong with them and the files they name.
@@ -240,6 +252,13 @@ fn one_line(error: &clap::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn bench_durations_keep_their_fractions() {
+        let matches = command().get_matches_from(["kvnode", "bench", "--seconds", "1.5s"]);
+        assert_eq!(bench_duration(&matches, "seconds"), Duration::from_millis(1500));
+        assert_eq!(bench_duration(&matches, "load_seconds"), Duration::from_secs(600));
+    }
 
     #[test]
     fn a_wrong_command_line_is_told_in_one_line() {

@@ -13,6 +13,7 @@ use super::restore::{self, Owner};
 use super::store::{Store, StoreOptions};
 use super::{Manifest, salvage, take};
 use crate::config::cluster::{ClusterSpec, NodeId, PlaceArgs};
+use crate::config::duration::Seconds;
 use crate::config::settings::Settings;
 use crate::env::out;
 use crate::env::worker::aside;
@@ -55,9 +56,9 @@ pub struct ScheduleArgs {
     /// leader makes them.
     #[arg(long, env = "KVNODE_BACKUP_TO", value_name = "URL")]
     backup_to: Option<String>,
-    /// Make one whenever the newest is so old [default: 3600].
-    #[arg(long, env = "KVNODE_BACKUP_EVERY_S", value_name = "SECONDS")]
-    backup_every_s: Option<u64>,
+    /// Interval between backups, such as 3600 (seconds), 30m or 1h30m [default: 3600].
+    #[arg(long, env = "KVNODE_BACKUP_EVERY_S", value_name = "DURATION")]
+    backup_every_s: Option<Seconds>,
     /// Keep so many of this cluster's [default: 24].
     #[arg(long, env = "KVNODE_BACKUP_KEEP", value_name = "N")]
     backup_keep: Option<usize>,
@@ -72,7 +73,8 @@ impl ScheduleArgs {
     /// What these flags, or the layers below them, ask for; none without a place.
     pub fn schedule(self, settings: &mut Settings<'_>) -> Option<Schedule> {
         let url = settings.take("backup_to", self.backup_to, None);
-        let (every, keep) = (url.as_ref().map(|_| 3600), url.as_ref().map(|_| 24));
+        let hourly = Seconds(Duration::from_secs(3600));
+        let (every, keep) = (url.as_ref().map(|_| hourly), url.as_ref().map(|_| 24));
         let every = settings.take("backup_every_s", self.backup_every_s, every);
         let keep = settings.take("backup_keep", self.backup_keep, keep);
         let node = settings.take("backup_node", self.backup_node, None);
@@ -99,7 +101,7 @@ impl ScheduleArgs {
         };
         Some(Schedule {
             store: store.options(url),
-            every: Duration::from_secs(every.unwrap_or(0)),
+            every: every.unwrap_or(hourly).0,
             keep: keep.unwrap_or(0),
             node,
         })

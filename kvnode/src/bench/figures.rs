@@ -257,7 +257,7 @@ async fn steady(load: Duration, folder: &Path) -> anyhow::Result<String> {
     let elections = servers.term().await? - before;
     Ok(format!(
         "{} s of full load ({LOADED} connections, {:.0} sets a second, p99 {:.1} ms, {} errors): {elections} elections",
-        load.as_secs(),
+        load.as_secs_f64(),
         turn.count as f64 / turn.took.as_secs_f64(),
         turn.p99.as_secs_f64() * 1e3,
         turn.errors
@@ -279,7 +279,7 @@ async fn half_load(load: Duration, folder: &Path) -> anyhow::Result<String> {
     Ok(format!(
         "{rate:.0} sets a second for {} s, half of the most ({failed} failed): acknowledged {}; applied by both \
          followers after {}",
-        load.as_secs(),
+        load.as_secs_f64(),
         tail(took),
         tail(lags)
     ))
@@ -363,7 +363,7 @@ async fn availability(load: Duration, folder: &Path) -> anyhow::Result<String> {
         "a follower still for 5 s of every 10, {} s: served in {:.3}% of {windows} windows of 100 ms ({} missed, in \
          {of_the_disk} of them the disk took nothing for half a window: without these {:.3}%), longest gap {:.0} ms, {} \
          elections",
-        load.as_secs(),
+        load.as_secs_f64(),
         share(missed.len()),
         missed.len(),
         share(missed.len() - of_the_disk),

@@ -21,6 +21,7 @@ use crate::bench::Figure;
 use crate::cli::console::{Line, encoded};
 use crate::config::Config;
 use crate::config::cluster::{ClusterSpec, NodeId, PlaceArgs};
+use crate::config::duration::Seconds;
 use crate::config::settings::Settings;
 use crate::secure::access::{AccessArgs, NodesArgs};
 use crate::secure::keyring::SecureFiles;
@@ -84,8 +85,8 @@ pub enum Action {
   kvnode bench --figure half-load --load-seconds 20   # latency and followers' lag
   kvnode bench --figure failover,start --rounds 10")]
     Bench {
-        /// Seconds that each turn lasts.
-        #[arg(long, default_value_t = 5)]
+        /// Length of each throughput measurement, such as 5 (seconds), 500ms or 1m30s.
+        #[arg(long, default_value_t = 5, value_name = "DURATION", value_parser = whole_seconds)]
         seconds: u64,
         /// Numbers of connections.
         #[arg(long, default_value = "1,16,64,256", value_delimiter = ',')]
@@ -108,8 +109,8 @@ pub enum Action {
         /// Idle connections.
         #[arg(long, default_value_t = 10_000)]
         idle: usize,
-        /// Seconds of load while elections and windows are counted.
-        #[arg(long, default_value_t = 600)]
+        /// Length of the load for steady, half-load and availability, such as 600 (seconds) or 10m.
+        #[arg(long, default_value_t = 600, value_name = "DURATION", value_parser = whole_seconds)]
         load_seconds: u64,
     },
     /// Store the state of a running cluster, or list or check what is stored.
@@ -129,6 +130,11 @@ pub enum Action {
     /// List the bugs planted in this build, one name a line.
     #[cfg(feature = "planted-bugs")]
     Bugs,
+}
+
+/// A duration rounded up to fit the released `u64` fields of `Action::Bench`. `main` reads the exact value.
+fn whole_seconds(text: &str) -> Result<u64, String> {
+    text.parse().map(Seconds::ceil)
 }
 
 /// Changes to a cluster.

@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod cluster;
+pub mod duration;
 pub(crate) mod settings;
 
 use std::path::PathBuf;

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
 use crate::config::backup::Schedule;
+use crate::config::duration::Seconds;
 use crate::env::clock::utc;
 
 /// How many states may be sent or stored at once: each holds what it froze.
@@ -63,7 +64,7 @@ impl Backups {
         let last = self.last.lock().clone();
         json!({
             "to": schedule.store.url,
-            "every_s": schedule.every.as_secs(),
+            "every_s": Seconds(schedule.every).ceil(),
             "made": self.made.load(Ordering::Relaxed),
             "failed": self.failed.load(Ordering::Relaxed),
             "last": last.backup.map(|made| json!({ "id": made.id, "index": made.index, "taken": made.taken })),

@@ -457,3 +457,45 @@ fn settings_of_backups_are_checked() {
         "{told}"
     );
 }
+
+#[test]
+fn the_backup_interval_takes_units_from_flag_variable_and_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("kvnode.toml");
+    let common = [
+        "--check-config",
+        "--node",
+        "n1",
+        "--cluster",
+        "n1=127.0.0.1:1:2",
+        "--data-dir",
+        "x",
+    ];
+    let check = |more: &[&str], variables: &[(&str, &str)]| {
+        kvnode(
+            &[&common[..], &["--backup-to", "file:///tmp"], more].concat(),
+            variables,
+        )
+    };
+    let in_file = |value: &str| {
+        fs::write_durably(&file, format!("backup_every_s = {value}\n").as_bytes()).unwrap();
+        check(&["--config", file.to_str().unwrap()], &[])
+    };
+    for (output, want) in [
+        (check(&["--backup-every-s", "1m30s"], &[]), "90"),
+        (check(&[], &[("KVNODE_BACKUP_EVERY_S", "500ms")]), "\"500ms\""),
+        (in_file("30"), "30"),
+        (in_file("\"2m\""), "120"),
+    ] {
+        let printed = succeeded(&output);
+        assert!(
+            printed.contains(&format!("backup_every_s = {want} ")),
+            "{printed}"
+        );
+    }
+    let error = failed(&in_file("\"soon\""), 254);
+    assert!(
+        error.contains("kvnode.toml:1: backup_every_s: 'soon' is not a duration"),
+        "{error}"
+    );
+}
