@@ -1,5 +1,4 @@
-//! A client for people and scripts: tries all nodes, follows the leader, and sends a write
-//! again only under its own name, so that it is executed once.
+//! The HTTP client: tries all nodes, follows the leader, and retries writes under one idempotency key.
 
 use std::io;
 use std::time::Duration;
@@ -64,7 +63,7 @@ impl Answer {
         if doubtful && says_nothing && self.body["outcome"] == "not_applied" {
             let message = self.body["message"].as_str().unwrap_or_default();
             self.body["message"] = Value::from(format!(
-                "{message}; an earlier try, sent with Idempotency-Key {name}, may have been carried out"
+                "{message}; an earlier attempt with Idempotency-Key {name} may have been applied"
             ));
             self.body["outcome"] = Value::from("unknown");
         }
@@ -486,7 +485,7 @@ fn take(
         .or_else(|| field(": at "));
     if field("event: ") == Some("gap") {
         anyhow::bail!(
-            "changes after index {} are no longer kept: read the keys, and watch from there",
+            "changes after index {} were compacted: read the keys again, and watch from that read's index",
             after.unwrap_or("0")
         );
     }

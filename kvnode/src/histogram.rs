@@ -1,4 +1,4 @@
-//! Latencies, counted in buckets as Prometheus wants them.
+//! A latency histogram in Prometheus' format.
 
 use std::fmt::Write;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! `kvnode`: runs a node, or asks one something.
+//! The `kvnode` program: runs a node or one of the subcommands.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -26,7 +26,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The command line, with the subcommand that the library's `Action` does not have.
 fn command() -> clap::Command {
-    let shell = clap::arg!(<SHELL> "Which shell").value_parser(clap::value_parser!(Shell));
+    let shell =
+        clap::arg!(<SHELL> "The shell to generate completions for").value_parser(clap::value_parser!(Shell));
     let completion = clap::Command::new("completion").about("Print a completion script for a shell");
     Cli::command().subcommand(completion.arg(shell))
 }
@@ -119,7 +120,7 @@ fn main() -> ExitCode {
             told(runtime.block_on(async {
                 tokio::select! {
                     measured = bench(&plan, &mut tell) => measured.map(|_| true),
-                    signal = kvnode::run::terminated() => Err(anyhow::anyhow!("ended by {signal}")),
+                    signal = kvnode::run::terminated() => Err(anyhow::anyhow!("interrupted by {signal}")),
                 }
             }))
         }

@@ -1,4 +1,4 @@
-//! Runs a node from start to end.
+//! Starts a node and its background tasks, and shuts it down.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -125,9 +125,9 @@ pub async fn run<S: Service>(
             if node.is_leader() {
                 let handed = clock::timeout(HAND_OVER, membership::carry_out(&node, Admin::Transfer { to: None }));
                 match handed.await {
-                    Ok(Ok(())) => info!("handed leadership over"),
-                    Ok(Err(error)) => info!(%error, "could not hand leadership over"),
-                    Err(error) => info!(%error, "could not hand leadership over"),
+                    Ok(Ok(())) => info!("transferred leadership"),
+                    Ok(Err(error)) => info!(%error, "could not transfer leadership"),
+                    Err(error) => info!(%error, "could not transfer leadership"),
                 }
             }
             end_work(&node).await;
@@ -151,7 +151,7 @@ async fn opened(
         match DataDir::open(config, disk.clone(), keeping.clone()) {
             Err(error) if error.is_full_disk() => {
                 if !std::mem::replace(&mut told, true) {
-                    warn!(%error, "the disk is full: waiting for room to start");
+                    warn!(%error, "the disk is full: waiting for free space before starting");
                 }
                 clock::sleep(DISK_CHECK).await;
             }
@@ -171,7 +171,7 @@ async fn end_work(node: &Arc<Node>) {
     {
         warn!(
             under_way = node.work().under_way(),
-            "stopping although work is under way"
+            "stopping with requests still in flight"
         );
     }
 }
@@ -210,7 +210,7 @@ fn raise_limit(connections: usize) {
         warn!(
             max_connections = connections,
             open_files = hard,
-            "the system allows fewer open files than there may be connections: raise it (ulimit -n, LimitNOFILE=)"
+            "the open-file limit is too low for max_connections: raise it (ulimit -n, LimitNOFILE=)"
         );
     }
 }
@@ -247,10 +247,10 @@ async fn consensus_stopped(node: Arc<Node>) -> anyhow::Error {
     let mut metrics = node.raft().metrics();
     loop {
         if let Err(fatal) = &metrics.borrow_watched().running_state {
-            return anyhow!("this node stops: {fatal}");
+            return anyhow!("stopping after a fatal Raft error: {fatal}");
         }
         if metrics.changed().await.is_err() {
-            return anyhow!("this node stops: consensus has ended");
+            return anyhow!("stopping because Raft has shut down");
         }
     }
 }
@@ -273,7 +273,7 @@ async fn watch_the_disk(node: Arc<Node>) {
             let _ = clock::timeout(DISK_CHECK, node.ask(&leader, Request::Room(room))).await;
         }
         match room {
-            Room::Plenty if before != room => info!("there is room on the disk again"),
+            Room::Plenty if before != room => info!("the disk has free space again"),
             Room::Little | Room::None if before == Room::Plenty => {
                 warn!(
                     next_snapshot = next,
@@ -299,10 +299,10 @@ async fn leave_a_hanging_disk(node: Arc<Node>) {
         } else if taken.1.elapsed() >= HANGING {
             warn!(
                 behind,
-                "the disk has taken nothing for {HANGING:?}: another node is asked to lead"
+                "the disk has completed no write for {HANGING:?}: transferring leadership"
             );
             if let Err(error) = membership::carry_out(&node, Admin::Transfer { to: None }).await {
-                warn!(%error, "no other node leads yet");
+                warn!(%error, "could not transfer leadership");
             }
             taken.1 = clock::now();
         }

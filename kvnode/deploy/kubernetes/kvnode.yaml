@@ -1,5 +1,5 @@
 # Three kvnodes as a StatefulSet. Needs a Secret `kvnode-tls` with tls.crt, tls.key and
-# ca.crt (cert-manager makes such; names: localhost and
+# ca.crt (cert-manager can issue it; names: localhost and
 # *.kvnode-peers.default.svc.cluster.local, usages: server auth and client auth) and a
 # Secret `kvnode-tokens` with the key `tokens`. See docs/operations.md.
 apiVersion: v1
@@ -27,7 +27,7 @@ spec:
     - { name: http, port: 8000, targetPort: http }
     - { name: raft, port: 9000, targetPort: raft }
 ---
-# One node may be away at a time, whoever drains machines.
+# Draining machines may take down only one node at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -46,7 +46,7 @@ metadata:
 spec:
   serviceName: kvnode-peers
   replicas: 3
-  # All at once: the cluster makes itself when all three have answered once, and no node waits
+  # All at once: the cluster bootstraps when all three have responded, and no node waits
   # for another to be ready.
   podManagementPolicy: Parallel
   selector:
@@ -59,7 +59,7 @@ spec:
         prometheus.io/port: "8000"
         prometheus.io/scheme: https
     spec:
-      # Time to hand leadership over and to end what is under way.
+      # Time to transfer leadership and finish requests in flight.
       terminationGracePeriodSeconds: 20
       automountServiceAccountToken: false
       securityContext:
@@ -100,7 +100,7 @@ spec:
           ports:
             - { name: http, containerPort: 8000 }
             - { name: raft, containerPort: 9000 }
-          # Open without a token: they tell nothing about the data.
+          # Open without a token: they reveal nothing about the data.
           readinessProbe:
             httpGet: { path: /ready, port: http, scheme: HTTPS }
             periodSeconds: 2

@@ -1,4 +1,4 @@
-//! Numbers for Prometheus.
+//! Prometheus metrics.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use crate::node::request_stats::ROUTES;
 pub fn text(node: &Arc<Node>) -> String {
     let mut out = String::new();
     gauges(node, &mut out);
-    let _ = writeln!(
-        out,
-        "# HELP kvnode_request_seconds How long answers took, by route."
-    );
+    let _ = writeln!(out, "# HELP kvnode_request_seconds Request latency, by route.");
     let _ = writeln!(out, "# TYPE kvnode_request_seconds histogram");
     for (route, latencies) in ROUTES.iter().zip(&node.requests().latencies) {
         latencies.write(&mut out, "kvnode_request_seconds", &format!("route=\"{route}\""));
     }
-    let _ = writeln!(out, "# HELP kvnode_requests_total Answers, by route and status.");
+    let _ = writeln!(
+        out,
+        "# HELP kvnode_requests_total Requests, by route and response status."
+    );
     let _ = writeln!(out, "# TYPE kvnode_requests_total counter");
     for ((route, status), count) in node.requests().answers.lock().iter() {
         let route = ROUTES[*route];
@@ -33,14 +33,14 @@ pub fn text(node: &Arc<Node>) -> String {
     }
     let _ = writeln!(
         out,
-        "# HELP kvnode_connections_refused_total Connections for which there was no room.\n\
+        "# HELP kvnode_connections_refused_total Client connections refused because of max_connections.\n\
          # TYPE kvnode_connections_refused_total counter\n\
          kvnode_connections_refused_total {}",
         node.requests().refused.load(Ordering::Relaxed)
     );
     let _ = writeln!(
         out,
-        "# HELP kvnode_log_commit_seconds How long a batch took to be on disk, fsync included."
+        "# HELP kvnode_log_commit_seconds Time to write and fsync one batch of the log."
     );
     let _ = writeln!(out, "# TYPE kvnode_log_commit_seconds histogram");
     node.log()
@@ -54,7 +54,7 @@ pub fn text(node: &Arc<Node>) -> String {
     }
     let _ = writeln!(
         out,
-        "# HELP kvnode_member_silence_seconds How long a member has not answered this leader."
+        "# HELP kvnode_member_silence_seconds Time since each member last responded to this leader."
     );
     let _ = writeln!(out, "# TYPE kvnode_member_silence_seconds gauge");
     for (id, silence) in membership::silence(node) {
@@ -88,12 +88,12 @@ fn gauges(node: &Arc<Node>, out: &mut String) {
     };
     gauge(
         "is_leader",
-        "1 when this node leads.",
+        "1 if this node is the leader.",
         u64::from(metrics.state == ServerState::Leader),
     );
     gauge(
         "has_leader",
-        "1 when this node knows a leader.",
+        "1 if this node knows a leader.",
         u64::from(metrics.current_leader.is_some()),
     );
     gauge(
@@ -126,33 +126,34 @@ fn gauges(node: &Arc<Node>, out: &mut String) {
     );
     gauge(
         "disk_full",
-        "1 while writes are refused for want of room.",
+        "1 while writes are refused because the disk is full or nearly full.",
         u64::from(node.log().is_short_of_room()),
     );
     gauge(
         "work_under_way",
-        "Clients' connections, and requests that other nodes forwarded here.",
+        "Open client connections, plus forwarded requests in flight.",
         node.work().under_way() as u64,
     );
     gauge(
         "bodies_bytes",
-        "Bytes of requests' bodies that are held; beyond 64 MiB long ones are refused.",
+        "Bytes of request bodies in memory; above 64 MiB, large requests are refused.",
         node.intake().held() as u64,
     );
     gauge("keys", "Number of keys.", keys as u64);
     gauge(
         "state_bytes",
-        "Bytes of all keys and values, and 256 for each key: what max_data_bytes bounds.",
+        "Bytes of all keys and values, plus 256 per key; limited by max_data_bytes.",
         bytes,
     );
     gauge(
         "remembered_answers",
-        "Answers kept for repetitions of named requests.",
+        "Responses stored for retries with an Idempotency-Key.",
         answers as u64,
     );
     gauge(
         "departed_clients",
-        "About how many clients were forgotten whole; from four million on, new names are mistaken for theirs.",
+        "Estimated number of expired Idempotency-Key client names; from about four million, some new names are \
+         wrongly rejected as expired.",
         departed,
     );
 }

@@ -1,4 +1,4 @@
-//! Answers other nodes.
+//! The RPC server, which handles requests from other nodes.
 
 use std::collections::VecDeque;
 use std::io;
@@ -55,7 +55,7 @@ pub async fn serve<S: Service>(service: Arc<S>, listener: net::TcpListener) {
                 strangers.push_back(known);
                 tokio::spawn(async move {
                     if let Err(error) = connection(service, stream, stranger, &room).await {
-                        debug!(%from, %error, "a peer's connection ended");
+                        debug!(%from, %error, "a peer connection closed");
                     }
                 });
             }
@@ -76,12 +76,13 @@ async fn connection<S: Service>(
 ) -> io::Result<()> {
     net::set_up(&stream)?;
     let greeted = async {
-        let stream = match service.node().keyring().peer_acceptor() {
-            None => Stream::Plain(stream),
-            Some(tls) => Stream::Accepted(Box::new(tls.accept(stream).await.inspect_err(
-                |error| warn!(%error, "refused a connection that did not prove to be a peer's"),
-            )?)),
-        };
+        let stream =
+            match service.node().keyring().peer_acceptor() {
+                None => Stream::Plain(stream),
+                Some(tls) => Stream::Accepted(Box::new(tls.accept(stream).await.inspect_err(
+                    |error| warn!(%error, "refused a peer connection: TLS handshake failed"),
+                )?)),
+            };
         let mut stream = BufReader::with_capacity(64 << 10, stream);
         let hello: Option<Hello> = frame::read_within(&mut stream, frame::MAX_GREETING_BYTES).await?;
         io::Result::Ok((stream, hello.ok_or(io::ErrorKind::UnexpectedEof)?))
@@ -91,12 +92,12 @@ async fn connection<S: Service>(
             greeted.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??
         }
         () = stranger.closed() => {
-            return Err(io::Error::other("too many came after it before it had introduced itself"));
+            return Err(io::Error::other("too many connections are waiting for their handshake"));
         }
     };
     let _place = room
         .try_acquire()
-        .map_err(|_| io::Error::other("no room for another connection of peers"))?;
+        .map_err(|_| io::Error::other("too many peer connections"))?;
     drop(stranger);
     let welcome = welcome(service.node(), &hello);
     let mut bytes = Vec::new();
@@ -142,29 +143,34 @@ fn welcome(node: &Node, hello: &Hello) -> Welcome {
     let refuse = |why: String| Welcome::Refused(why);
     // It becomes part of a file's name, so it must be one that a node can have.
     if hello.from.as_str().parse::<NodeId>().is_err() {
-        return refuse("it has no node's name".to_owned());
+        return refuse("the caller's node name is invalid".to_owned());
     }
     if hello.protocol != PROTOCOL {
         return refuse(format!(
-            "it speaks protocol {}, this node {PROTOCOL}",
+            "the caller uses protocol {}, but the receiver uses {PROTOCOL}",
             hello.protocol
         ));
     }
     if hello.cluster != node.config().cluster_id {
         return refuse(format!(
-            "it is of cluster '{}', this node of '{}'",
+            "the caller is in cluster '{}', but the receiver is in '{}'",
             hello.cluster,
             node.config().cluster_id
         ));
     }
     if hello.to != *node.id() {
-        return refuse(format!("it wants {}, this is {}", hello.to, node.id()));
+        return refuse(format!(
+            "the caller expected node {}, but reached {}",
+            hello.to,
+            node.id()
+        ));
     }
     match hello.to_incarnation {
         Some(expected) if expected != node.incarnation() => {
             error!(
                 from = %hello.from,
-                "the cluster remembers this node with another data directory: it lost what it had promised"
+                "the cluster knows this node with a different data directory, so it has lost its votes and log: \
+                 remove it from the cluster and add it again"
             );
             refuse(format!("{} lost its data directory", node.id()))
         }
@@ -241,10 +247,10 @@ impl<S: Service> Session<S> {
                     if let Some(tag) = tag {
                         match &answer {
                             Ok(applied) => {
-                                debug!(request_id = %tag, %from, index = applied.index, "applied for a peer");
+                                debug!(request_id = %tag, %from, index = applied.index, "forwarded request applied");
                             }
                             Err(refusal) => {
-                                debug!(request_id = %tag, %from, %refusal, "not applied for a peer");
+                                debug!(request_id = %tag, %from, %refusal, "forwarded request failed");
                             }
                         }
                     }
@@ -263,7 +269,7 @@ impl<S: Service> Session<S> {
                 let (working, from) = (service.node().work().begin(), self.from.clone());
                 tokio::spawn(async move {
                     let request_id = tag.as_deref().unwrap_or_default();
-                    info!(request_id, %from, ?admin, "an operator's request");
+                    info!(request_id, %from, ?admin, "forwarded admin request");
                     let reply = Reply::Admin(membership::carry_out(service.node(), admin).await);
                     let _ = replies.send((number, reply, Some(working))).await;
                 });
@@ -291,7 +297,7 @@ impl<S: Service> Session<S> {
                 };
                 // What openraft has taken stays with it until the disk has, whoever gives up waiting. So the call keeps its
                 // place, and the leader, who asks again and again, finds none.
-                let late = || "the disk does not keep up".to_owned();
+                let late = || "the follower's disk is too slow".to_owned();
                 let calls = self.service.node().calls(request.entries.is_empty());
                 let place = calls.try_acquire_owned().map_err(|_| late())?;
                 let service = self.service.clone();
@@ -346,7 +352,10 @@ impl<S: Service> Session<S> {
                 Ok(Reply::More)
             }
             Request::SnapshotBytes(bytes) => {
-                let incoming = self.incoming.as_mut().ok_or("no snapshot has begun")?;
+                let incoming = self
+                    .incoming
+                    .as_mut()
+                    .ok_or("no snapshot transfer is in progress")?;
                 incoming.check.push(&bytes).map_err(text)?;
                 let file = incoming.file.clone();
                 incoming.unsynced += bytes.len() as u64;
@@ -369,7 +378,10 @@ impl<S: Service> Session<S> {
                     file,
                     check,
                     ..
-                } = self.incoming.take().ok_or("no snapshot has begun")?;
+                } = self
+                    .incoming
+                    .take()
+                    .ok_or("no snapshot transfer is in progress")?;
                 if let Err(error) = check.finish() {
                     let _ = fs::remove(&path);
                     return Err(format!("the snapshot is damaged: {error}"));

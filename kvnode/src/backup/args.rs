@@ -1,4 +1,4 @@
-//! `kvnode backup` and `kvnode restore`, and the settings of a node that makes backups.
+//! The `backup` and `restore` commands, and the flags for periodic backups.
 
 use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -19,20 +19,20 @@ use crate::env::out;
 use crate::env::worker::aside;
 use crate::secure::access::NodesArgs;
 
-/// How a place for backups is spoken to. Credentials are AWS_ACCESS_KEY_ID,
-/// AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN and AWS_REGION, from the environment alone.
+/// S3 options. Credentials come only from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN and
+/// AWS_REGION.
 #[derive(Debug, Clone, Default, Args)]
 pub struct StoreArgs {
-    /// Keep backups at this S3-compatible service, https://HOST:PORT [default: Amazon's].
+    /// S3-compatible endpoint for backups, https://HOST:PORT [default: Amazon S3].
     #[arg(long, env = "KVNODE_BACKUP_ENDPOINT", value_name = "URL")]
     backup_endpoint: Option<String>,
-    /// Speak to it in plain: whoever listens can read the backups.
+    /// Allow an http:// S3 endpoint. Backups then cross the network unencrypted.
     #[arg(long, env = "KVNODE_BACKUP_ALLOW_HTTP", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     backup_allow_http: Option<bool>,
-    /// Its buckets are in the host's name (BUCKET.HOST) rather than in the path.
+    /// Use virtual-hosted S3 addresses (BUCKET.HOST) instead of path-style ones.
     #[arg(long, env = "KVNODE_BACKUP_VIRTUAL_HOSTED", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     backup_virtual_hosted: Option<bool>,
-    /// Believe this service if these authorities vouch for it (PEM) [default: the system's].
+    /// CA certificates that verify the S3 endpoint (PEM) [default: the system's].
     #[arg(long, env = "KVNODE_BACKUP_CA", value_name = "FILE")]
     backup_ca: Option<PathBuf>,
 }
@@ -49,20 +49,19 @@ impl StoreArgs {
     }
 }
 
-/// A node's flags about backups that the cluster makes of itself.
+/// Flags for periodic backups.
 #[derive(Debug, Args)]
 pub struct ScheduleArgs {
-    /// Keep backups here: file:///FOLDER or s3://BUCKET/PREFIX. Give it to all nodes; the
-    /// leader makes them.
+    /// Write periodic backups to file:///FOLDER or s3://BUCKET/PREFIX. Set it on every node; the leader takes them.
     #[arg(long, env = "KVNODE_BACKUP_TO", value_name = "URL")]
     backup_to: Option<String>,
     /// Interval between backups, such as 3600 (seconds), 30m or 1h30m [default: 3600].
     #[arg(long, env = "KVNODE_BACKUP_EVERY_S", value_name = "DURATION")]
     backup_every_s: Option<Seconds>,
-    /// Keep so many of this cluster's [default: 24].
+    /// Number of this cluster's backups to keep [default: 24].
     #[arg(long, env = "KVNODE_BACKUP_KEEP", value_name = "N")]
     backup_keep: Option<usize>,
-    /// Have this node make them, rather than whoever leads.
+    /// Take backups on this node instead of the leader.
     #[arg(long, env = "KVNODE_BACKUP_NODE", value_name = "NAME")]
     backup_node: Option<String>,
     #[command(flatten)]
@@ -116,20 +115,20 @@ impl ScheduleArgs {
   AWS_ACCESS_KEY_ID=... AWS_SECRET_ACCESS_KEY=... AWS_REGION=eu-central-1 \\
     kvnode backup --to s3://bucket/kvnode --urls https://n1:8000,https://n2:8000 --cacert ca.pem --token ...
   kvnode backup --to s3://bucket/kvnode --backup-endpoint https://minio:9000
-  kvnode backup --from-dir /var/lib/kvnode --to file:///var/backups/kvnode     the node stopped
+  kvnode backup --from-dir /var/lib/kvnode --to file:///var/backups/kvnode   # stop the node first
   kvnode backup list s3://bucket/kvnode
   kvnode backup verify s3://bucket/kvnode")]
 pub struct BackupArgs {
     #[command(subcommand)]
     other: Option<BackupCommand>,
-    /// Where to: file:///FOLDER or s3://BUCKET/PREFIX.
+    /// Destination: file:///FOLDER or s3://BUCKET/PREFIX.
     #[arg(long, value_name = "URL", required = true)]
     to: Option<String>,
-    /// Ask no node, but read the directory of one that is stopped: when most nodes are lost for good,
-    /// and the others serve nobody.
+    /// Read a stopped node's data directory instead of a running cluster. Use it after a quorum is
+    /// permanently lost.
     #[arg(long, value_name = "DIR")]
     from_dir: Option<PathBuf>,
-    /// Whom it asks: any node has a state as fresh as a linearizable read.
+    /// Nodes to contact. Any node serves a state as fresh as a linearizable read.
     #[command(flatten)]
     nodes: NodesArgs,
     #[command(flatten)]
@@ -141,14 +140,14 @@ pub struct BackupArgs {
 enum BackupCommand {
     /// List the backups, oldest first.
     List {
-        /// Where they are.
+        /// Backup location: file:///FOLDER or s3://BUCKET/PREFIX.
         url: String,
         #[command(flatten)]
         store: StoreArgs,
     },
-    /// Fetch a backup and check all of it, as a restore would.
+    /// Download a backup and verify its checksums, as a restore would.
     Verify {
-        /// Where it is: URL/NAME, or URL for the newest.
+        /// The backup to verify: URL/NAME, or URL for the newest.
         url: String,
         #[command(flatten)]
         store: StoreArgs,
@@ -163,16 +162,16 @@ enum BackupCommand {
   kvnode restore --from file:///var/backups/kvnode/20261121T144000123Z-0123abcd --node n1 \\
     --data-dir d1 --cluster n1=127.0.0.1:8000:9000 --cluster-id rehearsal
 
-The directory is that of a new cluster with one member. Start it, then the other nodes
-with empty directories, and add them one after the other: the commands are printed.")]
+The restored directory belongs to a new cluster with one member. Start that node, then start the
+other nodes with empty directories and add them one at a time. `restore` prints these commands.")]
 pub struct RestoreArgs {
-    /// Which backup: URL/NAME, or URL for the newest.
+    /// The backup to restore: URL/NAME, or URL for the newest.
     #[arg(long, value_name = "URL")]
     from: String,
     /// For which node, of which cluster, into which directory: empty, or not there yet.
     #[command(flatten)]
     place: PlaceArgs,
-    /// The new cluster's name [default: the old one's with a random number].
+    /// The new cluster's name [default: the old name with a random suffix].
     #[arg(long, value_name = "NAME")]
     cluster_id: Option<String>,
     #[command(flatten)]
@@ -190,22 +189,22 @@ pub async fn backup(args: BackupArgs) -> anyhow::Result<bool> {
             let (url, id) = split(&url);
             let store = Store::open(&store.options(url.to_owned()))?;
             let manifest = restore::find(&store, id).await?;
-            let mut progress = Progress::new("fetched");
+            let mut progress = Progress::new("downloaded");
             restore::fetch(&store, &manifest, &mut |bytes| progress.tell(bytes)).await?;
             drop(progress);
             let place = store.shown(&manifest.id);
-            out::line(format_args!("{place}: whole, {}", about(&manifest)))?;
+            out::line(format_args!("{place}: verified, {}", about(&manifest)))?;
             Ok(true)
         }
         None => {
-            let options = args.store.options(args.to.context("give --to")?);
+            let options = args.store.options(args.to.context("--to is required")?);
             options.make_folder()?;
             let store = Store::open(&options)?;
             if let Some(directory) = args.from_dir {
                 return salvage(directory, store).await;
             }
             let mut client = args.nodes.client()?;
-            let (mut fetched, mut stored) = (Progress::new("fetched"), Progress::new("stored"));
+            let (mut fetched, mut stored) = (Progress::new("downloaded"), Progress::new("uploaded"));
             let (fetching, storing) = (&mut |bytes| fetched.tell(bytes), &mut |bytes| stored.tell(bytes));
             let made = take::from_node(&mut client, store.clone(), fetching, storing).await;
             drop((fetched, stored));
@@ -229,13 +228,12 @@ async fn salvage(directory: PathBuf, store: Store) -> anyhow::Result<bool> {
     out::line(format_args!("{}: {}", store.shown(&made.id), about(&made)))?;
     if uncertain > 0 {
         out::complain(format_args!(
-            "its last {uncertain} entries were not known here to be committed: they are in it, and nobody need have been \
-             told that they were done"
+            "The backup includes {uncertain} log entries that may be uncommitted and were perhaps never acknowledged."
         ));
     }
     out::complain(
-        "what only other nodes had is not in it: where several directories are left, take the one whose log ends last \
-         (kvnode inspect DIR)",
+        "Writes that reached only other nodes are not in this backup. If several data directories survive, use the \
+         one with the most recent log (see `kvnode inspect DIR`).",
     );
     Ok(true)
 }
@@ -248,7 +246,7 @@ async fn list(store: &Store) -> anyhow::Result<bool> {
     for id in &listing.unfinished {
         let place = store.shown(id);
         out::complain(format_args!(
-            "{place}: without a manifest, so under way or broken off; no backup"
+            "{place}: no manifest; the upload is in progress or was interrupted"
         ));
     }
     for damaged in &listing.damaged {
@@ -272,7 +270,7 @@ pub async fn restore(args: RestoreArgs) -> anyhow::Result<bool> {
     let (url, id) = split(&args.from);
     let store = Store::open(&args.store.options(url.to_owned()))?;
     let manifest = restore::find(&store, id).await?;
-    let mut progress = Progress::new("fetched");
+    let mut progress = Progress::new("downloaded");
     let (meta, state) = restore::fetch(&store, &manifest, &mut |bytes| progress.tell(bytes)).await?;
     drop(progress);
     let owner = Owner {
@@ -319,7 +317,7 @@ fn about(manifest: &Manifest) -> String {
 fn next_steps(node: &NodeId, data_dir: &Path, cluster: &ClusterSpec, name: &str) -> Vec<String> {
     let spec = spec(cluster);
     let mut steps = vec![format!(
-        "start it: kvnode --node {node} --cluster-id {name} --data-dir {} --cluster {spec}",
+        "start {node}: kvnode --node {node} --cluster-id {name} --data-dir {} --cluster {spec}",
         data_dir.display()
     )];
     let first = cluster
@@ -330,18 +328,19 @@ fn next_steps(node: &NodeId, data_dir: &Path, cluster: &ClusterSpec, name: &str)
     for (id, peer) in cluster.members().iter().filter(|(id, _)| *id != node) {
         voters += 1;
         steps.push(format!(
-            "start {id}, its directory empty: kvnode --join --node {id} --cluster-id {name} --data-dir DIR --cluster {spec}"
+            "start {id} with an empty directory: kvnode --join --node {id} --cluster-id {name} --data-dir DIR \
+             --cluster {spec}"
         ));
         steps.push(format!(
-            "add it: kvnode admin --urls http://{first} add {id} {} {}",
+            "add {id}: kvnode admin --urls http://{first} add {id} {} {}",
             peer.http, peer.raft
         ));
     }
     steps.push(match voters {
-        1 => "it is the only member: its disk is the only copy, until others are added with kvnode admin add".to_owned(),
+        1 => "this node holds the only copy of the data until you add others with `kvnode admin add`".to_owned(),
         _ => format!(
-            "until they are added, {node} is the only member and its disk the only copy; where the cluster has TLS and \
-             tokens, ask https:// with --cacert and --token"
+            "{node} holds the only copy of the data until the others are added; if the cluster uses TLS and tokens, \
+             use https:// with --cacert and --token"
         ),
     });
     steps

@@ -1,4 +1,4 @@
-//! Backups: the state at one index, kept where no node of the cluster is.
+//! Backup and restore.
 //!
 //! A backup is a folder of two objects. `snapshot.kv` is a snapshot as nodes write it
 //! for themselves, taken on a node that had applied everything acknowledged before

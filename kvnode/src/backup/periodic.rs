@@ -1,4 +1,4 @@
-//! Backups that a cluster makes of itself: by its leader, or by one chosen node.
+//! Periodic backups, taken by the leader or by one chosen node.
 //!
 //! When the next is due is read from the store, not remembered: a new leader goes on
 //! where the old one was. A failure is told in the log, in `/metrics` and in `/status`,
@@ -72,17 +72,17 @@ pub async fn make_backups<S: Service>(service: Arc<S>, schedule: Schedule, store
             Ok(Made::New(manifest)) => {
                 newest = Some(Some(manifest.taken_ms));
                 pause = FIRST_PAUSE;
-                info!(backup = store.shown(&manifest.id), index = manifest.index, bytes = manifest.bytes, took = ?begun.elapsed(), "made a backup");
+                info!(backup = store.shown(&manifest.id), index = manifest.index, bytes = manifest.bytes, took = ?begun.elapsed(), "backup completed");
                 node.backups().succeeded(stored(manifest), begun.elapsed());
                 match take::prune(&store, &node.config().cluster_id, schedule.keep).await {
                     Ok(0) => {}
                     Ok(count) => info!(count, kept = schedule.keep, "removed old backups"),
-                    Err(error) => warn!(%error, "cannot remove old backups; the next one tries again"),
+                    Err(error) => warn!(%error, "cannot remove old backups; retrying after the next backup"),
                 }
             }
             Err(error) => {
                 let why = format!("{error:#}");
-                warn!(error = why, ?pause, "cannot make a backup; trying again");
+                warn!(error = why, ?pause, "backup failed; retrying");
                 node.backups()
                     .failed(why, clock::wall_ms() + pause.as_millis() as u64);
                 clock::sleep(pause).await;

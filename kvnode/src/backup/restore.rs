@@ -1,4 +1,4 @@
-//! Makes a data directory of a backup, for a new cluster of one node.
+//! Restores a backup into the data directory of a new single-node cluster.
 //!
 //! Everything is fetched and checked before the directory is touched. While it is filled
 //! a file `restoring` stands in it, and a node refuses to start there: half a directory
@@ -61,7 +61,7 @@ pub async fn find(store: &Store, id: Option<&str>) -> anyhow::Result<Manifest> {
     } = store.list().await?;
     let Some(last) = backups.last() else {
         bail!(
-            "{}: there is no backup ({} unfinished, {} damaged)",
+            "{}: no backup found ({} unfinished, {} damaged)",
             store.shown(""),
             unfinished.len(),
             damaged.len()
@@ -71,7 +71,8 @@ pub async fn find(store: &Store, id: Option<&str>) -> anyhow::Result<Manifest> {
     let of_cluster = backups.iter().filter(|backup| backup.cluster == last.cluster);
     if let Some(ahead) = of_cluster.rev().find(|backup| backup.index > last.index) {
         bail!(
-            "{}: which is the newest? {} has the latest date, and {} is further in the log ({} against {}): name one",
+            "{}: the newest backup is ambiguous: {} has the latest date, but {} has a higher log index ({} against \
+             {}); name one as URL/NAME",
             store.shown(""),
             last.id,
             ahead.id,
@@ -97,7 +98,7 @@ pub async fn fetch(
     let scratch = tempfile::Builder::new()
         .prefix("kvnode-restore-")
         .tempdir()
-        .context("a temporary folder")?;
+        .context("cannot create a temporary directory")?;
     let file = scratch.path().join(SNAPSHOT);
     let (objects, path) = store.object(&manifest.id, SNAPSHOT);
     let got = objects
@@ -105,7 +106,10 @@ pub async fn fetch(
         .await
         .map_err(|error| store.refused(&within, &error))?;
     let (mut stream, mut sum, mut bytes) = (got.into_stream(), digest::Context::new(&digest::SHA256), 0);
-    let mut out = BufWriter::with_capacity(1 << 20, fs::create(&file).context("a temporary file")?);
+    let mut out = BufWriter::with_capacity(
+        1 << 20,
+        fs::create(&file).context("cannot create a temporary file")?,
+    );
     while let Some(piece) = stream
         .try_next()
         .await
@@ -130,7 +134,7 @@ pub async fn fetch(
         .map_err(|error| damaged(error.to_string().replace(&format!("{} ", file.display()), "")))?;
     if bytes != manifest.bytes {
         return Err(damaged(format!(
-            "it has {bytes} bytes, and its manifest says {}",
+            "it has {bytes} bytes, but its manifest says {}",
             manifest.bytes
         ))
         .into());
@@ -138,7 +142,7 @@ pub async fn fetch(
     let found = hex(sum.finish().as_ref());
     if found != manifest.sha256 {
         return Err(damaged(format!(
-            "its SHA-256 is {found}, and its manifest says {}",
+            "its SHA-256 is {found}, but its manifest says {}",
             manifest.sha256
         ))
         .into());
@@ -146,7 +150,10 @@ pub async fn fetch(
     let hash = format!("{:032x}", state.digest());
     if hash != manifest.state_hash || state.applied() != manifest.index || state.len() as u64 != manifest.keys
     {
-        return Err(damaged("it is whole, but not what its manifest describes".to_owned()).into());
+        return Err(damaged(
+            "its checksums are valid, but its contents do not match its manifest".to_owned(),
+        )
+        .into());
     }
     Ok((meta, state))
 }
@@ -166,7 +173,8 @@ pub fn make_directory(
     let cluster = match owner.cluster {
         Some(name) if name == manifest.cluster => {
             return Err(input(format!(
-                "the backup is of cluster '{name}': give the new one another --cluster-id, so that nodes of the two refuse each other"
+                "the backup comes from cluster '{name}': choose another --cluster-id, so that old and new nodes \
+                 cannot mix"
             )));
         }
         Some(name) => name,
@@ -187,7 +195,7 @@ pub fn make_directory(
         .find(ours)
     {
         return Err(input(format!(
-            "{shown} is not empty (there is {}): give a directory of its own",
+            "{shown} is not empty (it contains {}): restore into an empty directory",
             file.display()
         )));
     }
@@ -201,7 +209,7 @@ pub fn make_directory(
     };
     let voters = BTreeSet::from([owner.id.clone()]);
     let membership = Membership::new(vec![voters], BTreeMap::from([(owner.id.clone(), peer)]))
-        .context("a membership of one node")?;
+        .context("cannot create a single-node membership")?;
     let meta = SnapshotMeta {
         last_log_id: Some(last),
         last_membership: StoredMembership::new(Some(last), membership),

@@ -1,5 +1,4 @@
-//! Reads a store out of the directory of a node that does not run: what is left to do when most
-//! nodes are lost for good, and the others serve nobody.
+//! Recovers the state from a stopped node's data directory, after a quorum is permanently lost.
 
 use std::path::Path;
 
@@ -38,7 +37,7 @@ pub fn read(directory: &Path) -> anyhow::Result<Salvaged> {
     let shown = directory.display();
     let cluster = match data_dir::owner(directory) {
         Ok(Some(owner)) => owner.cluster,
-        Ok(None) => return Err(input(format!("{shown}: this is no directory of a kvnode"))),
+        Ok(None) => return Err(input(format!("{shown}: not a kvnode data directory"))),
         // The name is for people; what counts is in the log and the snapshot.
         Err(DataDirError::Damaged { .. }) => NAMELESS.to_owned(),
         Err(error) => return Err(error.into()),

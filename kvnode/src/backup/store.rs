@@ -1,4 +1,4 @@
-//! Where backups are: `file:///FOLDER` or `s3://BUCKET/PREFIX`.
+//! Backup storage: `file:///FOLDER` or `s3://BUCKET/PREFIX`.
 //!
 //! Credentials come from the environment alone (`AWS_ACCESS_KEY_ID` and what goes with
 //! it), are never written anywhere, and what a service says of them is cut down to its
@@ -87,10 +87,10 @@ impl Store {
         let wrong = |what: &str| StoreError::Options(format!("'{url}' {what}"));
         let (scheme, rest) = url
             .split_once("://")
-            .ok_or_else(|| wrong("is no place for backups: write file:///FOLDER or s3://BUCKET/PREFIX"))?;
+            .ok_or_else(|| wrong("is not a backup location: use file:///FOLDER or s3://BUCKET/PREFIX"))?;
         if scheme != "file" && rest.contains('@') {
             // Not repeated: it may hold what nobody else should read.
-            let what = "a place for backups bears no credentials: write s3://BUCKET/PREFIX, and set \
+            let what = "a backup URL must not contain credentials: use s3://BUCKET/PREFIX and set \
                         AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
             return Err(StoreError::Options(what.to_owned()));
         }
@@ -98,7 +98,7 @@ impl Store {
         match scheme {
             "file" if rest.starts_with('/') => {
                 let objects = LocalFileSystem::new_with_prefix(rest)
-                    .map_err(|_| wrong("is no folder that can be used: make it first"))?
+                    .map_err(|_| wrong("is not an accessible directory: create it first"))?
                     .with_fsync(true);
                 Ok(Store {
                     objects: Arc::new(objects),
@@ -107,14 +107,14 @@ impl Store {
                     folder: Some(PathBuf::from(rest)),
                 })
             }
-            "file" => Err(wrong("must name a folder from the root on: file:///FOLDER")),
+            "file" => Err(wrong("must have an absolute path: file:///FOLDER")),
             "s3" => {
                 let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
                 if bucket.is_empty() || bucket.contains([':', '?', '#']) {
                     return Err(wrong("must be s3://BUCKET/PREFIX"));
                 }
                 let root =
-                    Path::parse(prefix).map_err(|error| wrong(&format!("has no usable prefix: {error}")))?;
+                    Path::parse(prefix).map_err(|error| wrong(&format!("has an invalid prefix: {error}")))?;
                 let objects = options.service(bucket)?;
                 Ok(Store {
                     objects,
@@ -124,7 +124,7 @@ impl Store {
                 })
             }
             _ => Err(wrong(
-                "is no place for backups: write file:///FOLDER or s3://BUCKET/PREFIX",
+                "is not a backup location: use file:///FOLDER or s3://BUCKET/PREFIX",
             )),
         }
     }
@@ -177,7 +177,7 @@ impl Store {
     /// When there is none, or it is of a form that this version does not know.
     pub async fn manifest(&self, id: &str) -> Result<Manifest, StoreError> {
         self.manifest_if_there(id).await?.ok_or_else(|| {
-            let what = "there is no backup of this name: `kvnode backup list` tells those that there are";
+            let what = "no such backup: see `kvnode backup list`";
             self.damaged(id, what)
         })
     }
@@ -193,19 +193,19 @@ impl Store {
             Err(error) => return Err(self.refused(&within, &error)),
         };
         let value: serde_json::Value = serde_json::from_slice(&bytes)
-            .map_err(|error| self.damaged(&within, format!("this is no manifest: {error}")))?;
+            .map_err(|error| self.damaged(&within, format!("invalid manifest: {error}")))?;
         let format = value["format"].as_u64().unwrap_or(0);
         if format != u64::from(FORMAT) {
             let what = format!(
-                "its format is {format}, and this kvnode reads {FORMAT}: use the version that wrote it"
+                "the backup has format {format}, but this kvnode reads format {FORMAT}: use the version that wrote it"
             );
             return Err(self.damaged(&within, what));
         }
         let manifest: Manifest = serde_json::from_value(value)
-            .map_err(|error| self.damaged(&within, format!("this is no manifest: {error}")))?;
+            .map_err(|error| self.damaged(&within, format!("invalid manifest: {error}")))?;
         match manifest.id == id {
             true => Ok(Some(manifest)),
-            false => Err(self.damaged(&within, format!("it is the manifest of {}", manifest.id))),
+            false => Err(self.damaged(&within, format!("the manifest belongs to backup {}", manifest.id))),
         }
     }
 
@@ -290,7 +290,7 @@ impl StoreOptions {
         let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
         if !CREDENTIALS.iter().any(is_set) {
             return Err(StoreError::Options(
-                "there are no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY".to_owned(),
+                "no S3 credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY".to_owned(),
             ));
         }
         if is_set(&"AWS_ACCESS_KEY_ID") && !is_set(&"AWS_SECRET_ACCESS_KEY") {
@@ -304,9 +304,7 @@ impl StoreOptions {
             .map(|endpoint| endpoint.trim_end_matches('/'));
         if endpoint.is_some_and(|endpoint| endpoint.starts_with("http://")) && !self.allow_http {
             return Err(StoreError::Options(
-                "--backup-endpoint is in plain, and whoever listens could read the backup: \
-                 use https, or allow it with --backup-allow-http"
-                    .to_owned(),
+                "--backup-endpoint is not encrypted: use https, or pass --backup-allow-http".to_owned(),
             ));
         }
         let retry = RetryConfig {
@@ -367,11 +365,11 @@ fn told(error: &object_store::Error) -> String {
     };
     if let Some(code) = between("Code") {
         let mend = match code.as_str() {
-            "NoSuchBucket" => ": make the bucket first",
+            "NoSuchBucket" => ": create the bucket first",
             "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "InvalidToken" | "ExpiredToken" => {
                 ": check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
             }
-            "AccessDenied" => ": these credentials may not do that here",
+            "AccessDenied" => ": these credentials lack permission for this operation",
             _ => "",
         };
         return format!("{code} ({}){mend}", between("Message").unwrap_or_default());
@@ -401,14 +399,14 @@ mod tests {
     #[test]
     fn what_is_no_place_is_told() {
         for (url, want) in [
-            ("backups", "is no place for backups"),
-            ("gs://bucket", "is no place for backups"),
-            ("file://backups", "must name a folder from the root on"),
-            ("file:///no/such/folder", "make it first"),
+            ("backups", "is not a backup location"),
+            ("gs://bucket", "is not a backup location"),
+            ("file://backups", "must have an absolute path"),
+            ("file:///no/such/folder", "create it first"),
             ("s3://", "s3://BUCKET/PREFIX"),
             ("s3:///prefix", "must be s3://BUCKET/PREFIX"),
-            ("s3://key:secret@bucket/x", "bears no credentials"),
-            ("https://key:secret@host/x", "bears no credentials"),
+            ("s3://key:secret@bucket/x", "must not contain credentials"),
+            ("https://key:secret@host/x", "must not contain credentials"),
         ] {
             let error = Store::open(&options(url)).unwrap_err().to_string();
             assert!(error.contains(want), "{url}: {error}");

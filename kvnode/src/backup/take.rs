@@ -1,4 +1,4 @@
-//! Makes a backup: for an operator, of what a node sends; for the node, of its own state.
+//! Takes a backup, of a remote node's state or of this node's, and prunes old ones.
 
 use std::io::{self, BufWriter, Read, Seek, Write};
 use std::sync::Arc;
@@ -36,17 +36,17 @@ pub async fn from_node(
     let scratch = tempfile::Builder::new()
         .prefix("kvnode-backup-")
         .tempdir()
-        .context("a temporary folder")?;
+        .context("cannot create a temporary directory")?;
     let path = scratch.path().join(SNAPSHOT);
     let shown = || path.display().to_string();
     let mut file = fs::create(&path).with_context(shown)?;
     let mut stream = client
         .download("/cluster/backup")
         .await
-        .context("no node sends its state")?;
+        .context("cannot download the state from any node")?;
     let cluster = stream
         .header("x-ordeal-cluster")
-        .context("the node does not say which cluster it is of")?;
+        .context("the response has no X-Ordeal-Cluster header")?;
     let mut upload = Upload::new(store, cluster);
     let mut bytes = 0;
     while let Some(piece) = stream.next().await? {
@@ -97,7 +97,7 @@ pub fn of_state(
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .context("a runtime for the upload")?;
+        .context("cannot start the upload's runtime")?;
     let upload = Upload::new(store, cluster);
     let sink = Sink {
         runtime: &runtime,
@@ -114,7 +114,7 @@ pub fn of_state(
             match (failed, written) {
                 (Some(error), _) => Err(error.into()),
                 (None, Err(error)) => Err(error.into()),
-                (None, Ok(())) => bail!("the upload ended without a reason"),
+                (None, Ok(())) => bail!("the upload failed for an unknown reason"),
             }
         }
     }
@@ -133,7 +133,7 @@ impl Write for Sink<'_> {
             Ok(()) => Ok(bytes.len()),
             Err(error) => {
                 self.failed = Some(error);
-                Err(io::Error::other("the store refused"))
+                Err(io::Error::other("the upload failed"))
             }
         }
     }
@@ -184,7 +184,7 @@ pub async fn newest(store: &Store, cluster: &str) -> Result<Option<Manifest>, St
         .await
         .map_err(|_| StoreError::Refused {
             place: store.shown(""),
-            why: "no list of backups within two minutes".to_owned(),
+            why: "listing the backups timed out after two minutes".to_owned(),
         })??;
     Ok(dated(listing, cluster).pop())
 }

@@ -1,4 +1,4 @@
-//! Requests of `object_store` over this crate's own sockets and TLS.
+//! An HTTP transport for `object_store` over this crate's own sockets and TLS.
 //!
 //! Its own client would bring a second HTTP client and a second implementation of TLS
 //! into the binary, and sockets that [`mod@crate::env`] knows nothing of.
@@ -112,13 +112,12 @@ impl OneByOne {
         let unreachable = |error| HttpError::new(HttpErrorKind::Connect, error);
         let host = uri
             .host()
-            .ok_or_else(|| unusable(format!("'{uri}' names no host")))?;
+            .ok_or_else(|| unusable(format!("'{uri}' has no host")))?;
         let secure = match uri.scheme_str() {
             Some("https") => true,
             Some("http") if self.in_plain => false,
             _ => {
-                let what = "http is refused, since whoever listens could read the backup: \
-                            use https, or allow it with --backup-allow-http";
+                let what = "the S3 endpoint is not encrypted: use https, or pass --backup-allow-http";
                 return Err(unusable(what.to_owned()));
             }
         };

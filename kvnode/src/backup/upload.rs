@@ -1,5 +1,4 @@
-//! Sends a snapshot to a store and checks it on the way, so that a manifest is written
-//! only for what a reader will accept.
+//! Uploads a snapshot and verifies it on the way, so that only a readable one gets a manifest.
 
 use object_store::{MultipartUpload, ObjectStoreExt, PutPayload, WriteMultipart};
 use ring::digest::{Context, SHA256};

@@ -1,5 +1,4 @@
-//! What an operator feels: how long a start, a leader's death and a restart take, and
-//! what data and idle connections cost.
+//! Measurements other than throughput: start, failover and restart times, disk, memory and availability.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,25 +16,23 @@ use crate::env::{clock, fs, net};
 /// What can be measured beside the throughput.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Figure {
-    /// Sets and gets a second, beside etcd.
+    /// Sets and gets per second, compared with etcd.
     Throughput,
-    /// From a node's start to its being ready, alone, with an empty directory.
+    /// Time from start to ready, for a single node with an empty data directory.
     Start,
-    /// From the SIGKILL of the leader to the next successful write.
+    /// Time from SIGKILL of the leader to the next successful write.
     Failover,
-    /// A restart with many keys: how long until ready, and how much memory.
+    /// Restart time and memory use with many keys.
     Restart,
-    /// What is on disk after many overwrites, beside what is alive.
+    /// Disk use after many overwrites, compared with the live data.
     Disk,
-    /// What idle connections cost in memory.
+    /// Memory used by idle connections.
     Idle,
-    /// Elections while there is load and no fault.
+    /// Number of elections under full load, without faults.
     Steady,
-    /// How long writes take at half of the rate that there can be, and how far followers
-    /// are behind.
+    /// Write latency and follower lag at half of the maximum throughput.
     HalfLoad,
-    /// How much of the time a client with retries is served while one follower after
-    /// another stands still for half of every ten seconds.
+    /// Availability for a retrying client while the followers take turns being paused for 5 s of every 10.
     Availability,
 }
 
@@ -77,40 +74,41 @@ impl Figure {
     pub(super) fn method(self) -> &'static str {
         match self {
             Figure::Throughput => {
-                "three nodes of each store on loopback, started fresh, fsync on; 64-byte values over 1,000 keys; closed \
-                 loop, one request under way per connection, all to the leader; kvnode over HTTP/1.1, etcd over gRPC; \
-                 turns alternate. Client and servers share this machine's processors, and a closed loop does not \
-                 charge a stalled server for what it kept from being sent"
+                "three fresh nodes of each system on loopback, fsync on; 64-byte values over 1,000 keys; closed loop \
+                 with one request in flight per connection, all to the leader; kvnode over HTTP/1.1, etcd over gRPC, \
+                 measured alternately. Client and servers share this machine's CPUs, and the latencies are subject \
+                 to coordinated omission"
             }
             Figure::Start => {
-                "from the start of one process with an empty directory to its first 200 at /ready"
+                "time from starting one node with an empty data directory to its first 200 from /ready"
             }
             Figure::Failover => {
-                "SIGKILL of the leader of three, then one client that asks a survivor again every ms; default timings; \
-                 no load beside it"
+                "the leader of three nodes gets SIGKILL, and one client retries a write on a surviving node every \
+                 millisecond; default timeouts, no other load"
             }
-            Figure::Restart => "three nodes, filled over 128 connections; a follower is killed and started",
+            Figure::Restart => "three nodes, filled over 128 connections; a follower is killed and restarted",
             Figure::Disk => {
-                "three nodes, written over 128 connections as fast as they answer; allocated blocks of all files of a \
-                 node, every 500 ms and at the end; alive is 64 bytes and a key of about 11 for every key written"
+                "three nodes, written at full speed over 128 connections; each node's allocated disk blocks are \
+                 sampled every 500 ms and at the end; live data is a 64-byte value and about 11 bytes of key per \
+                 distinct key"
             }
             Figure::Idle => {
-                "resident memory of the largest node before and after so many connections that ask nothing"
+                "resident memory of the largest node before and after opening the idle connections"
             }
             Figure::Steady => {
-                "three nodes, sets over 64 connections without a pause; elections are the growth of the term. What \
-                 else runs on the machine counts against it"
+                "three nodes, continuous sets over 64 connections; elections are counted as the increase of the \
+                 term. Other load on this machine can cause elections too"
             }
             Figure::HalfLoad => {
-                "three nodes; the most that 64 connections get in 5 s, then half of it at a steady rate, each set \
-                 counted from when it was due; beside it one client sets a key every 5 ms and asks both followers at \
-                 once for a state with that index: how long after the acknowledgement the later one answers"
+                "three nodes; 64 connections find the maximum rate in 5 s, then send half of it, with latency \
+                 measured from each set's scheduled start. For follower lag, another client sets a key every 5 ms \
+                 and measures the time from the acknowledgement until both followers serve that index"
             }
             Figure::Availability => {
-                "three nodes; one follower after the other stands still (SIGSTOP) for 5 s of every 10; one client at \
-                 the leader, some 20 sets a window of 100 ms. A follower that stands still takes its disk along, \
-                 which a network cut would not. Beside them a file is synced again and again, to tell windows that the \
-                 store missed from those in which this machine's disk took nothing"
+                "three nodes; the followers take turns being paused (SIGSTOP) for 5 s of every 10; one client sends \
+                 the leader about 20 sets per 100 ms window. Unlike a partition, a pause also stops the follower's \
+                 disk I/O. A separate file is fsynced continuously to identify windows lost to stalls of this \
+                 machine's disk"
             }
         }
     }
@@ -163,7 +161,7 @@ async fn failover(rounds: usize, folder: &Path) -> anyhow::Result<String> {
         {
             anyhow::ensure!(
                 begun.elapsed() < Duration::from_secs(30),
-                "no write within 30 s of the leader's death"
+                "no write succeeded within 30 s of killing the leader"
             );
             clock::sleep(Duration::from_millis(1)).await;
         }
@@ -216,8 +214,8 @@ async fn disk(overwrites: usize, folder: &Path) -> anyhow::Result<String> {
     let bytes = fs::bytes_below(&servers.data(leader))?;
     let times = |bytes: u64| bytes as f64 / alive.max(1) as f64;
     Ok(format!(
-        "{overwrites} writes over {OVERWRITTEN} keys in {took:.0} s: {:.1} MB on disk ({:.1} times), at most {:.1} MB \
-         ({:.1} times), {:.1} MB alive; memory {} MB, at most {memory} MB",
+        "{overwrites} writes over {OVERWRITTEN} keys in {took:.0} s: {:.1} MB on disk ({:.1}x the live data), peak \
+         {:.1} MB ({:.1}x), {:.1} MB live; memory {} MB, peak {memory} MB",
         bytes as f64 / 1e6,
         times(bytes),
         most as f64 / 1e6,
@@ -228,9 +226,9 @@ async fn disk(overwrites: usize, folder: &Path) -> anyhow::Result<String> {
 }
 
 async fn idle(connections: usize, folder: &Path) -> anyhow::Result<String> {
-    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).context("the limit of open files")?;
+    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).context("cannot raise the open-file limit")?;
     // Inherited by the nodes.
-    setrlimit(Resource::RLIMIT_NOFILE, most, most).context("the limit of open files")?;
+    setrlimit(Resource::RLIMIT_NOFILE, most, most).context("cannot raise the open-file limit")?;
     let mut servers = Servers::kvnode(&folder.join("idle")).await?;
     let leader = servers.find_leader().await?;
     let (address, before) = (servers.address(leader), servers.memory_mb());
@@ -256,7 +254,7 @@ async fn steady(load: Duration, folder: &Path) -> anyhow::Result<String> {
     let turn = load::turn(servers.target(), load::Kind::Set, LOADED, load).await?;
     let elections = servers.term().await? - before;
     Ok(format!(
-        "{} s of full load ({LOADED} connections, {:.0} sets a second, p99 {:.1} ms, {} errors): {elections} elections",
+        "{} s of full load ({LOADED} connections, {:.0} sets/s, p99 {:.1} ms, {} errors): {elections} elections",
         load.as_secs_f64(),
         turn.count as f64 / turn.took.as_secs_f64(),
         turn.p99.as_secs_f64() * 1e3,
@@ -277,8 +275,7 @@ async fn half_load(load: Duration, folder: &Path) -> anyhow::Result<String> {
     );
     let ((took, failed), lags) = (paced?, lags?);
     Ok(format!(
-        "{rate:.0} sets a second for {} s, half of the most ({failed} failed): acknowledged {}; applied by both \
-         followers after {}",
+        "{rate:.0} sets/s for {} s, half of the maximum ({failed} failed): latency {}; follower lag {}",
         load.as_secs_f64(),
         tail(took),
         tail(lags)
@@ -294,10 +291,10 @@ async fn lags(leader: &str, followers: &[String; 2], load: Duration) -> anyhow::
     while begun.elapsed() < load {
         let answer = writer.ask("/set?key=lag&value=x".to_owned()).await?;
         let acknowledged = clock::now();
-        let answer: serde_json::Value = serde_json::from_slice(&answer).context("an answer")?;
+        let answer: serde_json::Value = serde_json::from_slice(&answer).context("invalid response")?;
         let target = format!("/get?key=lag&level=stale&min_index={}", answer["index"]);
         let (one, other) = tokio::join!(one.get(target.clone()), other.get(target));
-        one.and(other).context("a follower")?;
+        one.and(other).context("cannot read from a follower")?;
         lags.push(acknowledged.elapsed());
         clock::sleep(LOOK_AT_LAG).await;
     }
@@ -360,9 +357,9 @@ async fn availability(load: Duration, folder: &Path) -> anyhow::Result<String> {
         .count();
     let share = |missed: usize| 100.0 - missed as f64 * 100.0 / windows.max(1) as f64;
     Ok(format!(
-        "a follower still for 5 s of every 10, {} s: served in {:.3}% of {windows} windows of 100 ms ({} missed, in \
-         {of_the_disk} of them the disk took nothing for half a window: without these {:.3}%), longest gap {:.0} ms, {} \
-         elections",
+        "a follower paused for 5 s of every 10, for {} s: available in {:.3}% of {windows} windows of 100 ms \
+         ({} missed, {of_the_disk} of them during a disk stall of 50 ms or more; {:.3}% excluding those), \
+         longest gap {:.0} ms, {} elections",
         load.as_secs_f64(),
         share(missed.len()),
         missed.len(),

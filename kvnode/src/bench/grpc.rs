@@ -1,4 +1,4 @@
-//! etcd's two calls, by hand: protobuf with two fields needs no generator.
+//! A minimal gRPC client for etcd's Put and Range; two protobuf fields need no code generator.
 
 use std::io;
 
@@ -58,7 +58,7 @@ impl Etcd {
             .cloned();
         match late.or(early) {
             Some(status) if status == "0" => Ok(()),
-            status => Err(io::Error::other(format!("etcd answered {status:?}"))),
+            status => Err(io::Error::other(format!("etcd returned gRPC status {status:?}"))),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The load: closed loops over kept connections.
+//! Load generators over persistent connections.
 
 use std::io;
 use std::time::Duration;

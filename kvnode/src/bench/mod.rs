@@ -1,4 +1,4 @@
-//! `kvnode bench`: this store beside etcd, on this machine, in one run.
+//! `kvnode bench`: benchmarks kvnode on this machine, and compares its throughput with etcd's.
 //!
 //! Method: three nodes of each on loopback, fsync on, started fresh; 64-byte values
 //! over 1,000 keys; closed loop, one request under way per connection, all connections
@@ -71,7 +71,7 @@ async fn throughput(plan: &Plan, folder: &Path, tell: Tell<'_>) -> anyhow::Resul
     let theirs = match Servers::etcd(&plan.etcd, folder).await {
         Ok(servers) => Some(servers),
         Err(error) => {
-            tell(&format!("without etcd: {error:#}"))?;
+            tell(&format!("skipping etcd: {error:#}"))?;
             None
         }
     };

@@ -1,4 +1,4 @@
-//! Three processes of a store on loopback, ended with this value.
+//! Starts and stops the kvnode and etcd processes of a benchmark.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -43,7 +43,7 @@ impl Servers {
 
     /// So many kvnodes of this very binary, just started.
     pub(super) fn kvnodes(folder: &Path, count: usize) -> anyhow::Result<Servers> {
-        let program = std::env::current_exe().context("this binary")?;
+        let program = std::env::current_exe().context("cannot find the kvnode executable")?;
         let (http, raft) = (ports()?, ports()?);
         let members: Vec<String> = (0..count)
             .map(|n| format!("n{}=127.0.0.1:{}:{}", n + 1, http[n], raft[n]))
@@ -67,7 +67,7 @@ impl Servers {
                     "--data-dir",
                 ])
                 .arg(servers.data(n - 1));
-            let child = quiet(&mut command).spawn().context("kvnode does not start")?;
+            let child = quiet(&mut command).spawn().context("cannot start kvnode")?;
             servers.commands.push(command);
             servers.children.push(child);
         }
@@ -83,7 +83,7 @@ impl Servers {
         let port = leader(&self.ports, leads).await?;
         self.target = Target::Kvnode(format!("127.0.0.1:{port}"));
         let node = self.ports.iter().position(|each| *each == port);
-        node.context("a leader is a node")
+        node.context("the leader is not one of the nodes")
     }
 
     /// Where a kvnode keeps its data.
@@ -98,17 +98,15 @@ impl Servers {
 
     /// Ends a node without a word (SIGKILL).
     pub(super) fn kill(&mut self, node: usize) -> anyhow::Result<()> {
-        self.children[node]
-            .kill()
-            .context("the node could not be ended")?;
-        self.children[node].wait().context("the node did not end")?;
+        self.children[node].kill().context("cannot kill the node")?;
+        self.children[node].wait().context("the node did not exit")?;
         Ok(())
     }
 
     /// Sends a node a signal.
     pub(super) fn signal(&self, node: usize, signal: Signal) -> anyhow::Result<()> {
         let pid = Pid::from_raw(self.children[node].id().try_into()?);
-        kill(pid, signal).with_context(|| format!("{signal} to n{}", node + 1))
+        kill(pid, signal).with_context(|| format!("cannot send {signal} to n{}", node + 1))
     }
 
     /// The kvnodes' term.
@@ -118,14 +116,14 @@ impl Servers {
             let status = ask(port, Method::GET, "/status", None).await;
             terms.extend(status.and_then(|status| status["term"].as_u64()));
         }
-        terms.into_iter().max().context("no node tells its term")
+        terms.into_iter().max().context("no node reported its term")
     }
 
     /// Starts a node again that was ended, and waits until it is ready.
     pub(super) async fn start(&mut self, node: usize) -> anyhow::Result<()> {
         self.children[node] = quiet(&mut self.commands[node])
             .spawn()
-            .context("kvnode does not start")?;
+            .context("cannot start kvnode")?;
         self.ready(node).await
     }
 
@@ -134,7 +132,7 @@ impl Servers {
         let deadline = clock::now() + READY;
         while !is_ready(self.ports[node]).await {
             if let Some(status) = self.children[node].try_wait()? {
-                bail!("n{} ended before it was ready: {status}", node + 1);
+                bail!("n{} exited before it was ready: {status}", node + 1);
             }
             if clock::now() >= deadline {
                 bail!("n{} was not ready within {READY:?}", node + 1);
@@ -183,7 +181,7 @@ impl Servers {
             let child = quiet(&mut command).spawn();
             servers
                 .children
-                .push(child.with_context(|| format!("{} does not start", program.display()))?);
+                .push(child.with_context(|| format!("cannot start {}", program.display()))?);
         }
         let leader = leader(&client, |port| async move {
             let status = ask(port, Method::POST, "/v3/maintenance/status", Some(json!({}))).await?;

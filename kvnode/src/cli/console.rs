@@ -1,4 +1,4 @@
-//! `kvnode client` and `kvnode admin`: words on a line become requests.
+//! `kvnode client` and `kvnode admin`: parses commands, sends them and runs the interactive prompt.
 
 use std::io::{ErrorKind, IsTerminal};
 use std::path::{Path, PathBuf};
@@ -51,7 +51,7 @@ pub fn parse(words: &[String]) -> anyhow::Result<Line> {
         ["get", key] => read(format!("/get?key={}", encoded(key))),
         ["set", key, value] => post("/set", json!({ "key": key, "value": value })),
         ["set", both] => {
-            let (key, value) = both.split_once('=').context("write set KEY=VALUE")?;
+            let (key, value) = both.split_once('=').context("usage: set KEY=VALUE")?;
             post("/set", json!({ "key": key, "value": value }))
         }
         ["cas", key, "-", value] => post("/cas", json!({ "key": key, "expected": null, "value": value })),
@@ -70,7 +70,7 @@ pub fn parse(words: &[String]) -> anyhow::Result<Line> {
         ["watch", prefix] => Line::Watch(format!("/watch?prefix={}", encoded(prefix))),
         ["status"] => read("/status".to_owned()),
         ["members"] => read("/cluster/members".to_owned()),
-        [word, ..] => bail!("'{word}' makes no sense so: {HELP}"),
+        [word, ..] => bail!("unknown command or wrong arguments for '{word}'. Commands: {HELP}"),
     })
 }
 
@@ -108,7 +108,7 @@ pub async fn carry_out(client: &mut Client, line: Line) -> anyhow::Result<bool> 
             let answer = client.ask(method, &target, body.as_ref()).await;
             let answer = answer.with_context(|| {
                 let asked = client.nodes().join(", ");
-                format!("no node answers at {asked} (--urls names others)")
+                format!("no response from {asked} (set the nodes with --urls)")
             })?;
             out::line(format_args!("{:#}", answer.body))?;
             Ok(answer.status.is_success())
@@ -139,7 +139,7 @@ pub fn interactive(runtime: &tokio::runtime::Runtime, client: &mut Client) -> an
         && let Err(error) = recall(&mut editor, file)
     {
         out::complain(format_args!(
-            "{}: {error}: what you type is not kept",
+            "{}: {error}: the command history will not be saved",
             file.display()
         ));
         history = None;

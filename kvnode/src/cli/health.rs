@@ -1,4 +1,4 @@
-//! `kvnode health`: for a container that has no curl.
+//! `kvnode health`: a health check for containers without curl.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! `kvnode inspect DIR`: what is on disk, checked, without touching it.
+//! `kvnode inspect DIR`: describes and verifies a data directory without changing it.
 
 use std::path::Path;
 
@@ -29,11 +29,11 @@ pub fn inspect(directory: &Path) -> anyhow::Result<Report> {
     let shown = directory.display();
     if fs::is_locked(&directory.join("lock")) {
         // What is being written would look like damage.
-        bail!("{shown}: a kvnode uses this directory: stop it first")
+        bail!("{shown}: a running kvnode uses this directory: stop it first")
     }
     let mut report = Report::default();
     match data_dir::owner(directory) {
-        Ok(None) => bail!("{shown}: this is no directory of a kvnode"),
+        Ok(None) => bail!("{shown}: not a kvnode data directory"),
         Ok(Some(owner)) => report.found.push(about(&owner)),
         Err(error) => report.damage.push(error.into()),
     }
@@ -79,11 +79,11 @@ impl Report {
     fn snapshots(&mut self, directory: &Path) -> anyhow::Result<Option<LogId>> {
         let mut held = None;
         let snapshots = SnapshotDir::look(&directory.join("snapshots"));
-        for snapshot in snapshots.snapshots().context("snapshots")? {
+        for snapshot in snapshots.snapshots().context("cannot list the snapshots")? {
             let (meta, state) = snapshot.read()?;
             held = meta.last_log_id;
             self.found.push(format!(
-                "{}: {} keys, {} bytes, {} answers, state {:032x}, stands for {meta}",
+                "{}: {} keys, {} bytes, {} idempotency records, state {:032x}, covers {meta}",
                 snapshot.path.display(),
                 state.len(),
                 state.bytes(),

@@ -1,5 +1,4 @@
-//! Flags, environment and file, with one precedence: a flag beats its variable, which
-//! beats the file, which beats the default.
+//! Command-line arguments, and their conversion into a node's configuration.
 
 pub mod console;
 pub mod health;
@@ -30,8 +29,8 @@ use crate::secure::tokens::Role;
 
 /// A Raft-replicated HTTP key-value store.
 ///
-/// Start every node with the same --cluster; the cluster makes itself, once, and a
-/// restart needs no other flags.
+/// Start every node with the same --cluster. The cluster bootstraps itself on the first start; restart a node
+/// with the same flags.
 #[derive(Debug, Parser)]
 #[command(name = "kvnode", version = crate::VERSION, args_conflicts_with_subcommands = true)]
 pub struct Cli {
@@ -46,88 +45,88 @@ pub struct Cli {
 /// Things other than running a node.
 #[derive(Debug, Subcommand)]
 pub enum Action {
-    /// Ask a node whether it is alive; exit 0 or 1.
+    /// Check a node's health: exit 0 if it responds, 1 if not.
     Health {
-        /// The node's address.
+        /// The node's URL.
         #[arg(long, default_value = "http://127.0.0.1:8000")]
         url: String,
-        /// What it shows.
+        /// Credentials.
         #[command(flatten)]
         access: AccessArgs,
     },
-    /// Talk to a cluster: one command, or a prompt when none is given.
+    /// Read and write keys: run one command, or start an interactive prompt.
     ///
-    /// Lines typed at the prompt are there again next time (in kvnode/history below
-    /// $XDG_STATE_HOME or ~/.local/state), but for those that begin with a space.
+    /// The prompt's history is saved in kvnode/history under $XDG_STATE_HOME or ~/.local/state. Lines that
+    /// start with a space are not saved.
     Client {
-        /// Whom it asks.
+        /// Nodes to contact.
         #[command(flatten)]
         nodes: NodesArgs,
-        /// get K, set K=V, cas K OLD NEW, append K V, delete K, scan, watch, status, members.
+        /// The command: get K, set K=V, cas K OLD NEW, append K V, delete K, scan, watch, status, members.
         #[arg(trailing_var_arg = true)]
         words: Vec<String>,
     },
-    /// Change who belongs to a cluster, and who leads it.
+    /// Manage a cluster's membership, leadership and snapshots.
     Admin {
-        /// Whom it asks.
+        /// Nodes to contact.
         #[command(flatten)]
         nodes: NodesArgs,
         /// What to do.
         #[command(subcommand)]
         command: AdminCommand,
     },
-    /// Measure this store beside etcd, three nodes of each on this machine.
+    /// Benchmark kvnode on this machine, and compare its throughput with etcd's.
     #[command(after_help = "Examples:
   kvnode bench --connections 16 --seconds 10
   kvnode bench --figure disk                          # 10 million writes: half an hour
-  kvnode bench --figure disk --overwrites 200000      # the same for a short look
+  kvnode bench --figure disk --overwrites 200000      # a quick version of the same
   kvnode bench --figure steady,availability --load-seconds 20
-  kvnode bench --figure half-load --load-seconds 20   # latency and followers' lag
+  kvnode bench --figure half-load --load-seconds 20   # latency and follower lag
   kvnode bench --figure failover,start --rounds 10")]
     Bench {
         /// Length of each throughput measurement, such as 5 (seconds), 500ms or 1m30s.
         #[arg(long, default_value_t = 5, value_name = "DURATION", value_parser = whole_seconds)]
         seconds: u64,
-        /// Numbers of connections.
+        /// Comma-separated connection counts for throughput.
         #[arg(long, default_value = "1,16,64,256", value_delimiter = ',')]
         connections: Vec<usize>,
-        /// etcd's binary.
+        /// The etcd executable. The comparison is skipped if it cannot be started.
         #[arg(long, default_value = "etcd")]
         etcd: PathBuf,
-        /// What to measure.
+        /// Comma-separated measurements to run.
         #[arg(long, value_enum, default_value = "throughput", value_delimiter = ',')]
         figure: Vec<Figure>,
-        /// How often a leader is killed, and how often a node is started.
+        /// Number of repetitions for failover and start.
         #[arg(long, default_value_t = 50)]
         rounds: usize,
-        /// Keys of a node that is restarted.
+        /// Number of keys for restart.
         #[arg(long, default_value_t = 1_000_000)]
         keys: usize,
-        /// Writes after which the disk is looked at.
+        /// Number of writes for disk.
         #[arg(long, default_value_t = 10_000_000)]
         overwrites: usize,
-        /// Idle connections.
+        /// Number of connections for idle.
         #[arg(long, default_value_t = 10_000)]
         idle: usize,
         /// Length of the load for steady, half-load and availability, such as 600 (seconds) or 10m.
         #[arg(long, default_value_t = 600, value_name = "DURATION", value_parser = whole_seconds)]
         load_seconds: u64,
     },
-    /// Store the state of a running cluster, or list or check what is stored.
+    /// Back up a running cluster, or list or verify backups.
     Backup(Box<BackupArgs>),
-    /// Make a data directory of a backup, for a new cluster of one node.
+    /// Restore a backup into the data directory of a new single-node cluster.
     Restore(Box<RestoreArgs>),
-    /// Make a bearer token: itself on stdout, its line for the file of --tokens on stderr.
+    /// Generate a bearer token. Prints the token on stdout, and its line for the --tokens file on stderr.
     Token {
-        /// What it shall allow.
+        /// What the token allows.
         role: Role,
     },
-    /// Say what is in a node's directory, and check all of it. The node must not run.
+    /// Describe and verify the data directory of a stopped node.
     Inspect {
-        /// The directory.
+        /// The data directory.
         directory: PathBuf,
     },
-    /// List the bugs planted in this build, one name a line.
+    /// List the bugs planted in this build, one name per line.
     #[cfg(feature = "planted-bugs")]
     Bugs,
 }
@@ -142,32 +141,32 @@ fn whole_seconds(text: &str) -> Result<u64, String> {
 pub enum AdminCommand {
     /// List the members.
     Members,
-    /// Add a node that runs with an empty directory; it votes once it has caught up.
+    /// Add a running node that has an empty data directory. It becomes a voter once it has caught up.
     Add {
-        /// Its name.
+        /// The node's name.
         id: String,
         /// HOST:PORT of its HTTP server.
         http: String,
         /// HOST:PORT of its Raft server.
         raft: String,
-        /// Only copy the data, never vote.
+        /// Add it as a learner, which replicates the data but does not vote.
         #[arg(long)]
         learner: bool,
     },
     /// Remove a node.
     Remove {
-        /// Its name.
+        /// The node's name.
         id: String,
-        /// Even if too few of those left answer to make a quorum.
+        /// Remove it even if the remaining reachable voters do not form a quorum.
         #[arg(long)]
         force: bool,
     },
-    /// Let another node lead.
+    /// Transfer leadership to another node.
     Transfer {
-        /// Which; the one with most of the log if none is named.
+        /// The new leader [default: the most up-to-date voter].
         to: Option<String>,
     },
-    /// Have the first node that answers write a snapshot.
+    /// Write a snapshot on the first node of --urls that responds.
     Snapshot,
 }
 
@@ -203,9 +202,9 @@ impl AdminCommand {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -215,59 +214,59 @@ pub struct NodeArgs {
     /// Who it is.
     #[command(flatten)]
     place: PlaceArgs,
-    /// One node to play with: 127.0.0.1:8000 or a free port, data in a temporary folder.
+    /// Run a single development node on 127.0.0.1:8000 (or a free port), with data in a temporary directory.
     #[arg(long, conflicts_with_all = ["node", "cluster", "data_dir", "config", "join"])]
     dev: bool,
-    /// A TOML file with the same names as the flags (`data_dir = "..."`).
+    /// Read settings from a TOML file. Keys are the flag names with underscores (`data_dir = "..."`).
     #[arg(long, env = "KVNODE_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
     /// The cluster's name; nodes of other clusters are refused [default: ordeal].
     #[arg(long, env = "KVNODE_CLUSTER_ID", value_name = "NAME")]
     cluster_id: Option<String>,
-    /// Wait to be added to a cluster that there is (`kvnode admin add`) and never make one. A
-    /// directory that has been in a cluster needs it no more.
+    /// Join an existing cluster (`kvnode admin add`) instead of bootstrapping. Needed only with an empty data
+    /// directory.
     #[arg(long, env = "KVNODE_JOIN", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     join: Option<bool>,
-    /// Listen here rather than at the host given in --cluster.
+    /// Listen on this host instead of the one in --cluster.
     #[arg(long, env = "KVNODE_LISTEN_HOST", value_name = "HOST")]
     listen_host: Option<String>,
-    /// Listen beyond the loopback without TLS and tokens: whoever reaches this node can
-    /// read and change everything.
+    /// Allow non-loopback addresses without TLS and tokens. Anyone who can reach the node can then read and
+    /// change everything.
     #[arg(long, env = "KVNODE_INSECURE", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     insecure: Option<bool>,
-    /// Milliseconds between heartbeats [default: 40].
+    /// Heartbeat interval [default: 40].
     #[arg(long, env = "KVNODE_HEARTBEAT_MS", value_name = "MS")]
     heartbeat_ms: Option<u64>,
-    /// Shortest time without a leader before an election [default: 80].
+    /// Minimum election timeout [default: 80].
     #[arg(long, env = "KVNODE_ELECTION_MIN_MS", value_name = "MS")]
     election_min_ms: Option<u64>,
-    /// Longest; also how long followers trust a silent leader [default: 120].
+    /// Maximum election timeout, which is also the leader's lease [default: 120].
     #[arg(long, env = "KVNODE_ELECTION_MAX_MS", value_name = "MS")]
     election_max_ms: Option<u64>,
-    /// Write a snapshot every so many entries; 0: only by bytes of log [default: 0].
+    /// Write a snapshot every N log entries; 0 leaves it to --snapshot-bytes [default: 0].
     #[arg(long, env = "KVNODE_SNAPSHOT_EVERY", value_name = "N")]
     snapshot_every: Option<u64>,
-    /// Write a snapshot after so many bytes of log, or the size of the data if that is
-    /// more [default: 33554432].
+    /// Write a snapshot when the log has grown by this much, or by the size of the data if that is larger
+    /// [default: 33554432].
     #[arg(long, env = "KVNODE_SNAPSHOT_BYTES", value_name = "BYTES")]
     snapshot_bytes: Option<u64>,
-    /// Entries kept in the log although a snapshot has them [default: 1000].
+    /// Log entries to keep behind a snapshot, for lagging followers [default: 1000].
     #[arg(long, env = "KVNODE_LOG_KEEP", value_name = "N")]
     log_keep: Option<u64>,
-    /// Refuse what would make the data larger than this, keys and values together; a node
-    /// needs three times as much memory [default: 1073741824].
+    /// Reject writes that would grow the keys and values beyond this size. A node needs three times as much
+    /// memory [default: 1073741824].
     #[arg(long, env = "KVNODE_MAX_DATA_BYTES", value_name = "BYTES")]
     max_data_bytes: Option<u64>,
-    /// Answer every request within this time [default: 5000].
+    /// Default deadline for a request [default: 5000].
     #[arg(long, env = "KVNODE_DEADLINE_MS", value_name = "MS")]
     deadline_ms: Option<u64>,
-    /// Most connections of clients at once [default: 16384].
+    /// Maximum number of client connections [default: 16384].
     #[arg(long, env = "KVNODE_MAX_CONNECTIONS", value_name = "N")]
     max_connections: Option<usize>,
-    /// Close a client's connection after so long without a request [default: 300000].
+    /// Close client connections that have been idle for this long [default: 300000].
     #[arg(long, env = "KVNODE_IDLE_MS", value_name = "MS")]
     idle_ms: Option<u64>,
-    /// How long a client may take to send a request or to take its answer [default: 10000].
+    /// Timeout for a client to send its request or read the response [default: 10000].
     #[arg(long, env = "KVNODE_PATIENCE_MS", value_name = "MS")]
     patience_ms: Option<u64>,
     /// Certificates and tokens.
@@ -276,47 +275,44 @@ pub struct NodeArgs {
     /// Backups.
     #[command(flatten)]
     backup: ScheduleArgs,
-    /// Check all settings and files, print the settings with where each comes from, and
-    /// end.
+    /// Validate the settings and the files they name, print each setting with its source, and exit.
     #[arg(long)]
     pub check_config: bool,
-    /// How logs are written to stderr [default: text].
+    /// Format of the log on stderr [default: text].
     #[arg(long, env = "KVNODE_LOG_FORMAT", value_name = "FORMAT")]
     log_format: Option<LogFormat>,
-    /// What is logged, as `tracing` has it: LEVEL or PART=LEVEL, joined by commas [default:
+    /// Log filter: comma-separated LEVEL or MODULE=LEVEL directives [default:
     /// info,openraft=warn].
     #[arg(long, env = "KVNODE_LOG", value_name = "FILTER")]
     log: Option<String>,
-    /// Misbehave in this way (see `kvnode bugs`); may be repeated.
+    /// Enable a planted bug (see `kvnode bugs`). May be repeated.
     #[cfg(feature = "planted-bugs")]
     #[arg(long = "bug", value_name = "NAME")]
     bugs: Vec<String>,
 }
 
-/// A node's flags about who may talk to it.
+/// TLS and token flags.
 #[derive(Debug, Args)]
 struct SecureArgs {
-    /// Serve clients under TLS with this certificate (PEM, with what leads to its
-    /// authority).
+    /// Serve clients over TLS with this certificate chain (PEM).
     #[arg(long, env = "KVNODE_TLS_CERT", value_name = "FILE")]
     tls_cert: Option<PathBuf>,
-    /// Its private key (PEM).
+    /// Private key for --tls-cert (PEM).
     #[arg(long, env = "KVNODE_TLS_KEY", value_name = "FILE")]
     tls_key: Option<PathBuf>,
-    /// Ask clients for a certificate of these authorities (PEM).
+    /// Require client certificates signed by these CAs (PEM).
     #[arg(long, env = "KVNODE_CLIENT_CA", value_name = "FILE")]
     client_ca: Option<PathBuf>,
-    /// Talk to other nodes under TLS, both sides with certificates of these authorities.
+    /// Use mutual TLS between nodes, with certificates signed by these CAs (PEM).
     #[arg(long, env = "KVNODE_PEER_CA", value_name = "FILE")]
     peer_ca: Option<PathBuf>,
-    /// Show other nodes this certificate [default: --tls-cert].
+    /// Certificate to present to other nodes (PEM) [default: --tls-cert].
     #[arg(long, env = "KVNODE_PEER_CERT", value_name = "FILE")]
     peer_cert: Option<PathBuf>,
-    /// Its private key [default: --tls-key].
+    /// Private key for --peer-cert (PEM) [default: --tls-key].
     #[arg(long, env = "KVNODE_PEER_KEY", value_name = "FILE")]
     peer_key: Option<PathBuf>,
-    /// Serve only clients with a token of this file; a line is ROLE TOKEN (see `kvnode
-    /// token`).
+    /// Require a bearer token from this file, which has one ROLE TOKEN per line (see `kvnode token`).
     #[arg(long, env = "KVNODE_TOKENS", value_name = "FILE")]
     tokens: Option<PathBuf>,
 }
@@ -341,7 +337,7 @@ impl std::fmt::Display for Mistakes {
         out.write_str(&self.0[0])?;
         match self.0.len() - 1 {
             0 => Ok(()),
-            more => write!(out, " (and {more} more: --check-config tells all)"),
+            more => write!(out, " (and {more} more: --check-config lists them all)"),
         }
     }
 }
@@ -451,7 +447,7 @@ impl NodeArgs {
         self.dev
             .then(make)
             .transpose()
-            .map_err(|error| Mistakes::one(format!("no temporary folder: {error}")))
+            .map_err(|error| Mistakes::one(format!("cannot create a temporary directory: {error}")))
     }
 
     /// Who the node is, among whom, and where it keeps its data.
@@ -480,8 +476,9 @@ impl NodeArgs {
         let cluster = settings.take("cluster", cluster, None);
         let data_dir = settings.take("data_dir", data_dir, None);
         if node.is_none() || cluster.is_none() || data_dir.is_none() {
-            settings
-                .contradiction("give --node, --cluster and --data-dir, or --dev for one node to play with");
+            settings.contradiction(
+                "--node, --cluster and --data-dir are required; or use --dev for a single development node",
+            );
         }
         let id = node.map(|text: String| text.parse().map_err(|error| settings.mistake("node", error)));
         let cluster =
@@ -508,7 +505,7 @@ impl SecureArgs {
             (None, None) => None,
             _ => {
                 settings.contradiction(format_args!(
-                    "--{kind}-cert and --{kind}-key go together: give both"
+                    "--{kind}-cert and --{kind}-key must be set together"
                 ));
                 None
             }
@@ -525,7 +522,7 @@ impl SecureArgs {
             }
             (None, _) if own_given => {
                 settings.contradiction(
-                    "--peer-cert needs --peer-ca: the authority that vouches for the other nodes",
+                    "--peer-cert needs --peer-ca: the CA that signs the other nodes' certificates",
                 );
                 None
             }

@@ -1,4 +1,4 @@
-//! Who is in the cluster: node names, their addresses, the `--cluster` flag.
+//! Node names, their addresses and the `--cluster` flag.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -67,13 +67,13 @@ pub struct Peer {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClusterError {
     /// A node name outside the legal alphabet or length.
-    #[error("'{0}' is no node name: 1 to 32 of a-z A-Z 0-9 - _ .")]
+    #[error("'{0}' is not a valid node name: use 1 to 32 characters from a-z A-Z 0-9 - _ .")]
     Name(String),
     /// A member that is not `NAME=HOST:HTTPPORT:RAFTPORT`.
-    #[error("'{0}' is no member: write NAME=HOST:HTTPPORT:RAFTPORT")]
+    #[error("'{0}' is not a valid member: use NAME=HOST:HTTPPORT:RAFTPORT")]
     Member(String),
     /// The same name twice.
-    #[error("node {0} is named twice")]
+    #[error("node {0} is listed twice")]
     Twice(NodeId),
 }
 
@@ -136,10 +136,10 @@ pub struct PlaceArgs {
     /// This node's name in --cluster.
     #[arg(long, env = "KVNODE_NODE")]
     pub node: Option<String>,
-    /// All members: NAME=HOST:HTTPPORT:RAFTPORT,...
+    /// The cluster's initial members: NAME=HOST:HTTPPORT:RAFTPORT,...
     #[arg(long, env = "KVNODE_CLUSTER")]
     pub cluster: Option<String>,
-    /// Where the node keeps its log and snapshots; made if absent.
+    /// Directory for the node's log and snapshots; created if missing.
     #[arg(long, env = "KVNODE_DATA_DIR", value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
 }
@@ -151,7 +151,7 @@ impl PlaceArgs {
     /// Which is missing, or what is wrong with it.
     pub fn all(self) -> Result<(NodeId, ClusterSpec, PathBuf), String> {
         let (Some(node), Some(cluster), Some(data_dir)) = (self.node, self.cluster, self.data_dir) else {
-            return Err("give --node, --cluster and --data-dir".to_owned());
+            return Err("--node, --cluster and --data-dir are required".to_owned());
         };
         let node = node.parse().map_err(|error| format!("--node: {error}"))?;
         let cluster = cluster.parse().map_err(|error| format!("--cluster: {error}"))?;
@@ -174,13 +174,13 @@ mod tests {
     #[test]
     fn nonsense_is_refused_and_named() {
         for (text, want) in [
-            ("n1", "'n1' is no member"),
-            ("n1=host:1", "'n1=host:1' is no member"),
-            ("n1=host:1:x", "'n1=host:1:x' is no member"),
-            ("n1=::1:1:2", "'n1=::1:1:2' is no member"),
-            ("n 1=host:1:2", "'n 1' is no node name"),
-            ("n1=a:1:2,n1=b:1:2", "node n1 is named twice"),
-            ("n1=a:70000:2", "is no member"),
+            ("n1", "'n1' is not a valid member"),
+            ("n1=host:1", "'n1=host:1' is not a valid member"),
+            ("n1=host:1:x", "'n1=host:1:x' is not a valid member"),
+            ("n1=::1:1:2", "'n1=::1:1:2' is not a valid member"),
+            ("n 1=host:1:2", "'n 1' is not a valid node name"),
+            ("n1=a:1:2,n1=b:1:2", "node n1 is listed twice"),
+            ("n1=a:70000:2", "is not a valid member"),
         ] {
             let error = text.parse::<ClusterSpec>().unwrap_err().to_string();
             assert!(error.contains(want), "{text}: {error}");

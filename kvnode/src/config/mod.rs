@@ -1,4 +1,4 @@
-//! What a node is started with, validated once.
+//! A node's configuration and its validation.
 
 pub(crate) mod backup;
 pub(crate) mod cluster;
@@ -70,7 +70,8 @@ pub enum ConfigError {
     NotMember(NodeId),
     /// The election timings contradict each other.
     #[error(
-        "heartbeat {heartbeat} ms, election {min} to {max} ms: an election must take at least two heartbeats, and its longest time more than its shortest"
+        "heartbeat {heartbeat} ms, election {min} to {max} ms: --heartbeat-ms must be at least 1, --election-min-ms \
+         at least twice that, and --election-max-ms greater still"
     )]
     Timing {
         /// Milliseconds between heartbeats.
@@ -81,26 +82,26 @@ pub enum ConfigError {
         max: u64,
     },
     /// A length of time of nothing.
-    #[error("0 ms is no time for anything: give --{0} at least 1")]
+    #[error("--{0} must be at least 1")]
     NoTime(&'static str),
     /// No connection at all.
-    #[error("a node without connections serves nobody: give --max-connections at least 1")]
+    #[error("--max-connections must be at least 1")]
     NoConnections,
     /// No key at all.
-    #[error("a node that may hold nothing keeps nothing: give --max-data-bytes at least 1")]
+    #[error("--max-data-bytes must be at least 1")]
     NoData,
     /// Certificates of clients are asked for where no certificate is shown.
-    #[error("--client-ca asks clients for certificates, which needs --tls-cert and --tls-key")]
+    #[error("--client-ca needs --tls-cert and --tls-key")]
     ClientCa,
     /// Backups by nobody.
-    #[error("--backup-node {0} is not in --cluster: name a member, or nobody for whoever leads")]
+    #[error("--backup-node {0} is not in --cluster: name a member, or omit the flag to use the leader")]
     BackupNode(NodeId),
     /// Backups that are all thrown away, or never made.
-    #[error("give --{0} at least 1")]
+    #[error("--{0} must be greater than 0")]
     NoBackups(&'static str),
     /// It would listen beyond the loopback for everyone.
     #[error(
-        "this node would listen on {address} and {} there: give {}, or --insecure if whoever reaches it may do everything",
+        "this node would listen on {address} {}: set {}, or pass --insecure to allow that",
         .open.0, .open.1
     )]
     Exposed {
@@ -180,13 +181,13 @@ impl Config {
             }
         };
         if self.secure.http.is_none() {
-            open(&http, ("talk in plain", "--tls-cert and --tls-key"));
+            open(&http, ("without TLS", "--tls-cert and --tls-key"));
         }
         if self.secure.tokens.is_none() {
-            open(&http, ("serve everyone", "--tokens"));
+            open(&http, ("without authenticating clients", "--tokens"));
         }
         if self.secure.peers.is_none() {
-            open(&raft, ("obey any peer", "--peer-ca"));
+            open(&raft, ("without authenticating peers", "--peer-ca"));
         }
         exposed
     }

@@ -1,5 +1,4 @@
-//! Where a setting's value comes from: a flag beats its variable, which beats the file,
-//! which beats the default.
+//! Precedence of settings: a flag, then its environment variable, then the file, then the default.
 //!
 //! The file is read key by key rather than into a struct, so that every mistake in it is
 //! found at once, each with its line.
@@ -61,11 +60,11 @@ impl<'a> Settings<'a> {
         let shown = path.display();
         let bytes = match fs::read_if_there(path) {
             Ok(Some(bytes)) => bytes,
-            Ok(None) => return self.mistakes.push(format!("{shown}: there is no such file")),
+            Ok(None) => return self.mistakes.push(format!("{shown}: no such file")),
             Err(error) => return self.mistakes.push(format!("{shown}: {error}")),
         };
         let Ok(text) = String::from_utf8(bytes) else {
-            return self.mistakes.push(format!("{shown} is no UTF-8 text"));
+            return self.mistakes.push(format!("{shown} is not valid UTF-8"));
         };
         let line = |at: usize| text[..at.min(text.len())].matches('\n').count() + 1;
         let (table, errors) = DeTable::parse_recoverable(&text);
@@ -135,8 +134,8 @@ impl<'a> Settings<'a> {
             .map(|(name, (line, _))| {
                 let plain = |name: &str| name.replace(['-', '_'], "").to_lowercase();
                 let close = self.known.iter().find(|known| plain(known) == plain(&name));
-                let hint = close.map_or(String::new(), |close| format!(", perhaps '{close}'"));
-                format!("{}:{line}: there is no setting '{name}'{hint}", self.path)
+                let hint = close.map_or(String::new(), |close| format!("; did you mean '{close}'?"));
+                format!("{}:{line}: unknown setting '{name}'{hint}", self.path)
             })
             .collect();
         mistakes.append(&mut self.mistakes);
@@ -230,9 +229,9 @@ mod tests {
         });
         for want in [
             "FILE:1: one: invalid type: string \"many\", expected u64",
-            "FILE:2: there is no setting 'One', perhaps 'one'",
+            "FILE:2: unknown setting 'One'; did you mean 'one'?",
             "FILE:3: two: ",
-            "FILE:4: there is no setting 'four'",
+            "FILE:4: unknown setting 'four'",
             "FILE:5: ",
             "FILE:6: three: is odd",
         ] {

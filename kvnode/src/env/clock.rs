@@ -1,4 +1,4 @@
-//! Time: a monotonic clock for deadlines, a wall clock for what people read.
+//! Time: a monotonic clock for deadlines, and a wall clock for display.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 use std::future::Future;

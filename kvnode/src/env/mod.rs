@@ -1,4 +1,4 @@
-//! The only door to the outside world: sockets, files, time and randomness.
+//! All access to the outside world: sockets, files, time, randomness and standard output.
 //!
 //! Nothing else in this crate names `tokio::net`, `std::fs`, `Instant::now` or an
 //! unseeded generator, and `clippy.toml` says so. A simulated world therefore has

@@ -1,4 +1,4 @@
-//! What people and scripts read: standard output, and complaints beside it.
+//! Writes to standard output and standard error without panicking on a closed pipe.
 //!
 //! `println!` panics when its reader has gone, as in `kvnode client scan | head -1`. That
 //! is no failure of ours: what was asked was done, and the exit code says what came of it.
@@ -13,7 +13,7 @@ use anyhow::Context;
 
 /// Nobody reads standard output any more.
 #[derive(Debug, thiserror::Error)]
-#[error("nobody reads what is said")]
+#[error("standard output is closed")]
 pub struct Gone;
 
 /// Says the last line, or one of a few. Whether anybody reads it does not matter.

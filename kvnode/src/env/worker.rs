@@ -1,4 +1,4 @@
-//! A thread beside the one that serves.
+//! Background threads for blocking work.
 #![allow(clippy::disallowed_methods)]
 
 /// Something that does what is queued for it.

@@ -81,37 +81,37 @@ impl Backups {
         [
             (
                 "backups_total",
-                "Backups that this node made since it started.",
+                "Backups taken by this node since it started.",
                 "counter",
                 self.made.load(Ordering::Relaxed) as f64,
             ),
             (
                 "backup_failures_total",
-                "Backups that this node failed to make.",
+                "Failed backup attempts on this node.",
                 "counter",
                 self.failed.load(Ordering::Relaxed) as f64,
             ),
             (
                 "backup_failing",
-                "1 when the newest try to make one failed.",
+                "1 if the latest backup attempt failed.",
                 "gauge",
                 f64::from(u8::from(last.error.is_some())),
             ),
             (
                 "backup_last_success_seconds",
-                "When the newest was taken that this node made or found, seconds since the Unix epoch; 0 if none.",
+                "Unix time of the newest backup that this node took or found; 0 if none.",
                 "gauge",
                 of(|made| made.taken_ms) / 1e3,
             ),
             (
                 "backup_last_bytes",
-                "Length of the last.",
+                "Size of the newest backup.",
                 "gauge",
                 of(|made| made.bytes),
             ),
             (
                 "backup_last_duration_seconds",
-                "How long the last took.",
+                "Duration of the newest backup.",
                 "gauge",
                 last.took.as_secs_f64(),
             ),

@@ -1,4 +1,4 @@
-//! How a cluster comes to be: by itself, once.
+//! Cluster bootstrap, and detection of a lost data directory.
 //!
 //! All nodes start with the same `--cluster`. The one with the lowest name makes the
 //! cluster when it has never been part of one, and when enough of the others say the
@@ -46,7 +46,8 @@ const HEARSAY: Duration = Duration::from_secs(3);
 pub enum BootstrapError {
     /// The cluster remembers another data directory.
     #[error(
-        "{peer} remembers {node} with another data directory: this one is empty, so what {node} had promised is lost: is its disk mounted? Else remove {node} from the cluster and add it again"
+        "{peer} knows {node} with a different data directory; this one is empty, so {node} has lost its votes and \
+         log. Check that its disk is mounted, or remove {node} from the cluster and add it again"
     )]
     Wiped {
         /// Who remembers.
@@ -55,7 +56,7 @@ pub enum BootstrapError {
         node: NodeId,
     },
     /// Consensus stopped.
-    #[error("consensus has stopped: {0}")]
+    #[error("Raft has stopped: {0}")]
     Stopped(String),
 }
 
@@ -76,7 +77,7 @@ pub async fn bootstrap(node: Arc<Node>) -> Result<(), BootstrapError> {
             if let Some(standing) = probe(caller, id, peer).await {
                 let against = standing.is_against(node.incarnation());
                 if against && !std::mem::replace(&mut warned, true) {
-                    warn!(peer = %id, "a member remembers this node with another data directory: waiting for one that knows better");
+                    warn!(peer = %id, "a member knows this node with a different data directory; waiting in case its membership is out of date");
                 }
                 standings.insert(id.clone(), standing);
             }
@@ -90,7 +91,7 @@ pub async fn bootstrap(node: Arc<Node>) -> Result<(), BootstrapError> {
                 return initialize(&node, &members, &standings).await;
             }
             if !std::mem::replace(&mut told, true) {
-                info!("no member knows of a cluster: waiting to be added to one, as --join says");
+                info!("no member is in a cluster yet; waiting to be added, because --join is set");
             }
         }
         if clock::now() >= tell_at && !node.config().join {
@@ -99,8 +100,7 @@ pub async fn bootstrap(node: Arc<Node>) -> Result<(), BootstrapError> {
             if !silent.is_empty() {
                 warn!(
                     silent,
-                    "there is no cluster yet: members that have never answered may have one among them; start them, \
-                     or mend the way to them"
+                    "not bootstrapping: unreachable members may already form a cluster. Start them or fix the network"
                 );
             }
         }
@@ -169,7 +169,7 @@ async fn initialize(
         let own = (id == node.id()).then(|| node.incarnation());
         peer.incarnation = own.or_else(|| standings.get(id).map(|standing| standing.incarnation));
     }
-    info!(members = remembered.len(), "making the cluster");
+    info!(members = remembered.len(), "bootstrapping the cluster");
     match node.raft().initialize(remembered).await {
         Ok(()) => Ok(()),
         // A leader reached us first: there is a cluster.
@@ -185,7 +185,7 @@ async fn probe(caller: &Caller, id: &NodeId, peer: &Peer) -> Option<Standing> {
         Ok(Ok(_)) => None,
         Ok(Err(error)) => {
             if error.kind() == std::io::ErrorKind::Other {
-                warn!(peer = %id, %error, "cannot ask a member whether there is a cluster");
+                warn!(peer = %id, %error, "cannot check whether this member is already in a cluster");
             }
             None
         }

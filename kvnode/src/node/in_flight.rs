@@ -1,4 +1,4 @@
-//! What a node has under way for others, so that it can end without breaking it off.
+//! Counts requests in flight, for graceful shutdown.
 
 use std::sync::Arc;
 use std::time::Duration;

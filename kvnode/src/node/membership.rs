@@ -1,4 +1,4 @@
-//! Who belongs to the cluster: adding, removing, handing over.
+//! Membership changes and leadership transfer.
 //!
 //! A node joins as a learner, catches up, and only then votes: a voter that has still to copy
 //! all data would have every write wait for it where the others are too few without it. One is
@@ -75,7 +75,9 @@ async fn try_request(node: &Arc<Node>, admin: Admin) -> Result<(), AdminError> {
         .await
     {
         Ok(Reply::Admin(answer)) => answer,
-        Ok(other) => Err(AdminError::Unknown(format!("{leader} answered {other:?}"))),
+        Ok(other) => Err(AdminError::Unknown(format!(
+            "unexpected reply from {leader}: {other:?}"
+        ))),
         Err(LinkError::NotSent { .. }) => Err(AdminError::NotLeader(None)),
         Err(error @ LinkError::Broken { .. }) => Err(AdminError::Unknown(error.to_string())),
     }
@@ -165,14 +167,14 @@ impl Basis {
             RaftError::APIError(ClientWriteError::PreconditionFailed(
                 PreconditionFailed::LastMembershipLogIdMismatch { expected, .. },
             )) if expected == seen => AdminError::Refused(
-                "the members have changed meanwhile, and nothing was done: look at them, and ask again"
+                "the membership changed concurrently, so nothing was done: check the members and retry"
                     .to_owned(),
             ),
             error => match refusal(error) {
                 // Of the two steps of a change the first is in the log.
-                AdminError::NotLeader(_) if last_change(node) != seen => AdminError::Unknown(
-                    "leadership was lost in the middle of the change: ask again".to_owned(),
-                ),
+                AdminError::NotLeader(_) if last_change(node) != seen => {
+                    AdminError::Unknown("leadership was lost during the change: retry".to_owned())
+                }
                 refused => refused,
             },
         })
@@ -218,7 +220,7 @@ async fn add(node: &Arc<Node>, id: NodeId, mut peer: Peer, voter: bool) -> Resul
         Ok(Ok(Reply::Probe(standing))) => standing,
         Ok(Ok(_)) => {
             return Err(AdminError::Refused(format!(
-                "{} answers, but not as a kvnode",
+                "{} responds, but is not a kvnode",
                 peer.raft
             )));
         }
@@ -230,7 +232,7 @@ async fn add(node: &Arc<Node>, id: NodeId, mut peer: Peer, voter: bool) -> Resul
         }
         Err(_) => {
             return Err(AdminError::Refused(format!(
-                "{id} does not answer at {}",
+                "{id} does not respond at {}",
                 peer.raft
             )));
         }
@@ -239,7 +241,7 @@ async fn add(node: &Arc<Node>, id: NodeId, mut peer: Peer, voter: bool) -> Resul
     if known.is_none() {
         if !standing.pristine {
             return Err(AdminError::Refused(format!(
-                "{id} has a log of its own: start it with an empty directory to add it"
+                "{id} already has a log: restart it with an empty data directory, then add it"
             )));
         }
         peer.incarnation = Some(standing.incarnation);
@@ -261,10 +263,10 @@ async fn add(node: &Arc<Node>, id: NodeId, mut peer: Peer, voter: bool) -> Resul
         Err(AdminError::Refused(_)) if voters_to_be(node).contains(&id) => Ok(()),
         // It was made a learner, whatever became of the rest.
         Err(AdminError::Refused(why)) if known.is_none() => Err(AdminError::Unknown(format!(
-            "{id} has the data but no vote: {why}"
+            "{id} was added as a learner, but not promoted to voter: {why}"
         ))),
         Err(AdminError::NotLeader(_)) if known.is_none() => Err(AdminError::HalfWay(format!(
-            "{id} has the data but no vote, and this node does not lead any more: ask again"
+            "{id} was added as a learner, but this node lost leadership before promoting it: retry"
         ))),
         added => added,
     }
@@ -281,8 +283,7 @@ async fn catch_up(node: &Arc<Node>, id: &NodeId, member_since: Option<LogId>) ->
         while matched(node, id, member_since)? < end {
             if clock::now() > until {
                 return Err(AdminError::Unknown(format!(
-                    "{id} is a member and copies the data, but has not all of it after {CATCH_UP:?}, and no vote: \
-                     ask again"
+                    "{id} was added as a learner, but has not caught up after {CATCH_UP:?}: retry"
                 )));
             }
             clock::sleep(LOOK).await;
@@ -295,16 +296,16 @@ async fn catch_up(node: &Arc<Node>, id: &NodeId, member_since: Option<LogId>) ->
 
 /// How much of the log a member is known to have.
 fn matched(node: &Arc<Node>, id: &NodeId, member_since: Option<LogId>) -> Result<Option<u64>, AdminError> {
-    let lost = |why: &str| AdminError::Unknown(format!("{id} was added as a learner, but {why}: ask again"));
+    let lost = |why: &str| AdminError::Unknown(format!("{id} was added as a learner, but {why}: retry"));
     let metrics = node.raft().metrics();
     let metrics = metrics.borrow_watched();
     let members = &metrics.membership_config;
     // They may not tell of it yet.
     if members.membership().get_node(id).is_none() && *members.log_id() > member_since {
-        return Err(lost("removed since"));
+        return Err(lost("has since been removed"));
     }
     let Some(progress) = &metrics.replication else {
-        return Err(lost("this node does not lead any more"));
+        return Err(lost("this node lost leadership"));
     };
     let matched = progress.get(id).and_then(Option::as_ref);
     Ok(matched.map(|log_id| log_id.index))
@@ -313,7 +314,7 @@ fn matched(node: &Arc<Node>, id: &NodeId, member_since: Option<LogId>) -> Result
 async fn remove(node: &Arc<Node>, id: NodeId, force: bool) -> Result<(), AdminError> {
     let basis = Basis::now(node)?;
     if basis.peer(&id).is_none() {
-        return Err(AdminError::Refused(format!("{id} is no member")));
+        return Err(AdminError::Refused(format!("{id} is not a member")));
     }
     let voters = basis.voters();
     if !voters.contains(&id) {
@@ -323,13 +324,14 @@ async fn remove(node: &Arc<Node>, id: NodeId, force: bool) -> Result<(), AdminEr
     let left: BTreeSet<NodeId> = voters.into_iter().filter(|voter| *voter != id).collect();
     if left.is_empty() {
         return Err(AdminError::Refused(format!(
-            "{id} is the last voter: without it there is no cluster"
+            "{id} is the last voter and cannot be removed"
         )));
     }
     let up = answering(node, &left).await.len();
     if up < left.len() / 2 + 1 && !force {
         return Err(AdminError::Refused(format!(
-            "without {id} only {up} of {} voters answer, which is no quorum: mend the others first, or force it",
+            "removing {id} would leave no quorum: only {up} of the remaining {} voters respond. Fix the others \
+             first, or use --force (force=1)",
             left.len()
         )));
     }
@@ -344,14 +346,14 @@ async fn transfer(node: &Arc<Node>, to: Option<NodeId>) -> Result<(), AdminError
     let voters = voters(node);
     let to = match to {
         Some(to) if to == *node.id() => return Ok(()),
-        Some(to) if !voters.contains(&to) => return Err(AdminError::Refused(format!("{to} does not vote"))),
+        Some(to) if !voters.contains(&to) => return Err(AdminError::Refused(format!("{to} is not a voter"))),
         Some(to) => to,
         None => successor(node)
             .await
-            .ok_or_else(|| AdminError::Refused("no other voter answers".to_owned()))?,
+            .ok_or_else(|| AdminError::Refused("no other voter responds".to_owned()))?,
     };
     if answering(node, &BTreeSet::from([to.clone()])).await.is_empty() {
-        return Err(AdminError::Refused(format!("{to} does not answer")));
+        return Err(AdminError::Refused(format!("{to} does not respond")));
     }
     let failed = |error: &dyn std::fmt::Display| AdminError::Unknown(error.to_string());
     node.raft()
@@ -363,7 +365,7 @@ async fn transfer(node: &Arc<Node>, to: Option<NodeId>) -> Result<(), AdminError
     while node.leader().as_ref() != Some(&to) {
         if clock::now() > deadline {
             return Err(AdminError::Unknown(format!(
-                "{to} has not taken over within {TRANSFER:?}"
+                "{to} did not become leader within {TRANSFER:?}"
             )));
         }
         clock::sleep(LOOK).await;

@@ -1,4 +1,4 @@
-//! One node: consensus, its storage, and the paths of a client's request through it.
+//! A running node: its Raft instance, storage and admission control.
 
 pub(crate) mod backup_status;
 pub(crate) mod body_budget;
@@ -295,7 +295,9 @@ impl Node {
             .await
         {
             Ok(Reply::Propose(answer)) => Ok(answer),
-            Ok(other) => Err(Forward::Broken(format!("{leader} answered {other:?}"))),
+            Ok(other) => Err(Forward::Broken(format!(
+                "unexpected reply from {leader}: {other:?}"
+            ))),
             Err(error @ LinkError::NotSent { .. }) => Err(Forward::NotSent(error.to_string())),
             Err(error @ LinkError::Broken { .. }) => Err(Forward::Broken(error.to_string())),
         }
@@ -333,7 +335,7 @@ impl Node {
     pub async fn ask(&self, to: &NodeId, request: Request) -> Result<Reply, LinkError> {
         let peer = self.peer(to).ok_or_else(|| LinkError::NotSent {
             to: to.clone(),
-            why: "it is no member".to_owned(),
+            why: "it is not a member".to_owned(),
         })?;
         self.links.call(to, &peer, request).await
     }

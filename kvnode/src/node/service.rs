@@ -1,7 +1,6 @@
-//! What a node does for clients, as a trait: the seam between the protocols and
-//! consensus.
+//! The `Service` trait: the read and write paths between the servers and Raft.
 //!
-//! HTTP and the peers' server know only this trait. [`Node`] implements it; a build
+//! The HTTP and RPC servers read and write through this trait. [`Node`] implements it; a build
 //! with planted bugs wraps it and misbehaves here, so that the code under test is
 //! the code that ships.
 
@@ -136,7 +135,7 @@ pub trait Service: Sized + Send + Sync + 'static {
                     Err(Refusal::DataFull) => return Err(WriteError::DataFull),
                     Err(Refusal::Busy) => return Err(WriteError::Busy),
                     Err(Refusal::NoQuorum) => {
-                        return Err(WriteError::Unknown("no quorum answered".to_owned()));
+                        return Err(WriteError::Unknown("no quorum responded".to_owned()));
                     }
                     Err(Refusal::Unknown(why)) => return Err(WriteError::Unknown(why)),
                 }
@@ -215,19 +214,19 @@ pub enum Forward {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
     /// No leader took it by the deadline, or none is in reach. Nothing was proposed.
-    #[error("no leader took the command: there is none, or this node is cut off from it")]
+    #[error("no leader accepted the write: there is none, or this node cannot reach it")]
     NoLeader,
     /// The leader's disk is full, or those of too many others. Nothing was proposed.
-    #[error("too many nodes' disks are full, or the leader's: writes are refused until there is room")]
+    #[error("the disk is full on the leader or on too many nodes: writes are refused until space is freed")]
     DiskFull,
     /// There would be more data than the leader takes. Nothing was proposed.
-    #[error("there is as much data as max_data_bytes allows: delete some, or raise it on all nodes")]
+    #[error("the data has reached max_data_bytes: delete keys, or raise the limit on all nodes")]
     DataFull,
     /// The leader has too much under way. Nothing was proposed.
-    #[error("too much is under way: try again")]
+    #[error("too many writes are in flight: retry later")]
     Busy,
     /// It was proposed and the deadline came first. It may yet take effect.
-    #[error("the deadline passed before the command was known to be committed")]
+    #[error("the deadline passed before the write was known to be committed")]
     Timeout,
     /// It may or may not take effect.
     #[error("{0}")]
@@ -248,10 +247,10 @@ impl ReadError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// No leader was known by the deadline, or none is in reach.
-    #[error("no leader is known, or this node is cut off from it")]
+    #[error("no leader is known, or this node cannot reach it")]
     NoLeader,
     /// No quorum confirmed the leader by the deadline.
-    #[error("the deadline passed before a quorum confirmed that the answer is current")]
+    #[error("the deadline passed before a quorum confirmed that the read is up to date")]
     Timeout,
 }
 

@@ -1,4 +1,4 @@
-//! Bugs in how commands become state, and state becomes snapshots.
+//! Planted bugs in the state machine and in snapshots.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Bugs on purpose, to test the tester. Only in builds with feature `planted-bugs`.
+//! Planted bugs, which test the test suite. Compiled only with the feature `planted-bugs`.
 //!
 //! Each is a wrapper at a seam, so that the code around it is the code that ships:
 //! - [`service`]: the paths of requests, and what other nodes are answered;
@@ -105,7 +105,7 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 pub fn checked_names(names: Vec<String>) -> anyhow::Result<Vec<String>> {
     for name in &names {
         if !BUGS.iter().any(|(known, _)| known == name) {
-            bail!("there is no bug '{name}': see `kvnode bugs`");
+            bail!("unknown planted bug '{name}': see `kvnode bugs`");
         }
     }
     Ok(names)

@@ -1,4 +1,4 @@
-//! Bugs in the paths of requests, and in what other nodes are answered.
+//! Planted bugs in the read and write paths and in replies to other nodes.
 
 use std::sync::Arc;
 use std::time::Duration;

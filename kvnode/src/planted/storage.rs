@@ -1,4 +1,4 @@
-//! Bugs in what goes to the disk, and in what is believed of it.
+//! Planted bugs in writing and recovering the log.
 
 use std::io;
 use std::path::{Path, PathBuf};

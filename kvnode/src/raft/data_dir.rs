@@ -1,4 +1,4 @@
-//! A node's directory: who it belongs to, the log, the snapshots.
+//! The data directory: its owner, the log and the snapshots.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ pub enum DataDirError {
         error: std::io::Error,
     },
     /// It belongs to another node or cluster.
-    #[error("{path} belongs to node {node} of cluster '{cluster}': give this node a directory of its own")]
+    #[error("{path} belongs to node {node} of cluster '{cluster}': give this node its own --data-dir")]
     Foreign {
         /// The directory.
         path: String,
@@ -61,7 +61,8 @@ pub enum DataDirError {
     },
     /// A snapshot is missing: the log begins after entries that nothing holds any more.
     #[error(
-        "{path} lacks the snapshot of entry {index}, after which the log begins: remove this node from the cluster and add it again with an empty directory, never with an older copy of this one"
+        "{path} has no snapshot up to entry {index}, after which the log starts: remove this node from the cluster \
+         and add it again with an empty directory, never with an older copy of this one"
     )]
     NoSnapshot {
         /// Where it should be.
@@ -71,14 +72,15 @@ pub enum DataDirError {
     },
     /// The log is missing, though the directory has been in use: it held what the node had promised.
     #[error(
-        "{path} holds no log, although this directory has been a node's: is its disk mounted? Else remove this node from the cluster and add it again with an empty one"
+        "{path} holds no log, although this data directory has been used: check that its disk is mounted, or remove \
+         this node from the cluster and add it again with an empty directory"
     )]
     NoLog {
         /// Where it should be.
         path: String,
     },
     /// A restore into it did not come to its end.
-    #[error("{path} holds half a restored backup: empty it and restore again")]
+    #[error("{path} holds an incomplete restore: empty it and restore again")]
     Restoring {
         /// The directory.
         path: String,
@@ -176,7 +178,7 @@ impl DataDir {
         if let Some(held) = held
             && log.yield_to(held).map_err(|error| failed(path, error))?
         {
-            warn!(%held, "the newest snapshot has overtaken the log, whose last entries were never committed: they go");
+            warn!(%held, "discarding uncommitted log entries that the newest snapshot supersedes");
         }
         // Nor may a node that lacks them be sent what was proposed under other rules.
         if let Some(held) = held.filter(|_| log.has_other_rules()) {

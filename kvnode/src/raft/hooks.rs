@@ -1,4 +1,4 @@
-//! Where a build with planted bugs takes hold: storage and state machine.
+//! Hooks in the log and the state machine, which the `planted-bugs` build overrides.
 //!
 //! (The paths of requests have a seam of their own, the
 //! [`Service`](crate::node::service::Service) trait.) What ships is the defaults of the

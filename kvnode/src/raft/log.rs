@@ -1,4 +1,4 @@
-//! The log store: entries readable at once, durable together.
+//! openraft's log store: entries are readable at once and fsynced in batches.
 //!
 //! The whole retained log is mirrored in memory, where replication and applying
 //! read it. Every write goes through one queue to one thread, which takes all that
@@ -518,8 +518,8 @@ impl Writer {
             let full = matches!(&written, Err(error) if is_full(error));
             if full != self.full.swap(full, Ordering::Relaxed) {
                 match full {
-                    true => warn!("the disk is full: writes are refused until there is room"),
-                    false => warn!("there is room on the disk again"),
+                    true => warn!("the disk is full: writes are refused until space is freed"),
+                    false => warn!("the disk has free space again"),
                 }
             }
             if !full {

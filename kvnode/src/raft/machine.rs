@@ -173,7 +173,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(
-                    "{}: stands for {found}, but {meta} was announced",
+                    "{}: the snapshot covers {found}, but {meta} was announced",
                     snapshot.path.display()
                 ),
             ));
@@ -218,7 +218,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Machine {
             match off_worker(build).await {
                 // To openraft any failure is the end of the node, but a full disk passes.
                 Err(error) if fs::is_full(&error) => {
-                    warn!(%error, "no room for a snapshot: trying again");
+                    warn!(%error, "not enough disk space for a snapshot; retrying");
                     clock::sleep(FULL_RETRY).await;
                 }
                 built => return built,

@@ -1,4 +1,4 @@
-//! A disk in memory, which fails at any call and forgets what was not synced when power goes.
+//! An in-memory disk for tests, with injected failures and power loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

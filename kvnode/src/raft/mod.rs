@@ -1,14 +1,15 @@
-//! Consensus: the one place that knows openraft.
+//! Raft on openraft: its type parameters, settings and storage.
 //!
-//! The version is pinned exactly, since the 0.10 alphas move; everything else in
-//! this crate speaks the types named here. Why 0.10: reads are confirmed together
-//! (0.9 spends a round of messages on each), and it has pre-vote and leader transfer.
+//! The version is pinned exactly, since the 0.10 alphas move. An upgrade reaches beyond this folder: `rpc`,
+//! `node`, `api`, `planted`, `run`, `backup::restore` and `cli::inspect` use openraft's types too. Why 0.10: reads
+//! are confirmed together (0.9 spends a round of messages on each), and it has pre-vote and leader transfer.
 //!
 //! - [`log`] keeps entries and votes, with one fsync for all that queued meanwhile;
 //! - [`queue`] is the way to the thread that does so;
 //! - [`wal`] is where it keeps them;
 //! - [`machine`] applies committed entries to the [`State`](crate::state::State);
-//! - [`snapshot`] writes that state to files and reads it back.
+//! - [`snapshot`] writes that state to files and reads it back;
+//! - [`data_dir`] opens the directory that holds both.
 
 pub mod data_dir;
 pub(crate) mod hooks;

@@ -1,4 +1,4 @@
-//! Commands on their way into the log, in groups.
+//! Batches proposals on their way into the log.
 //!
 //! Every round of replication costs each node a wakeup, a frame and a sync whatever it
 //! carries. openraft sends each command off as it comes, so with many clients a round

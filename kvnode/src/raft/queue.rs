@@ -1,4 +1,4 @@
-//! What is on its way to the thread that writes the log, in order.
+//! The job queue of the log-writer thread.
 //!
 //! Not every job is worth waking it for: a mark that entries are committed is written with
 //! the next batch anyhow, and on a busy node there is one a batch. A channel would wake the

@@ -245,12 +245,15 @@ impl<R: Read> Reader<R> {
             }
         }
         let header = &reader.header;
-        let departed = Departed::from_words(departed)
-            .map_err(|position| reader.damaged(&format!("there is no word {position} of departed names")))?;
+        let departed = Departed::from_words(departed).map_err(|position| {
+            reader.damaged(&format!(
+                "word {position} of the expired-sessions filter is out of range"
+            ))
+        })?;
         let sessions = Sessions::from_parts(answers, clients, departed);
         let state = State::from_parts(header.applied, header.clock_ms, entries, sessions);
         if state.digest() != header.digest || state.len() as u64 != header.keys {
-            return Err(reader.damaged("the entries do not add up to the digest in the header"));
+            return Err(reader.damaged("the entries do not match the digest in the header"));
         }
         Ok((self.header.meta, state))
     }
@@ -339,7 +342,7 @@ impl<R: Read> Reader<R> {
     fn of(path: &Path, mut file: R) -> io::Result<Reader<R>> {
         let mut magic = [0; 8];
         if file.read_exact(&mut magic).is_err() || magic != *MAGIC {
-            return Err(damaged(path, 0, "this is no snapshot of kvnode"));
+            return Err(damaged(path, 0, "not a kvnode snapshot"));
         }
         let mut offset = 8;
         let header = read_block(path, &mut file, &mut offset)?;
@@ -368,31 +371,27 @@ fn read_block<T: for<'de> Deserialize<'de>>(
 ) -> io::Result<Option<T>> {
     let mut head = [0; 8];
     file.read_exact(&mut head)
-        .map_err(|_| damaged(path, *offset, "the file ends in the middle"))?;
+        .map_err(|_| damaged(path, *offset, "the file is truncated"))?;
     let length = u32::from_le_bytes([head[0], head[1], head[2], head[3]]);
     let sum = u32::from_le_bytes([head[4], head[5], head[6], head[7]]);
     if length == 0 {
         return if sum == 0 {
             Ok(None)
         } else {
-            Err(damaged(path, *offset, "the last block is wrong"))
+            Err(damaged(path, *offset, "the end marker is invalid"))
         };
     }
     if length > MAX_BLOCK_BYTES {
-        return Err(damaged(
-            path,
-            *offset,
-            "a block is longer than any that is written",
-        ));
+        return Err(damaged(path, *offset, "a block exceeds the size limit"));
     }
     let mut bytes = vec![0; length as usize];
     file.read_exact(&mut bytes)
-        .map_err(|_| damaged(path, *offset, "the file ends in the middle"))?;
+        .map_err(|_| damaged(path, *offset, "the file is truncated"))?;
     if crc32fast::hash(&bytes) != sum {
         return Err(damaged(path, *offset, "a block does not match its checksum"));
     }
     let value =
-        postcard::from_bytes(&bytes).map_err(|_| damaged(path, *offset, "a block does not decode"))?;
+        postcard::from_bytes(&bytes).map_err(|_| damaged(path, *offset, "a block cannot be decoded"))?;
     *offset += 8 + u64::from(length);
     Ok(Some(value))
 }

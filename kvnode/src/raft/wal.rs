@@ -1,4 +1,4 @@
-//! The log on disk: segments of checksummed batches, one fsync a batch.
+//! The write-ahead log: segments of checksummed batches, with one fsync per batch.
 //!
 //! Why not a database: a batch here costs one write and one fdatasync, what is no
 //! longer needed is deleted by the file, a full disk is survived by waiting, and damage
@@ -99,7 +99,10 @@ pub enum WalError {
     },
     /// Entries that no snapshot stands for were proposed under other [rules](RULES).
     #[error(
-        "{path} ends with entries (up to {index}) of another version of kvnode, to which this one may give another result: start the cluster with that version again, stop the writes, have each node write a snapshot (kvnode admin --urls http://NODE:8000 snapshot, for one after another), and then start this version; where others run this version already, remove this node from the cluster and add it again with an empty directory",
+        "{path} holds entries (up to {index}) from another version of kvnode, which this version may apply \
+         differently. Restart the cluster with that version, stop all writes, take a snapshot on each node in turn \
+         (kvnode admin --urls http://NODE:8000 snapshot), then start this version. If other nodes already run this \
+         version, remove this node from the cluster and add it again with an empty directory",
         path = path.display()
     )]
     OtherRules {
@@ -110,7 +113,8 @@ pub enum WalError {
     },
     /// Bytes that were once synced do not read any more.
     #[error(
-        "{path} is damaged at byte {offset}: {what}; remove this node from the cluster and add it again with an empty directory (an older copy of this one has forgotten what was acknowledged since, and can lose it)",
+        "{path} is damaged at byte {offset}: {what}; remove this node from the cluster and add it again with an \
+         empty directory (do not use an older copy of the directory: that can lose acknowledged writes)",
         path = path.display()
     )]
     Damaged {
@@ -198,7 +202,7 @@ impl Wal {
         if !last.whole.is_empty() {
             let (path, offset) = (&segments.last().expect("it was read").path, last.whole.len());
             if last.torn > 0 {
-                warn!(file = %path.display(), offset, bytes = last.torn, "cut the tail that a crash had torn");
+                warn!(file = %path.display(), offset, bytes = last.torn, "truncated a torn write at the end of the log");
             }
             write_anew(&*disk, path, &last.whole).map_err(failed)?;
         } else if let Some(empty) = segments.pop() {
@@ -456,7 +460,7 @@ fn read_segment(
                 ..Found::default()
             });
         }
-        return Err(damaged(0, "this is no log file of kvnode"));
+        return Err(damaged(0, "not a kvnode log file"));
     };
     let (mut batches, mut torn) = (0, 0);
     // Room that was taken and not used. What follows an inner file proves by its number
@@ -484,7 +488,7 @@ fn read_segment(
             if place == Place::Inner || batch::find(&bytes, offset + 1, replay.next, salt).is_some() {
                 return Err(damaged(
                     offset,
-                    "a batch that was once whole does not match its checksum",
+                    "a previously synced batch does not match its checksum",
                 ));
             }
             torn = (used - offset) as u64;
@@ -493,14 +497,14 @@ fn read_segment(
         if replay.next != 0 && number != replay.next {
             return Err(damaged(
                 offset,
-                &format!("batch {number} stands where {} belongs", replay.next),
+                &format!("found batch {number}, expected {}", replay.next),
             ));
         }
         replay.next = number + 1;
         let mut rest = body;
         while !rest.is_empty() {
             let (record, after) = postcard::take_from_bytes::<Record>(rest)
-                .map_err(|_| damaged(offset, "a batch does not decode"))?;
+                .map_err(|_| damaged(offset, "a batch cannot be decoded"))?;
             if let Record::Append(entry) = &record {
                 segment.last = segment.last.max(Some(entry.index()));
             }

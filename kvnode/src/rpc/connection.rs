@@ -1,4 +1,4 @@
-//! A connection to one peer for one purpose, on which calls follow each other.
+//! A reusable connection to one peer for one kind of call, which survives a caller's timeout.
 //!
 //! openraft gives a heartbeat one interval (40 ms) and a ballot the shortest election
 //! timeout (80 ms), and then drops the call. Were the connection dropped with it, the next
@@ -202,8 +202,8 @@ impl Line {
         if self.late == MANY_LATE {
             warn!(
                 peer = %self.to,
-                "its answers keep coming too late to count, so nobody is elected, or writes and reads wait: where nodes \
-                 are far apart or disks slow, raise heartbeat_ms, election_min_ms and election_max_ms"
+                "this peer's replies keep missing their timeout, which can stall elections, reads and writes: with a \
+                 slow network or slow disks, raise heartbeat_ms, election_min_ms and election_max_ms"
             );
         }
     }

@@ -117,7 +117,7 @@ impl Connection {
             Some((number, reply)) if number == self.next => Ok(reply),
             Some(_) => Err(io::Error::new(
                 io::ErrorKind::InvalidData,
-                "an answer to another question",
+                "the reply belongs to a different request",
             )),
             None => Err(io::ErrorKind::UnexpectedEof.into()),
         }

@@ -41,7 +41,7 @@ fn close(out: &mut [u8], start: usize) {
     let body = &out[start + 8..];
     assert!(
         body.len() <= MAX_FRAME_BYTES,
-        "a frame of {} bytes is longer than any is made",
+        "a frame of {} bytes exceeds the size limit",
         body.len()
     );
     let (length, sum) = (body.len() as u32, crc32fast::hash(body));
@@ -74,7 +74,7 @@ pub async fn read_within<T: DeserializeOwned>(
     let length = u32::from_le_bytes([head[0], head[1], head[2], head[3]]) as usize;
     let sum = u32::from_le_bytes([head[4], head[5], head[6], head[7]]);
     if length > limit {
-        return Err(invalid("a frame is longer than any is made"));
+        return Err(invalid("a frame exceeds the size limit"));
     }
     // Grown as bytes arrive: a forged length alone must not reserve memory.
     let mut body = Vec::with_capacity(length.min(64 << 10));
@@ -86,7 +86,7 @@ pub async fn read_within<T: DeserializeOwned>(
     }
     postcard::from_bytes(&body)
         .map(Some)
-        .map_err(|_| invalid("a frame does not decode"))
+        .map_err(|_| invalid("a frame cannot be decoded"))
 }
 
 fn invalid(what: &'static str) -> io::Error {

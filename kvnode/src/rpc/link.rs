@@ -1,4 +1,4 @@
-//! One connection per peer for forwarded client requests, many under way at once.
+//! Multiplexes forwarded client requests over one connection per peer.
 //!
 //! What matters here is telling "never sent" from "perhaps sent". A request counts
 //! as sent from the moment its bytes are handed to the socket; when the connection
@@ -45,7 +45,7 @@ pub enum LinkError {
         why: String,
     },
     /// The connection broke after the request's first byte.
-    #[error("the connection to {to} broke while it worked on the request")]
+    #[error("the connection to {to} broke after the request was sent")]
     Broken {
         /// Whom.
         to: NodeId,
@@ -94,7 +94,7 @@ impl Links {
         requests
             .send(Pending { request, answer })
             .await
-            .map_err(|_| not_sent("the link has closed"))?;
+            .map_err(|_| not_sent("the connection is closed"))?;
         // The sender is dropped unanswered only with the runtime.
         reply
             .await

@@ -1,4 +1,4 @@
-//! What nodes say to each other.
+//! The messages between nodes.
 
 use std::sync::Arc;
 
@@ -117,23 +117,23 @@ pub enum Proof {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// Nothing was proposed: this node does not lead. The name is who may.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader(Option<NodeId>),
     /// Leadership could not be confirmed by a quorum in time. Reads only.
-    #[error("no quorum answered")]
+    #[error("no quorum responded")]
     NoQuorum,
     /// Nothing was proposed: the leader's disk is full, or those of so many others that no
     /// quorum could keep it.
-    #[error("the leader's disk is full, or there is no quorum without it")]
+    #[error("the disk is full on the leader, or on too many nodes to form a quorum")]
     DiskFull,
     /// Nothing was proposed: more is under way than the leader takes.
-    #[error("the leader has too much under way")]
+    #[error("the leader has too many requests in flight")]
     Busy,
     /// The command may or may not take effect.
     #[error("{0}")]
     Unknown(String),
     /// Nothing was proposed: there would be more data than the leader takes.
-    #[error("there is as much data as the leader takes")]
+    #[error("the data has reached the leader's max_data_bytes")]
     DataFull,
 }
 
@@ -191,7 +191,7 @@ pub enum Admin {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum AdminError {
     /// This node does not lead; nothing was done.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader(Option<NodeId>),
     /// It makes no sense, or would cost the quorum; nothing was done.
     #[error("{0}")]

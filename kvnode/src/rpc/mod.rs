@@ -1,4 +1,4 @@
-//! Talk between nodes: length-prefixed postcard frames over TCP.
+//! Node-to-node RPC: length-prefixed postcard frames over TCP.
 //!
 //! A connection opens with a `Hello` that names cluster, sender and
 //! receiver; a node that is not meant, or that lost its disk, refuses. Then come

@@ -1,4 +1,4 @@
-//! openraft's side of the wire: calls one at a time, each kind on its own connection.
+//! openraft's network traits, with one connection for each kind of call.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -124,7 +124,7 @@ impl Client {
                 if append.prev_log_id.as_ref().map_or(0, |id| id.index) < self.log.unsent() =>
             {
                 Err(io::Error::other(
-                    "it lacks so much of the log that it is sent a snapshot",
+                    "the follower is too far behind and will be sent a snapshot",
                 ))
             }
             Request::Append(append) => {
@@ -181,7 +181,7 @@ fn unreachable(error: &io::Error) -> RPCError<TypeConfig> {
 }
 
 fn unexpected() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "an answer of another kind")
+    io::Error::new(io::ErrorKind::InvalidData, "unexpected reply type")
 }
 
 impl RaftNetworkV2<TypeConfig> for Client {
@@ -240,7 +240,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
                 // Anything else is a peer that is not there, of which heartbeats tell.
                 if error.kind() == io::ErrorKind::Other {
                     let snapshot = snapshot.snapshot.path.display();
-                    warn!(%error, %snapshot, "a peer did not take this snapshot; it is given the next, which `kvnode admin snapshot` writes");
+                    warn!(%error, %snapshot, "a peer rejected this snapshot and will be sent the next one; write one now with `kvnode admin snapshot`");
                 }
                 StreamingError::Unreachable(Unreachable::new(&error))
             }),

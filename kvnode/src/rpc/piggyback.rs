@@ -1,4 +1,4 @@
-//! Commits on their way to a follower wait a moment for entries to ride with.
+//! Delays commit notifications briefly, so that they travel with the next entries.
 //!
 //! Every advance of the commit has openraft send each follower a request without entries,
 //! and the next entries wait for its answer. With clients that ask again as soon as they

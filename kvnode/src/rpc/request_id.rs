@@ -1,5 +1,4 @@
-//! The name of a client's request, for logs: taken from `X-Request-Id` or made here,
-//! answered to the client, and carried across the hop to the leader.
+//! Request ids for logs: taken from `X-Request-Id` or generated, and forwarded to the leader.
 //!
 //! It belongs to the task that serves the request, as the request itself does, and is
 //! no part of what is replicated.

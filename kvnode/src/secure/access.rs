@@ -1,4 +1,4 @@
-//! What those who call a node bring along: authorities, a certificate, a token.
+//! Client-side credentials: CA certificates, a client certificate and a token.
 
 use std::io;
 use std::path::PathBuf;
@@ -13,13 +13,13 @@ use crate::env::net;
 /// The files and the token, as flags or variables give them.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct AccessArgs {
-    /// Believe nodes whose certificates these authorities vouch for (PEM).
+    /// CA certificates that verify the nodes (PEM).
     #[arg(long, env = "KVNODE_CACERT", value_name = "FILE")]
     cacert: Option<PathBuf>,
-    /// Show this certificate to nodes that ask for one (PEM).
+    /// Client certificate, for nodes that require one (PEM).
     #[arg(long, env = "KVNODE_CERT", value_name = "FILE", requires = "key")]
     cert: Option<PathBuf>,
-    /// Its private key (PEM).
+    /// Private key for --cert (PEM).
     #[arg(long, env = "KVNODE_KEY", value_name = "FILE", requires = "cert")]
     key: Option<PathBuf>,
     /// Bearer token.
@@ -30,7 +30,7 @@ pub struct AccessArgs {
 /// Which nodes are asked, and what they are shown.
 #[derive(Debug, Clone, clap::Args)]
 pub struct NodesArgs {
-    /// Nodes to try, in order.
+    /// Comma-separated node URLs, tried in order.
     #[arg(
         long,
         default_value = "http://127.0.0.1:8000",
@@ -85,7 +85,7 @@ impl Access {
             return Ok(Stream::Plain(net::connect(address).await?));
         }
         let tls = self.tls.as_ref().ok_or_else(|| {
-            let what = format!("{url} wants TLS: give --cacert FILE with the authority that vouches for it");
+            let what = format!("{url} uses TLS: pass its CA certificate with --cacert FILE");
             io::Error::new(io::ErrorKind::InvalidInput, what)
         })?;
         let name = pem::server_name(address)?;

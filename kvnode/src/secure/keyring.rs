@@ -1,5 +1,4 @@
-//! What the operator's files say: certificates, authorities, tokens. Read again when
-//! they change, all or nothing.
+//! A node's certificates, CAs and tokens, reloaded atomically when their files change.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -99,8 +98,8 @@ impl Keyring {
                 continue;
             }
             match self.reload() {
-                Ok(()) => info!("certificates and tokens were read again"),
-                Err(error) => warn!(%error, "certificates and tokens stay as they were"),
+                Ok(()) => info!("reloaded certificates and tokens"),
+                Err(error) => warn!(%error, "reload failed; keeping the previous certificates and tokens"),
             }
             seen = now;
         }
@@ -174,7 +173,7 @@ fn check_peer_identity(files: &SecureFiles, address: &str) -> Result<(), SecureE
     let name = pem::server_name(address).map_err(|error| wrong(error.to_string()))?;
     pem::vouched(&Identity::read(identity)?, authorities(ca)?, &name).map_err(|error| {
         wrong(format!(
-            "other nodes will refuse this certificate for {}, by {}: {error}",
+            "other nodes will refuse this certificate for {} (checked against {}): {error}",
             name.to_str(),
             ca.display()
         ))

@@ -1,4 +1,4 @@
-//! Who may talk to this node, and how both sides know each other.
+//! TLS and token authentication.
 //!
 //! Connections are TLS 1.3 (rustls on *ring*, which compiles in a third of the time of
 //! the alternative). Clients check the node's certificate and show a bearer token, which

@@ -1,4 +1,4 @@
-//! Certificates and keys in PEM files, and the settings of TLS that are made of them.
+//! Reads PEM certificates and keys, and builds TLS configurations from them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -58,7 +58,7 @@ pub fn read(path: &Path) -> Result<Vec<u8>, SecureError> {
     };
     fs::read_if_there(path)
         .map_err(|error| unreadable(error.to_string()))?
-        .ok_or_else(|| unreadable("there is no such file".to_owned()))
+        .ok_or_else(|| unreadable("no such file".to_owned()))
 }
 
 fn content(path: &Path, what: impl Into<String>) -> SecureError {
@@ -91,12 +91,8 @@ impl Identity {
     /// When one holds nothing of the kind.
     pub fn read(files: &IdentityFiles) -> Result<Identity, SecureError> {
         let chain = certificates(&files.cert)?;
-        let key = PrivateKeyDer::from_pem_slice(&read(&files.key)?).map_err(|error| {
-            content(
-                &files.key,
-                format!("there is no private key in PEM form: {error}"),
-            )
-        })?;
+        let key = PrivateKeyDer::from_pem_slice(&read(&files.key)?)
+            .map_err(|error| content(&files.key, format!("no PEM private key found: {error}")))?;
         Ok(Identity {
             chain,
             key,
@@ -108,7 +104,7 @@ impl Identity {
         content(
             &self.files.key,
             format!(
-                "the key and {} do not go together: {error}",
+                "the key does not match the certificate {}: {error}",
                 self.files.cert.display()
             ),
         )
@@ -118,9 +114,9 @@ impl Identity {
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, SecureError> {
     let certificates = CertificateDer::pem_slice_iter(&read(path)?)
         .collect::<Result<Vec<_>, _>>()
-        .map_err(|error| content(path, format!("a certificate does not read: {error}")))?;
+        .map_err(|error| content(path, format!("cannot parse a certificate: {error}")))?;
     match certificates.is_empty() {
-        true => Err(content(path, "there is no certificate in PEM form")),
+        true => Err(content(path, "no PEM certificate found")),
         false => Ok(certificates),
     }
 }
@@ -134,7 +130,7 @@ pub fn authorities(path: &Path) -> Result<Arc<RootCertStore>, SecureError> {
     for certificate in certificates(path)? {
         roots
             .add(certificate)
-            .map_err(|error| content(path, format!("a certificate is no authority: {error}")))?;
+            .map_err(|error| content(path, format!("invalid CA certificate: {error}")))?;
     }
     Ok(Arc::new(roots))
 }
@@ -226,7 +222,7 @@ pub fn server_name(address: &str) -> io::Result<ServerName<'static>> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
     ServerName::try_from(host.to_owned()).map_err(|_| {
-        let what = format!("'{host}' is no name that a certificate can bear");
+        let what = format!("'{host}' is not a valid host name for TLS");
         io::Error::new(io::ErrorKind::InvalidInput, what)
     })
 }

@@ -1,4 +1,4 @@
-//! Bearer tokens: who may do what.
+//! Bearer tokens and their roles.
 //!
 //! A file holds one token a line, `ROLE TOKEN`, where TOKEN is `sha256:` and 64 hex
 //! digits, or the token itself. Tokens are random and long (`kvnode token` makes them),
@@ -18,11 +18,11 @@ const SHORTEST: usize = 16;
 /// What a token allows. Each role may do all that those before it may.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, clap::ValueEnum)]
 pub enum Role {
-    /// Reading keys and the state of the cluster.
+    /// Read keys and the cluster's status.
     Read,
-    /// Writing keys.
+    /// Also write keys.
     Write,
-    /// Changing the cluster.
+    /// Also change the cluster and download backups.
     Admin,
 }
 
@@ -73,7 +73,7 @@ impl Tokens {
         match known.is_empty() {
             true => Err(SecureError::Content {
                 path: path.to_owned(),
-                what: "there is no token in it: make one with `kvnode token admin`".to_owned(),
+                what: "the file has no tokens: create one with `kvnode token admin`".to_owned(),
             }),
             false => Ok(Tokens { known }),
         }
@@ -96,13 +96,16 @@ impl Tokens {
 fn parse(line: &str) -> Result<(Role, [u8; 32]), &'static str> {
     let mut words = line.split_whitespace();
     let (Some(role), Some(token), None) = (words.next(), words.next(), words.next()) else {
-        return Err("a line is ROLE TOKEN, two words");
+        return Err("expected two words, ROLE TOKEN");
     };
     let role = Role::named(role).ok_or("the role must be read, write or admin")?;
     match token.strip_prefix("sha256:") {
-        Some(hex) => Ok((role, unhex(hex).ok_or("sha256: is followed by 64 hex digits")?)),
+        Some(hex) => Ok((
+            role,
+            unhex(hex).ok_or("sha256: must be followed by 64 hex digits")?,
+        )),
         None if token.len() < SHORTEST => {
-            Err("the token is shorter than 16 characters: make one with `kvnode token`")
+            Err("the token is shorter than 16 characters: create one with `kvnode token`")
         }
         None => Ok((role, hash(token))),
     }
@@ -171,14 +174,17 @@ mod tests {
     #[test]
     fn a_file_that_does_not_read_is_named_with_its_line() {
         for (text, want) in [
-            ("", "FILE: there is no token in it"),
-            ("admin", "FILE:1: a line is ROLE TOKEN"),
+            ("", "FILE: the file has no tokens"),
+            ("admin", "FILE:1: expected two words, ROLE TOKEN"),
             (
                 "\nroot a-token-of-some-length",
                 "FILE:2: the role must be read, write or admin",
             ),
             ("read short", "FILE:1: the token is shorter than 16"),
-            ("read sha256:abc", "FILE:1: sha256: is followed by 64 hex digits"),
+            (
+                "read sha256:abc",
+                "FILE:1: sha256: must be followed by 64 hex digits",
+            ),
         ] {
             let told = tokens(text).err().unwrap();
             assert!(told.starts_with(want), "{text:?}: {told}");

@@ -1,4 +1,4 @@
-//! The recent changes, for those who watch.
+//! The log of recent changes, which `/watch` reads.
 //!
 //! Kept in memory, up to a bound. A watcher that asks for changes older than the
 //! oldest kept is told so and reads the keys anew: a gap is never passed over in

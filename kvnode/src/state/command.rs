@@ -1,4 +1,4 @@
-//! What the log holds and what applying it answers.
+//! The commands in the Raft log, and their results.
 
 use std::cell::Cell;
 use std::fmt;

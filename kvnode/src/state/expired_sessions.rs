@@ -1,4 +1,4 @@
-//! Names of clients that are remembered no longer, in a fixed number of bits.
+//! A Bloom filter of the client names whose sessions have expired.
 //!
 //! Whoever comes back under such a name may repeat a request that was executed, so it
 //! must be refused for ever, and for ever cannot be kept as a list. A Bloom filter

@@ -1,4 +1,4 @@
-//! The time by which keys end, as whoever leads counts it.
+//! The leader's clock, by which keys expire.
 //!
 //! Commands carry it into the log, and the largest there is the replicated clock: every
 //! node ends a key when it applies the same entry. A new leader goes on from where the log

@@ -1,4 +1,4 @@
-//! The replicated state: keys, their values and versions, and what requests answered.
+//! The replicated state machine: keys, values, versions and client sessions.
 //!
 //! Invariants:
 //! - it is a function of the log up to `applied` and of nothing else: no clock of its

@@ -1,5 +1,4 @@
-//! What clients' requests answered, so that a repetition gets the same answer and is
-//! not executed again (Ongaro 2014, §6.3).
+//! Client sessions: stored responses, so that a retried request is applied once (Ongaro 2014, §6.3).
 //!
 //! Answers are kept per request, not "the highest number per client": independent
 //! requests of one client may arrive in any order, and `number > last` would drop the

@@ -69,10 +69,10 @@ fn a_restored_cluster_has_everything_and_goes_on() {
         told.contains(&state).then_some((quiet, state))
     });
     assert!(listed(&url).len() >= 4);
-    assert!(succeeded(&kvnode(&["backup", "verify", &url], &[])).contains("whole"));
+    assert!(succeeded(&kvnode(&["backup", "verify", &url], &[])).contains("verified"));
 
     let (mut other, told) = restored(&url, 2, &[], &[]);
-    let add = told.lines().find_map(|line| line.strip_prefix("add it: kvnode "));
+    let add = told.lines().find_map(|line| line.strip_prefix("add n2: kvnode "));
     let add: Vec<&str> = add.expect("what makes it grow").split(' ').collect();
     assert_eq!(everything(&other, 1), everything(&cluster, leader));
     let status = other.status(1).unwrap();
@@ -179,7 +179,7 @@ fn what_is_damaged_or_half_written_is_not_restored() {
         "a block does not match its checksum",
     ]);
     write(&whole[..whole.len() - 100]);
-    refused(&["the file ends in the middle"]);
+    refused(&["the file is truncated"]);
     write(&[&whole[..], b"more"].concat());
     refused(&["its manifest says"]);
     write(&whole);
@@ -189,7 +189,7 @@ fn what_is_damaged_or_half_written_is_not_restored() {
     let told: Value = serde_json::from_slice(&text_of).unwrap();
     for (field, value, want) in [
         ("sha256", json!("00"), "SHA-256"),
-        ("keys", json!(1), "not what its manifest describes"),
+        ("keys", json!(1), "do not match its manifest"),
         ("format", json!(9), "use the version that wrote it"),
     ] {
         let mut changed = told.clone();
@@ -206,10 +206,10 @@ fn what_is_damaged_or_half_written_is_not_restored() {
     let output = kvnode(&["backup", "list", &url], &[]);
     assert_eq!(succeeded(&output), "");
     assert!(
-        text(&output.stderr).contains(&format!("{name}: without a manifest")),
+        text(&output.stderr).contains(&format!("{name}: no manifest")),
         "{output:?}"
     );
-    refused(&["there is no backup (1 unfinished, 0 damaged)"]);
+    refused(&["no backup found (1 unfinished, 0 damaged)"]);
 }
 
 /// A clock was years ahead for a day, or the cluster was made anew under the same name: then the latest date and the
@@ -262,7 +262,10 @@ fn a_restore_touches_nothing_that_is_there() {
     );
     assert!(told.contains("another --cluster-id"), "{told}");
     let told = failed(&kvnode(&common, &[]), 254);
-    assert!(told.contains("give --node, --cluster and --data-dir"), "{told}");
+    assert!(
+        told.contains("--node, --cluster and --data-dir are required"),
+        "{told}"
+    );
     let told = failed(&kvnode(&[&common[..], &["--node", "n 7"]].concat(), &[]), 254);
     assert!(told.contains("--node: "), "{told}");
     let told = failed(&kvnode(&[&common[..], &["--node", "n7"]].concat(), &[]), 254);
@@ -290,7 +293,7 @@ fn a_restore_touches_nothing_that_is_there() {
         &[],
     );
     assert!(
-        failed(&output, 254).contains("half a restored backup"),
+        failed(&output, 254).contains("an incomplete restore"),
         "{output:?}"
     );
 }
@@ -377,11 +380,7 @@ fn the_cluster_backs_itself_up() {
         (metric(leader, "backup_failing") == 0 && (leader != next || metric(leader, "backups_total") > made))
             .then_some(())
     });
-    assert!(
-        cluster
-            .stderr(leader)
-            .contains("cannot make a backup; trying again")
-    );
+    assert!(cluster.stderr(leader).contains("backup failed; retrying"));
 }
 
 /// A restarted node goes by what the store has; but not by a date that is still to come.
@@ -439,14 +438,14 @@ fn settings_of_backups_are_checked() {
         (&["--backup-keep", "3"][..], "need --backup-to"),
         (
             &["--backup-to", "file:///tmp", "--backup-keep", "0"],
-            "give --backup-keep at least 1",
+            "--backup-keep must be greater than 0",
         ),
         (
             &["--backup-to", "file:///tmp", "--backup-node", "n9"],
             "--backup-node n9 is not in --cluster",
         ),
         (&["--backup-to", "s3://bucket"], "set AWS_ACCESS_KEY_ID"),
-        (&["--backup-to", "ftp://bucket"], "is no place for backups"),
+        (&["--backup-to", "ftp://bucket"], "is not a backup location"),
     ] {
         let told = failed(&check(flags), 254);
         assert!(told.contains(want), "{flags:?}: {told}");

@@ -29,9 +29,7 @@ fn a_cluster_says_for_whom_it_waits() {
     for node in [1, 2] {
         crate::harness::eventually("the missing one is named", || {
             let told = cluster.stderr(node);
-            let line = told
-                .lines()
-                .find(|line| line.contains("there is no cluster yet"))?;
+            let line = told.lines().find(|line| line.contains("not bootstrapping"))?;
             assert!(line.contains("silent=\"n3\""), "{line}");
             Some(())
         });
@@ -54,7 +52,7 @@ fn a_node_whose_directory_was_wiped_takes_no_part() {
         assert_eq!(cluster.ended(wiped), 254);
         let told = cluster.stderr(wiped);
         let line = told.lines().last().unwrap();
-        assert!(line.contains("with another data directory"), "{line}");
+        assert!(line.contains("with a different data directory"), "{line}");
         cluster.leader();
         for node in others {
             assert_eq!(cluster.get(node, "/get?key=k").json()["value"], "v");
@@ -74,7 +72,7 @@ fn nodes_that_are_to_join_make_no_cluster() {
     let mut cluster = Cluster::planned(3, &["--join"]);
     cluster.start_all();
     crate::harness::eventually("the lowest has asked all and makes no cluster", || {
-        cluster.stderr(1).contains("as --join says").then_some(())
+        cluster.stderr(1).contains("because --join is set").then_some(())
     });
     for node in cluster.numbers() {
         let status = crate::harness::eventually("it answers", || cluster.status(node));

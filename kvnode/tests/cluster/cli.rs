@@ -131,7 +131,7 @@ fn members_are_changed_by_commands() {
     assert_eq!(cluster.converged()["keys"], 1);
     let lead = admin(&["transfer", "n4"]);
     assert_eq!(lead.status.code(), Some(1));
-    assert!(text(&lead.stdout).contains("n4 does not vote"), "{lead:?}");
+    assert!(text(&lead.stdout).contains("n4 is not a voter"), "{lead:?}");
 
     // Added again, this time to vote.
     assert!(admin(&["add", "n4", &http, &raft]).status.success());
@@ -151,7 +151,7 @@ fn members_are_changed_by_commands() {
     assert_eq!(role("n4"), None);
     let again = admin(&["remove", "n4"]);
     assert_eq!(again.status.code(), Some(1));
-    assert!(text(&again.stdout).contains("n4 is no member"), "{again:?}");
+    assert!(text(&again.stdout).contains("n4 is not a member"), "{again:?}");
     cluster.kill(new);
 
     // A learner goes as it came: without a word of voters.
@@ -171,7 +171,7 @@ fn members_are_changed_by_commands() {
     cluster.kill(down);
     let refused = admin(&["remove", &format!("n{up}")]);
     assert_eq!(refused.status.code(), Some(1), "{refused:?}");
-    assert!(text(&refused.stdout).contains("or force it"), "{refused:?}");
+    assert!(text(&refused.stdout).contains("or use --force"), "{refused:?}");
     let gone = format!("n{down}");
     assert!(admin(&["remove", &gone, "--force"]).status.success());
     assert_eq!(role(&gone), None);
@@ -223,14 +223,14 @@ fn settings_that_make_no_sense_are_one_line_and_254() {
     let one = "n1=127.0.0.1:1:2";
     kvnode::env::fs::write_durably(&file, b"node = \"n1\"\nheartbeat_ms = \"soon\"\n").unwrap();
     let cases: &[(&[&str], &str)] = &[
-        (&[], "give --node, --cluster and --data-dir"),
+        (&[], "--node, --cluster and --data-dir are required"),
         (
             &["--node", "n2", "--cluster", one, "--data-dir", "x"],
             "node n2 is not in --cluster",
         ),
         (
             &["--node", "n1", "--cluster", "n1=nowhere", "--data-dir", "x"],
-            "is no member",
+            "is not a valid member",
         ),
         (
             &[
@@ -243,7 +243,7 @@ fn settings_that_make_no_sense_are_one_line_and_254() {
                 "--heartbeat-ms",
                 "500",
             ],
-            "an election must take at least",
+            "--election-min-ms at least twice that",
         ),
         (
             &[
@@ -259,7 +259,7 @@ fn settings_that_make_no_sense_are_one_line_and_254() {
             "give --deadline-ms at least 1",
         ),
         (&["--config", path], "kvnode.toml:2:"),
-        (&["--config", "/nowhere.toml"], "there is no such file"),
+        (&["--config", "/nowhere.toml"], "no such file"),
         (
             &["--node", "n1", "--cluster", one, "--data-dir", "/proc/nowhere"],
             "/proc/nowhere",
@@ -341,9 +341,9 @@ fn the_effective_settings_say_where_they_come_from() {
     assert_eq!(output.status.code(), Some(254));
     let told = text(&output.stderr);
     for want in [
-        format!("{place}:7: there is no setting 'colour'"),
+        format!("{place}:7: unknown setting 'colour'"),
         format!("{place}:8: snapshot_every: invalid type"),
-        "an election must take at least".to_owned(),
+        "--election-min-ms at least twice that".to_owned(),
     ] {
         assert!(told.contains(&want), "{want}: {told}");
     }

@@ -85,5 +85,5 @@ fn the_example_settings_are_settings() {
         .unwrap();
     let told = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(254));
-    assert_eq!(told, "kvnode: /etc/kvnode/node.pem: there is no such file\n");
+    assert_eq!(told, "kvnode: /etc/kvnode/node.pem: no such file\n");
 }

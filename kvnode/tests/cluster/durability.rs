@@ -116,7 +116,7 @@ fn a_damaged_snapshot_is_not_handed_on() {
     cluster.start(away);
     crate::harness::eventually("it is refused", || {
         let told: String = cluster.numbers().map(|node| cluster.stderr(node)).collect();
-        told.contains("did not take this snapshot").then_some(())
+        told.contains("rejected this snapshot").then_some(())
     });
     assert_eq!(cluster.status(away).expect("it runs")["keys"], 0);
     write(&cluster, "second");
@@ -176,7 +176,7 @@ fn a_damaged_directory_is_refused() {
         String::from_utf8_lossy(&inspected.stderr).into_owned(),
     ] {
         let line = told.lines().last().unwrap();
-        assert!(line.contains("snapshots lacks the snapshot of entry "), "{line}");
+        assert!(line.contains("snapshots has no snapshot up to entry "), "{line}");
     }
     kvnode::env::fs::write_durably(&snapshot, &whole).unwrap();
     cluster.start(1);
@@ -230,7 +230,7 @@ fn a_torn_tail_is_cut_and_the_node_goes_on() {
     cluster.start(torn);
     assert_eq!(cluster.converged()["keys"], 20);
     assert!(
-        cluster.stderr(torn).contains("cut the tail"),
+        cluster.stderr(torn).contains("truncated a torn write"),
         "{}",
         cluster.stderr(torn)
     );

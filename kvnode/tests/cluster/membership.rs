@@ -148,7 +148,7 @@ fn a_replacement_is_taken_in_although_a_member_lags() {
     cluster.start(replaced);
     eventually("the new node is turned away by it", || {
         let told = cluster.stderr(replaced);
-        told.contains("remembers this node with another data directory")
+        told.contains("knows this node with a different data directory")
             .then_some(())
     });
     added(&cluster, asked, replaced);

@@ -23,7 +23,7 @@ fn a_leader_that_is_told_to_stop_hands_over_first() {
         assert_eq!(set.status, 200, "after {writes} writes: {}", set.json());
         assert_eq!(cluster.ended(leader), 0);
         let told = cluster.stderr(leader);
-        assert!(told.contains("handed leadership over"), "{told}");
+        assert!(told.contains("transferred leadership"), "{told}");
         cluster.start(leader);
         cluster.converged();
     }

@@ -134,7 +134,7 @@ fn nodes_know_each_other_by_their_certificates() {
         let mut stream = encrypted(to, &ca, Some(&known)).await.unwrap();
         let told = greet(&mut stream, &hello("another", "n1")).await;
         assert!(
-            matches!(&told, Some(Welcome::Refused(why)) if why.contains("of cluster 'another'")),
+            matches!(&told, Some(Welcome::Refused(why)) if why.contains("in cluster 'another'")),
             "{told:?}"
         );
         let mut stream = encrypted(to, &ca, Some(&known)).await.unwrap();
@@ -142,7 +142,7 @@ fn nodes_know_each_other_by_their_certificates() {
         assert!(matches!(told, Some(Welcome::Ready { .. })), "{told:?}");
     });
     let told = cluster.stderr(1);
-    assert!(told.contains("did not prove to be a peer's"), "{told}");
+    assert!(told.contains("TLS handshake failed"), "{told}");
     assert_eq!(cluster.get(2, "/set?key=after&value=v").status, 200);
 }
 
@@ -175,7 +175,7 @@ fn a_member_without_the_right_certificate_takes_no_part() {
     let leader = cluster.leader();
     eventually("it is refused", || {
         let told = cluster.stderr(leader) + &cluster.stderr(away);
-        told.contains("did not prove to be a peer's").then_some(())
+        told.contains("TLS handshake failed").then_some(())
     });
     let index = cluster.get(leader, "/set?key=k&value=v").json()["index"].as_u64();
     eventually("it serves what it has", || cluster.status(away));
@@ -230,11 +230,20 @@ fn whoever_is_no_member_of_this_cluster_is_refused_with_a_reason() {
     let outside: kvnode::cluster::NodeId = postcard::from_bytes(b"\x07../../x").unwrap();
     type Change<'a> = &'a dyn Fn(&mut Hello);
     let cases: [(Change<'_>, &str); 5] = [
-        (&|hello| hello.protocol += 1, "it speaks protocol"),
-        (&|hello| hello.cluster = "x".to_owned(), "it is of cluster 'x'"),
-        (&|hello| hello.to = "n9".parse().unwrap(), "it wants n9"),
+        (&|hello| hello.protocol += 1, "the caller uses protocol"),
+        (
+            &|hello| hello.cluster = "x".to_owned(),
+            "the caller is in cluster 'x'",
+        ),
+        (
+            &|hello| hello.to = "n9".parse().unwrap(),
+            "the caller expected node n9",
+        ),
         (&|hello| hello.to_incarnation = Some(1), "lost its data directory"),
-        (&|hello| hello.from = outside.clone(), "it has no node's name"),
+        (
+            &|hello| hello.from = outside.clone(),
+            "the caller's node name is invalid",
+        ),
     ];
     for (change, want) in cases {
         let told = wrong(change);

@@ -82,14 +82,17 @@ fn clients_are_served_under_tls_and_certificates_are_renewed() {
     write(&own.key, "no key at all");
     cluster.signal(1, nix::sys::signal::Signal::SIGHUP);
     eventually("the node says so", || {
-        cluster.stderr(1).contains("stay as they were").then_some(())
+        cluster
+            .stderr(1)
+            .contains("keeping the previous certificates")
+            .then_some(())
     });
     assert!(alive(&cluster, &new.ca(), None));
     assert!(client(&new.ca(), &["get", "k"]).status.success());
     cluster.kill(1);
     cluster.start(1);
     assert_eq!(cluster.ended(1), 254, "a node does not start with it");
-    assert!(cluster.stderr(1).contains("there is no private key in PEM form"));
+    assert!(cluster.stderr(1).contains("no PEM private key found"));
 }
 
 #[test]
@@ -132,7 +135,7 @@ fn a_node_with_a_certificate_that_peers_would_refuse_does_not_start() {
         (&expired, "expired"),
         (&foreign, "other nodes will refuse this certificate"),
         (&elsewhere, "another.example"),
-        (&mixed, "do not go together"),
+        (&mixed, "does not match the certificate"),
     ] {
         let ca = authority.ca();
         let mut cluster = started(&[
@@ -236,7 +239,7 @@ fn the_network_is_not_served_by_oversight() {
         assert_eq!(told.lines().count(), lacks.len(), "{flags:?}: {told}");
         for lack in lacks {
             assert!(
-                told.contains(&format!("give {lack}")) && told.contains("--insecure"),
+                told.contains(&format!("set {lack}")) && told.contains("--insecure"),
                 "{lack}: {told}"
             );
         }

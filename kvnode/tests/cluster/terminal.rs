@@ -118,7 +118,7 @@ fn a_person_has_a_prompt_completion_and_history() {
     assert_eq!(cluster.get(1, "/get?key=k").json()["value"], "a ba b");
     // What makes no sense is told, and ends nothing; neither does Ctrl-C.
     terminal.press("fly k\r");
-    terminal.shows("'fly' makes no sense so");
+    terminal.shows("unknown command or wrong arguments for 'fly'");
     terminal.shows("kvnode> ");
     terminal.press("set k=lost\x03");
     terminal.shows("kvnode> ");

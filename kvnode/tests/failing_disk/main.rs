@@ -169,7 +169,11 @@ fn a_start_waits_for_room_on_the_disk() {
         get(place.http, "/set?key=k&value=v").filter(|(status, _)| *status == 200)
     });
     let told = place.told();
-    assert_eq!(told.matches("waiting for room to start").count(), 1, "{told}");
+    assert_eq!(
+        told.matches("waiting for free space before starting").count(),
+        1,
+        "{told}"
+    );
 }
 
 /// Heartbeats of a leader go on when its disk hangs, and others commit without it: nobody would elect another.
@@ -194,7 +198,7 @@ fn another_leads_when_a_disk_hangs() {
     });
     let told = places[first].told();
     assert!(
-        told.contains("another node is asked to lead"),
+        told.contains("transferring leadership"),
         "n{} leads: {told}",
         next + 1
     );

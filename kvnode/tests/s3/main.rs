@@ -376,7 +376,7 @@ fn under_tls_only_a_server_that_is_vouched_for_gets_backups() {
     assert_eq!(metric(&cluster, "backup_failing"), 0.0);
     let from = format!("{URL}/{ours}");
     let verified = kvnode(&["backup", "verify", &from, &endpoint, &ca], &moto.variables());
-    assert!(succeeded(&verified).contains("whole"), "{verified:?}");
+    assert!(succeeded(&verified).contains("verified"), "{verified:?}");
     let (other, _) = restored(&from, 1, &[&endpoint, &ca], &moto.variables());
     assert_eq!(everything(&other, 1), everything(&cluster, 1));
 

@@ -1,4 +1,4 @@
-//! Bodies of answers: known whole, or told piece by piece.
+//! HTTP response bodies, complete or streamed.
 
 use std::convert::Infallible;
 use std::pin::Pin;

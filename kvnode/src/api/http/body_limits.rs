@@ -1,4 +1,4 @@
-//! Bodies of requests on their way in, and of answers on their way out: each within its limit, all together within another.
+//! Size limits on request bodies, per request and for all requests together.
 //!
 //! Clients may be many, and each may send as much as the longest legal request has. What they
 //! have sent counts, not what they announce: whoever announces much and sends little holds little.
@@ -46,7 +46,7 @@ impl Held<'_> {
             return Err(Failure::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "busy",
-                "too many long requests are under way: try again",
+                "too many large requests are in flight: retry later",
             ));
         }
         Ok(())
@@ -70,7 +70,7 @@ impl Intake {
         let mut pieces = BytesMut::new();
         while let Some(frame) = body.frame().await {
             let frame = frame
-                .map_err(|error| Failure::bad_request(format!("the body did not arrive whole: {error}")))?;
+                .map_err(|error| Failure::bad_request(format!("the request body is incomplete: {error}")))?;
             let Ok(piece) = frame.into_data() else { continue };
             held.count(piece.len())?;
             if pieces.is_empty() && body.is_end_stream() {

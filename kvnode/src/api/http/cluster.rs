@@ -1,4 +1,4 @@
-//! The nodes: what they know of each other, and changing who belongs.
+//! Handlers for `/status` and `/cluster/*`.
 
 use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
@@ -95,9 +95,6 @@ fn nodes(node: &Arc<Node>) -> Vec<Value> {
 }
 
 /// `/cluster/members`
-///
-/// # Errors
-/// Whatever is to be told the client.
 pub async fn members<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::GET, Method::POST], "GET, POST")?;
     let node = ask.service.node();
@@ -124,9 +121,6 @@ pub async fn members<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
 }
 
 /// `/cluster/members/:id`
-///
-/// # Errors
-/// Whatever is to be told the client.
 pub async fn remove<S: Service>(ask: &Ask<'_, S>, id: &str) -> Result<Reply, Failure> {
     ask.only(&[Method::DELETE], "DELETE")?;
     let mut fields = ask.fields(&["force", "forward"])?;
@@ -139,9 +133,6 @@ pub async fn remove<S: Service>(ask: &Ask<'_, S>, id: &str) -> Result<Reply, Fai
 }
 
 /// `/cluster/transfer`
-///
-/// # Errors
-/// Whatever is to be told the client.
 pub async fn transfer<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::POST], "POST")?;
     let mut fields = ask.fields(&["to", "forward"])?;
@@ -151,9 +142,6 @@ pub async fn transfer<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
 }
 
 /// `/cluster/snapshot`: of this node.
-///
-/// # Errors
-/// Whatever is to be told the client.
 pub async fn snapshot<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::POST], "POST")?;
     let node = ask.service.node();
@@ -181,16 +169,13 @@ pub async fn snapshot<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
 
 /// `/cluster/backup`: this node's state, no older than the request, as a snapshot's
 /// bytes. A stream that ends without the last block was broken off.
-///
-/// # Errors
-/// Whatever is to be told the client.
 pub async fn backup<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::GET], "GET")?;
     let mut fields = ask.fields(&["deadline_ms"])?;
     let (_, deadline) = ask.deadline(&mut fields)?;
     let node = ask.service.node().clone();
     let busy = || {
-        let message = "other backups are being sent from here: try again, or ask another node";
+        let message = "this node is already sending backups: retry later, or use another node";
         Failure::new(StatusCode::SERVICE_UNAVAILABLE, "busy", message)
     };
     let room = node
@@ -243,7 +228,7 @@ async fn carried_out<S: Service>(ask: &Ask<'_, S>, admin: Admin) -> Result<Reply
         Err(AdminError::NotLeader(_)) => Failure::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "no_leader",
-            "no leader took the request",
+            "no leader accepted the request",
         ),
         Err(AdminError::Refused(why)) => Failure::new(StatusCode::CONFLICT, "refused", why),
         Err(AdminError::Unknown(why) | AdminError::HalfWay(why)) => Failure {

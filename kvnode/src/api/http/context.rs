@@ -66,7 +66,7 @@ impl<S: Service> Ask<'_, S> {
     pub fn deadline(&self, fields: &mut Fields) -> Result<(Duration, Instant), Failure> {
         let limit = match fields.number("deadline_ms")? {
             None => self.service.node().config().deadline,
-            Some(0) => return Err(Failure::bad_request("a deadline of 0 ms answers nothing")),
+            Some(0) => return Err(Failure::bad_request("'deadline_ms' must be at least 1")),
             Some(ms) => Duration::from_millis(ms.min(MAX_DEADLINE_MS)),
         };
         Ok((limit, clock::now() + limit))
@@ -95,7 +95,7 @@ impl<S: Service> Ask<'_, S> {
         let mut failure = Failure::new(
             StatusCode::TEMPORARY_REDIRECT,
             "not_leader",
-            format!("{leader} leads: ask it"),
+            format!("{leader} is the leader: send the request there"),
         );
         let scheme = if node.keyring().http().is_some() {
             "https"

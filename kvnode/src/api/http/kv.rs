@@ -1,4 +1,4 @@
-//! The keys: writing, reading, scanning.
+//! Handlers that read, write and scan keys.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,9 +69,6 @@ pub const TXN: WriteRoute = WriteRoute {
 };
 
 /// A request that writes.
-///
-/// # Errors
-/// Whatever is to be told the client.
 pub async fn write<S: Service>(ask: &Ask<'_, S>, route: WriteRoute) -> Result<Reply, Failure> {
     // HEAD asks what GET would answer, and nobody who asks that means to write.
     if ask.parts.method == Method::HEAD {
@@ -164,12 +161,12 @@ fn txn(fields: &mut Fields) -> Result<Operation, Failure> {
     let count = compare.len() + then.len() + otherwise.len();
     if count == 0 {
         return Err(Failure::bad_request(
-            "a transaction without 'compare', 'then' or 'else' does nothing",
+            "a transaction needs at least one item in 'compare', 'then' or 'else'",
         ));
     }
     if count > MAX_TXN_STEPS {
         return Err(Failure::too_large(format!(
-            "the transaction has {count} parts, at most {MAX_TXN_STEPS} are taken"
+            "the transaction has {count} comparisons and steps; the limit is {MAX_TXN_STEPS}"
         )));
     }
     let compare = compare
@@ -238,29 +235,30 @@ fn told(applied: &Applied) -> Result<Value, Failure> {
             "the value would be longer than 1 MiB; nothing was written",
         )),
         Outcome::TooMuchRead => Err(Failure::too_large(
-            "the transaction would answer more than 4 MiB; nothing was written: read fewer keys at once",
+            "the transaction would return more than 4 MiB; nothing was written: read fewer keys at once",
         )),
         Outcome::TooMuchWritten => Err(Failure::too_large(
-            "the transaction would write more than 4 MiB, each value that it appends to counted whole; nothing was \
-             written: append to fewer long values at once",
+            "the transaction would write more than 4 MiB, counting the full size of each value it appends to; \
+             nothing was written: append to fewer large values at once",
         )),
         Outcome::Reused => Err(Failure::new(
             StatusCode::UNPROCESSABLE_ENTITY,
             "key_reused",
-            "this Idempotency-Key was used for another request; nothing was done",
+            "this Idempotency-Key was already used for a different request; nothing was written",
         )),
         Outcome::Forgotten => Err(Failure {
             fate: Fate::Unknown,
             ..Failure::new(
                 StatusCode::GONE,
                 "key_expired",
-                "this Idempotency-Key is older than what is remembered: whether the request was applied is not known, and it is not applied now; for a new request use another client name",
+                "this Idempotency-Key has expired: an earlier attempt may have been applied, and this one was not; \
+                 use a new client name for new requests",
             )
         }),
         Outcome::TooManyClients => Err(Failure::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "too_many_clients",
-            "more clients use Idempotency-Key than are remembered; nothing was done",
+            "too many distinct client names in Idempotency-Key; nothing was written: reuse a name, or retry later",
         )),
         Outcome::Nothing | Outcome::Read(_) | Outcome::Repeated { .. } => {
             unreachable!("no route that writes answers {:?}", applied.outcome)
@@ -293,9 +291,6 @@ struct Read {
 const GET_FIELDS: &[&str] = &["key", "level", "raw", "min_index", "deadline_ms", "forward"];
 
 /// `/get`
-///
-/// # Errors
-/// Whatever is to be told the client.
 pub async fn get<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::GET], "GET")?;
     let mut fields = ask.fields(GET_FIELDS)?;
@@ -420,7 +415,7 @@ async fn freshen<S: Service>(
     if let Some(index) = min_index {
         let applied = ask.service.node().machine().wait_applied(index);
         clock::until(deadline, applied).await.map_err(|_| {
-            let message = format!("index {index} was not applied here before the deadline");
+            let message = format!("index {index} was not applied on this node before the deadline");
             Failure::new(StatusCode::GATEWAY_TIMEOUT, "deadline", message)
         })?;
     }
@@ -431,9 +426,6 @@ async fn freshen<S: Service>(
 }
 
 /// `/scan`
-///
-/// # Errors
-/// Whatever is to be told the client.
 pub async fn scan<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::GET], "GET")?;
     let mut fields = ask.fields(&[
@@ -454,7 +446,7 @@ pub async fn scan<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     let level = fields.text("level")?;
     if level.as_deref() == Some("log") {
         return Err(Failure::bad_request(
-            "a scan has no level 'log': use linearizable, lease or stale",
+            "a scan does not support level 'log': use linearizable, lease or stale",
         ));
     }
     let (patience, deadline) = ask.deadline(&mut fields)?;
@@ -504,9 +496,6 @@ fn listed<S: Serializer>(entries: &[(Arc<str>, Versioned)], serializer: S) -> Re
 }
 
 /// `/kvraft/:key`
-///
-/// # Errors
-/// Whatever is to be told the client.
 pub async fn kvraft<S: Service>(ask: &Ask<'_, S>, key: &str) -> Result<Reply, Failure> {
     ask.only(&[Method::GET, Method::POST, Method::DELETE], "GET, POST, DELETE")?;
     let key = checked_key(&percent_decoded(key)?)?;

@@ -1,4 +1,4 @@
-//! Answers: JSON bodies, and errors that say what became of the request.
+//! HTTP responses: JSON bodies, and errors that say whether the request took effect.
 
 use std::time::Duration;
 
@@ -81,7 +81,7 @@ impl Failure {
         let mut failure = Failure::new(
             StatusCode::METHOD_NOT_ALLOWED,
             "method_not_allowed",
-            format!("use one of: {allow}"),
+            format!("method not allowed; use one of: {allow}"),
         );
         failure.allow = Some(allow);
         failure
@@ -89,7 +89,7 @@ impl Failure {
 
     /// 504: the deadline came first.
     pub fn deadline(after: Duration, fate: Fate) -> Failure {
-        let message = format!("no answer within {} ms", after.as_millis());
+        let message = format!("timed out after {} ms", after.as_millis());
         Failure {
             fate,
             ..Failure::new(StatusCode::GATEWAY_TIMEOUT, "deadline", message)

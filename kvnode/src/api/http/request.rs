@@ -1,4 +1,4 @@
-//! Requests: a query string or a JSON object, one set of named fields.
+//! Parses and validates a request's fields, from its query string or JSON body.
 //!
 //! Everything is checked here, before anything is done: names known, none twice,
 //! UTF-8 whole, lengths within bounds.
@@ -49,7 +49,9 @@ impl Fields {
             let object = Unrepeated(&left).deserialize(&mut reader);
             let object = object
                 .and_then(|object| reader.end().map(|()| object))
-                .map_err(|error| Failure::bad_request(format!("the body is no JSON object: {error}")))?;
+                .map_err(|error| {
+                    Failure::bad_request(format!("the body is not a valid JSON object: {error}"))
+                })?;
             for (name, value) in object {
                 fields.add(name, value, names)?;
             }
@@ -85,7 +87,7 @@ impl Fields {
         if !names.contains(&name.as_str()) {
             let known = names.join(", ");
             return Err(Failure::bad_request(format!(
-                "there is no field '{name}' here, only: {known}"
+                "unknown field '{name}'; expected one of: {known}"
             )));
         }
         if self.fields.contains_key(&name) {
@@ -193,7 +195,7 @@ pub fn checked_key(key: &str) -> Result<Arc<str>, Failure> {
         0 => Err(Failure::bad_request("the key is empty")),
         1..=MAX_KEY_BYTES => Ok(Arc::from(key)),
         length => Err(Failure::too_large(format!(
-            "the key has {length} bytes, at most {MAX_KEY_BYTES} are taken"
+            "the key has {length} bytes; the limit is {MAX_KEY_BYTES}"
         ))),
     }
 }
@@ -206,7 +208,7 @@ pub fn checked_value(value: &str) -> Result<Arc<str>, Failure> {
     match value.len() {
         0..=MAX_VALUE_BYTES => Ok(Arc::from(value)),
         length => Err(Failure::too_large(format!(
-            "the value has {length} bytes, at most {MAX_VALUE_BYTES} are taken"
+            "the value has {length} bytes; the limit is {MAX_VALUE_BYTES}"
         ))),
     }
 }
@@ -252,7 +254,7 @@ pub fn percent_decoded(text: &str) -> Result<String, Failure> {
                 let (high, low) = (digit(rest.next()), digit(rest.next()));
                 let (Some(high), Some(low)) = (high, low) else {
                     return Err(Failure::bad_request(
-                        "a % in the address is not followed by two hex digits",
+                        "a % in the URL is not followed by two hex digits",
                     ));
                 };
                 (high * 16 + low) as u8
@@ -260,8 +262,7 @@ pub fn percent_decoded(text: &str) -> Result<String, Failure> {
             byte => byte,
         });
     }
-    String::from_utf8(bytes)
-        .map_err(|_| Failure::bad_request("the address decodes to bytes that are no UTF-8"))
+    String::from_utf8(bytes).map_err(|_| Failure::bad_request("the URL does not decode to valid UTF-8"))
 }
 
 /// A JSON object in which no name stands twice (serde_json would keep the last).
@@ -433,16 +434,20 @@ mod tests {
                 b"{\"key\":\"a\",\"key\":\"b\"}",
                 "400 the field 'key' is given twice",
             ),
-            ("kee=a", b"", "400 there is no field 'kee' here"),
+            ("kee=a", b"", "400 unknown field 'kee'"),
             (
                 "key=%ff&value=1",
                 b"",
-                "400 the address decodes to bytes that are no UTF-8",
+                "400 the URL does not decode to valid UTF-8",
             ),
-            ("key=%f&value=1", b"", "400 a % in the address"),
-            ("", b"{\"key\":\"a\"", "400 the body is no JSON object"),
-            ("", b"[1]", "400 the body is no JSON object"),
-            ("", b"{\"key\":\"\xff\"}", "400 the body is no JSON object"),
+            ("key=%f&value=1", b"", "400 a % in the URL"),
+            ("", b"{\"key\":\"a\"", "400 the body is not a valid JSON object"),
+            ("", b"[1]", "400 the body is not a valid JSON object"),
+            (
+                "",
+                b"{\"key\":\"\xff\"}",
+                "400 the body is not a valid JSON object",
+            ),
             ("", b"{\"key\":1}", "400 the field 'key' must be a string"),
             (
                 "key=a&value=1&version=-1",

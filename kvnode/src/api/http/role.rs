@@ -1,4 +1,4 @@
-//! What a request's token must allow.
+//! Authorization: the role that each route requires.
 
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap, HeaderName, ORIGIN, USER_AGENT};
 use hyper::{Method, StatusCode};
@@ -50,7 +50,7 @@ pub fn admit(keyring: &Keyring, method: &Method, path: &str, headers: &HeaderMap
         None if is_of_foreign_page(method, path, headers) => Err(Failure::new(
             StatusCode::FORBIDDEN,
             "forbidden",
-            "a web page of another site asks: give this node tokens (--tokens) to let pages in",
+            "cross-site browser requests are refused unless the node uses --tokens",
         )),
         None => Ok(()),
         Some(Some(role)) if role >= needed => Ok(()),
@@ -58,7 +58,7 @@ pub fn admit(keyring: &Keyring, method: &Method, path: &str, headers: &HeaderMap
             StatusCode::FORBIDDEN,
             "forbidden",
             format!(
-                "this token has the role {}, and {} is needed",
+                "this token has the role {}, but the request requires {}",
                 role.name(),
                 needed.name()
             ),
@@ -66,7 +66,7 @@ pub fn admit(keyring: &Keyring, method: &Method, path: &str, headers: &HeaderMap
         Some(None) => Err(Failure::new(
             StatusCode::UNAUTHORIZED,
             "unauthorized",
-            "send a known token: Authorization: Bearer TOKEN",
+            "missing or unknown token: send Authorization: Bearer TOKEN",
         )),
     }
 }

@@ -1,4 +1,4 @@
-//! What is at each path.
+//! Maps each path to its handler.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,7 +75,7 @@ async fn dispatch<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
                 Err(Failure::new(
                     StatusCode::NOT_FOUND,
                     "no_route",
-                    format!("there is nothing at {path}"),
+                    format!("no such route: {path}"),
                 ))
             }
         }

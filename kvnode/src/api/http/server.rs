@@ -1,4 +1,4 @@
-//! Connections from clients: accepted, kept within bounds, and ended in order.
+//! The HTTP server: accepts connections, limits their number and shuts them down gracefully.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ const MAX_REFUSALS: usize = 64;
 
 /// What a connection too many is told, without a look at what it asks.
 const TOO_MANY: &str = "HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/json\r\nconnection: close\r\n\
-content-length: 108\r\n\r\n{\"error\":\"too_many_connections\",\"message\":\"this node has no room for a connection\",\"outcome\":\"not_applied\"}\n";
+content-length: 106\r\n\r\n{\"error\":\"too_many_connections\",\"message\":\"this node is at its connection limit\",\"outcome\":\"not_applied\"}\n";
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
@@ -106,7 +106,7 @@ async fn connection<S: Service>(service: Arc<S>, stream: net::TcpStream) {
         Some(tls) => match Box::pin(clock::timeout(patience.busy, tls.accept(stream))).await {
             Ok(Ok(stream)) => Stream::Accepted(Box::new(stream)),
             Ok(Err(error)) => return debug!(%error, "a client's TLS handshake failed"),
-            Err(_) => return debug!("a client's TLS handshake took too long"),
+            Err(_) => return debug!("a client's TLS handshake timed out"),
         },
     };
     let working = node.work().begin();
@@ -154,12 +154,12 @@ async fn connection<S: Service>(service: Arc<S>, stream: net::TcpStream) {
     };
     drop(working);
     if let Err(error) = ended {
-        debug!(%error, "a client's connection ended");
+        debug!(%error, "a client connection closed");
     }
 }
 
 fn busy() -> Reply {
-    let message = "too many clients do not take their answers: try again";
+    let message = "too many large responses are waiting for slow clients: retry later";
     Failure::new(StatusCode::SERVICE_UNAVAILABLE, "busy", message).into()
 }
 
@@ -190,9 +190,9 @@ async fn handle<S: Service>(service: &Arc<S>, request: Request<Incoming>) -> Rep
     };
     let method = &parts.method;
     if status >= 500 && node.requests().may_tell() {
-        warn!(request_id = %tag, %method, path, status, ?took, "a request was not served");
+        warn!(request_id = %tag, %method, path, status, ?took, "request failed");
     } else {
-        debug!(request_id = %tag, %method, path, status, ?took, "answered");
+        debug!(request_id = %tag, %method, path, status, ?took, "request completed");
     }
     adorn(node, &mut reply, &tag);
     reply

@@ -1,6 +1,6 @@
-//! A client's connection that may not dawdle: idle only for so long between requests,
-//! and never stuck in the middle of one. A slow reader holds an answer in our memory as
-//! surely as a slow writer holds a connection ("slow loris").
+//! Idle, read and write timeouts on client connections.
+//!
+//! A slow reader holds a response in memory as surely as a slow writer holds a connection ("slow loris").
 
 use std::io;
 use std::pin::Pin;
@@ -123,9 +123,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for Paced<S> {
         let (_, timer) = this.reading.as_mut().expect("it was just set");
         match timer.as_mut().poll(context) {
             Poll::Ready(()) if stage == HEAD => {
-                Poll::Ready(Err(dawdled("the head of a request did not arrive in time")))
+                Poll::Ready(Err(dawdled("timed out reading the request headers")))
             }
-            Poll::Ready(()) => Poll::Ready(Err(dawdled("no request for too long"))),
+            Poll::Ready(()) => Poll::Ready(Err(dawdled("idle timeout"))),
             Poll::Pending => Poll::Pending,
         }
     }
@@ -147,12 +147,12 @@ impl<S: AsyncWrite + Unpin> Paced<S> {
             return wrote;
         }
         if self.stage.is_late() {
-            return Poll::Ready(Err(dawdled("the answer was taken too slowly")));
+            return Poll::Ready(Err(dawdled("the client read the response too slowly")));
         }
         let limit = self.patience.busy;
         let timer = self.writing.get_or_insert_with(|| clock::timer(limit));
         match timer.as_mut().poll(context) {
-            Poll::Ready(()) => Poll::Ready(Err(dawdled("the answer was not taken in time"))),
+            Poll::Ready(()) => Poll::Ready(Err(dawdled("timed out writing the response"))),
             Poll::Pending => Poll::Pending,
         }
     }

@@ -51,9 +51,6 @@ impl Which {
 }
 
 /// Answers with a stream of events.
-///
-/// # Errors
-/// Whatever is to be told the client.
 pub async fn watch<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::GET], "GET")?;
     let mut fields = ask.fields(&["key", "prefix", "from"])?;
@@ -73,7 +70,8 @@ pub async fn watch<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     });
     if !known {
         let message = format!(
-            "changes after index {after} are no longer kept here: read the keys and watch from there"
+            "changes after index {after} were compacted on this node: read the keys again, and watch from that \
+             read's index"
         );
         return Err(Failure::new(StatusCode::GONE, "compacted", message));
     }

@@ -211,7 +211,7 @@ async fn a_change_is_made_only_to_the_members_it_was_decided_on() {
 
     let late = before.change(&leader, a_learner(5), Departing::Stay).await;
     assert!(
-        matches!(&late, Err(AdminError::Refused(why)) if why.contains("changed meanwhile")),
+        matches!(&late, Err(AdminError::Refused(why)) if why.contains("changed concurrently")),
         "{late:?}"
     );
     let now = Basis::now(&leader).unwrap();

@@ -1,4 +1,4 @@
-//! Checks a snapshot's bytes as they pass by, keeping none of them.
+//! Verifies a snapshot as a stream, without buffering it.
 
 use std::io;
 
@@ -49,7 +49,7 @@ impl Check {
     pub fn push(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
             if self.ended {
-                return Err(wrong(self.offset, "there is something behind the end"));
+                return Err(wrong(self.offset, "unexpected data after the end marker"));
             }
             let taken = match &mut self.block {
                 Some(block) => {
@@ -85,7 +85,7 @@ impl Check {
     pub fn finish(self) -> io::Result<About> {
         match self.about {
             Some(about) if self.ended => Ok(about),
-            _ => Err(wrong(self.offset, "it ends in the middle")),
+            _ => Err(wrong(self.offset, "the snapshot is truncated")),
         }
     }
 
@@ -97,19 +97,19 @@ impl Check {
             self.begun = true;
             return match head == MAGIC {
                 true => Ok(()),
-                false => Err(wrong(begins, "this is no snapshot of kvnode")),
+                false => Err(wrong(begins, "not a kvnode snapshot")),
             };
         }
         let number = |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
         let (left, sum) = (number(0), number(4));
         match left {
-            0 if sum != 0 => Err(wrong(begins, "the last block is wrong")),
+            0 if sum != 0 => Err(wrong(begins, "the end marker is invalid")),
             0 if self.about.is_none() => Err(wrong(begins, "the header is missing")),
             0 => {
                 self.ended = true;
                 Ok(())
             }
-            _ if left > MAX_BLOCK_BYTES => Err(wrong(begins, "a block is longer than any that is written")),
+            _ if left > MAX_BLOCK_BYTES => Err(wrong(begins, "a block exceeds the size limit")),
             _ => {
                 self.block = Some(Block {
                     begins,
@@ -131,8 +131,8 @@ impl Check {
             return Err(wrong(block.begins, "a block does not match its checksum"));
         }
         if let Some(kept) = block.kept {
-            let header: Header =
-                postcard::from_bytes(&kept).map_err(|_| wrong(block.begins, "the header does not decode"))?;
+            let header: Header = postcard::from_bytes(&kept)
+                .map_err(|_| wrong(block.begins, "the header cannot be decoded"))?;
             self.about = Some(About {
                 term: header.meta.last_log_id.map_or(0, |last| last.leader_id.term),
                 index: header.applied,

@@ -1,4 +1,4 @@
-//! Batches as they stand in a file, and what a file begins with.
+//! The encoding of the write-ahead log's file headers and batches.
 
 use super::Record;
 use crate::env::rng::random_u64;
