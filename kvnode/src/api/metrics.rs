@@ -12,61 +12,54 @@ use crate::node::request_stats::ROUTES;
 
 /// The node's metrics in Prometheus' text form.
 pub fn text(node: &Arc<Node>) -> String {
-    let mut out = String::new();
-    gauges(node, &mut out);
-    let _ = writeln!(out, "# HELP kvnode_request_seconds Request latency, by route.");
-    let _ = writeln!(out, "# TYPE kvnode_request_seconds histogram");
+    let mut text = String::new();
+    let out = &mut text;
+    gauges(node, out);
+
+    let name = declare(out, "request_seconds", "histogram", "Request latency, by route.");
     for (route, latencies) in ROUTES.iter().zip(&node.requests().latencies) {
-        latencies.write(&mut out, "kvnode_request_seconds", &format!("route=\"{route}\""));
+        latencies.write(out, &name, &format!("route=\"{route}\""));
     }
-    let _ = writeln!(
+
+    let name = declare(
         out,
-        "# HELP kvnode_requests_total Requests, by route and response status."
+        "requests_total",
+        "counter",
+        "Requests, by route and response status.",
     );
-    let _ = writeln!(out, "# TYPE kvnode_requests_total counter");
     for ((route, status), count) in node.requests().answers.lock().iter() {
         let route = ROUTES[*route];
-        let _ = writeln!(
-            out,
-            "kvnode_requests_total{{route=\"{route}\",status=\"{status}\"}} {count}"
-        );
+        let _ = writeln!(out, "{name}{{route=\"{route}\",status=\"{status}\"}} {count}");
     }
-    let _ = writeln!(
-        out,
-        "# HELP kvnode_connections_refused_total Client connections refused because of max_connections.\n\
-         # TYPE kvnode_connections_refused_total counter\n\
-         kvnode_connections_refused_total {}",
-        node.requests().refused.load(Ordering::Relaxed)
-    );
-    let _ = writeln!(
-        out,
-        "# HELP kvnode_log_commit_seconds Time to write and fsync one batch of the log."
-    );
-    let _ = writeln!(out, "# TYPE kvnode_log_commit_seconds histogram");
-    node.log()
-        .commits()
-        .write(&mut out, "kvnode_log_commit_seconds", "");
+
+    let help = "Client connections refused because of max_connections.";
+    let name = declare(out, "connections_refused_total", "counter", help);
+    let _ = writeln!(out, "{name} {}", node.requests().refused.load(Ordering::Relaxed));
+
+    let help = "Time to write and fsync one batch of the log.";
+    let name = declare(out, "log_commit_seconds", "histogram", help);
+    node.log().commits().write(out, &name, "");
+
     for (name, help, kind, value) in node.backups().metrics() {
-        let _ = writeln!(
-            out,
-            "# HELP kvnode_{name} {help}\n# TYPE kvnode_{name} {kind}\nkvnode_{name} {value}"
-        );
+        let name = declare(out, name, kind, help);
+        let _ = writeln!(out, "{name} {value}");
     }
-    let _ = writeln!(
-        out,
-        "# HELP kvnode_member_silence_seconds Time since each member last responded to this leader."
-    );
-    let _ = writeln!(out, "# TYPE kvnode_member_silence_seconds gauge");
+
+    let help = "Time since each member last responded to this leader.";
+    let name = declare(out, "member_silence_seconds", "gauge", help);
     for (id, silence) in membership::silence(node) {
         if let Some(silence) = silence {
-            let _ = writeln!(
-                out,
-                "kvnode_member_silence_seconds{{member=\"{id}\"}} {}",
-                silence.as_secs_f64()
-            );
+            let _ = writeln!(out, "{name}{{member=\"{id}\"}} {}", silence.as_secs_f64());
         }
     }
-    out
+    text
+}
+
+/// Writes a metric's `HELP` and `TYPE` lines, and returns its full name.
+fn declare(out: &mut String, name: &str, kind: &str, help: &str) -> String {
+    let name = format!("kvnode_{name}");
+    let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}");
+    name
 }
 
 fn gauges(node: &Arc<Node>, out: &mut String) {
@@ -81,10 +74,8 @@ fn gauges(node: &Arc<Node>, out: &mut String) {
         )
     });
     let mut gauge = |name: &str, help: &str, value: u64| {
-        let _ = writeln!(
-            out,
-            "# HELP kvnode_{name} {help}\n# TYPE kvnode_{name} gauge\nkvnode_{name} {value}"
-        );
+        let name = declare(out, name, "gauge", help);
+        let _ = writeln!(out, "{name} {value}");
     };
     gauge(
         "is_leader",

@@ -95,11 +95,6 @@ fn is_id(name: &str) -> bool {
             .all(|(letter, kind)| of(letter, kind))
 }
 
-/// Bytes in hexadecimal.
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 /// An error of what was given, not of what was met.
 fn input(what: String) -> anyhow::Error {
     anyhow::anyhow!(store::StoreError::Options(what))

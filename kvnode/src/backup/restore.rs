@@ -16,7 +16,7 @@ use openraft::Membership;
 use ring::digest;
 
 use super::store::{Listing, Store, StoreError};
-use super::{Manifest, SNAPSHOT, hex, input};
+use super::{Manifest, SNAPSHOT, input};
 use crate::config::cluster::{NodeId, Peer};
 use crate::env::fs::{self, RealDisk};
 use crate::env::rng;
@@ -24,6 +24,7 @@ use crate::raft::data_dir::{self, RESTORING};
 use crate::raft::snapshot::{SnapshotDir, SnapshotFile};
 use crate::raft::wal::{Record, Wal};
 use crate::raft::{SnapshotMeta, StoredMembership, Vote};
+use crate::secure::tokens::hex;
 use crate::state::State;
 
 /// Whom the restored directory is for.

@@ -4,9 +4,10 @@ use object_store::{MultipartUpload, ObjectStoreExt, PutPayload, WriteMultipart};
 use ring::digest::{Context, SHA256};
 
 use super::store::{Store, StoreError};
-use super::{FORMAT, MANIFEST, Manifest, SNAPSHOT, fresh_id, hex, utc};
+use super::{FORMAT, MANIFEST, Manifest, SNAPSHOT, fresh_id, utc};
 use crate::env::clock;
 use crate::raft::snapshot::Check;
+use crate::secure::tokens::hex;
 
 /// Bytes sent at once. S3 wants at least 5 MiB, and takes 10,000 parts.
 const PART_BYTES: usize = 8 << 20;

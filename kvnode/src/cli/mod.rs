@@ -367,47 +367,23 @@ impl NodeArgs {
         let mut settings = Settings::layered(matches, self.config.as_deref());
         let scratch = self.scratch()?;
         let (id, cluster, data_dir) = self.place(&mut settings, scratch.as_ref())?;
-        let ms = |settings: &mut Settings<'_>, name, flag, default| {
-            let ms = settings.take(name, flag, Some(default)).unwrap_or(default);
-            Duration::from_millis(ms)
-        };
         let config = Config {
-            cluster_id: settings
-                .take("cluster_id", self.cluster_id, Some("ordeal".to_owned()))
-                .unwrap_or_default(),
-            join: settings.take("join", self.join, Some(false)).unwrap_or(false),
+            cluster_id: settings.take_or("cluster_id", self.cluster_id, "ordeal".to_owned()),
+            join: settings.take_or("join", self.join, false),
             listen_host: settings.take("listen_host", self.listen_host, None),
-            insecure: settings
-                .take("insecure", self.insecure, Some(false))
-                .unwrap_or(false),
+            insecure: settings.take_or("insecure", self.insecure, false),
             secure: self.secure.files(&mut settings),
-            heartbeat_ms: settings
-                .take("heartbeat_ms", self.heartbeat_ms, Some(40))
-                .unwrap_or(40),
-            election_min_ms: settings
-                .take("election_min_ms", self.election_min_ms, Some(80))
-                .unwrap_or(80),
-            election_max_ms: settings
-                .take("election_max_ms", self.election_max_ms, Some(120))
-                .unwrap_or(120),
-            snapshot_every: settings
-                .take("snapshot_every", self.snapshot_every, Some(0))
-                .unwrap_or(0),
-            snapshot_bytes: settings
-                .take("snapshot_bytes", self.snapshot_bytes, Some(32 << 20))
-                .unwrap_or(32 << 20),
-            log_keep: settings
-                .take("log_keep", self.log_keep, Some(1000))
-                .unwrap_or(1000),
-            max_data_bytes: settings
-                .take("max_data_bytes", self.max_data_bytes, Some(1 << 30))
-                .unwrap_or(1 << 30),
-            deadline: ms(&mut settings, "deadline_ms", self.deadline_ms, 5_000),
-            idle: ms(&mut settings, "idle_ms", self.idle_ms, 300_000),
-            patience: ms(&mut settings, "patience_ms", self.patience_ms, 10_000),
-            max_connections: settings
-                .take("max_connections", self.max_connections, Some(16_384))
-                .unwrap_or(16_384),
+            heartbeat_ms: settings.take_or("heartbeat_ms", self.heartbeat_ms, 40),
+            election_min_ms: settings.take_or("election_min_ms", self.election_min_ms, 80),
+            election_max_ms: settings.take_or("election_max_ms", self.election_max_ms, 120),
+            snapshot_every: settings.take_or("snapshot_every", self.snapshot_every, 0),
+            snapshot_bytes: settings.take_or("snapshot_bytes", self.snapshot_bytes, 32 << 20),
+            log_keep: settings.take_or("log_keep", self.log_keep, 1000),
+            max_data_bytes: settings.take_or("max_data_bytes", self.max_data_bytes, 1 << 30),
+            deadline: Duration::from_millis(settings.take_or("deadline_ms", self.deadline_ms, 5_000)),
+            idle: Duration::from_millis(settings.take_or("idle_ms", self.idle_ms, 300_000)),
+            patience: Duration::from_millis(settings.take_or("patience_ms", self.patience_ms, 10_000)),
+            max_connections: settings.take_or("max_connections", self.max_connections, 16_384),
             backup: self.backup.schedule(&mut settings),
             id: id.clone().unwrap_or_default(),
             cluster: cluster
@@ -419,11 +395,9 @@ impl NodeArgs {
             #[cfg(not(feature = "planted-bugs"))]
             bugs: Vec::new(),
         };
-        let log_format = settings
-            .take("log_format", self.log_format, Some(LogFormat::Text))
-            .unwrap_or(LogFormat::Text);
-        let log = settings.take("log", self.log, Some("info,openraft=warn".to_owned()));
-        let log = EnvFilter::try_new(log.unwrap_or_default()).unwrap_or_else(|error| {
+        let log_format = settings.take_or("log_format", self.log_format, LogFormat::Text);
+        let log = settings.take_or("log", self.log, "info,openraft=warn".to_owned());
+        let log = EnvFilter::try_new(log).unwrap_or_else(|error| {
             settings.mistake("log", error);
             EnvFilter::default()
         });

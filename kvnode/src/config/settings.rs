@@ -111,6 +111,14 @@ impl<'a> Settings<'a> {
         Some(value)
     }
 
+    /// The value of a setting that has a default.
+    pub(crate) fn take_or<T>(&mut self, name: &'static str, flag: Option<T>, default: T) -> T
+    where
+        T: Serialize + DeserializeOwned + Clone,
+    {
+        self.take(name, flag, Some(default.clone())).unwrap_or(default)
+    }
+
     /// Notes a mistake in the value of a setting, with its place.
     pub fn mistake(&mut self, name: &str, what: impl std::fmt::Display) {
         let source = self.taken.iter().rev().find(|(taken, ..)| *taken == name);

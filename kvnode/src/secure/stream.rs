@@ -18,27 +18,30 @@ pub enum Stream {
     Opened(Box<tokio_rustls::client::TlsStream<TcpStream>>),
 }
 
+/// Evaluates the same expression for whichever variant this is.
+macro_rules! delegate {
+    ($this:expr, $stream:ident => $call:expr) => {
+        match $this {
+            Stream::Plain($stream) => $call,
+            Stream::Accepted($stream) => $call,
+            Stream::Opened($stream) => $call,
+        }
+    };
+}
+
 impl AsyncRead for Stream {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Stream::Plain(stream) => Pin::new(stream).poll_read(context, into),
-            Stream::Accepted(stream) => Pin::new(stream).poll_read(context, into),
-            Stream::Opened(stream) => Pin::new(stream).poll_read(context, into),
-        }
+        delegate!(self.get_mut(), stream => Pin::new(stream).poll_read(context, into))
     }
 }
 
 impl AsyncWrite for Stream {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Stream::Plain(stream) => Pin::new(stream).poll_write(context, bytes),
-            Stream::Accepted(stream) => Pin::new(stream).poll_write(context, bytes),
-            Stream::Opened(stream) => Pin::new(stream).poll_write(context, bytes),
-        }
+        delegate!(self.get_mut(), stream => Pin::new(stream).poll_write(context, bytes))
     }
 
     fn poll_write_vectored(
@@ -46,34 +49,18 @@ impl AsyncWrite for Stream {
         context: &mut Context<'_>,
         bytes: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Stream::Plain(stream) => Pin::new(stream).poll_write_vectored(context, bytes),
-            Stream::Accepted(stream) => Pin::new(stream).poll_write_vectored(context, bytes),
-            Stream::Opened(stream) => Pin::new(stream).poll_write_vectored(context, bytes),
-        }
+        delegate!(self.get_mut(), stream => Pin::new(stream).poll_write_vectored(context, bytes))
     }
 
     fn is_write_vectored(&self) -> bool {
-        match self {
-            Stream::Plain(stream) => stream.is_write_vectored(),
-            Stream::Accepted(stream) => stream.is_write_vectored(),
-            Stream::Opened(stream) => stream.is_write_vectored(),
-        }
+        delegate!(self, stream => stream.is_write_vectored())
     }
 
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Stream::Plain(stream) => Pin::new(stream).poll_flush(context),
-            Stream::Accepted(stream) => Pin::new(stream).poll_flush(context),
-            Stream::Opened(stream) => Pin::new(stream).poll_flush(context),
-        }
+        delegate!(self.get_mut(), stream => Pin::new(stream).poll_flush(context))
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Stream::Plain(stream) => Pin::new(stream).poll_shutdown(context),
-            Stream::Accepted(stream) => Pin::new(stream).poll_shutdown(context),
-            Stream::Opened(stream) => Pin::new(stream).poll_shutdown(context),
-        }
+        delegate!(self.get_mut(), stream => Pin::new(stream).poll_shutdown(context))
     }
 }
