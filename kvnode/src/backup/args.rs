@@ -113,7 +113,7 @@ impl ScheduleArgs {
 #[command(after_help = "Examples:
   kvnode backup --to file:///var/backups/kvnode
   AWS_ACCESS_KEY_ID=... AWS_SECRET_ACCESS_KEY=... AWS_REGION=eu-central-1 \\
-    kvnode backup --to s3://bucket/kvnode --urls https://n1:8000,https://n2:8000 --cacert ca.pem --token ...
+    kvnode backup --to s3://bucket/kvnode --urls https://n1:8000 --cacert ca.pem --token ...
   kvnode backup --to s3://bucket/kvnode --backup-endpoint https://minio:9000
   kvnode backup --from-dir /var/lib/kvnode --to file:///var/backups/kvnode   # stop the node first
   kvnode backup list s3://bucket/kvnode

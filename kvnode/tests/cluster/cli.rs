@@ -256,7 +256,7 @@ fn settings_that_make_no_sense_are_one_line_and_254() {
                 "--deadline-ms",
                 "0",
             ],
-            "give --deadline-ms at least 1",
+            "--deadline-ms must be at least 1",
         ),
         (&["--config", path], "kvnode.toml:2:"),
         (&["--config", "/nowhere.toml"], "no such file"),
