@@ -1,4 +1,4 @@
-//! `kvnode`: runs a node, or asks one something.
+//! The `kvnode` program: runs a node or one of the subcommands.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -8,10 +8,10 @@ use clap::{CommandFactory, FromArgMatches};
 use clap_complete::Shell;
 use kvnode::backup::store::StoreError;
 use kvnode::bench::{Amounts, Plan, bench};
-use kvnode::cli::{Action, Cli, LogFormat, NodeArgs, NodePlan};
+use kvnode::cli::{Action, Cli, LogFormat, NodeArgs, NodePlan, console, health, inspect};
 use kvnode::client::Client;
-use kvnode::console;
-use kvnode::out;
+use kvnode::config::duration::Seconds;
+use kvnode::env::out;
 use kvnode::run::End;
 
 /// Bad arguments or input.
@@ -26,7 +26,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// The command line, with the subcommand that the library's `Action` does not have.
 fn command() -> clap::Command {
-    let shell = clap::arg!(<SHELL> "Which shell").value_parser(clap::value_parser!(Shell));
+    let shell =
+        clap::arg!(<SHELL> "The shell to generate completions for").value_parser(clap::value_parser!(Shell));
     let completion = clap::Command::new("completion").about("Print a completion script for a shell");
     Cli::command().subcommand(completion.arg(shell))
 }
@@ -64,7 +65,7 @@ fn main() -> ExitCode {
     };
     match cli.action {
         Some(Action::Health { url, access }) => match access.read() {
-            Ok(access) => ExitCode::from(u8::from(!runtime.block_on(kvnode::health::alive(&access, &url)))),
+            Ok(access) => ExitCode::from(u8::from(!runtime.block_on(health::alive(&access, &url)))),
             Err(error) => failed(INPUT, &error),
         },
         Some(Action::Client { nodes, words }) => match nodes.client() {
@@ -87,7 +88,6 @@ fn main() -> ExitCode {
             told(said.map(|()| true))
         }
         Some(Action::Bench {
-            seconds,
             connections,
             etcd,
             figure,
@@ -95,10 +95,15 @@ fn main() -> ExitCode {
             keys,
             overwrites,
             idle,
-            load_seconds,
+            ..
         }) => {
+            let turn = bench_duration(&matches, "seconds");
             let plan = Plan {
-                turn: Duration::from_secs(seconds.max(1)),
+                turn: if turn.is_zero() {
+                    Duration::from_secs(1)
+                } else {
+                    turn
+                },
                 connections,
                 etcd,
                 figures: figure,
@@ -107,7 +112,7 @@ fn main() -> ExitCode {
                     keys,
                     overwrites,
                     idle,
-                    load: Duration::from_secs(load_seconds),
+                    load: bench_duration(&matches, "load_seconds"),
                 },
             };
             let mut tell = |line: &str| out::more(line);
@@ -115,11 +120,11 @@ fn main() -> ExitCode {
             told(runtime.block_on(async {
                 tokio::select! {
                     measured = bench(&plan, &mut tell) => measured.map(|_| true),
-                    signal = kvnode::run::terminated() => Err(anyhow::anyhow!("ended by {signal}")),
+                    signal = kvnode::run::terminated() => Err(anyhow::anyhow!("interrupted by {signal}")),
                 }
             }))
         }
-        Some(Action::Inspect { directory }) => match kvnode::inspect::inspect(&directory) {
+        Some(Action::Inspect { directory }) => match inspect::inspect(&directory) {
             Ok(report) => {
                 let said = told(out::line(report.found.join("\n")).map(|()| true));
                 let complain = |damage| failed(INPUT, &format_args!("{damage:#}"));
@@ -137,6 +142,13 @@ fn main() -> ExitCode {
     }
 }
 
+/// The exact value of one of `bench`'s duration flags; `Action::Bench` holds whole seconds only.
+fn bench_duration(matches: &clap::ArgMatches, flag: &str) -> Duration {
+    let text = || matches.subcommand()?.1.get_raw(flag)?.next()?.to_str();
+    let parsed = text().and_then(|text| text.parse::<Seconds>().ok());
+    parsed.expect("clap has validated the flag or its default").0
+}
+
 /// Says what the settings are, or all that is wrong with them and the files they name.
 fn check(node: NodeArgs, matches: &clap::ArgMatches) -> ExitCode {
     let plan = match node.plan(matches) {
@@ -147,7 +159,7 @@ fn check(node: NodeArgs, matches: &clap::ArgMatches) -> ExitCode {
             return ExitCode::from(INPUT);
         }
     };
-    let own = kvnode::data_dir::incarnation(&plan.config).map_err(|error| error.to_string());
+    let own = kvnode::raft::data_dir::incarnation(&plan.config).map_err(|error| error.to_string());
     let read = own.and_then(|_| kvnode::run::keyring(&plan.config).map_err(|error| error.to_string()));
     match read.and_then(|_| kvnode::run::backups(&plan.config).map_err(|error| error.to_string())) {
         Ok(_) => told(out::line(plan.effective.trim_end()).map(|()| true)),
@@ -241,6 +253,13 @@ fn one_line(error: &clap::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn bench_durations_keep_their_fractions() {
+        let matches = command().get_matches_from(["kvnode", "bench", "--seconds", "1.5s"]);
+        assert_eq!(bench_duration(&matches, "seconds"), Duration::from_millis(1500));
+        assert_eq!(bench_duration(&matches, "load_seconds"), Duration::from_secs(600));
+    }
 
     #[test]
     fn a_wrong_command_line_is_told_in_one_line() {

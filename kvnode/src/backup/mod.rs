@@ -1,4 +1,4 @@
-//! Backups: the state at one index, kept where no node of the cluster is.
+//! Backup and restore.
 //!
 //! A backup is a folder of two objects. `snapshot.kv` is a snapshot as nodes write it
 //! for themselves, taken on a node that had applied everything acknowledged before
@@ -30,6 +30,8 @@ pub mod transport;
 pub mod upload;
 
 use serde::{Deserialize, Serialize};
+
+pub use crate::env::clock::utc;
 
 /// Name of the object that holds the state.
 pub const SNAPSHOT: &str = "snapshot.kv";
@@ -67,12 +69,6 @@ pub struct Manifest {
     pub sha256: String,
 }
 
-/// A time in UTC, as RFC 3339 writes it.
-pub fn utc(ms: u64) -> String {
-    let since = std::time::Duration::from_millis(ms);
-    humantime::format_rfc3339_seconds(std::time::SystemTime::UNIX_EPOCH + since).to_string()
-}
-
 /// A name for a backup taken now: names sort by time, to the millisecond.
 fn fresh_id(taken_ms: u64) -> String {
     let taken = std::time::UNIX_EPOCH + std::time::Duration::from_millis(taken_ms);
@@ -97,11 +93,6 @@ fn is_id(name: &str) -> bool {
             .chars()
             .zip(form.chars())
             .all(|(letter, kind)| of(letter, kind))
-}
-
-/// Bytes in hexadecimal.
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// An error of what was given, not of what was met.

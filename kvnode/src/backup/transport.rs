@@ -1,4 +1,4 @@
-//! Requests of `object_store` over this crate's own sockets and TLS.
+//! An HTTP transport for `object_store` over this crate's own sockets and TLS.
 //!
 //! Its own client would bring a second HTTP client and a second implementation of TLS
 //! into the binary, and sockets that [`mod@crate::env`] knows nothing of.
@@ -9,9 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use http_body_util::BodyExt;
-use hyper::client::conn::http1;
 use hyper::header::{HOST, HeaderValue};
-use hyper_util::rt::TokioIo;
 use object_store::client::{
     ClientConfigKey, ClientOptions, HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest,
     HttpResponse, HttpResponseBody, HttpService,
@@ -19,6 +17,7 @@ use object_store::client::{
 use rustls::RootCertStore;
 use tokio_rustls::TlsConnector;
 
+use crate::client;
 use crate::env::{clock, net};
 use crate::secure::pem;
 use crate::secure::stream::Stream;
@@ -86,8 +85,8 @@ impl OneByOne {
         let stream = clock::timeout(CONNECT, self.open(&parts.uri))
             .await
             .map_err(|elapsed| HttpError::new(HttpErrorKind::Connect, elapsed))??;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
-        tokio::spawn(connection);
+        let connected = client::connect(stream).await;
+        let mut sender = connected.map_err(|error| HttpError::new(HttpErrorKind::Interrupted, error))?;
         // What was signed is the address as it stands in the whole; a server wants the
         // host in its header and the rest in the first line.
         if let Some(authority) = parts.uri.authority()
@@ -113,13 +112,12 @@ impl OneByOne {
         let unreachable = |error| HttpError::new(HttpErrorKind::Connect, error);
         let host = uri
             .host()
-            .ok_or_else(|| unusable(format!("'{uri}' names no host")))?;
+            .ok_or_else(|| unusable(format!("'{uri}' has no host")))?;
         let secure = match uri.scheme_str() {
             Some("https") => true,
             Some("http") if self.in_plain => false,
             _ => {
-                let what = "http is refused, since whoever listens could read the backup: \
-                            use https, or allow it with --backup-allow-http";
+                let what = "the S3 endpoint is not encrypted: use https, or pass --backup-allow-http";
                 return Err(unusable(what.to_owned()));
             }
         };

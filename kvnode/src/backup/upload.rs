@@ -1,13 +1,13 @@
-//! Sends a snapshot to a store and checks it on the way, so that a manifest is written
-//! only for what a reader will accept.
+//! Uploads a snapshot and verifies it on the way, so that only a readable one gets a manifest.
 
 use object_store::{MultipartUpload, ObjectStoreExt, PutPayload, WriteMultipart};
 use ring::digest::{Context, SHA256};
 
 use super::store::{Store, StoreError};
-use super::{FORMAT, MANIFEST, Manifest, SNAPSHOT, fresh_id, hex, utc};
+use super::{FORMAT, MANIFEST, Manifest, SNAPSHOT, fresh_id, utc};
 use crate::env::clock;
 use crate::raft::snapshot::Check;
+use crate::secure::tokens::hex;
 
 /// Bytes sent at once. S3 wants at least 5 MiB, and takes 10,000 parts.
 const PART_BYTES: usize = 8 << 20;

@@ -1,4 +1,4 @@
-//! Time: a monotonic clock for deadlines, a wall clock for what people read.
+//! Time: a monotonic clock for deadlines, and a wall clock for display.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 use std::future::Future;
@@ -22,6 +22,12 @@ pub fn wall_ms() -> u64 {
     std::time::SystemTime::now()
         .duration_since(std::time::SystemTime::UNIX_EPOCH)
         .map_or(0, |since| since.as_millis() as u64)
+}
+
+/// A time in UTC, as RFC 3339 writes it.
+pub fn utc(ms: u64) -> String {
+    let since = Duration::from_millis(ms);
+    humantime::format_rfc3339_seconds(std::time::SystemTime::UNIX_EPOCH + since).to_string()
 }
 
 /// Waits for `duration`.

@@ -17,12 +17,12 @@ use tracing::warn;
 
 use super::snapshot::{SnapshotDir, SnapshotFile};
 use super::{Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::command::Outcome;
 use crate::env::fs::off_worker;
 use crate::env::worker::aside;
 use crate::env::{clock, fs};
-use crate::feed::Feed;
-use crate::seams::{Place, Rules};
+use crate::raft::hooks::{Place, Rules};
+use crate::state::change_log::Feed;
+use crate::state::command::Outcome;
 use crate::state::{Changes, State};
 
 /// Pause before a snapshot is tried again on a full disk.
@@ -173,7 +173,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(
-                    "{}: stands for {found}, but {meta} was announced",
+                    "{}: the snapshot covers {found}, but {meta} was announced",
                     snapshot.path.display()
                 ),
             ));
@@ -218,7 +218,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Machine {
             match off_worker(build).await {
                 // To openraft any failure is the end of the node, but a full disk passes.
                 Err(error) if fs::is_full(&error) => {
-                    warn!(%error, "no room for a snapshot: trying again");
+                    warn!(%error, "not enough disk space for a snapshot; retrying");
                     clock::sleep(FULL_RETRY).await;
                 }
                 built => return built,

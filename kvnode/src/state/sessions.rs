@@ -1,5 +1,4 @@
-//! What clients' requests answered, so that a repetition gets the same answer and is
-//! not executed again (Ongaro 2014, §6.3).
+//! Client sessions: stored responses, so that a retried request is applied once (Ongaro 2014, §6.3).
 //!
 //! Answers are kept per request, not "the highest number per client": independent
 //! requests of one client may arrive in any order, and `number > last` would drop the
@@ -21,8 +20,8 @@ use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::departed::Departed;
-use crate::command::{Operation, Outcome, RequestId};
+use super::expired_sessions::Departed;
+use crate::state::command::{Operation, Outcome, RequestId};
 
 /// How long an answer is kept, by the replicated clock.
 pub const ANSWER_MS: u64 = 60 * 60 * 1000;
