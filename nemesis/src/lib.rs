@@ -1,13 +1,11 @@
-//! Injects partitions, kills, pauses and other faults into a cluster, and undoes them.
+//! Fault injection for a cluster: partitions, bad links, kills, pauses, and disk, clock and membership faults.
 //!
-//! The question that this crate answers: *what does a store do when its world
-//! breaks, and did the world really break?* A fault is a value with a known undo.
-//! It is written to a journal on disk, then applied, then looked at: packets are
-//! sent over the links that should be cut, processes are looked at, and what was
-//! seen is part of the answer. A fault that did not bite is no evidence of anything.
+//! A [`Fault`] is a value with a known undo. A [`Nemesis`] writes it to a journal, applies it through a [`Backend`],
+//! and then verifies it: it sends packets over the links that should be cut and reads the state of the processes.
+//! The result includes what it observed, because a test learns nothing from a fault that had no effect.
 //!
 //! ```
-//! use nemesis::{Direction, Shape, grudge};
+//! use nemesis::fault::grudge::{self, Direction, Shape};
 //! use rand::SeedableRng;
 //!
 //! let nodes: Vec<nemesis::NodeId> = (1..=5).map(nemesis::NodeId::numbered).collect();
@@ -15,70 +13,39 @@
 //! let mut rng = rand::rngs::ChaCha8Rng::seed_from_u64(7);
 //! let cut = grudge::grudge(&shape, Direction::Both, &nodes, None, &mut rng)?;
 //! assert_eq!((cut.cuts.len(), cut.sentence.as_str()), (12, "n1, n2 | n3, n4, n5"));
-//! # Ok::<(), nemesis::grudge::ShapeError>(())
+//! # Ok::<(), grudge::ShapeError>(())
 //! ```
 //!
 //! # Invariants
-//! - What is desired is one full link matrix and a state for each node: the sum
-//!   of the faults in force. It is applied idempotently, and again where it is lost.
-//! - A fault is on disk before anything of it is done, and is struck out only
-//!   after it is undone. So whoever comes after a crash can heal.
-//! - Everything random comes from a seed.
+//! - The desired state is one full link matrix and a state for each node: the sum of the active faults. It is
+//!   applied idempotently, and applied again if a node loses it.
+//! - A fault is on disk before any of it is applied, and leaves the journal only after it is undone. So a cluster
+//!   can be healed after the nemesis crashes.
+//! - Every random choice comes from a seed.
 //!
-//! # What it deliberately does not know
-//! Operations, histories, verdicts; what runs on the nodes; when a fault should
-//! strike other than by the plan it is given.
-//!
-//! Whom it follows: Jepsen's nemeses and their grudges, Maelstrom's and
-//! TigerBeetle's simulated networks, netem(8) for what can befall a packet.
+//! The crate knows nothing about operations, histories, verdicts or the program that runs on the nodes.
+//! It follows Jepsen's nemeses and grudges, the simulated networks of Maelstrom and TigerBeetle, and netem(8).
 
 pub mod backend;
 pub mod cli;
-pub mod cluster_file;
+mod compat;
 pub mod control;
-pub mod docker;
-pub mod doctor;
-pub mod duration;
-pub mod effect;
 pub mod fault;
-pub mod grudge;
-pub mod https;
-pub mod itself;
-pub mod journal;
-pub mod keeper;
-pub mod lab;
-pub mod link;
-pub mod node;
-pub mod out;
+mod injector;
+pub mod os;
 pub mod plan;
-pub mod probe;
-pub mod punctual;
-pub mod record;
-pub mod requests;
-pub mod signals;
-pub mod site;
-pub mod ssh;
-pub mod target;
-pub mod watchdog;
-
-mod damage;
-mod kernel;
-mod namespace;
-mod nemesis;
-mod prober;
-mod process_tree;
 
 pub use backend::{Backend, BackendError, Unsupported};
-pub use cluster_file::ClusterFile;
-pub use duration::Span;
+pub use compat::*;
+pub use control::cluster_file::ClusterFile;
+pub use fault::duration::Span;
+pub use fault::grudge::{Direction, Shape};
+pub use fault::link::{Link, LinkMatrix};
+pub use fault::node::{NodeId, NodeState};
+pub use fault::record::{Applied, FaultId, Healed, Record, Status, Undone};
+pub use fault::target::Target;
 pub use fault::{Ability, Fault};
-pub use grudge::{Direction, Shape};
-pub use journal::FaultId;
-pub use keeper::Keeper;
-pub use link::{Link, LinkMatrix};
-pub use nemesis::{Nemesis, NemesisError};
-pub use node::{NodeId, NodeState};
+pub use injector::ticker::Ticker;
+pub use injector::{Nemesis, NemesisError};
+pub use os::process_tree::ProcessTree;
 pub use plan::{Plan, PlanOptions};
-pub use process_tree::ProcessTree;
-pub use record::{Applied, Healed, Record, Status, Undone};
-pub use target::Target;

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand, ValueEnum};
 
-use crate::duration::Span;
-use crate::journal::FaultId;
-use crate::lab::Net;
-use crate::link::{Bandwidth, Distribution, Probability};
-use crate::target::Target;
+use crate::backend::lab::Net;
+use crate::fault::duration::Span;
+use crate::fault::link::{Bandwidth, Distribution, Probability};
+use crate::fault::record::FaultId;
+use crate::fault::target::Target;
 
 /// Faults by hand on a running cluster: cut it, kill it, heal it, and see what happened.
 #[derive(Debug, Parser)]

@@ -18,14 +18,14 @@ use nix::sys::time::TimeSpec;
 
 use super::bad;
 use crate::backend::Backend;
-use crate::docker::DockerBackend;
+use crate::backend::docker::DockerBackend;
+use crate::backend::lab::{self, Lab, LabOptions, Net, NodeSpec, address_of};
+use crate::backend::linux::netfilter;
 use crate::fault::Fault;
-use crate::grudge::Direction;
-use crate::kernel;
-use crate::lab::{self, Lab, LabOptions, Net, NodeSpec, address_of};
-use crate::link::{Link, LinkMatrix};
-use crate::nemesis::Nemesis;
-use crate::node::NodeId;
+use crate::fault::grudge::Direction;
+use crate::fault::link::{Link, LinkMatrix};
+use crate::fault::node::NodeId;
+use crate::injector::Nemesis;
 
 const ECHO: u16 = 7000;
 const ORDERS: u16 = 7001;
@@ -81,7 +81,7 @@ pub(super) fn part(name: &str) -> anyhow::Result<bool> {
         .ok_or_else(|| bad("no such part"))?;
     let folder = std::env::temp_dir().join(format!("nemesis-bench-{}", std::process::id()));
     let before = Instant::now();
-    let seat = lab::enter().map_err(bad)?;
+    let handle = lab::enter().map_err(bad)?;
     let options = LabOptions {
         simulated_disks: name == "disk",
         net: if name.ends_with("-iptables") {
@@ -91,7 +91,7 @@ pub(super) fn part(name: &str) -> anyhow::Result<bool> {
         },
         ..LabOptions::default()
     };
-    let lab = Lab::start(seat, &options, specs(&folder, *nodes)?)?;
+    let lab = Lab::start(handle, &options, specs(&folder, *nodes)?)?;
     let up = before.elapsed();
     for node in lab.nodes() {
         let address = SocketAddr::from((lab.address(node).expect("a node of it"), ORDERS));
@@ -100,7 +100,7 @@ pub(super) fn part(name: &str) -> anyhow::Result<bool> {
     let measured = match name {
         "partition" | "partition-iptables" => partition(Box::new(lab.backend()), &folder, 50),
         "switch" => switch(&lab),
-        "switch-iptables" => star(&lab),
+        "switch-iptables" => bridge(&lab),
         "delay" => delay(&lab, &folder),
         "disk" => order(&lab, 0, "appends 2").map(|rate| format!("{rate} synced 128-byte appends/s")),
         _ => {
@@ -230,7 +230,7 @@ fn switch(lab: &Lab) -> anyhow::Result<String> {
 }
 
 /// The kernel's own path, to compare.
-fn star(lab: &Lab) -> anyhow::Result<String> {
+fn bridge(lab: &Lab) -> anyhow::Result<String> {
     Ok(format!(
         "round trip over the bridge {}",
         order(lab, 0, &format!("rtt {} 5000", address_of(1)))?
@@ -343,7 +343,7 @@ fn flights(count: usize, whom: &[&str]) -> anyhow::Result<String> {
         };
         (0..count).map(|_| flight()).collect()
     };
-    let times = kernel::everywhere(whom, to_one);
+    let times = netfilter::everywhere(whom, to_one);
     let times: Vec<Vec<f64>> = times.into_iter().collect::<anyhow::Result<_>>()?;
     Ok(spread(times.concat()))
 }

@@ -10,15 +10,15 @@ use parking_lot::Mutex;
 
 use super::args::LabArgs;
 use super::bad;
-use crate::cluster_file::{BackendKind, ClusterFile, ClusterNode, JOURNAL_NAME};
+use crate::backend::admin::Requests;
+use crate::backend::lab::{self, Forwarding, Lab, LabOptions, MAX_NODES, NodeSpec, address_of};
 use crate::control::Server;
-use crate::journal::Journal;
-use crate::keeper::Keeper;
-use crate::lab::{self, Forwarding, Lab, LabOptions, MAX_NODES, NodeSpec, address_of};
-use crate::nemesis::Nemesis;
-use crate::node::NodeId;
-use crate::record::Record;
-use crate::requests::Requests;
+use crate::control::cluster_file::{BackendKind, ClusterFile, JOURNAL_NAME};
+use crate::fault::node::{ClusterNode, NodeId};
+use crate::fault::record::Record;
+use crate::injector::Nemesis;
+use crate::injector::journal::Journal;
+use crate::injector::ticker::Ticker;
 
 /// Enters a lab and stays until a signal ends it.
 pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
@@ -30,7 +30,7 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
     }
     std::fs::create_dir_all(&args.dir).with_context(|| format!("making {}", args.dir.display()))?;
     let owner = std::process::id();
-    let seat = lab::enter().map_err(bad)?;
+    let handle = lab::enter().map_err(bad)?;
     tracing_subscriber::fmt()
         .with_writer(std::io::stderr)
         .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
@@ -53,7 +53,7 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
     let journal = args.dir.join(JOURNAL_NAME);
     // Before the programs of a second lab work on the data of the first.
     Journal::is_free(&journal).map_err(bad)?;
-    let lab = Lab::start(seat, &options, specs(args)?).map_err(|error| match error {
+    let lab = Lab::start(handle, &options, specs(args)?).map_err(|error| match error {
         lab::LabError::Start(_) | lab::LabError::Port { .. } | lab::LabError::Unsupported(_) => bad(error),
         other => other.into(),
     })?;
@@ -78,7 +78,7 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
     let nemesis = Arc::new(Mutex::new(nemesis));
     // What an earlier lab left in the journal ended with that lab.
     nemesis.lock().abandon()?;
-    let keeper = Keeper::start(Arc::clone(&nemesis))?;
+    let ticker = Ticker::start(Arc::clone(&nemesis))?;
     let server = Server::start(&args.dir, Arc::clone(&nemesis))?;
     let file = cluster_file(args, &lab, owner).write(&args.dir)?;
     for node in lab.nodes() {
@@ -100,7 +100,7 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
     ends.wait()?;
     let _ = std::fs::remove_file(file);
     drop(server);
-    drop(keeper);
+    drop(ticker);
     lab.stop();
     Ok(true)
 }

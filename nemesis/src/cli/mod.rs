@@ -6,13 +6,13 @@
 
 mod args;
 mod bench;
-mod hand;
-mod lab;
-mod meaning;
+mod connect;
 #[cfg(test)]
-mod page;
-mod refusal;
+mod docs_test;
+mod faults;
+mod lab;
 mod show;
+mod usage_error;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -22,16 +22,16 @@ use anyhow::Context as _;
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser};
 
+use crate::backend::doctor;
 use crate::control::{Answer, Question};
-use crate::doctor;
-use crate::duration::Span;
-use crate::nemesis::NemesisError;
+use crate::fault::duration::Span;
+use crate::injector::NemesisError;
 use crate::plan::{Plan, PlanOptions, Preset, faults_named};
 
 use args::{Args, PlanArgs, Verb};
-use hand::Hand;
+use connect::Connection;
 
-pub use refusal::one_line;
+pub use usage_error::one_line;
 
 /// Bad arguments or input.
 const BAD_INPUT: u8 = 254;
@@ -88,7 +88,7 @@ fn report(outcome: anyhow::Result<bool>) -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(NOT_AS_WANTED),
         Err(error) => {
-            crate::complain!("nemesis: {}", crate::out::chain(&error));
+            crate::complain!("nemesis: {}", crate::os::out::chain(&error));
             ExitCode::from(if error.is::<BadInput>() {
                 BAD_INPUT
             } else {
@@ -119,7 +119,7 @@ fn run(args: &Args) -> anyhow::Result<bool> {
             clap_complete::generate(*shell, &mut Args::command(), "nemesis", &mut std::io::stdout());
             return Ok(true);
         }
-        Verb::Warden { site } => return hand::warden(site),
+        Verb::Warden { site } => return connect::warden(site),
         Verb::Bench { parts } => return bench::run(parts, args.project.as_deref()),
         fault => {
             let (fault, lasting) = fault.fault().map_err(bad)?;
@@ -130,19 +130,19 @@ fn run(args: &Args) -> anyhow::Result<bool> {
             }
         }
     };
-    let mut hand = Hand::reach(args.cluster.as_deref(), args.project.as_deref())?;
+    let mut connection = Connection::reach(args.cluster.as_deref(), args.project.as_deref())?;
     let undoes = matches!(
         question,
         Question::Undo { .. } | Question::Resume { .. } | Question::Heal
     );
     if args.dry_run && undoes {
-        return would_undo(&question, hand.ask(&Question::Status)?, args.json);
+        return would_undo(&question, connection.ask(&Question::Status)?, args.json);
     }
-    let answer = hand.ask(&question)?;
+    let answer = connection.ask(&question)?;
     let healed = matches!(&answer, Answer::Healed(healed) if healed.healed);
     let done = finish(&question, answer, args.json)?;
     if healed && !args.json {
-        return still_runs(&mut hand);
+        return still_runs(&mut connection);
     }
     Ok(done)
 }
@@ -151,9 +151,9 @@ fn run(args: &Args) -> anyhow::Result<bool> {
 const MOMENT: Duration = Duration::from_secs(1);
 
 /// Names the nodes that have ended since the cluster was healed.
-fn still_runs(hand: &mut Hand) -> anyhow::Result<bool> {
+fn still_runs(connection: &mut Connection) -> anyhow::Result<bool> {
     std::thread::sleep(MOMENT);
-    let Answer::Status(status) = hand.ask(&Question::Status)? else {
+    let Answer::Status(status) = connection.ask(&Question::Status)? else {
         return Ok(true);
     };
     let ended: Vec<_> = status
@@ -185,7 +185,7 @@ fn would_undo(question: &Question, answer: Answer, json: bool) -> anyhow::Result
     if json {
         crate::say!("{}", serde_json::to_string(&meant)?);
     } else {
-        crate::out::text(show::would_undo(question, &meant, &status));
+        crate::os::out::text(show::would_undo(question, &meant, &status));
     }
     Ok(true)
 }
@@ -207,22 +207,22 @@ fn finish(question: &Question, answer: Answer, json: bool) -> anyhow::Result<boo
         Answer::Applied(applied) => applied.bit,
         Answer::Undone(undone) => undone.healed,
         Answer::Healed(healed) => healed.healed,
-        Answer::Resumed { seen } => seen.iter().all(crate::probe::Probe::as_wanted),
+        Answer::Resumed { seen } => seen.iter().all(crate::fault::probe::Probe::as_wanted),
         _ => true,
     })
 }
 
 fn watch(args: &Args, every: Span) -> anyhow::Result<bool> {
     loop {
-        let mut hand = Hand::reach(args.cluster.as_deref(), args.project.as_deref())?;
-        let answer = hand.ask(&Question::Status)?;
+        let mut connection = Connection::reach(args.cluster.as_deref(), args.project.as_deref())?;
+        let answer = connection.ask(&Question::Status)?;
         if std::io::stdout().is_terminal() && !args.json {
             // Home, and clear to the end of the screen.
-            crate::out::text("\x1b[H\x1b[2J");
+            crate::os::out::text("\x1b[H\x1b[2J");
         }
         finish(&Question::Status, answer, args.json)?;
-        drop(hand);
-        if !crate::out::is_read() {
+        drop(connection);
+        if !crate::os::out::is_read() {
             return Ok(true);
         }
         std::thread::sleep(every.0.max(Duration::from_millis(100)));
@@ -253,9 +253,9 @@ fn print_plan(args: &PlanArgs) -> anyhow::Result<bool> {
     };
     let plan = Plan::make(args.seed, &options).map_err(bad)?;
     if args.save {
-        crate::out::text(plan.to_json());
+        crate::os::out::text(plan.to_json());
     } else {
-        crate::out::text(&plan);
+        crate::os::out::text(&plan);
     }
     Ok(true)
 }
@@ -266,13 +266,13 @@ fn play(args: &Args, file: &std::path::Path) -> anyhow::Result<bool> {
     let plan = Plan::from_json(&text.map_err(|error| bad(format!("{error:#}")))?)
         .map_err(|error| bad(format!("{}: {error}", file.display())))?;
     if args.dry_run {
-        crate::out::text(&plan);
+        crate::os::out::text(&plan);
         return Ok(true);
     }
     let started = std::time::Instant::now();
-    let mut hand = Hand::reach(args.cluster.as_deref(), args.project.as_deref())?;
+    let mut connection = Connection::reach(args.cluster.as_deref(), args.project.as_deref())?;
     let check = Question::Check { plan: plan.clone() };
-    finish(&check, hand.ask(&check)?, args.json)?;
+    finish(&check, connection.ask(&check)?, args.json)?;
     let mut as_wanted = true;
     for step in &plan.steps {
         std::thread::sleep(step.at.0.saturating_sub(started.elapsed()));
@@ -282,7 +282,7 @@ fn play(args: &Args, file: &std::path::Path) -> anyhow::Result<bool> {
             lasting,
         };
         // Nobody may lead just now; what is left to do is done, and undone, all the same.
-        let done = hand
+        let done = connection
             .ask(&question)
             .and_then(|answer| finish(&question, answer, args.json));
         as_wanted &= done.unwrap_or_else(|error| {
@@ -291,6 +291,6 @@ fn play(args: &Args, file: &std::path::Path) -> anyhow::Result<bool> {
         });
     }
     std::thread::sleep(plan.calm_from().0.saturating_sub(started.elapsed()));
-    let answer = hand.ask(&Question::Heal)?;
+    let answer = connection.ask(&Question::Heal)?;
     Ok(finish(&Question::Heal, answer, args.json)? && as_wanted)
 }

@@ -1,19 +1,19 @@
 //! Answers as people read them.
 
+use crate::backend::doctor::Finding;
 use crate::control::{Answer, Question};
-use crate::doctor::Finding;
-use crate::duration::Span;
-use crate::effect::{Effect, ProcessChange, Rhythm};
+use crate::fault::duration::Span;
+use crate::fault::effect::{Effect, ProcessChange, Rhythm};
+use crate::fault::node::{NodeId, NodeState, join};
+use crate::fault::probe::Probe;
+use crate::fault::record::{InForce, Status};
 use crate::fault::{Fault, MembershipChange};
-use crate::node::{NodeId, NodeState, join};
-use crate::probe::Probe;
-use crate::record::{InForce, Status};
 
 /// Prints what was done and what was seen.
 pub(super) fn answer(question: &Question, answer: &Answer) {
     match answer {
         Answer::Able => {}
-        Answer::Status(status) => crate::out::text(matrix(status)),
+        Answer::Status(status) => crate::os::out::text(matrix(status)),
         Answer::Applied(applied) => {
             crate::say!("{applied}");
             if let Question::Apply {
@@ -34,7 +34,7 @@ pub(super) fn answer(question: &Question, answer: &Answer) {
         }
         Answer::Preview { effect, sentence } => {
             crate::say!("would hit: {sentence}");
-            crate::out::text(effect_lines(effect));
+            crate::os::out::text(effect_lines(effect));
             if matches!(
                 question,
                 Question::Preview {
@@ -231,8 +231,8 @@ pub(super) fn findings(findings: &[Finding], json: bool) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::link::{Link, LinkMatrix};
-    use crate::probe::LinkProbe;
+    use crate::fault::link::{Link, LinkMatrix};
+    use crate::fault::probe::LinkProbe;
 
     #[test]
     fn the_matrix_shows_who_reaches_whom() {

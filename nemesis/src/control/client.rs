@@ -9,7 +9,7 @@ use nix::sys::socket::getsockopt;
 use nix::sys::socket::sockopt::PeerCredentials;
 use nix::unistd::Pid;
 
-use crate::cluster_file::SOCKET_NAME;
+use crate::control::cluster_file::SOCKET_NAME;
 use crate::control::{Answer, Question, short_path};
 
 /// Longest that an answer may take: killing and probing take seconds at worst.

@@ -4,8 +4,11 @@
 //! the lab nobody else can reach it). A question and its answer are one line of
 //! JSON each, over a Unix socket beside `cluster.json` that only its owner may open.
 
+pub mod attach;
 mod client;
+pub mod cluster_file;
 mod server;
+pub mod watchdog;
 
 use std::fs::File;
 use std::os::fd::AsRawFd;
@@ -13,14 +16,13 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::duration::Span;
-use crate::effect::Effect;
 use crate::fault::Fault;
-use crate::journal::FaultId;
+use crate::fault::duration::Span;
+use crate::fault::effect::Effect;
+use crate::fault::probe::Probe;
+use crate::fault::record::{Applied, FaultId, Healed, Status, Undone};
+use crate::fault::target::Target;
 use crate::plan::Plan;
-use crate::probe::Probe;
-use crate::record::{Applied, Healed, Status, Undone};
-use crate::target::Target;
 
 pub use client::{Client, ClientError};
 pub use server::Server;

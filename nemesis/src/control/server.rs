@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use crate::cluster_file::SOCKET_NAME;
+use crate::control::cluster_file::SOCKET_NAME;
 use crate::control::{Answer, Question, short_path};
-use crate::nemesis::{Nemesis, NemesisError};
+use crate::injector::{Nemesis, NemesisError};
 
 /// Longest question: a partition of all names there can be is far shorter.
 const LONGEST: u64 = 1 << 20;
@@ -30,7 +30,7 @@ pub struct Server {
 
 impl Server {
     /// Serves `nemesis` on `control.sock` in `folder`. Faults asked for with a
-    /// time of their own are undone by the [`Keeper`](crate::Keeper), so have one.
+    /// time of their own are undone by the [`Ticker`](crate::Ticker), so have one.
     ///
     /// # Errors
     /// If another owner serves there already, or the socket cannot be made.

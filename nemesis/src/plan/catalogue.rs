@@ -1,10 +1,10 @@
 //! Faults and sets of faults by the names that options and plans use.
 
-use crate::duration::Span;
+use crate::fault::duration::Span;
+use crate::fault::grudge::{Direction, Shape};
+use crate::fault::link::{Delay, Distribution, Link, Probability};
+use crate::fault::target::Target;
 use crate::fault::{ClockFault, Damage, DiskFault, Fault, MembershipChange};
-use crate::grudge::{Direction, Shape};
-use crate::link::{Delay, Distribution, Link, Probability};
-use crate::target::Target;
 
 /// A set of faults with a purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

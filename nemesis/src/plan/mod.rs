@@ -17,7 +17,7 @@ use rand::{RngExt, SeedableRng};
 use serde::{Deserialize, Serialize};
 
 use crate::backend::Unsupported;
-use crate::duration::Span;
+use crate::fault::duration::Span;
 use crate::fault::{Ability, Fault};
 
 pub use catalogue::{FAULT_NAMES, PRESETS, Preset, faults_named};

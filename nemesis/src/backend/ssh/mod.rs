@@ -1,0 +1,574 @@
+//! A cluster on other machines, reached by ssh. Experimental.
+//!
+//! Links are worsened by iptables and tc over there, with the very same chain as
+//! in containers; processes are found, signalled and started by the commands that
+//! the cluster file gives. Nothing is installed, and nothing of ours runs there
+//! but a shell. Rules name addresses of nodes, so whoever works from another
+//! machine is never cut off.
+
+mod command;
+mod connection;
+mod pings;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
+
+use rand::SeedableRng;
+use rand::rngs::ChaCha8Rng;
+use serde::{Deserialize, Serialize};
+
+use crate::backend::linux::damage::{self, Found, Wound};
+use crate::backend::linux::netfilter::{self, Addresses, Count, Counting};
+use crate::backend::linux::prober;
+use crate::backend::{Backend, BackendError, Unsupported, await_state, await_state_by};
+use crate::fault::link::{Link, LinkMatrix};
+use crate::fault::node::{ClusterNode, NodeId, NodeState};
+use crate::fault::probe::{LinkProbe, Probe};
+use crate::fault::{Ability, Damage};
+
+use command::SshCommand;
+use connection::{Line, Spare, quoted};
+
+/// Time between two looks whether a machine has lost its rules.
+const GLANCE: Duration = Duration::from_secs(1);
+/// Prints a machine's addresses, a word each.
+const ADDRESSES: &str =
+    "ip -o addr show scope global 2>/dev/null | awk '{ sub(\"/.*\", \"\", $4); print $4 }'; true";
+/// Prints the length of each file without the zeros at its end, which are room that was taken and not used yet, and its
+/// path. To awk a zero is the end of a line, and a byte that ends one is any other.
+const USED: &str = r#"for f; do printf "%s %s\n" "$(tr "\0\n" "\nx" <"$f" | LC_ALL=C awk "{ at += length + 1; if (length) end = at - 1 } END { print end + 0 }")" "$f"; done"#;
+/// Time between two looks at a process over there.
+const LOOK: Duration = Duration::from_millis(10);
+
+/// How the machines of a cluster are reached, and what runs on them. In the
+/// commands `{node}` and `{address}` are filled in.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SshCluster {
+    /// Further arguments of ssh: `["-i", "key", "-p", "2222"]`.
+    #[serde(default)]
+    pub options: Vec<String>,
+    /// As whom; by default as ssh's own configuration says.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// Where ssh goes for a node, if that is not its address.
+    #[serde(default)]
+    pub hosts: BTreeMap<NodeId, String>,
+    /// The user is not root over there, and may `sudo` without a password.
+    #[serde(default)]
+    pub sudo: bool,
+    /// Prints the process ids of the node, or nothing: `pgrep -x etcd`.
+    pub pids: String,
+    /// Starts the node, and returns: `systemctl start etcd`.
+    pub start: String,
+    /// The folder of its data, if it may be damaged or thrown away.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data: Option<String>,
+}
+
+/// Faults on machines reached by ssh.
+#[derive(Debug)]
+pub struct SshBackend {
+    cluster: SshCluster,
+    nodes: Vec<NodeId>,
+    addresses: Addresses,
+    lines: BTreeMap<NodeId, Line>,
+    /// Nodes that can be reached over IPv6, of which no rule knows.
+    with_ipv6: BTreeSet<NodeId>,
+    /// Nodes whose death was asked for.
+    asked: BTreeSet<NodeId>,
+    /// What each machine had of us when rules were last laid.
+    marks: BTreeMap<NodeId, Mark>,
+    glanced: Instant,
+    means: BTreeMap<Ability, OnceLock<Result<(), Unsupported>>>,
+}
+
+/// By what a machine is known again, and what of ours it has.
+#[derive(Debug, PartialEq, Eq)]
+struct Mark {
+    /// Another one with every boot.
+    boot: String,
+    /// Lines of ours in the filter table, and queues of ours.
+    ours: String,
+}
+
+impl Mark {
+    fn of(line: &Line) -> std::io::Result<Mark> {
+        let (chain, root) = (netfilter::CHAIN, netfilter::ROOT);
+        let printed = line.script(&format!(
+            "cat /proc/sys/kernel/random/boot_id; iptables-save -t filter | grep -c {chain}; \
+             tc qdisc show 2>/dev/null | grep -c ' {root} '; true"
+        ))?;
+        let (boot, ours) = printed.split_once('\n').unwrap_or((&printed, ""));
+        Ok(Mark {
+            boot: boot.to_owned(),
+            ours: ours.to_owned(),
+        })
+    }
+}
+
+/// Why a cluster cannot be reached by ssh.
+#[derive(Debug, thiserror::Error)]
+pub enum SshError {
+    /// A node's address is none that rules could name.
+    #[error("node {node}: {address:?} is no IPv4 address: the rules on the other machines name it")]
+    Address {
+        /// Which node.
+        node: NodeId,
+        /// What the cluster file has.
+        address: String,
+    },
+    /// A machine does not answer, or refuses.
+    #[error("node {node} is not reached by `{command}`: {source}")]
+    Unreachable {
+        /// Which node.
+        node: NodeId,
+        /// How it was tried.
+        command: String,
+        /// What ssh said.
+        source: std::io::Error,
+    },
+}
+
+impl SshBackend {
+    /// Connects to every machine. Of one that is not reached it warns, and goes on: the others may be waiting to be healed.
+    ///
+    /// # Errors
+    /// If none is reached, or one has no proper address.
+    pub fn connect(cluster: &SshCluster, nodes: &[ClusterNode]) -> Result<SshBackend, SshError> {
+        let mut addresses = Addresses::new();
+        let mut lines = BTreeMap::new();
+        for node in nodes {
+            let address = node.address.parse().map_err(|_| SshError::Address {
+                node: node.id.clone(),
+                address: node.address.clone(),
+            })?;
+            addresses.insert(node.id.clone(), vec![address]);
+            lines.insert(node.id.clone(), Line::new(SshCommand::new(cluster, node)));
+        }
+        let mut backend = SshBackend {
+            cluster: cluster.clone(),
+            nodes: nodes.iter().map(|node| node.id.clone()).collect(),
+            addresses,
+            lines,
+            with_ipv6: BTreeSet::new(),
+            asked: BTreeSet::new(),
+            marks: BTreeMap::new(),
+            glanced: Instant::now(),
+            means: Ability::ALL.map(|ability| (ability, OnceLock::new())).into(),
+        };
+        let greeted = backend.everywhere(|_, line| line.script(ADDRESSES));
+        let (mut told, mut away) = (Vec::new(), Vec::new());
+        for (node, greeted) in nodes.iter().zip(greeted) {
+            match greeted {
+                Ok(addresses) => told.push((node.id.clone(), addresses)),
+                Err(source) => away.push(SshError::Unreachable {
+                    node: node.id.clone(),
+                    command: backend.lines[&node.id].command.words.join(" "),
+                    source,
+                }),
+            }
+        }
+        if told.is_empty()
+            && let Some(error) = away.pop()
+        {
+            return Err(error);
+        }
+        away.iter()
+            .for_each(|error| crate::complain!("{error}; going on without it"));
+        backend.learn_addresses(&told);
+        Ok(backend)
+    }
+
+    /// Nodes may talk to each other by any address that a machine has for itself; one that several have, as those of
+    /// bridges are, leads from none to another.
+    fn learn_addresses(&mut self, told: &[(NodeId, String)]) {
+        let words = |text: &str| -> Vec<String> { text.split_whitespace().map(str::to_owned).collect() };
+        let told: Vec<(&NodeId, Vec<String>)> = told.iter().map(|(node, text)| (node, words(text))).collect();
+        for (node, words) in &told {
+            let is_own = |word: &&String| told.iter().filter(|(_, all)| all.contains(word)).count() == 1;
+            let known = self.addresses.entry((*node).clone()).or_default();
+            for word in words.iter().filter(is_own) {
+                match word.parse::<IpAddr>() {
+                    Ok(IpAddr::V4(address)) if !known.contains(&address) => known.push(address),
+                    Ok(IpAddr::V6(_)) => drop(self.with_ipv6.insert((*node).clone())),
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    /// Does something at all machines at once.
+    fn everywhere<T: Send>(&self, work: impl Fn(&NodeId, &Line) -> T + Sync) -> Vec<T> {
+        netfilter::everywhere(&self.nodes, |node| work(node, &self.lines[node]))
+    }
+
+    fn line(&self, node: &NodeId) -> Result<&Line, BackendError> {
+        self.lines
+            .get(node)
+            .ok_or_else(|| BackendError::UnknownNode(node.clone()))
+    }
+
+    fn filled(&self, text: &str, node: &NodeId) -> String {
+        let address = self.addresses.get(node).and_then(|all| all.first());
+        let address = address.map(Ipv4Addr::to_string).unwrap_or_default();
+        text.replace("{node}", node.as_str())
+            .replace("{address}", &address)
+    }
+
+    fn signal(
+        &mut self,
+        node: &NodeId,
+        signal: &str,
+        done: impl Fn(NodeState) -> bool,
+    ) -> Result<(), BackendError> {
+        // One that ends meanwhile is no error; what came of it is looked at below.
+        let script = self.for_each_process(node, &format!("kill -{signal} \"$p\" 2>/dev/null"));
+        let what = format!("SIG{signal} to node {node}");
+        let send = |ssh: &mut SshBackend| {
+            let sent = ssh.line(node)?.script(&script);
+            sent.map(drop).map_err(BackendError::system(&what))
+        };
+        send(self)?;
+        // Again to all of them: one that was signalled may have started another just before.
+        await_state_by(self, node, &what, done, |ssh| {
+            std::thread::sleep(LOOK);
+            send(ssh)
+        })
+    }
+
+    /// A script that does this to each of the node's processes, `$p`. It fails where the command that finds them does,
+    /// and not where it finds none: then `pgrep` ends with 1.
+    fn for_each_process(&self, node: &NodeId, what: &str) -> String {
+        let pids = self.filled(&self.cluster.pids, node);
+        format!(
+            "found=$(exec 2>/dev/null; {pids}\n); code=$?; for p in $found; do {what}; done; \
+             [ $code -le 1 ] || {{ echo \"the command that finds its processes (pids) ended with $code\"; false; }}"
+        )
+    }
+
+    fn try_everywhere(&self, ability: Ability) -> Result<(), Unsupported> {
+        let tried = self.everywhere(|node, line| {
+            netfilter::try_out(&Spare(line), ability)
+                .map_err(|why| Unsupported::new(format!("on {node}: {}", why.reason), why.mend))
+        });
+        tried.into_iter().collect()
+    }
+
+    fn data(&self, node: &NodeId) -> Result<String, BackendError> {
+        let data = self.cluster.data.as_ref();
+        let data = data.ok_or_else(|| BackendError::unsupported("ssh", Ability::Damage, node))?;
+        Ok(quoted(&self.filled(data, node)))
+    }
+
+    fn counts(&self) -> Result<BTreeMap<NodeId, BTreeMap<Ipv4Addr, Count>>, BackendError> {
+        let counted = self.everywhere(|_, line| netfilter::counts(line));
+        let named = self.nodes.iter().zip(counted);
+        named
+            .map(|(node, counted)| {
+                let counted =
+                    counted.map_err(BackendError::system(format!("iptables counters of node {node}")))?;
+                Ok((node.clone(), counted))
+            })
+            .collect()
+    }
+}
+
+impl Backend for SshBackend {
+    fn name(&self) -> &'static str {
+        "ssh"
+    }
+
+    fn nodes(&self) -> &[NodeId] {
+        &self.nodes
+    }
+
+    fn can(&self, ability: Ability) -> Result<(), Unsupported> {
+        match ability {
+            Ability::Kill | Ability::Pause | Ability::Membership => Ok(()),
+            Ability::Partition | Ability::Loss | Ability::Bandwidth | Ability::Links
+                if let Some((node, other)) =
+                    self.with_ipv6.iter().next().zip(self.with_ipv6.iter().nth(1)) =>
+            {
+                Err(Unsupported::new(
+                    format!(
+                        "the machines of {node} and {other} have IPv6 addresses too, over which they would go on talking"
+                    ),
+                    "take those away, or have the nodes' machines do without IPv6",
+                ))
+            }
+            Ability::Partition | Ability::Loss | Ability::Bandwidth | Ability::Links => self.means[&ability]
+                .get_or_init(|| self.try_everywhere(ability))
+                .clone(),
+            Ability::Damage if self.cluster.data.is_some() => Ok(()),
+            Ability::Damage => Err(Unsupported::new(
+                "nobody said where the nodes' data is",
+                "add \"data\" to the backend in cluster.json",
+            )),
+            Ability::PowerFailure | Ability::Disk | Ability::Clock => Err(Unsupported::new(
+                format!("the ssh backend has no {ability} faults"),
+                "run the cluster in the lab",
+            )),
+        }
+    }
+
+    fn set_links(&mut self, links: &LinkMatrix) -> Result<(), BackendError> {
+        // While anything is worse than good, everything is counted everywhere: we
+        // have no socket over there to see by.
+        let counting = if links.is_good() {
+            Counting::Stopped
+        } else {
+            Counting::All
+        };
+        let laid = self.everywhere(|node, line| netfilter::lay(line, node, links, &self.addresses, counting));
+        for (node, laid) in self.nodes.iter().zip(laid) {
+            laid.map_err(BackendError::system(format!(
+                "rules on the machine of node {node}"
+            )))?;
+        }
+        self.marks.clear();
+        if !links.is_good() {
+            let marks = self.everywhere(|_, line| Mark::of(line));
+            let known = self.nodes.iter().cloned().zip(marks);
+            self.marks = known
+                .filter_map(|(node, mark)| Some((node, mark.ok()?)))
+                .collect();
+        }
+        self.glanced = Instant::now();
+        Ok(())
+    }
+
+    fn probe_links(
+        &mut self,
+        wanted: &LinkMatrix,
+        links: &[(NodeId, NodeId)],
+    ) -> Result<Vec<LinkProbe>, BackendError> {
+        let before = self.counts()?;
+        let seen = self.everywhere(|node, line| {
+            let to = links.iter().filter(|(from, to)| from == node && to != node);
+            let targets: Vec<(Ipv4Addr, Link)> = to
+                .filter_map(|(from, to)| Some((self.addresses.get(to)?[0], *wanted.get(from, to)?)))
+                .collect();
+            if targets.is_empty() {
+                return Ok(BTreeMap::new());
+            }
+            pings::ping(line, &targets)
+        });
+        let mut pings = BTreeMap::new();
+        for (node, seen) in self.nodes.iter().zip(seen) {
+            let seen = seen.map_err(BackendError::system(format!(
+                "ping on the machine of node {node}"
+            )))?;
+            pings.insert(node.clone(), seen);
+        }
+        let after = self.counts()?;
+        let report = |(from, to): &(NodeId, NodeId)| {
+            let link = *wanted.get(from, to)?;
+            let (source, target) = (self.addresses.get(from)?[0], self.addresses.get(to)?[0]);
+            let pings = pings.get(from)?.get(&target).copied().unwrap_or_default();
+            let grown = |pick: fn(&Count) -> u64| {
+                let of = |counts: &BTreeMap<NodeId, BTreeMap<Ipv4Addr, Count>>| {
+                    counts.get(to)?.get(&source).map(pick)
+                };
+                of(&after).map(|after| after.saturating_sub(of(&before).unwrap_or(0)))
+            };
+            Some(judge(
+                from,
+                to,
+                &link,
+                &pings,
+                grown(|c| c.stopped),
+                grown(|c| c.passed),
+            ))
+        };
+        Ok(links.iter().filter_map(report).collect())
+    }
+
+    fn forgot_links(&mut self) -> bool {
+        if self.marks.is_empty() || self.glanced.elapsed() < GLANCE {
+            return false;
+        }
+        self.glanced = Instant::now();
+        let marks = self.everywhere(|_, line| Mark::of(line));
+        let mut forgot = false;
+        for (node, mark) in self.nodes.iter().zip(marks) {
+            // One that is not reached now may be on its way up again.
+            if let (Ok(mark), Some(laid)) = (mark, self.marks.get(node))
+                && mark != *laid
+            {
+                let why = if mark.boot == laid.boot {
+                    "somebody changed the rules on it"
+                } else {
+                    "it was booted anew"
+                };
+                tracing::warn!(%node, "the machine is not as we left it ({why}): laying its links again");
+                forgot = true;
+            }
+        }
+        forgot
+    }
+
+    fn state(&mut self, node: &NodeId) -> Result<NodeState, BackendError> {
+        let look = "sed -e 's/.*) //' -e 's/ .*//' \"/proc/$p/stat\" 2>/dev/null";
+        let script = self.for_each_process(node, look);
+        let printed = self
+            .line(node)?
+            .script(&script)
+            .map_err(BackendError::system(format!("looking at node {node}")))?;
+        let alive: Vec<&str> = printed
+            .split_whitespace()
+            .filter(|state| !matches!(*state, "Z" | "X"))
+            .collect();
+        Ok(if alive.is_empty() {
+            NodeState::Dead {
+                asked: self.asked.contains(node),
+                status: None,
+            }
+        } else if alive.iter().all(|state| matches!(*state, "T" | "t")) {
+            NodeState::Paused
+        } else {
+            NodeState::Running
+        })
+    }
+
+    fn kill(&mut self, node: &NodeId) -> Result<(), BackendError> {
+        if self.state(node)?.is_alive() {
+            self.asked.insert(node.clone());
+        }
+        self.signal(node, "KILL", |state| !state.is_alive())
+    }
+
+    fn start(&mut self, node: &NodeId) -> Result<(), BackendError> {
+        if self.state(node)?.is_alive() {
+            // Something that looks after it was faster. Its next death is its own.
+            self.asked.remove(node);
+            return Ok(());
+        }
+        let start = self.filled(&self.cluster.start, node);
+        // A subshell: an `exit` or a `cd` in it must not be ours.
+        let started = self.line(node)?.script(&format!("( {start}\n)"));
+        started.map_err(|error| BackendError::Start {
+            node: node.clone(),
+            why: error.to_string(),
+            log: String::new(),
+        })?;
+        self.asked.remove(node);
+        let what = format!("the start of node {node}");
+        await_state(self, node, &what, NodeState::is_alive, LOOK)
+    }
+
+    fn pause(&mut self, node: &NodeId) -> Result<(), BackendError> {
+        self.signal(node, "STOP", |state| state == NodeState::Paused)
+    }
+
+    fn resume(&mut self, node: &NodeId) -> Result<(), BackendError> {
+        self.signal(node, "CONT", |state| state != NodeState::Paused)
+    }
+
+    fn damage(&mut self, node: &NodeId, damage: Damage, seed: u64) -> Result<Probe, BackendError> {
+        let data = self.data(node)?;
+        let line = self.line(node)?;
+        let strike = || {
+            let listed = line.script(&format!("find -H {data} -type f -exec sh -c '{USED}' sh {{}} +"))?;
+            let found: Vec<Found> = listed
+                .lines()
+                .filter_map(|line| line.split_once(' '))
+                .filter_map(|(length, path)| {
+                    let length = length.parse().ok()?;
+                    let path = path.into();
+                    Some(Found { path, length })
+                })
+                .collect();
+            let mut rng = ChaCha8Rng::seed_from_u64(seed);
+            let Some(wounds) = damage::choose(damage, &found, &mut rng) else {
+                return Ok((false, "there is nothing in its files to damage".to_owned()));
+            };
+            let mut seen = true;
+            for wound in &wounds {
+                seen &= strike(line, wound)?;
+            }
+            Ok((seen, damage::told(&wounds)))
+        };
+        let (as_wanted, seen) =
+            strike().map_err(BackendError::system(format!("damaging files of node {node}")))?;
+        Ok(Probe::Trial {
+            node: node.clone(),
+            seen,
+            as_wanted,
+        })
+    }
+
+    fn wipe(&mut self, node: &NodeId) -> Result<(), BackendError> {
+        let data = self.data(node)?;
+        self.line(node)?
+            .script(&format!("find -H {data} -mindepth 1 -delete"))
+            .map(drop)
+            .map_err(BackendError::system(format!(
+                "emptying the data folder of node {node}"
+            )))
+    }
+}
+
+/// Damages one file over there, and reads back that it did.
+fn strike(line: &Line, wound: &Wound) -> std::io::Result<bool> {
+    match wound {
+        Wound::Cut { path, length, .. } => {
+            let path = quoted(&path.to_string_lossy());
+            let now = line.script(&format!(
+                "truncate -s {length} {path} && sync {path} && stat -c %s {path}"
+            ))?;
+            Ok(now.trim() == length.to_string())
+        }
+        Wound::Flip { path, offset, bit } => {
+            let path = quoted(&path.to_string_lossy());
+            let read = || {
+                let byte = line.script(&format!("od -An -tu1 -j {offset} -N 1 {path}"))?;
+                byte.trim().parse::<u8>().map_err(std::io::Error::other)
+            };
+            let flipped = read()? ^ (1 << bit);
+            line.script(&format!(
+                "printf '\\{flipped:03o}' | dd of={path} bs=1 seek={offset} conv=notrunc,fsync status=none"
+            ))?;
+            Ok(read()? == flipped)
+        }
+    }
+}
+
+/// What is to be thought of a link, given what ping saw of the way there and back
+/// and what the receiver's chain counted of the way there.
+fn judge(
+    from: &NodeId,
+    to: &NodeId,
+    link: &Link,
+    pings: &pings::Pings,
+    stopped: Option<u64>,
+    passed: Option<u64>,
+) -> LinkProbe {
+    let sent = pings.sent;
+    // Without a chain over there all is good, and answers are what shows it.
+    let came = passed.map_or(pings.answered, |passed| u32::try_from(passed).unwrap_or(u32::MAX));
+    let arrived = if link.cut {
+        // All that was sent must be among what was stopped.
+        sent - u32::try_from(stopped.unwrap_or(0)).unwrap_or(u32::MAX).min(sent)
+    } else {
+        came.min(sent)
+    };
+    let shows = prober::is_shown(link.duplicate, sent, u64::from(pings.doubled))
+        && prober::is_narrow(link, pings.rate);
+    let as_wanted = sent > 0 && shows && prober::behaves(link, sent, arrived, pings.mean, stopped);
+    LinkProbe {
+        from: from.clone(),
+        to: to.clone(),
+        wanted: *link,
+        sent,
+        arrived,
+        mean_us: pings
+            .mean
+            .map(|mean| u64::try_from(mean.as_micros()).unwrap_or(u64::MAX)),
+        rate: pings.rate,
+        stopped: stopped.filter(|_| !link.is_good()),
+        as_wanted,
+    }
+}

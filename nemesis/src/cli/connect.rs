@@ -1,0 +1,190 @@
+//! Finding the running cluster, and asking whoever owns its nemesis.
+//!
+//! A cluster with a `cluster.json` has an owner who serves a control socket. A
+//! compose cluster that was started by hand has none, nor have other machines: then
+//! a warden is started in the background, which owns the nemesis until the last
+//! fault is undone. Should the warden be killed, its watchdog heals.
+
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, bail};
+use parking_lot::Mutex;
+
+use super::bad;
+use crate::backend::docker::DockerError;
+use crate::control::attach::Site;
+use crate::control::cluster_file::{BackendKind, ClusterFile, ClusterFileError, FILE_NAME, JOURNAL_NAME};
+use crate::control::watchdog::Watchdog;
+use crate::control::{Answer, Client, ClientError, Question, Server};
+use crate::injector::ticker::Ticker;
+use crate::os::current_exe::this_program;
+
+/// How long a warden may take to be there.
+const PATIENCE: Duration = Duration::from_secs(15);
+/// How long a warden without faults waits for more before it ends.
+const IDLE: Duration = Duration::from_secs(3);
+
+/// A line to the nemesis of the running cluster.
+pub(super) struct Connection {
+    client: Client,
+}
+
+impl Connection {
+    /// Finds the cluster: the one named, else `store/current/cluster.json` from
+    /// here upwards, else the only compose project of kvnode.
+    pub(super) fn reach(cluster: Option<&Path>, project: Option<&str>) -> anyhow::Result<Connection> {
+        if let Some(project) = project {
+            return Connection::of_site(&Site::Project {
+                project: project.to_owned(),
+                described: None,
+            });
+        }
+        let found = match cluster {
+            Some(path) => {
+                let path = if path.is_dir() {
+                    path.join(FILE_NAME)
+                } else {
+                    path.to_owned()
+                };
+                ClusterFile::read(&path).map(|file| (path, file))
+            }
+            None => ClusterFile::find_running(&std::env::current_dir()?),
+        };
+        match found {
+            Ok((path, file)) => Connection::of_file(&path, &file),
+            Err(none @ ClusterFileError::None(_)) => {
+                // No file: perhaps somebody ran docker-compose up.
+                let project = match crate::backend::docker::only_running_project() {
+                    Ok(project) => project,
+                    Err(DockerError::NoProject | DockerError::Missing) => return Err(bad(none)),
+                    Err(error) => return Err(bad(format!("{none}; no compose cluster either: {error}"))),
+                };
+                Connection::of_site(&Site::Project {
+                    project,
+                    described: None,
+                })
+            }
+            Err(error) => Err(bad(error)),
+        }
+    }
+
+    fn of_file(path: &Path, file: &ClusterFile) -> anyhow::Result<Connection> {
+        let folder = path.parent().unwrap_or(Path::new("."));
+        match (Client::connect(folder), &file.backend) {
+            (Ok(client), _) => Ok(Connection { client }),
+            // Containers and machines outlive who started them.
+            (Err(ClientError::Gone { .. }), BackendKind::Docker { project, .. }) => {
+                Connection::of_site(&Site::Project {
+                    project: project.clone(),
+                    described: Some(path.to_owned()),
+                })
+            }
+            (Err(ClientError::Gone { .. }), BackendKind::Ssh(_)) => Connection::of_site(&Site::Machines {
+                described: path.to_owned(),
+            }),
+            (Err(error), _) => Err(bad(error)),
+        }
+    }
+
+    fn of_site(site: &Site) -> anyhow::Result<Connection> {
+        let folder = warden_folder(site);
+        std::fs::create_dir_all(&folder).with_context(|| format!("making {}", folder.display()))?;
+        if let Ok(client) = Client::connect(&folder) {
+            return Ok(Connection { client });
+        }
+        let log = folder.join("warden.log");
+        let output = std::fs::File::create(&log).with_context(|| format!("writing {}", log.display()))?;
+        let mut command = this_program()?;
+        let order = serde_json::to_string(site)?;
+        command
+            .args(["warden", &order])
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(output);
+        // A session of its own: it stays when this terminal goes.
+        // SAFETY: setsid is a system call that touches no memory.
+        unsafe { command.pre_exec(|| nix::unistd::setsid().map(drop).map_err(Into::into)) };
+        let mut warden = command.spawn().context("starting the warden")?;
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            if let Ok(client) = Client::connect(&folder) {
+                return Ok(Connection { client });
+            }
+            if let Some(status) = warden.try_wait()? {
+                let said = std::fs::read_to_string(&log).unwrap_or_default();
+                let said = said
+                    .lines()
+                    .last()
+                    .unwrap_or("it said nothing")
+                    .trim_start_matches("nemesis: ");
+                return Err(if status.code() == Some(254) {
+                    bad(said)
+                } else {
+                    anyhow::anyhow!("{said}")
+                });
+            }
+            // Reaching machines takes as long as the user's ssh timeouts allow; the warden exits when they expire.
+            if matches!(site, Site::Project { .. }) && Instant::now() > deadline {
+                bail!(
+                    "the warden of {site} does not answer; its log is {}",
+                    log.display()
+                );
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
+    /// Asks one question.
+    pub(super) fn ask(&mut self, question: &Question) -> anyhow::Result<Answer> {
+        Ok(self.client.ask(question)?)
+    }
+}
+
+/// Where a warden keeps its journal and socket: beside the cluster file, or in
+/// the user's state folder.
+fn warden_folder(site: &Site) -> PathBuf {
+    if let Some(folder) = site.described().and_then(Path::parent) {
+        // An empty path is the folder that we are in.
+        return Path::new(".").join(folder);
+    }
+    let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
+    let home = || {
+        std::env::var_os("HOME")
+            .map_or(PathBuf::from("/tmp"), PathBuf::from)
+            .join(".local/state")
+    };
+    let folder = state.unwrap_or_else(home).join("ordeal/nemesis");
+    match site {
+        Site::Project { project, .. } => folder.join(project),
+        Site::Machines { .. } => folder,
+    }
+}
+
+/// Owns the nemesis of a cluster as long as a fault is in force.
+pub(super) fn warden(site: &str) -> anyhow::Result<bool> {
+    let site: Site = serde_json::from_str(site).map_err(|error| bad(format!("warden: {error}")))?;
+    let folder = warden_folder(&site);
+    let journal = folder.join(JOURNAL_NAME);
+    // Chance goes by the journal's numbers: what `--dry-run` shows is what the next fault will do.
+    let nemesis = site.open(&journal, 0).map_err(bad)?;
+    let watchdog = Watchdog::start(&site, &journal).context("starting the watchdog")?;
+    let nemesis = Arc::new(Mutex::new(nemesis));
+    let ticker = Ticker::start(Arc::clone(&nemesis))?;
+    let server = Server::start(&folder, Arc::clone(&nemesis))?;
+    // Faults end with their containers, so this also ends the warden of a cluster that was taken down.
+    let mut needed = Instant::now();
+    while needed.elapsed() < IDLE {
+        std::thread::sleep(Duration::from_millis(200));
+        if !nemesis.lock().in_force().is_empty() || server.is_busy() {
+            needed = Instant::now();
+        }
+    }
+    drop(server);
+    drop(ticker);
+    watchdog.dismiss();
+    Ok(true)
+}

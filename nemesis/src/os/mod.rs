@@ -1,0 +1,9 @@
+//! Operating-system helpers that know nothing about faults.
+
+pub mod current_exe;
+pub mod https;
+pub(crate) mod namespace;
+pub mod out;
+pub(crate) mod process_tree;
+pub mod scheduling;
+pub mod signals;

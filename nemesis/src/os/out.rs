@@ -1,0 +1,184 @@
+//! What people and scripts read: standard output, and complaints beside it.
+//!
+//! `println!` panics when its reader has gone, as in `workloads run | head -1`. That is no failure of ours: a run
+//! goes on to its verdict, a cluster is healed, and the exit code says what came of it. So whoever has stopped
+//! reading is noticed and told nothing more; [`is_read`] ends what has nothing else to do than to talk.
+//!
+//! Messages quote a store's responses and logs, so [`say!`](crate::say) and [`complain!`](crate::complain) print them
+//! [`inert`].
+
+use std::fmt::{Arguments, Display};
+use std::io::{self, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+static GONE: AtomicBool = AtomicBool::new(false);
+
+/// Says a line, as `println!`; whether anybody reads it does not matter.
+#[macro_export]
+macro_rules! say {
+    () => { $crate::os::out::text("\n") };
+    ($($said:tt)*) => { $crate::os::out::line(::std::format_args!($($said)*)) };
+}
+
+/// Says on standard error what is wrong, as `eprintln!`.
+#[macro_export]
+macro_rules! complain {
+    ($($said:tt)*) => { $crate::os::out::complaint(::std::format_args!($($said)*)) };
+}
+
+/// Says a line.
+pub fn line(said: Arguments<'_>) {
+    text(format_args!("{}\n", inert(&said.to_string())));
+}
+
+/// Prints text that has its own line ends, unescaped. It must hold nothing from a store that is not [`inert`].
+pub fn text(said: impl Display) {
+    if GONE.load(Ordering::Relaxed) {
+        return;
+    }
+    // In one piece: another process may write to the same terminal.
+    let said = said.to_string();
+    heard(write(io::stdout().lock(), &said), &GONE);
+}
+
+/// Says a line on standard error. Nothing is left to do when nobody hears that.
+pub fn complaint(said: Arguments<'_>) {
+    let _ = write(io::stderr().lock(), &format!("{}\n", inert(&said.to_string())));
+}
+
+/// `text` with nothing that a terminal or a CI system would obey.
+///
+/// Control characters other than newline and tab, marks that turn the writing direction, and the beginnings of GitHub's
+/// and Azure's log commands are written as `\uXXXX`. Inside a JSON string that stands for the same character.
+#[must_use]
+pub fn inert(text: &str) -> String {
+    let mut safe = String::with_capacity(text.len());
+    let mut line_start = true;
+    for (at, c) in text.char_indices() {
+        let active = match c {
+            '\n' | '\t' => false,
+            ':' => line_start && text[at..].starts_with("::"),
+            '[' => text[..at].ends_with("##") || text[..at].ends_with("##vso"),
+            '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => true,
+            _ => c.is_control(),
+        };
+        match active {
+            true => safe.push_str(&format!("\\u{:04x}", u32::from(c))),
+            false => safe.push(c),
+        }
+        line_start = c == '\n' || (line_start && c.is_whitespace());
+    }
+    safe
+}
+
+/// `text` [`inert`] and on one line, so that it cannot pass for a line of ours.
+#[must_use]
+pub fn one_line(text: &str) -> String {
+    inert(&text.replace('\n', "\\n"))
+}
+
+/// Whether anybody reads standard output still, as far as is known.
+pub fn is_read() -> bool {
+    !GONE.load(Ordering::Relaxed)
+}
+
+/// An error and what caused it in one line, each said once: many say their cause themselves.
+#[must_use]
+pub fn chain(error: &anyhow::Error) -> String {
+    let mut line = String::new();
+    for cause in error.chain() {
+        let said = cause.to_string();
+        if !line.contains(&said) {
+            if !line.is_empty() {
+                line.push_str(": ");
+            }
+            line.push_str(&said);
+        }
+    }
+    line
+}
+
+fn write(mut to: impl Write, said: &str) -> io::Result<()> {
+    to.write_all(said.as_bytes())?;
+    to.flush()
+}
+
+/// What cannot be written is not written again; where that is no reader who has gone but a full disk, it is said.
+fn heard(outcome: io::Result<()>, gone: &AtomicBool) {
+    let Err(error) = outcome else { return };
+    if !gone.swap(true, Ordering::Relaxed) && error.kind() != io::ErrorKind::BrokenPipe {
+        complaint(format_args!("standard output: {error}"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use anyhow::Context as _;
+
+    struct Refusing(io::ErrorKind);
+
+    impl Write for Refusing {
+        fn write(&mut self, _: &[u8]) -> io::Result<usize> {
+            Err(self.0.into())
+        }
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn nothing_is_left_for_a_terminal_or_a_ci_system_to_obey() {
+        for (text, expected) in [
+            ("a\tb\n[::1]:80 ヽ(‘ー`)ノ", "a\tb\n[::1]:80 ヽ(‘ー`)ノ"),
+            ("\u{1b}[2J\u{9b}\r\u{202e}", r"\u001b[2J\u009b\u000d\u202e"),
+            (
+                "::error::a\n  ::warning::b",
+                "\\u003a:error::a\n  \\u003a:warning::b",
+            ),
+            ("x ##[error]y ##vso[task]", r"x ##\u005berror]y ##vso\u005btask]"),
+        ] {
+            assert_eq!(inert(text), expected);
+            assert_eq!(inert(expected), expected, "escaping twice changes nothing");
+            let json = inert(&serde_json::to_string(text).expect("a string"));
+            assert_eq!(serde_json::from_str::<String>(&json).expect("still JSON"), text);
+        }
+        assert_eq!(one_line("a\nb"), r"a\nb");
+    }
+
+    #[test]
+    fn a_reader_that_has_gone_is_remembered() {
+        let gone = AtomicBool::new(false);
+        let mut said = Vec::new();
+        heard(write(&mut said, "a line\n"), &gone);
+        assert_eq!(
+            (said, gone.load(Ordering::Relaxed)),
+            (b"a line\n".to_vec(), false)
+        );
+        heard(write(Refusing(io::ErrorKind::BrokenPipe), "x"), &gone);
+        assert!(gone.load(Ordering::Relaxed));
+    }
+
+    #[test]
+    fn a_cause_that_was_said_already_is_not_said_again() {
+        let missing = || io::Error::from_raw_os_error(2);
+        let said = missing().to_string();
+        let error = anyhow::anyhow!("plan.json: {said}; give another");
+        assert_eq!(chain(&error), format!("plan.json: {said}; give another"));
+        let error = Err::<(), _>(missing())
+            .context("plan.json")
+            .expect_err("an error");
+        assert_eq!(chain(&error), format!("plan.json: {said}"));
+        #[derive(Debug, thiserror::Error)]
+        #[error("{path}: {source}; give another")]
+        struct Read {
+            path: &'static str,
+            source: io::Error,
+        }
+        let error = anyhow::Error::from(Read {
+            path: "plan.json",
+            source: missing(),
+        });
+        assert_eq!(chain(&error), format!("plan.json: {said}; give another"));
+    }
+}
