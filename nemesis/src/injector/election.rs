@@ -1,7 +1,14 @@
 //! A second blow while the cluster reels from the first: the leader is dead, and
 //! whoever reaches for its place is killed in the act.
 
-use super::*;
+use std::time::{Duration, Instant};
+
+use super::{LEADER_PATIENCE, Nemesis, NemesisError};
+use crate::backend::admin::View;
+use crate::fault::effect::ProcessChange;
+use crate::fault::node::NodeId;
+use crate::fault::probe::Probe;
+use crate::fault::record::FaultId;
 
 /// How long an election may take to begin after its leader is dead. Stores with
 /// slow failure detectors take seconds.

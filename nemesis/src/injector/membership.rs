@@ -3,7 +3,15 @@
 //! A request that was agreed to proves nothing: whoever can be asked for the list
 //! of members is, until it shows the change.
 
-use super::*;
+use std::time::{Duration, Instant};
+
+use super::{Active, LEADER_PATIENCE, Nemesis, NemesisError};
+use crate::backend::Unsupported;
+use crate::backend::admin::AdminClient;
+use crate::fault::effect::Effect;
+use crate::fault::node::{NodeId, join};
+use crate::fault::probe::Probe;
+use crate::fault::{Ability, MembershipChange};
 
 /// Time between two looks at the list of members, or two requests to take a node
 /// back that is just starting.
@@ -85,7 +93,7 @@ impl Nemesis {
                 }
                 _ => asker.members(LEADER_PATIENCE).ok().map(|members| {
                     let there = members.contains(node);
-                    let names = crate::fault::node::join(&members);
+                    let names = join(&members);
                     (
                         there == (change == MembershipChange::Add),
                         format!("members are {names}"),
@@ -236,7 +244,6 @@ impl Nemesis {
         let asker = self.asker.as_ref().filter(|asker| asker.knows_members())?;
         let members = asker.members(LEADER_PATIENCE).ok()?;
         let there = change != MembershipChange::Add;
-        (members.contains(node) == there)
-            .then(|| format!("members are {}", crate::fault::node::join(&members)))
+        (members.contains(node) == there).then(|| format!("members are {}", join(&members)))
     }
 }

@@ -1,14 +1,9 @@
 //! The nemesis itself: what is desired, kept on disk, enforced, and looked at.
 
-mod apply;
 mod election;
-mod enforce;
-mod instances;
 pub mod journal;
 mod membership;
 pub mod ticker;
-mod undo;
-mod upkeep;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,7 +14,7 @@ use std::time::{Duration, Instant};
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
-use crate::backend::admin::{AdminClient, View};
+use crate::backend::admin::AdminClient;
 use crate::backend::{Backend, BackendError, Unsupported};
 use crate::fault::effect::{Effect, ProcessChange};
 use crate::fault::grudge::ShapeError;
@@ -43,6 +38,8 @@ const LEADER_PATIENCE: Duration = Duration::from_secs(1);
 const AGAIN: Duration = Duration::from_secs(2);
 /// See [`Nemesis::set_member_patience`].
 const MEMBER_PATIENCE: Duration = Duration::from_secs(20);
+/// How long a node may take to end for an error of its disk.
+const LAST_WORDS: Duration = Duration::from_secs(2);
 
 /// Why a fault could not be applied or undone.
 #[derive(Debug, thiserror::Error)]
@@ -151,6 +148,25 @@ struct Active {
 impl Active {
     fn elapsed(&self) -> Duration {
         self.since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Takes a node out of the fault. A membership change stays: it is stored by the other members.
+    fn release(&mut self, node: &NodeId) {
+        let effect = &mut self.entry.effect;
+        effect.links.retain(|link| link.from != *node && link.to != *node);
+        effect.processes.remove(node);
+        effect.disks.remove(node);
+        effect.damaged.remove(node);
+        effect.clocks.remove(node);
+        self.restarts.retain(|(_, restarted)| restarted != node);
+    }
+
+    fn is_spent(&self) -> bool {
+        let nothing = Effect {
+            rhythm: self.entry.effect.rhythm,
+            ..Effect::default()
+        };
+        self.entry.effect == nothing
     }
 }
 
@@ -447,6 +463,932 @@ impl Nemesis {
             observer(record);
         }
     }
+
+    // ---- Applying faults ----
+
+    /// Applies `fault` until it is undone, and looks whether it bit.
+    ///
+    /// # Errors
+    /// A [`NemesisError`]; the fault is then not in force.
+    pub fn apply(&mut self, fault: &Fault) -> Result<Applied, NemesisError> {
+        self.apply_until(fault, None)
+    }
+
+    /// Like [`Nemesis::apply`], undone by itself (see [`Nemesis::tick`]) after `lasting`.
+    ///
+    /// # Errors
+    /// As [`Nemesis::apply`].
+    pub fn apply_for(&mut self, fault: &Fault, lasting: Duration) -> Result<Applied, NemesisError> {
+        self.apply_until(fault, Some(lasting))
+    }
+
+    fn apply_until(&mut self, fault: &Fault, lasting: Option<Duration>) -> Result<Applied, NemesisError> {
+        let instances = self.notice_removals()?;
+        // Who died by itself must not be taken for one whom this fault killed.
+        self.notice_crashes();
+        let (effect, description) = self.preview(fault)?;
+        self.choices += 1;
+        let until = lasting.map(|lasting| Instant::now() + lasting);
+        let until_ms = lasting.map(|lasting| since_1970_ms().saturating_add(millis(lasting)));
+        let entry = self
+            .journal
+            .begin_on(instances.clone(), fault, &effect, &description, until_ms)?;
+        let id = entry.id;
+        // To whom, and to what, it can still do something.
+        let (mut states, links) = (BTreeMap::new(), self.desired_links());
+        for node in self.backend.nodes().to_vec() {
+            if let Ok(state) = self.backend.state(&node) {
+                states.insert(node, state);
+            }
+        }
+        let begun = Instant::now();
+        self.active.push(Active {
+            entry,
+            instances,
+            withdrawn: false,
+            since: None,
+            until,
+            restarts: Vec::new(),
+            later: Vec::new(),
+        });
+        let seen = self.strike(id, fault, &effect).and_then(|mut seen| {
+            let mut effect = self.effect_of(id);
+            effect.processes.retain(|_, change| !is_to_come(change));
+            seen.extend(self.look(&effect)?);
+            Ok(seen)
+        });
+        if let Some(active) = self.active.iter_mut().find(|active| active.entry.id == id) {
+            active.since = Some(Instant::now());
+        }
+        let seen = match seen {
+            Ok(seen) => seen,
+            Err(error) => {
+                // Half a fault is worse than none. If it cannot be taken back it
+                // stays in force and in the journal, for heal to try again.
+                if let Err(also) = self.withdraw(id) {
+                    tracing::warn!(%id, %also, "a fault that failed half-way could not be taken back");
+                }
+                return Err(error);
+            }
+        };
+        let idle = !effect.can_touch(&states, &links);
+        let bit = !idle && !seen.is_empty() && seen.iter().all(Probe::as_wanted);
+        let (effect, description) = self
+            .active
+            .iter()
+            .find(|active| active.entry.id == id)
+            .map_or((effect, description), |active| {
+                (active.entry.effect.clone(), active.entry.sentence.clone())
+            });
+        let is_done = self
+            .active
+            .iter()
+            .all(|a| a.entry.id != id || a.restarts.is_empty());
+        let over = fault.is_momentary() && is_done && (bit || !fault.is_replacement());
+        if over {
+            self.forget(id)?;
+        }
+        let applied = Applied {
+            id,
+            fault: fault.clone(),
+            description,
+            effect,
+            seen,
+            bit,
+            idle,
+            over,
+            took_ms: millis(begun.elapsed()),
+        };
+        self.tell(&Record::Applied(applied.clone()));
+        Ok(applied)
+    }
+
+    /// What a fault in force means by now.
+    fn effect_of(&self, id: FaultId) -> Effect {
+        let active = self.active.iter().find(|active| active.entry.id == id);
+        active
+            .map(|active| active.entry.effect.clone())
+            .unwrap_or_default()
+    }
+
+    /// Does what is done once, then enforces what is desired.
+    fn strike(&mut self, id: FaultId, fault: &Fault, effect: &Effect) -> Result<Vec<Probe>, NemesisError> {
+        let mut seen = Vec::new();
+        let now = Instant::now();
+        for (node, change) in &effect.processes {
+            match change {
+                ProcessChange::Restart { after } if is_to_come(change) => {
+                    let active = self.active.iter_mut().find(|active| active.entry.id == id);
+                    active
+                        .expect("the fault was just added")
+                        .restarts
+                        .push((now + after.0, node.clone()));
+                }
+                ProcessChange::Restart { .. } => seen.extend(self.restart(node)?),
+                _ => {}
+            }
+        }
+        if let Some(active) = self.active.iter_mut().find(|active| active.entry.id == id) {
+            active.restarts.sort();
+        }
+        for (node, change) in &effect.members {
+            seen.push(self.change_member(node, *change)?);
+        }
+        for (node, fault) in &effect.disks {
+            if let DiskFault::BitFlip { .. } = fault {
+                self.damaged.insert(node.clone());
+                seen.push(self.backend.set_disk(node, &[*fault])?);
+            }
+        }
+        let old_term = (*fault == Fault::KillElection).then(|| self.newest_term());
+        seen.extend(self.enforce()?);
+        for (node, damage) in &effect.damaged {
+            let seed = self.seed ^ id.0.rotate_left(32);
+            self.damaged.insert(node.clone());
+            seen.push(self.backend.damage(node, *damage, seed)?);
+        }
+        if let Some(term) = old_term {
+            seen.push(self.kill_candidate(id, term)?);
+        }
+        Ok(seen)
+    }
+
+    fn restart(&mut self, node: &NodeId) -> Result<Vec<Probe>, NemesisError> {
+        self.notice_crashes();
+        let released = self.release(std::slice::from_ref(node), |_| true)?;
+        let mut seen = Vec::new();
+        let state = self.backend.state(node)?;
+        // It may have died by itself since the last look, unless it was to be dead.
+        if self.held.get(node).is_none_or(|held| held.is_alive()) {
+            self.notice_death(node, state);
+        }
+        if state.is_alive() {
+            // Whatever goes wrong from here on, it is ours to start again.
+            self.held.insert(node.clone(), KILLED);
+            self.backend.kill(node)?;
+            let dead = self.backend.state(node)?;
+            let as_wanted = !dead.is_alive();
+            seen.push(Probe::Process {
+                node: node.clone(),
+                seen: dead,
+                as_wanted,
+            });
+        }
+        self.backend.start(node)?;
+        self.started(node);
+        self.tell_released(released, std::slice::from_ref(node))?;
+        Ok(seen)
+    }
+
+    /// Tells of faults that ended because all of their nodes were taken out of them.
+    fn tell_released(&mut self, released: Vec<Entry>, nodes: &[NodeId]) -> Result<(), NemesisError> {
+        for entry in released {
+            let seen = nodes.iter().map(|node| self.look_at_process(node));
+            let seen: Vec<Probe> = seen.collect::<Result<_, _>>()?;
+            self.tell(&Record::Undone(Undone {
+                id: entry.id,
+                fault: entry.fault,
+                description: entry.sentence,
+                healed: seen.iter().all(Probe::as_wanted),
+                seen,
+            }));
+        }
+        Ok(())
+    }
+
+    /// Takes `nodes` out of the process faults in force that `which` picks, and
+    /// writes down what is left of them; returns those of which nothing is. It enforces nothing.
+    fn release(
+        &mut self,
+        nodes: &[NodeId],
+        which: impl Fn(&ProcessChange) -> bool,
+    ) -> Result<Vec<Entry>, NemesisError> {
+        let held = |change: &ProcessChange| !matches!(change, ProcessChange::Restart { .. }) && which(change);
+        for active in &mut self.active {
+            let before = active.entry.effect.processes.len();
+            active
+                .entry
+                .effect
+                .processes
+                .retain(|node, change| !(nodes.contains(node) && held(change)));
+            if active.entry.effect.processes.len() < before {
+                self.journal.amend(active.entry.id, &active.entry.effect)?;
+            }
+        }
+        let spent: Vec<Entry> = self
+            .active
+            .iter()
+            .filter(|active| active.entry.effect == Effect::default())
+            .map(|active| active.entry.clone())
+            .collect();
+        for entry in &spent {
+            self.forget(entry.id)?;
+        }
+        Ok(spent)
+    }
+
+    /// Continues the paused ones among `target`, whatever paused them, and says
+    /// what was seen.
+    ///
+    /// # Errors
+    /// If the target cannot be resolved, or a process not be continued.
+    pub fn resume(&mut self, target: &Target) -> Result<Vec<Probe>, NemesisError> {
+        let leader = if target.needs_leader() {
+            self.leader()
+        } else {
+            None
+        };
+        let nodes = target.resolve(self.backend.nodes(), leader.as_ref(), &mut self.rng())?;
+        self.choices += 1;
+        let released = self.release(&nodes, |change| matches!(change, ProcessChange::Pause))?;
+        self.enforce()?;
+        for node in &nodes {
+            if self.desired_state(node).is_none() && self.backend.state(node)? == NodeState::Paused {
+                self.backend.resume(node)?;
+            }
+        }
+        self.tell_released(released, &nodes)?;
+        nodes.iter().map(|node| self.look_at_process(node)).collect()
+    }
+
+    // ---- Undoing faults ----
+
+    /// Undoes one fault and looks whether it is gone.
+    ///
+    /// # Errors
+    /// If it is not in force, or cannot be undone wholly: then nothing more of it is done, and the rest is tried again
+    /// in a while.
+    pub fn undo(&mut self, id: FaultId) -> Result<Undone, NemesisError> {
+        // While it still shows what they died of.
+        self.notice_crashes();
+        let active = self.active.iter().find(|active| active.entry.id == id);
+        let active = active.ok_or(NemesisError::NotInForce(id))?;
+        let (entry, mut seen) = (active.entry.clone(), active.later.clone());
+        // What did not happen is told as well: the fault says that all of them are restarted.
+        seen.extend(active.restarts.iter().map(|(_, node)| Probe::Trial {
+            node: node.clone(),
+            seen: "not restarted, for its turn had not come".to_owned(),
+            as_wanted: true,
+        }));
+        let undone = self.take_back(id).and_then(|mut seen| {
+            seen.extend(self.look(&entry.effect)?);
+            Ok(seen)
+        });
+        seen.extend(self.settle(id, undone)?);
+        let healed = seen.iter().all(Probe::as_wanted);
+        let undone = Undone {
+            id,
+            fault: entry.fault,
+            description: entry.sentence,
+            seen,
+            healed,
+        };
+        self.tell(&Record::Undone(undone.clone()));
+        Ok(undone)
+    }
+
+    /// Undoes a fault of which nobody needs to hear.
+    fn withdraw(&mut self, id: FaultId) -> Result<Vec<Probe>, NemesisError> {
+        let undone = self.take_back(id);
+        self.settle(id, undone)
+    }
+
+    /// Takes a fault out of what is desired, and enforces the rest.
+    fn take_back(&mut self, id: FaultId) -> Result<Vec<Probe>, NemesisError> {
+        let Some(at) = self.active.iter().position(|active| active.entry.id == id) else {
+            return Ok(Vec::new());
+        };
+        self.active[at].withdrawn = true;
+        self.active[at].restarts.clear();
+        let effect = self.active[at].entry.effect.clone();
+        // Processes first: who is to be a member again must run. Without knowing
+        // what was laid, as after a crash, all links are laid again.
+        let mut seen = self.enforce()?;
+        seen.extend(self.change_members_back(&effect)?);
+        // Who had to run to be taken back may be one whom another fault wants dead.
+        if !effect.members.is_empty() {
+            seen.extend(self.enforce()?);
+        }
+        Ok(seen)
+    }
+
+    /// Strikes a fault from the journal once it is undone. Where that failed, it is tried again in a while.
+    fn settle(
+        &mut self,
+        id: FaultId,
+        undone: Result<Vec<Probe>, NemesisError>,
+    ) -> Result<Vec<Probe>, NemesisError> {
+        match undone {
+            Ok(seen) => {
+                self.forget(id)?;
+                Ok(seen)
+            }
+            Err(error) => {
+                let stays = self.active.iter_mut().find(|active| active.entry.id == id);
+                let again = Some(Instant::now() + AGAIN);
+                stays.into_iter().for_each(|active| active.until = again);
+                Err(error)
+            }
+        }
+    }
+
+    /// The cluster is gone, and every fault with it: the next one of its name must not meet them.
+    ///
+    /// # Errors
+    /// If the journal cannot be written.
+    pub fn abandon(&mut self) -> Result<(), NemesisError> {
+        self.held.clear();
+        self.disks.clear();
+        self.clocks.clear();
+        self.damaged.clear();
+        let ids: Vec<FaultId> = self.active.iter().map(|active| active.entry.id).collect();
+        ids.into_iter().try_for_each(|id| self.forget(id))
+    }
+
+    fn forget(&mut self, id: FaultId) -> Result<(), NemesisError> {
+        self.journal.end(id)?;
+        self.active.retain(|active| active.entry.id != id);
+        Ok(())
+    }
+
+    /// Undoes every fault in force, those found in the journal included, and
+    /// looks at the whole cluster.
+    ///
+    /// # Errors
+    /// The first thing that could not be undone, after trying all of them.
+    pub fn heal(&mut self) -> Result<Healed, NemesisError> {
+        self.notice_removals()?;
+        let mut undone = Vec::new();
+        let mut failed = None;
+        // Newest first, but membership last: to change it the cluster must be well.
+        let of_members = |active: &&Active| !active.entry.effect.members.is_empty();
+        let newest_first = || self.active.iter().rev();
+        let ids: Vec<FaultId> = newest_first()
+            .filter(|active| !of_members(active))
+            .chain(newest_first().filter(of_members))
+            .map(|active| active.entry.id)
+            .collect();
+        for id in ids {
+            match self.undo(id) {
+                Ok(one) => undone.push(one),
+                Err(error) => failed = failed.or(Some(error)),
+            }
+        }
+        // Lay good links even if nobody thinks that there are others.
+        self.laid = None;
+        let enforced = self.enforce();
+        if let Some(error) = failed {
+            return Err(error);
+        }
+        enforced?;
+        let mut seen = self.probe_all()?;
+        for node in self.backend.nodes().to_vec() {
+            // Whoever paused it: perhaps one who did not live to resume it, and had struck that off already. And one who
+            // died of us only after we had given up on that.
+            if self.desired_state(&node).is_none() {
+                match self.backend.state(&node)? {
+                    NodeState::Paused => self.backend.resume(&node)?,
+                    NodeState::Dead { asked: true, .. } if !self.is_removed(&node) => {
+                        self.backend.start(&node)?;
+                        self.started(&node);
+                    }
+                    _ => {}
+                }
+            }
+            seen.push(self.look_at_process(&node)?);
+        }
+        let healed = seen.iter().all(Probe::as_wanted);
+        Ok(Healed { undone, seen, healed })
+    }
+
+    fn probe_all(&mut self) -> Result<Vec<Probe>, NemesisError> {
+        let wanted = self.desired_links();
+        let pairs: Vec<_> = wanted
+            .pairs()
+            .map(|(from, to, _)| (from.clone(), to.clone()))
+            .collect();
+        let probes = self.backend.probe_links(&wanted, &pairs)?;
+        Ok(probes.into_iter().map(Probe::Link).collect())
+    }
+
+    // ---- Enforcing and verifying the desired state ----
+
+    /// The sum of the faults in force, for the links.
+    pub fn desired_links(&self) -> LinkMatrix {
+        let mut matrix = LinkMatrix::good(self.backend.nodes());
+        for active in self.desired() {
+            active.entry.effect.worsen(&mut matrix, active.elapsed());
+        }
+        matrix
+    }
+
+    /// The sum of the faults in force for one node's process; none if it may run.
+    fn desired_state(&self, node: &NodeId) -> Option<NodeState> {
+        let wants: Vec<NodeState> = self
+            .desired()
+            .filter_map(|active| active.entry.effect.wants(node, active.elapsed()))
+            .collect();
+        wants
+            .iter()
+            .find(|state| !state.is_alive())
+            .or(wants.first())
+            .copied()
+    }
+
+    /// Makes what is be what is desired, as far as it can: what fails in one place is no reason to leave the others.
+    ///
+    /// # Errors
+    /// The first that failed.
+    fn enforce(&mut self) -> Result<Vec<Probe>, NemesisError> {
+        let (mut seen, mut failed) = (Vec::new(), None);
+        let links = self.desired_links();
+        if self.laid.as_ref() != Some(&links) {
+            self.laid = None;
+            match self.backend.set_links(&links) {
+                Ok(()) => self.laid = Some(links.clone()),
+                Err(error) => failed = Some(error.into()),
+            }
+        }
+        // One moment for all: killing takes time, in which a rhythm may turn, and those
+        // who come last would never have their beat.
+        let nodes = self.backend.nodes().to_vec();
+        let desired: Vec<Option<NodeState>> = nodes.iter().map(|node| self.desired_state(node)).collect();
+        for (node, desired) in nodes.iter().zip(desired) {
+            // The machine first: who ended for a bad disk is to find a good one when it starts.
+            let machine = self.enforce_machine(node).map(|probes| seen.extend(probes));
+            let process = machine.and_then(|()| self.enforce_process(node, desired));
+            match process {
+                Ok(probe) => seen.extend(probe),
+                Err(error) => failed = failed.or(Some(error)),
+            }
+        }
+        // Who was started has its network anew where each process has its own.
+        if failed.is_none() && !links.is_good() && self.backend.forgot_links() {
+            self.laid = None;
+            self.backend.set_links(&links)?;
+            self.laid = Some(links);
+        }
+        failed.map_or(Ok(seen), Err)
+    }
+
+    fn enforce_process(
+        &mut self,
+        node: &NodeId,
+        desired: Option<NodeState>,
+    ) -> Result<Option<Probe>, NemesisError> {
+        let Some(want) = desired else {
+            if let Some(held) = self.held.get(node).copied() {
+                let was_paused = held == NodeState::Paused;
+                let is = self.backend.state(node)?;
+                match is {
+                    NodeState::Paused => self.backend.resume(node)?,
+                    // Something that came to it since may run, and hide that the rest of it stands still.
+                    NodeState::Running if was_paused => self.backend.resume(node)?,
+                    // It would end again.
+                    NodeState::Dead { .. } if self.is_removed(node) => return Ok(None),
+                    NodeState::Dead { .. } => {
+                        // Nobody wanted it dead.
+                        if was_paused {
+                            self.notice_death(node, is);
+                        }
+                        self.backend.start(node)?;
+                        self.started(node);
+                    }
+                    NodeState::Running => {}
+                }
+                self.held.remove(node);
+                self.crashed.remove(node);
+            }
+            return Ok(None);
+        };
+        let held = self.held.insert(node.clone(), want);
+        let is = self.backend.state(node)?;
+        if held.is_none() {
+            // Just before its turn came: from now on it would be taken for one whom we killed.
+            self.notice_death(node, is);
+        }
+        match (want, is) {
+            (NodeState::Dead { .. }, is) => {
+                // Also of one that is dead already: what it had not synced is in its machine's memory.
+                if let Some((cuts, torn)) = self.new_power_failure(node) {
+                    let seen = self.backend.power_off(node, torn)?;
+                    self.cut_off.extend(cuts);
+                    return Ok(Some(seen));
+                }
+                if is.is_alive() {
+                    self.backend.kill(node)?;
+                    let is = self.backend.state(node)?;
+                    self.notice_death(node, is);
+                }
+            }
+            (_, NodeState::Running) => self.backend.pause(node)?,
+            (_, NodeState::Paused) => {}
+            (_, NodeState::Dead { .. }) => {
+                // Held down by a fault now undone, and to be paused by another.
+                if held.is_some_and(|held| !held.is_alive()) {
+                    // Until that is done it is one whom we killed.
+                    self.held.insert(node.clone(), KILLED);
+                    self.backend.start(node)?;
+                    self.started(node);
+                    self.held.insert(node.clone(), want);
+                    self.backend.pause(node)?;
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Notes that a node was started anew: whatever ends it from here on is no work of ours.
+    fn started(&mut self, node: &NodeId) {
+        self.held.remove(node);
+        self.crashed.remove(node);
+        self.ended.remove(node);
+        self.mended.remove(node);
+    }
+
+    /// The power failures of this node that have not struck yet, and whether one of them is torn.
+    fn new_power_failure(&self, node: &NodeId) -> Option<(Vec<(FaultId, NodeId)>, bool)> {
+        let mut new = Vec::new();
+        let mut any_torn = false;
+        for active in self.desired() {
+            let place = (active.entry.id, node.clone());
+            if let Some(ProcessChange::PowerFailure { torn }) = active.entry.effect.processes.get(node)
+                && !self.cut_off.contains(&place)
+            {
+                new.push(place);
+                any_torn |= *torn;
+            }
+        }
+        (!new.is_empty()).then_some((new, any_torn))
+    }
+
+    fn enforce_machine(&mut self, node: &NodeId) -> Result<Vec<Probe>, NemesisError> {
+        let mut seen = Vec::new();
+        let disk: Vec<DiskFault> = self
+            .desired()
+            .filter_map(|active| active.entry.effect.disks.get(node).copied())
+            .filter(|fault| !matches!(fault, DiskFault::BitFlip { .. }))
+            .collect();
+        if self.disks.get(node).map_or(&[][..], Vec::as_slice) != disk {
+            seen.push(self.backend.set_disk(node, &disk)?);
+            let was = self.disks.insert(node.clone(), disk).unwrap_or_default();
+            if was.iter().any(DiskFault::may_end_its_node) {
+                self.mended.insert(node.clone(), Instant::now());
+            }
+        }
+        let clock = self
+            .desired()
+            .filter_map(|active| active.entry.effect.clocks.get(node).copied())
+            .last();
+        if self.clocks.get(node).copied() != clock {
+            seen.push(self.backend.set_clock(node, clock)?);
+            match clock {
+                Some(clock) => self.clocks.insert(node.clone(), clock),
+                None => self.clocks.remove(node),
+            };
+        }
+        Ok(seen)
+    }
+
+    /// Looks at what an effect touches: is it as desired now?
+    fn look(&mut self, effect: &Effect) -> Result<Vec<Probe>, NemesisError> {
+        let mut seen = Vec::new();
+        if !effect.links.is_empty() {
+            let wanted = self.laid.clone().unwrap_or_else(|| self.desired_links());
+            let pairs: Vec<_> = effect
+                .links
+                .iter()
+                .map(|change| (change.from.clone(), change.to.clone()))
+                .collect();
+            seen.extend(
+                self.backend
+                    .probe_links(&wanted, &pairs)?
+                    .into_iter()
+                    .map(Probe::Link),
+            );
+        }
+        for node in effect.processes.keys() {
+            seen.push(self.look_at_process(node)?);
+        }
+        Ok(seen)
+    }
+
+    fn look_at_process(&mut self, node: &NodeId) -> Result<Probe, NemesisError> {
+        let seen = self.backend.state(node)?;
+        // As was enforced: what is desired may have turned with a rhythm since.
+        let as_wanted = match self.held.get(node) {
+            None => seen == NodeState::Running,
+            Some(NodeState::Dead { .. }) => !seen.is_alive(),
+            Some(wanted) => seen == *wanted,
+        };
+        Ok(Probe::Process {
+            node: node.clone(),
+            seen,
+            as_wanted,
+        })
+    }
+
+    // ---- Periodic work: expiry, flapping, rolling restarts and crash detection ----
+
+    /// Does what is due: undoes faults whose time is over, turns flapping links
+    /// and crash loops, restarts the next of a rolling restart, lays rules again
+    /// where a node came back without them, and notices nodes that died by
+    /// themselves. Returns how long nothing more is due, if anything ever is.
+    ///
+    /// Whoever owns the nemesis calls it often, or has a
+    /// [`Ticker`](crate::Ticker) do so.
+    pub fn tick(&mut self) -> Option<Duration> {
+        if let Err(error) = self.notice_removals() {
+            self.trouble(format!("ending the faults of removed containers: {error}"));
+        }
+        // Before anything is enforced: who is to be dead anyway would not be seen to have died by itself.
+        self.notice_crashes();
+        let now = Instant::now();
+        let over: Vec<FaultId> = self
+            .active
+            .iter()
+            .filter(|active| active.until.is_some_and(|until| until <= now))
+            .map(|active| active.entry.id)
+            .collect();
+        for id in over {
+            self.end(id);
+        }
+        self.restart_due(now);
+        if self.backend.forgot_links() {
+            self.laid = None;
+        }
+        let differs =
+            self.laid.as_ref() != Some(&self.desired_links()) || self.has_rhythm() || self.is_owed_a_start();
+        if differs && self.again.is_none_or(|again| again <= now) {
+            self.again = None;
+            if let Err(error) = self.enforce() {
+                self.again = Some(Instant::now() + AGAIN);
+                self.trouble(format!("enforcing what is desired: {error}"));
+            }
+        }
+        self.next_due()
+    }
+
+    fn restart_due(&mut self, now: Instant) {
+        let mut due = Vec::new();
+        for active in &mut self.active {
+            let id = active.entry.id;
+            active.restarts.retain(|(at, node)| {
+                let later = *at > now;
+                if !later {
+                    due.push((id, node.clone()));
+                }
+                later
+            });
+        }
+        for (id, node) in due {
+            match self.restart(&node) {
+                Ok(seen) => {
+                    let active = self.active.iter_mut().find(|active| active.entry.id == id);
+                    active
+                        .into_iter()
+                        .for_each(|active| active.later.extend(seen.clone()));
+                }
+                Err(error) => self.trouble(format!("restarting {node}: {error}")),
+            }
+        }
+        let is_finished = |active: &&Active| {
+            matches!(active.entry.fault, Fault::Restart { .. })
+                && active.restarts.is_empty()
+                && active.until.is_none()
+        };
+        let finished: Vec<FaultId> = self
+            .active
+            .iter()
+            .filter(is_finished)
+            .map(|active| active.entry.id)
+            .collect();
+        for id in finished {
+            self.end(id);
+        }
+    }
+
+    /// Undoes what is over; what cannot be undone now is tried again in a while.
+    fn end(&mut self, id: FaultId) {
+        if let Err(error) = self.undo(id) {
+            self.trouble(format!("undoing {id}: {error}"));
+        }
+    }
+
+    fn has_rhythm(&self) -> bool {
+        let loops = |change: &ProcessChange| matches!(change, ProcessChange::CrashLoop { .. });
+        self.desired()
+            .any(|active| active.entry.effect.processes.values().any(loops))
+    }
+
+    /// Whether a node ended for what was done to its disk, and nothing hinders it any more.
+    fn is_owed_a_start(&self) -> bool {
+        let ended = |node: &&NodeId| self.held.contains_key(*node) && !self.damaged.contains(*node);
+        let mut mended = self.mended.keys().filter(ended);
+        mended.any(|node| !self.has_failing_disk(node) && self.desired_state(node).is_none())
+    }
+
+    /// Tells of nodes that died by themselves. Who had reason to, by what we did to its disk, is no crash: it is
+    /// ours to start again, with the next thing that is enforced.
+    fn notice_crashes(&mut self) {
+        for node in self.backend.nodes().to_vec() {
+            // A member that lags may turn it away for what it remembers of the one before.
+            if self.is_outside(&node) {
+                continue;
+            }
+            match self.backend.state(&node) {
+                Ok(state @ NodeState::Dead { asked: false, .. })
+                    if self.held.get(&node).is_none_or(|held| held.is_alive()) =>
+                {
+                    self.notice_death(&node, state);
+                }
+                Ok(state) if state.is_alive() && self.is_to_be_dead(&node) => self.kill_again(&node),
+                Ok(NodeState::Running) => {
+                    self.crashed.remove(&node);
+                    self.ended.remove(&node);
+                    // Whoever started it: from now on its end is its own. Who was paused may only seem to run.
+                    let was_dead = self.held.get(&node).is_some_and(|state| !state.is_alive());
+                    if was_dead && self.desired_state(&node).is_none() {
+                        self.held.remove(&node);
+                    }
+                    // Who lives as long as this has got over it. Who was not looked at for a while may have died at
+                    // any moment of it, so that the time of this look says nothing.
+                    if self
+                        .mended
+                        .get(&node)
+                        .is_some_and(|at| at.elapsed() >= LAST_WORDS)
+                    {
+                        self.mended.remove(&node);
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Tells of a node that died by itself, if this one did and nobody was told yet.
+    fn notice_death(&mut self, node: &NodeId, state: NodeState) {
+        let NodeState::Dead { asked: false, status } = state else {
+            return;
+        };
+        if self.crashed.contains_key(node) || self.is_outside(node) {
+            return;
+        }
+        let node = node.clone();
+        if let Some((reason, certain)) = self.reason_to_end(&node, status) {
+            self.held.entry(node.clone()).or_insert(KILLED);
+            // Who was paused is held so still, and is seen dead at every look.
+            if !self.ended.insert(node.clone()) {
+                return;
+            }
+            let reason = reason.to_owned();
+            self.tell(&Record::Ended {
+                node,
+                status,
+                reason,
+                certain,
+            });
+            return;
+        }
+        self.crashed.insert(node.clone(), state);
+        self.tell(&Record::Crashed { node, status });
+    }
+
+    /// Whether a fault wants it dead, and it was killed for that.
+    fn is_to_be_dead(&self, node: &NodeId) -> bool {
+        let is_dead = |state: &NodeState| !state.is_alive();
+        self.held.get(node).is_some_and(is_dead) && self.desired_state(node).as_ref().is_some_and(is_dead)
+    }
+
+    /// Somebody else has started a node that is to be dead.
+    fn kill_again(&mut self, node: &NodeId) {
+        let seen = "it was started while it was to be dead: does something look after it, such as systemd?";
+        for active in &mut self.active {
+            if active.entry.effect.processes.contains_key(node) {
+                active.later.push(Probe::Trial {
+                    node: node.clone(),
+                    seen: seen.to_owned(),
+                    as_wanted: false,
+                });
+            }
+        }
+        self.trouble(format!("{node}: {seen}"));
+        if let Err(error) = self.backend.kill(node) {
+            self.trouble(format!("killing {node} again: {error}"));
+        }
+    }
+
+    /// What we did to a node for which it does right to end, and whether that is certainly why it did: damaged files may
+    /// be read at any time, or never.
+    fn reason_to_end(&self, node: &NodeId, status: Option<EndStatus>) -> Option<(&'static str, bool)> {
+        // A program that panics, aborts or is ended by a signal does not leave, it breaks. Some do that with codes that
+        // others leave with, as Go does.
+        let broke = match status {
+            Some(EndStatus::Exited(code)) => matches!(code, 101 | 129..=192),
+            Some(EndStatus::Signaled(_)) => true,
+            None => false,
+        };
+        let may_have_panicked = matches!(status, Some(EndStatus::Exited(2 | 255)));
+        if self.has_failing_disk(node) {
+            Some(("its disk fails", true))
+        } else if self.mended.contains_key(node) {
+            Some(("its disk failed until just now", true))
+        } else if self.is_removed(node) && !broke {
+            Some(("it is a member no more", !may_have_panicked))
+        } else if self.damaged.contains(node) {
+            Some(("its files were damaged", false))
+        } else {
+            None
+        }
+    }
+
+    fn has_failing_disk(&self, node: &NodeId) -> bool {
+        let fails = |disks: &Vec<DiskFault>| disks.iter().any(DiskFault::may_end_its_node);
+        self.disks.get(node).is_some_and(fails)
+    }
+
+    fn next_due(&self) -> Option<Duration> {
+        let now = Instant::now();
+        let mut due = Vec::new();
+        for active in &self.active {
+            due.extend(active.until.map(|until| until.saturating_duration_since(now)));
+            due.extend(
+                active
+                    .restarts
+                    .first()
+                    .map(|(at, _)| at.saturating_duration_since(now)),
+            );
+            let elapsed = active.elapsed();
+            due.extend(
+                active
+                    .entry
+                    .effect
+                    .rhythm
+                    .map(|rhythm| rhythm.until_change(elapsed)),
+            );
+            for change in active.entry.effect.processes.values() {
+                if let ProcessChange::CrashLoop { rhythm } = change {
+                    due.push(rhythm.until_change(elapsed));
+                }
+            }
+        }
+        due.into_iter().min()
+    }
+
+    // ---- Removed containers: their faults end, so that new containers of the same names start healthy ----
+
+    /// Takes each node whose instance is gone out of the faults that were applied to that instance. Returns the
+    /// instances that exist now.
+    ///
+    /// # Errors
+    /// If the journal cannot be written. The faults are off the new instances even then.
+    fn notice_removals(&mut self) -> Result<Instances, NemesisError> {
+        let current = self.backend.instances();
+        let mut changed: Vec<FaultId> = Vec::new();
+        for active in &mut self.active {
+            let is_gone = |node: &NodeId, instance: &mut String| current.get(node) != Some(instance);
+            let gone: Instances = active.instances.extract_if(.., is_gone).collect();
+            if gone.is_empty() {
+                continue;
+            }
+            for node in gone.keys() {
+                if active.entry.effect.processes.contains_key(node) {
+                    self.held.remove(node);
+                }
+                active.release(node);
+            }
+            // It ends as any other fault does, because the remaining containers may still have its rules.
+            if active.instances.is_empty() || active.is_spent() {
+                active.withdrawn = true;
+                active.until = Some(Instant::now());
+            }
+            changed.push(active.entry.id);
+        }
+        for id in changed {
+            self.laid = None;
+            self.record_removal(id)?;
+        }
+        Ok(current)
+    }
+
+    fn record_removal(&mut self, id: FaultId) -> Result<(), NemesisError> {
+        let effect = self.effect_of(id);
+        let is_orphaned = |active: &Active| active.entry.id == id && active.instances.is_empty();
+        if !self.active.iter().any(is_orphaned) {
+            return Ok(self.journal.amend(id, &effect)?);
+        }
+        self.outside.retain(|node| !effect.members.contains_key(node));
+        self.forget(id)?;
+        self.trouble(format!(
+            "fault {id} ended: the containers that it was applied to were removed"
+        ));
+        Ok(())
+    }
+}
+
+/// A restart that has its turn later.
+fn is_to_come(change: &ProcessChange) -> bool {
+    matches!(change, ProcessChange::Restart { after } if after.0 > Duration::ZERO)
 }
 
 fn millis(duration: Duration) -> u64 {
