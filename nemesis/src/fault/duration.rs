@@ -1,5 +1,4 @@
-//! Lengths of time as people write them in a plan or on a command line: `10s`,
-//! `1500ms`, `2m30s`.
+//! Durations in flags and plan files: `30` (seconds), `30s`, `1.5s`, `500ms`, `1m30s`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -26,9 +25,10 @@ impl Span {
 
 /// The text is not a duration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a duration: write 10s, 250ms, 1m30s (units us, ms, s, m, h)")]
+#[error("{0:?} is not a duration: write it as 30 (seconds), 30s, 500ms, 1m30s or 1h")]
 pub struct BadSpan(String);
 
+/// The units in which a span is printed, in nanoseconds.
 const UNITS: [(&str, u64); 5] = [
     ("h", 3_600_000_000_000),
     ("m", 60_000_000_000),
@@ -41,29 +41,32 @@ impl FromStr for Span {
     type Err = BadSpan;
 
     fn from_str(text: &str) -> Result<Span, BadSpan> {
-        let bad = || BadSpan(text.to_owned());
-        let mut rest = text.trim();
-        if rest.is_empty() {
-            return Err(bad());
-        }
-        let mut total = Duration::ZERO;
-        while !rest.is_empty() {
-            let digits = rest
-                .find(|c: char| !c.is_ascii_digit() && c != '.')
-                .ok_or_else(bad)?;
-            let (number, tail) = rest.split_at(digits);
-            let letters = tail
-                .find(|c: char| !c.is_ascii_alphabetic())
-                .unwrap_or(tail.len());
-            let (unit, tail) = tail.split_at(letters);
-            let (_, unit_ns) = UNITS.iter().find(|(name, _)| *name == unit).ok_or_else(bad)?;
-            let number: f64 = number.parse().map_err(|_| bad())?;
-            let part = Duration::try_from_secs_f64(number * *unit_ns as f64 / 1e9).map_err(|_| bad())?;
-            total = total.checked_add(part).ok_or_else(bad)?;
-            rest = tail;
-        }
-        Ok(Span(total))
+        parse(text.trim())
+            .map(Span)
+            .ok_or_else(|| BadSpan(text.to_owned()))
     }
+}
+
+/// A bare number of seconds, or a sum of terms such as `1m` and `30s`.
+fn parse(mut text: &str) -> Option<Duration> {
+    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
+    if text.chars().all(is_numeric) {
+        return term(text, "s");
+    }
+    let mut total = Duration::ZERO;
+    while !text.is_empty() {
+        let (number, rest) = text.split_at(text.find(|c| !is_numeric(c))?);
+        let (unit, rest) = rest.split_at(rest.find(is_numeric).unwrap_or(rest.len()));
+        total = total.checked_add(term(number, unit)?)?;
+        text = rest;
+    }
+    Some(total)
+}
+
+/// `humantime` reads the unit but not the number: it refuses `.5s` and `0.001h`, and reads `1 30s` as 130 seconds.
+fn term(number: &str, unit: &str) -> Option<Duration> {
+    let unit = humantime::parse_duration(&format!("1{unit}")).ok()?;
+    Duration::try_from_secs_f64(number.parse::<f64>().ok()? * unit.as_nanos() as f64 / 1e9).ok()
 }
 
 impl fmt::Display for Span {
@@ -118,14 +121,36 @@ mod tests {
                 Ok(text)
             );
         }
-        assert_eq!("1.5s".parse(), Ok(Span::from_millis(1500)));
+    }
+
+    #[test]
+    fn numbers_may_be_bare_fractional_or_summed() {
+        for (text, millis) in [
+            ("30", 30_000),
+            ("0", 0),
+            ("0.5", 500),
+            ("1.5s", 1_500),
+            (".5s", 500),
+            ("5.s", 5_000),
+            ("0.001h", 3_600),
+            ("2m", 120_000),
+            ("1m 30s", 90_000),
+            ("1d", 86_400_000),
+        ] {
+            assert_eq!(text.parse(), Ok(Span::from_millis(millis)), "{text}");
+            let json = serde_json::from_value::<Span>(text.into());
+            assert_eq!(json.ok(), Some(Span::from_millis(millis)), "{text}");
+        }
     }
 
     #[test]
     fn what_is_no_duration_is_refused() {
         for text in [
             "",
-            "10",
+            ".",
+            "1m30",
+            "1 30s",
+            "nan",
             "s",
             "-1s",
             "1x",
