@@ -80,7 +80,7 @@ pub struct LeaderQuery {
     /// JSON pointer (RFC 6901) to the answer, for example `/leader`.
     pub pointer: String,
     /// If given, the node leads itself if the value found equals this one; else
-    /// the value found is the leader's name.
+    /// the value found is the leader's name or address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub equals: Option<Value>,
     /// JSON pointer to the term or epoch: of differing answers the highest counts.
@@ -242,15 +242,21 @@ impl AdminClient {
         let found = json.pointer(&query.pointer);
         let leader = match &query.equals {
             Some(value) => (found == Some(value)).then(|| node.clone()),
-            None => found.and_then(|found| found.as_str()?.parse().ok()),
+            None => found.and_then(|found| self.node_named(found.as_str()?)),
         };
         let standing = |standing: &Standing| json.pointer(&standing.pointer) == Some(&standing.equals);
         Some(View {
             node: node.clone(),
             term: term.unwrap_or(0),
-            leader: leader.filter(|leader| self.endpoints.contains_key(leader)),
+            leader,
             candidate: query.candidate.as_ref().map(standing),
         })
+    }
+
+    fn node_named(&self, name: &str) -> Option<NodeId> {
+        let mut nodes = self.endpoints.iter();
+        let (node, _) = nodes.find(|(node, endpoint)| refers_to(name, node, &endpoint.address))?;
+        Some(node.clone())
     }
 
     /// True if the system can be asked who leads.
@@ -393,6 +399,14 @@ impl MembersQuery {
     }
 }
 
+/// Whether `name`, as a system reports its leader, means this node: its name (`n1`), or its address alone, with a port
+/// (`10.0.0.1:2380`) or in a URL.
+pub fn refers_to(name: &str, node: &NodeId, address: &str) -> bool {
+    let host = name.split_once("://").map_or(name, |(_, rest)| rest);
+    let host = host.split(['/', ':']).next().unwrap_or(host);
+    node.as_str() == name || !host.is_empty() && address == host
+}
+
 /// The most named leader of the newest term; of equals the first by name.
 fn elect(answers: Vec<(u64, NodeId)>) -> Option<NodeId> {
     let newest = answers.iter().map(|(term, _)| *term).max()?;
@@ -417,6 +431,21 @@ mod tests {
         assert_eq!(elect(vec![(3, n(1)), (3, n(1)), (4, n(2))]), Some(n(2)));
         assert_eq!(elect(vec![(0, n(3)), (0, n(1)), (0, n(3))]), Some(n(3)));
         assert_eq!(elect(Vec::new()), None);
+    }
+
+    #[test]
+    fn a_leader_may_be_reported_by_its_address() {
+        let endpoint = |number: usize| {
+            let (url, address) = (String::new(), format!("10.99.0.{number}"));
+            (NodeId::numbered(number), Endpoint { url, address })
+        };
+        let endpoints = (1..=12).map(endpoint).collect();
+        let client = AdminClient::new(Requests::default(), endpoints, None).expect("a client");
+        for name in ["n12", "10.99.0.12", "http://10.99.0.12:2380/raft"] {
+            assert_eq!(client.node_named(name), Some(NodeId::numbered(12)), "{name}");
+        }
+        assert_eq!(client.node_named("n13"), None);
+        assert!(!refers_to("", &NodeId::numbered(1), ""));
     }
 
     #[test]

@@ -1,10 +1,10 @@
-//! Who leads, asked of every node: for faults that want a leader, and for the picture of each node over time.
+//! Asks every node for the leader, in the system's own protocol: for leader faults and the report's role timeline.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use nemesis::NodeId;
-use nemesis::requests::AskOtherwise;
+use nemesis::backend::admin::{AskOtherwise, refers_to};
 use tokio::runtime::Handle;
 
 use super::Member;
@@ -72,11 +72,9 @@ impl Council {
 
 /// The member that a store means by a name: that of the node, or its address, as `n1`, `10.0.0.1:2380` or a URL.
 pub(crate) fn called<'a>(members: &'a [Member], name: &str) -> Option<&'a Member> {
-    let host = name.split_once("://").map_or(name, |(_, rest)| rest);
-    let host = host.split(['/', ':']).next().unwrap_or(host);
     members
         .iter()
-        .find(|member| member.id.as_str() == name || member.address == host)
+        .find(|member| refers_to(name, &member.id, &member.address))
 }
 
 /// A council that is called together later than the nemesis is made: what it needs is known only once the run
