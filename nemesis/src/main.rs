@@ -1,4 +1,4 @@
-//! Faults by hand: `nemesis partition halves`, `nemesis kill n3 --for 10s`, `nemesis heal`.
+//! Entry point of the `nemesis` command.
 
 use std::process::ExitCode;
 

@@ -467,7 +467,7 @@ fn containers_are_cut_killed_paused_and_healed() {
     };
     let said = by_hand(&["partition", "one", "n5", "--for", "1s"]);
     assert!(
-        said.contains("undone by itself after 1s") && said.contains("stopped"),
+        said.contains("undone automatically after 1s") && said.contains("dropped"),
         "{said}"
     );
     let until_clean = |what: &str| {
@@ -478,7 +478,7 @@ fn containers_are_cut_killed_paused_and_healed() {
         }
     };
     until_clean("the warden keeps the appointment");
-    assert!(by_hand(&["status"]).contains("no fault in force"));
+    assert!(by_hand(&["status"]).contains("no active faults"));
 
     // `docker compose down`, then `up`: the faults went with the old containers.
     by_hand(&["partition", "one", "n5"]);
@@ -488,7 +488,7 @@ fn containers_are_cut_killed_paused_and_healed() {
     }
     (1..=5).for_each(|n| cluster.run(n));
     let said = by_hand(&["status"]);
-    assert!(said.contains("no fault in force"), "{said}");
+    assert!(said.contains("no active faults"), "{said}");
     cluster.wait_until_ready();
     assert!((1..=5).all(|n| !cluster.table(n).contains("ORDEAL")));
 

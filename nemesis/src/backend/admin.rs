@@ -1,6 +1,6 @@
-//! What the system under test can be asked over HTTP: who leads, and to change
-//! its membership. How it is asked comes from the system file, by way of
-//! `cluster.json`, so that it works for other stores.
+//! HTTP client for the admin API of the system under test: leader queries and membership changes.
+//!
+//! The requests come from the system file, through `cluster.json`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -279,13 +279,13 @@ impl AdminClient {
             .requests
             .members
             .as_ref()
-            .ok_or("the system file has no request for its members")?;
+            .ok_or("the system file has no [requests.members]")?;
         let leader = self.leader(patience);
         let others = self
             .endpoints
             .keys()
             .filter(|node| Some(*node) != leader.as_ref());
-        let mut last = "no node could be asked".to_owned();
+        let mut last = "there is no node to send the request to".to_owned();
         for asked in leader.iter().chain(others) {
             let names = self
                 .send(&query.request, asked, asked, patience)
@@ -337,10 +337,10 @@ impl AdminClient {
             .endpoints
             .keys()
             .filter(|other| *other != node && Some(*other) != leader.as_ref());
-        let mut last = "no node could be asked".to_owned();
+        let mut last = "there is no node to send the request to".to_owned();
         for asked in leader.iter().chain(others) {
             match self.send(request, asked, node, patience) {
-                Ok(answer) => return Ok(format!("{asked} agreed: {}", answer.trim())),
+                Ok(answer) => return Ok(format!("{asked} accepted the request: {}", answer.trim())),
                 Err(error) => last = format!("{asked}: {error}"),
             }
         }
@@ -394,7 +394,9 @@ impl MembersQuery {
             name.as_str()?.parse().ok()
         };
         list.iter()
-            .map(|member| name(member).ok_or_else(|| format!("a member without a name: {member}")))
+            .map(|member| {
+                name(member).ok_or_else(|| format!("a member in the response has no name: {member}"))
+            })
             .collect()
     }
 }

@@ -1,4 +1,4 @@
-//! What works on this machine, why the rest does not, and what would mend it.
+//! Checks which faults this machine supports, and how to enable the rest.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -56,7 +56,7 @@ impl Surroundings for ThisMachine {
         if meta.file_type().is_char_device() && nix::sys::stat::major(meta.rdev()) == 10 {
             Ok(())
         } else {
-            Err(std::io::Error::other("this is not the driver's device"))
+            Err(std::io::Error::other("not the expected character device"))
         }
     }
 
@@ -113,13 +113,13 @@ fn restriction(here: &impl Surroundings) -> Option<Unsupported> {
     let is = |path: &str, value: &str| here.read(path).is_some_and(|text| text.trim() == value);
     if is("/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "1") {
         return Some(Unsupported::new(
-            "AppArmor keeps users from their own namespaces (Ubuntu's default)",
+            "AppArmor restricts unprivileged user namespaces (Ubuntu's default)",
             "run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0",
         ));
     }
     if is("/proc/sys/kernel/unprivileged_userns_clone", "0") {
         return Some(Unsupported::new(
-            "this kernel keeps users from their own namespaces",
+            "this kernel disables unprivileged user namespaces",
             "run: sudo sysctl -w kernel.unprivileged_userns_clone=1",
         ));
     }
@@ -142,7 +142,7 @@ fn no_namespaces(here: &impl Surroundings, errno: Errno) -> Unsupported {
     }
     match errno {
         Errno::ENOSPC | Errno::EUSERS => Unsupported::new(
-            "all namespaces that are allowed on this machine are in use",
+            "this machine's namespace limit is reached",
             "run: sudo sysctl -w user.max_user_namespaces=15000 user.max_net_namespaces=15000",
         ),
         Errno::EINVAL => Unsupported::new(
@@ -150,12 +150,15 @@ fn no_namespaces(here: &impl Surroundings, errno: Errno) -> Unsupported {
             "use a kernel with CONFIG_USER_NS, CONFIG_NET_NS and CONFIG_PID_NS, or --cluster docker",
         ),
         _ if in_container(here) => Unsupported::new(
-            format!("this container may not make namespaces ({})", errno.desc()),
+            format!(
+                "this container is not allowed to create namespaces ({})",
+                errno.desc()
+            ),
             "start it with: docker run --privileged (or --security-opt seccomp=unconfined --security-opt apparmor=unconfined)",
         ),
         _ => Unsupported::new(
-            format!("namespaces could not be made ({})", errno.desc()),
-            "run as root, or allow users their own namespaces",
+            format!("cannot create namespaces ({})", errno.desc()),
+            "run as root, or enable unprivileged user namespaces",
         ),
     }
 }
@@ -175,11 +178,11 @@ pub(crate) fn why_no_tun(path: &Path, error: &std::io::Error) -> Unsupported {
     let path = path.display();
     match error.kind() {
         ErrorKind::NotFound => Unsupported::new(
-            format!("there is no {path}"),
+            format!("{path} does not exist"),
             "run: sudo modprobe tun (in a container: docker run --device /dev/net/tun)",
         ),
         ErrorKind::PermissionDenied => Unsupported::new(
-            format!("you may not open {path}"),
+            format!("no permission to open {path}"),
             format!("run: sudo chmod 666 {path} (the usual mode)"),
         ),
         _ => Unsupported::new(format!("{path}: {error}"), "run: sudo modprobe tun"),
@@ -197,7 +200,7 @@ pub fn can_cut_containers() -> Result<(), Unsupported> {
 fn cuts_containers(here: &impl Surroundings) -> Result<(), Unsupported> {
     if !administers(here) {
         return Err(Unsupported::new(
-            "cutting links between containers takes root",
+            "cutting links between containers requires root",
             "run it with sudo, or run the cluster in the lab",
         ));
     }
@@ -207,7 +210,7 @@ fn cuts_containers(here: &impl Surroundings) -> Result<(), Unsupported> {
         return Ok(());
     }
     Err(Unsupported::new(
-        "there is no iptables-restore",
+        "iptables-restore is not installed",
         "run: sudo apt-get install iptables",
     ))
 }
@@ -249,7 +252,7 @@ fn examined(here: &impl Surroundings) -> Vec<Finding> {
             "simulated disks in the lab (without it: nemesis damage)",
             device("/dev/fuse", why_no_fuse),
         ),
-        finding("libfaketime", "wrong clocks in the lab", faketime(here).map(drop)),
+        finding("libfaketime", "clock faults in the lab", faketime(here).map(drop)),
         finding("docker", "compose clusters", docker(here)),
         finding(
             "iptables in containers",
@@ -258,12 +261,12 @@ fn examined(here: &impl Surroundings) -> Vec<Finding> {
         ),
         finding(
             "iptables statistic",
-            "loss without the lab's switch",
+            "packet loss without the lab's switch",
             here.links(Ability::Loss),
         ),
         finding(
             "tc htb",
-            "narrow links without the lab's switch",
+            "bandwidth limits without the lab's switch",
             here.links(Ability::Bandwidth),
         ),
         finding(
@@ -273,7 +276,7 @@ fn examined(here: &impl Surroundings) -> Vec<Finding> {
         ),
         finding(
             "tc netem, mixed",
-            "duplication beside different link faults without the lab's switch",
+            "duplication combined with other link faults without the lab's switch",
             here.mixes_duplication(),
         ),
         finding("ssh", "clusters on other machines", ssh(here)),
@@ -292,7 +295,7 @@ fn makes_namespaces(here: &impl Surroundings) -> Result<(), Unsupported> {
         Some(Ok(())) => Ok(()),
         Some(Err(_)) => Err(no_namespaces(here, Errno::EPERM)),
         None => Err(Unsupported::new(
-            "there is no unshare command to try it with",
+            "cannot test this because unshare is not installed",
             "run: sudo apt-get install util-linux",
         )),
     }
@@ -303,11 +306,11 @@ pub(crate) fn why_no_fuse(path: &Path, error: &std::io::Error) -> Unsupported {
     let path = path.display();
     match error.kind() {
         ErrorKind::NotFound => Unsupported::new(
-            format!("there is no {path}"),
+            format!("{path} does not exist"),
             "run: sudo modprobe fuse (in a container: docker run --device /dev/fuse)",
         ),
         ErrorKind::PermissionDenied => Unsupported::new(
-            format!("you may not open {path}"),
+            format!("no permission to open {path}"),
             format!("run: sudo chmod 666 {path} (the usual mode)"),
         ),
         _ => Unsupported::new(format!("{path}: {error}"), "run: sudo modprobe fuse"),
@@ -347,14 +350,14 @@ fn docker(here: &impl Surroundings) -> Result<(), Unsupported> {
         Some(Ok(())) => Ok(()),
         Some(Err(message)) => Err(if message.contains("permission denied") {
             Unsupported::new(
-                "you may not ask the Docker engine",
+                "no permission to use the Docker engine",
                 "run: sudo usermod -aG docker $USER, and log in again",
             )
         } else {
             Unsupported::new(message, "run: sudo systemctl start docker")
         }),
         None => Err(Unsupported::new(
-            "there is no docker command",
+            "docker is not installed",
             "install Docker, or use the lab",
         )),
     }
@@ -364,7 +367,7 @@ fn ssh(here: &impl Surroundings) -> Result<(), Unsupported> {
     match here.run(&["ssh", "-V"]) {
         Some(Ok(())) => Ok(()),
         _ => Err(Unsupported::new(
-            "there is no ssh command",
+            "ssh is not installed",
             "run: sudo apt-get install openssh-client",
         )),
     }
@@ -463,7 +466,7 @@ mod tests {
             lacks[0],
             (
                 "iptables in containers",
-                "cutting links between containers takes root; run it with sudo, or run the cluster in the lab"
+                "cutting links between containers requires root; run it with sudo, or run the cluster in the lab"
                     .to_owned()
             )
         );

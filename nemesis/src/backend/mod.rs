@@ -1,4 +1,4 @@
-//! What a nemesis needs of a cluster, however that cluster is run.
+//! The [`Backend`] trait, through which faults reach a cluster, and its implementations.
 
 pub mod admin;
 pub mod docker;
@@ -213,7 +213,7 @@ pub enum BackendError {
     #[error("unknown node {0}")]
     UnknownNode(NodeId),
     /// It cannot do this kind of fault.
-    #[error("{ability} is not possible here: {why}")]
+    #[error("{ability} faults are not supported here: {why}")]
     Unsupported {
         /// What was asked.
         ability: Ability,
@@ -247,7 +247,7 @@ pub enum BackendError {
         message: String,
     },
     /// What was asked for did not come about in time.
-    #[error("{what} did not come about within {waited:?}")]
+    #[error("timed out after {waited:?} waiting for {what}")]
     Late {
         /// What was waited for.
         what: String,
@@ -259,7 +259,7 @@ pub enum BackendError {
 impl BackendError {
     /// The answer of a backend that cannot do such faults at all.
     pub fn unsupported(backend: &str, ability: Ability, node: &NodeId) -> BackendError {
-        let reason = format!("the {backend} backend has no {ability} for {node}");
+        let reason = format!("the {backend} backend cannot inject {ability} faults on {node}");
         BackendError::Unsupported {
             ability,
             why: Unsupported::new(reason, "run the cluster in the lab"),

@@ -1,4 +1,4 @@
-//! The arguments.
+//! Command-line arguments.
 
 use std::path::PathBuf;
 
@@ -10,24 +10,24 @@ use crate::fault::link::{Bandwidth, Distribution, Probability};
 use crate::fault::record::FaultId;
 use crate::fault::target::Target;
 
-/// Faults by hand on a running cluster: cut it, kill it, heal it, and see what happened.
+/// Inject faults into a running cluster, verify that they took effect, and undo them.
 #[derive(Debug, Parser)]
 #[command(
     name = "nemesis",
     version,
-    after_help = "Examples:\n  nemesis                          the cluster as a matrix\n  nemesis partition halves         cut it in two\n  nemesis partition n1,n2/n3,n4,n5 --for 10s\n  nemesis kill leader\n  nemesis heal\n\nExit codes: 0 done and seen; 1 done but not seen to be so; 254 bad input; 255 failed."
+    after_help = "Examples:\n  nemesis                          show the cluster's status\n  nemesis partition halves         split the cluster in two\n  nemesis partition n1,n2/n3,n4,n5 --for 10s\n  nemesis kill leader\n  nemesis heal\n\nExit codes: 0 done and verified; 1 done, but verification failed; 254 bad input; 255 error."
 )]
 pub(super) struct Args {
-    /// The cluster: its cluster.json, or the folder of it [default: store/current from here upwards]
+    /// The cluster's cluster.json, or its directory [default: store/current in this directory or a parent]
     #[arg(long, global = true, value_name = "PATH")]
     pub(super) cluster: Option<PathBuf>,
-    /// A compose project, instead of a cluster.json
+    /// Target this Docker Compose project instead of a cluster.json
     #[arg(long, global = true, value_name = "NAME", conflicts_with = "cluster")]
     pub(super) project: Option<String>,
-    /// Print answers as JSON
+    /// Print results as JSON
     #[arg(long, global = true)]
     pub(super) json: bool,
-    /// Say what would be done, and do nothing
+    /// Show what would be done without doing it
     #[arg(long, global = true)]
     pub(super) dry_run: bool,
     #[command(subcommand)]
@@ -37,253 +37,253 @@ pub(super) struct Args {
 /// How long a fault lasts.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(super) struct Lasting {
-    /// Undo it by itself after so long (10s, 500ms, 2m), even if this tool is gone by then
+    /// Undo the fault automatically after this time (30, 500ms, 1m30s), even after this command exits
     #[arg(long = "for", value_name = "TIME")]
     pub(super) lasting: Option<Span>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(super) enum Way {
-    /// What the first group sends is lost
+    /// Drop packets sent by the first group
     Out,
-    /// What is sent to the first group is lost
+    /// Drop packets sent to the first group
     In,
 }
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Verb {
-    /// Who reaches whom, who is up, who leads, which faults are in force
+    /// Show node states, connectivity, the leader and active faults
     #[command(after_help = "Example: nemesis status --json")]
     Status,
-    /// Status, over and over
+    /// Show the status repeatedly
     #[command(after_help = "Example: nemesis watch --every 500ms")]
     Watch {
-        /// Time between two looks
+        /// Refresh interval
         #[arg(long, default_value = "1s")]
         every: Span,
     },
-    /// Cut links: one [NODE], minority, halves, majority, majorities-ring, bridge, leader, random, or groups
+    /// Partition the network
     #[command(
         after_help = "Examples:\n  nemesis partition one n2 --one-way\n  nemesis partition n1,n2/n3,n4,n5 --for 10s"
     )]
     Partition {
-        /// The shape, or groups like n1,n2/n3,n4,n5
+        /// one [NODE], minority, halves, majority, majorities-ring, bridge, leader, random, or groups like n1,n2/n3,n4,n5
         #[arg(required = true, value_name = "SPEC")]
         spec: Vec<String>,
-        /// Cut one direction only: what the first group sends (out) or hears (in)
+        /// Cut one direction only: packets from the first group (out) or to it (in)
         #[arg(long, value_name = "out|in", num_args = 0..=1, require_equals = true, default_missing_value = "out")]
         one_way: Option<Way>,
         #[command(flatten)]
         lasting: Lasting,
     },
-    /// A partition that comes and goes
+    /// Partition and reconnect the network repeatedly
     #[command(after_help = "Example: nemesis flap halves --down 300ms --up 1s --for 30s")]
     Flap {
-        /// The shape, as of partition
+        /// The partition's shape; see `nemesis partition --help`
         #[arg(required = true, value_name = "SPEC")]
         spec: Vec<String>,
-        /// How long the links are cut each time
+        /// How long each partition lasts
         #[arg(long, default_value = "300ms")]
         down: Span,
-        /// How long they are open in between
+        /// Time between partitions
         #[arg(long, default_value = "300ms")]
         up: Span,
         #[command(flatten)]
         lasting: Lasting,
     },
-    /// Make links slow, lossy, narrow, ...
+    /// Delay, drop, duplicate, reorder, corrupt or throttle packets between nodes
     #[command(
         after_help = "Examples:\n  nemesis links all all --delay 50ms --jitter 20ms\n  nemesis links leader all --loss 10% --for 20s\n  nemesis links n1 n2 --bandwidth 1mbit"
     )]
     Links {
-        /// Senders: nodes, or one, minority, majority, all, leader, followers
+        /// Senders: node names (n1,n3), or one, minority, majority, all, leader, followers
         from: Target,
-        /// Receivers
+        /// Receivers, in the same form
         to: Target,
         /// Mean delay
         #[arg(long)]
         delay: Option<Span>,
-        /// Spread of the delay
+        /// Variation of the delay around its mean
         #[arg(long, requires = "delay")]
         jitter: Option<Span>,
-        /// Shape of the spread: uniform, normal, pareto
+        /// Distribution of the delay: uniform, normal or pareto
         #[arg(long, requires = "jitter", default_value = "uniform", value_parser = distribution)]
         distribution: Distribution,
-        /// Share of packets that vanish
+        /// Fraction of packets to drop (10% or 0.1)
         #[arg(long)]
         loss: Option<Probability>,
-        /// Share of packets that arrive twice
+        /// Fraction of packets to duplicate
         #[arg(long)]
         duplicate: Option<Probability>,
-        /// Share of packets that overtake others
+        /// Fraction of packets to reorder
         #[arg(long)]
         reorder: Option<Probability>,
-        /// Share of packets with a flipped bit
+        /// Fraction of packets in which to flip one bit
         #[arg(long)]
         corrupt: Option<Probability>,
-        /// What fits through (1mbit, 512kbit)
+        /// Bandwidth limit (1mbit, 512kbit)
         #[arg(long)]
         bandwidth: Option<Bandwidth>,
-        /// The links back as well
+        /// Apply to the reverse direction too
         #[arg(long)]
         both: bool,
         #[command(flatten)]
         lasting: Lasting,
     },
-    /// SIGKILL; the node stays dead until healed, restarted, or its time is over
+    /// Kill nodes with SIGKILL; they stay down until healed, restarted or --for expires
     #[command(after_help = "Example: nemesis kill n3 --for 10s")]
     Kill {
-        /// Nodes (n1,n3), or one, minority, majority, all, leader, followers
+        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
         target: Target,
         #[command(flatten)]
         lasting: Lasting,
     },
-    /// Kill the leader, and then whoever stands for election in its place
+    /// Kill the leader, then the first node that becomes a candidate to replace it
     #[command(after_help = "Example: nemesis kill-election --for 10s")]
     KillElection {
         #[command(flatten)]
         lasting: Lasting,
     },
-    /// SIGSTOP: the node keeps its memory and sockets and answers nobody
+    /// Pause nodes with SIGSTOP; they keep their memory and sockets but stop responding
     #[command(after_help = "Example: nemesis pause leader --for 5s")]
     Pause {
-        /// As of kill
+        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
         target: Target,
         #[command(flatten)]
         lasting: Lasting,
     },
-    /// SIGCONT to paused nodes, whoever paused them
+    /// Resume paused nodes with SIGCONT, including nodes that another tool paused
     #[command(after_help = "Example: nemesis resume all")]
     Resume {
-        /// As of kill
+        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
         target: Target,
     },
-    /// SIGKILL and start again; starts nodes that are dead
+    /// Kill nodes with SIGKILL and start them again; also starts dead nodes
     #[command(after_help = "Examples:\n  nemesis restart n3\n  nemesis restart all --rolling 2s")]
     Restart {
-        /// As of kill
+        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
         target: Target,
-        /// One after the other, each so long after the last
+        /// Restart one node at a time, at this interval
         #[arg(long, value_name = "TIME")]
         rolling: Option<Span>,
     },
-    /// Kill and start again, over and over
+    /// Kill and restart nodes repeatedly
     #[command(after_help = "Example: nemesis crash-loop n2 --up 1s --down 500ms --for 20s")]
     CrashLoop {
-        /// As of kill
+        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
         target: Target,
-        /// How long it runs each time
+        /// How long the nodes run in each cycle
         #[arg(long, default_value = "1s")]
         up: Span,
-        /// How long it is dead each time
+        /// How long they stay down in each cycle
         #[arg(long, default_value = "500ms")]
         down: Span,
         #[command(flatten)]
         lasting: Lasting,
     },
-    /// SIGKILL, and writes that were not synced are lost (lab with simulated disks)
+    /// Kill nodes and discard their unsynced writes (requires a lab with simulated disks)
     #[command(after_help = "Example: nemesis power-failure all --torn --for 3s")]
     PowerFailure {
-        /// As of kill
+        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
         target: Target,
-        /// Some of the unsynced 512-byte sectors are there nevertheless
+        /// Tear writes: keep some of the unsynced 512-byte sectors
         #[arg(long)]
         torn: bool,
         #[command(flatten)]
         lasting: Lasting,
     },
-    /// Make a disk misbehave (lab with simulated disks)
+    /// Make a disk full, failing, slow or corrupt (requires a lab with simulated disks)
     #[command(
         after_help = "Examples:\n  nemesis disk n1 full\n  nemesis disk leader error --fsync 20%\n  nemesis disk n2 slow --fsync-time 100ms\n  nemesis disk n3 bit-flip --bits 3"
     )]
     Disk {
-        /// As of kill
+        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
         target: Target,
         #[command(subcommand)]
         disk: DiskVerb,
     },
-    /// Kill a node and damage its files; the damage stays when the node is started again
+    /// Kill nodes and damage their data files; undoing restarts them but does not repair the files
     #[command(
         after_help = "Examples:\n  nemesis damage n1 truncate --bytes 100\n  nemesis damage leader bit-flip --bits 3 --for 5s"
     )]
     Damage {
-        /// As of kill
+        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
         target: Target,
         #[command(subcommand)]
         damage: DamageVerb,
     },
-    /// Make a clock wrong (lab with libfaketime)
+    /// Skew the wall clock of nodes (requires a lab with libfaketime)
     #[command(
         after_help = "Examples:\n  nemesis clock n1 jump --ms 60000\n  nemesis clock minority rate 1.5 --for 30s\n  nemesis clock one strobe --ms -500 --period 200ms"
     )]
     Clock {
-        /// As of kill
+        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
         target: Target,
         #[command(subcommand)]
         clock: ClockVerb,
     },
-    /// Change the cluster's membership by its own requests
+    /// Change membership or leadership through the cluster's admin API
     #[command(
         after_help = "Examples:\n  nemesis member remove n3\n  nemesis member transfer n2\n  nemesis member replace n4"
     )]
     Member {
-        /// add, remove, transfer or replace
+        /// The change to make
         change: MemberChange,
-        /// Whom
+        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
         target: Target,
         #[command(flatten)]
         lasting: Lasting,
     },
-    /// Undo one fault by its number
+    /// Undo one fault
     #[command(after_help = "Example: nemesis undo 3")]
     Undo {
-        /// The number, as status shows it
+        /// The fault's number, as shown by `nemesis status`
         #[arg(value_parser = |text: &str| text.trim_start_matches('#').parse().map(FaultId))]
         id: FaultId,
     },
-    /// Undo every fault, also those of a tool that crashed, and look at the whole cluster
+    /// Undo all faults, including those left by a crashed run, and verify every node and link
     #[command(after_help = "Example: nemesis heal")]
     Heal,
-    /// Print a plan of faults
+    /// Generate a fault schedule from a seed and print it
     #[command(
         after_help = "Examples:\n  nemesis plan --preset hostile --length 60s --seed 7\n  nemesis plan --faults kill,partition --save > plan.json"
     )]
     Plan(PlanArgs),
-    /// Play a plan against the running cluster
+    /// Run a saved fault schedule against the running cluster
     #[command(after_help = "Example: nemesis play plan.json")]
     Play {
-        /// A plan as `nemesis plan --save` prints it
+        /// A plan file, as printed by `nemesis plan --save`
         file: PathBuf,
     },
-    /// What works on this machine, and how to mend the rest
+    /// Check which faults this machine supports, and show how to enable the rest
     #[command(after_help = "Example: nemesis doctor")]
     Doctor,
-    /// Run any program on every node of a lab, until Ctrl-C
+    /// Run a program on every node of a lab (a local cluster in network namespaces) until Ctrl-C
     Lab(LabArgs),
     /// Print a completion script for a shell
     #[command(
         after_help = "Example: nemesis completion bash > ~/.local/share/bash-completion/completions/nemesis"
     )]
     Completion {
-        /// Which shell
+        /// The shell to generate it for
         shell: clap_complete::Shell,
     },
-    /// Measure what the lab costs on this machine (use a release build)
+    /// Measure the lab's overhead on this machine (use a release build)
     #[command(after_help = "Example: nemesis bench switch")]
     Bench {
-        /// Only these parts: up-5, up-50, partition, switch, delay, disk, docker (needs a running compose cluster), ... [default: all]
+        /// Benchmarks to run: up-5, up-50, partition, switch, delay, disk, docker (requires a running Compose cluster), ... [default: all]
         parts: Vec<String>,
     },
-    /// One part of bench
+    /// Run one benchmark (internal)
     #[command(hide = true)]
     BenchPart {
-        /// Which
+        /// Its name
         part: String,
     },
-    /// A node of bench
+    /// Act as a benchmark node (internal)
     #[command(hide = true)]
     BenchNode,
-    /// Keeps rules of containers and machines in place and undoes faults whose time is over
+    /// Keep faults in place on containers or ssh hosts, and undo them when they expire (internal)
     #[command(hide = true)]
     Warden {
         /// The cluster, as a line of JSON
@@ -293,36 +293,36 @@ pub(super) enum Verb {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DiskVerb {
-    /// No room for any write
+    /// Fail every write that needs space with ENOSPC
     Full {
         #[command(flatten)]
         lasting: Lasting,
     },
-    /// EIO, with these chances
+    /// Fail reads, writes or fsyncs with EIO
     Error {
-        /// Of reads
+        /// Probability that a read fails (20% or 0.2)
         #[arg(long, default_value = "0%")]
         read: Probability,
-        /// Of writes
+        /// Probability that a write fails
         #[arg(long, default_value = "0%")]
         write: Probability,
-        /// Of fsyncs
+        /// Probability that an fsync fails
         #[arg(long, default_value = "0%")]
         fsync: Probability,
         #[command(flatten)]
         lasting: Lasting,
     },
-    /// Slow fsync
+    /// Slow down fsync
     Slow {
-        /// How much longer each takes
+        /// Extra latency of each fsync
         #[arg(long, default_value = "100ms")]
         fsync_time: Span,
         #[command(flatten)]
         lasting: Lasting,
     },
-    /// Flip random bits of the files; there is no undo
+    /// Flip random bits in the data files; cannot be undone
     BitFlip {
-        /// How many
+        /// Number of bits to flip
         #[arg(long, default_value_t = 1)]
         bits: u32,
     },
@@ -330,17 +330,17 @@ pub(super) enum DiskVerb {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum DamageVerb {
-    /// Take the last bytes off one file
+    /// Truncate one random data file
     Truncate {
-        /// How many
+        /// Number of bytes to remove from its end
         #[arg(long, default_value_t = 64)]
         bytes: u64,
         #[command(flatten)]
         lasting: Lasting,
     },
-    /// Flip random bits
+    /// Flip random bits in the data files
     BitFlip {
-        /// How many
+        /// Number of bits to flip
         #[arg(long, default_value_t = 1)]
         bits: u32,
         #[command(flatten)]
@@ -350,27 +350,27 @@ pub(super) enum DamageVerb {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClockVerb {
-    /// Off by so much
+    /// Shift the clock by a fixed offset
     Jump {
-        /// Milliseconds; negative is behind
+        /// Offset in milliseconds; a negative one sets the clock back
         #[arg(long, allow_negative_numbers = true)]
         ms: i64,
         #[command(flatten)]
         lasting: Lasting,
     },
-    /// At another speed
+    /// Make the clock run faster or slower
     Rate {
-        /// Clock seconds per second
+        /// Clock seconds per real second, from 0.01 to 100
         rate: f64,
         #[command(flatten)]
         lasting: Lasting,
     },
-    /// Forth and back
+    /// Switch the clock between an offset and the true time, repeatedly
     Strobe {
-        /// Milliseconds off in every other period
+        /// Offset in milliseconds
         #[arg(long, allow_negative_numbers = true)]
         ms: i64,
-        /// Length of a period
+        /// Time between switches
         #[arg(long, default_value = "200ms")]
         period: Span,
         #[command(flatten)]
@@ -380,67 +380,67 @@ pub(super) enum ClockVerb {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(super) enum MemberChange {
-    /// Make it a member
+    /// Add the node to the cluster
     Add,
-    /// Make it a member no longer
+    /// Remove the node from the cluster
     Remove,
-    /// Hand leadership to it
+    /// Transfer leadership to the node
     Transfer,
-    /// Remove it, throw its data away, and add it as a new machine
+    /// Remove the node, wipe its data, and add it back as a new member
     Replace,
 }
 
-/// What a printed plan is like.
+/// Arguments of `nemesis plan`.
 #[derive(Debug, clap::Args)]
 pub(super) struct PlanArgs {
-    /// gentle, standard, hostile, power, network or churn
+    /// A set of faults: gentle, standard, hostile, power, network or churn
     #[arg(long)]
     pub(super) preset: Option<String>,
-    /// Faults by name: partition, kill, pause, delay, ...
+    /// Comma-separated faults: partition, kill, pause, delay, ...
     #[arg(long, value_delimiter = ',')]
     pub(super) faults: Vec<String>,
     /// Length of the run
     #[arg(long, default_value = "30s")]
     pub(super) length: Span,
-    /// Decides every choice
+    /// Random seed; the same seed gives the same plan
     #[arg(long, default_value_t = 0)]
     pub(super) seed: u64,
-    /// Most faults at once
+    /// Maximum number of faults active at the same time
     #[arg(long)]
     pub(super) at_once: Option<usize>,
-    /// Print it in the form that play reads
+    /// Print the plan as JSON, for `nemesis play`
     #[arg(long)]
     pub(super) save: bool,
 }
 
-/// A lab of any program.
+/// Arguments of `nemesis lab`.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "In the arguments {node} {address} {data} {nodes} {addresses} are filled in.\n\nExample:\n  nemesis lab --nodes 3 --port 8000 -- python3 -m http.server 8000"
+    after_help = "The placeholders {node}, {address}, {data}, {nodes} and {addresses} in the program's arguments are replaced for each node.\n\nExample:\n  nemesis lab --nodes 3 --port 8000 -- python3 -m http.server 8000"
 )]
 pub(super) struct LabArgs {
-    /// How many nodes
+    /// Number of nodes
     #[arg(long, default_value_t = 5)]
     pub(super) nodes: usize,
-    /// A port of each node to be reached on the host's loopback
+    /// Forward this port of every node to 127.0.0.1 on the host; may be repeated
     #[arg(long)]
     pub(super) port: Vec<u16>,
-    /// First port on the host to use for that; 0 takes free ones
+    /// First host port to forward from; 0 picks free ports
     #[arg(long, default_value_t = 0)]
     pub(super) host_port: u16,
-    /// Folder for logs, data, and the control socket
+    /// Directory for logs, data and the control socket
     #[arg(long, default_value = "store/current")]
     pub(super) dir: PathBuf,
-    /// Decides every random choice
+    /// Random seed
     #[arg(long, default_value_t = 0)]
     pub(super) seed: u64,
-    /// What carries packets: switch (our own), iptables (the kernel's bridge), or auto
+    /// Network between the nodes: switch (in user space), iptables (a kernel bridge), or auto
     #[arg(long, default_value_t = Net::Auto)]
     pub(super) net: Net,
-    /// Simulated disks: each node's working folder can lose power, fail, fill up
+    /// Put each node's data directory on a simulated disk, for power failures and disk faults
     #[arg(long)]
     pub(super) disks: bool,
-    /// Clocks that can be made wrong (takes libfaketime)
+    /// Enable clock faults (requires libfaketime)
     #[arg(long)]
     pub(super) clocks: bool,
     /// The program and its arguments

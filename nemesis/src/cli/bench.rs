@@ -1,4 +1,4 @@
-//! `nemesis bench`: what the lab itself costs, measured on this machine.
+//! `nemesis bench`: measures the lab's overhead on this machine.
 //!
 //! Each part runs in a lab of its own, in a process of its own, with this very
 //! program as its nodes; but `docker` needs a running compose cluster.
@@ -53,7 +53,10 @@ pub(super) fn run(parts: &[String], project: Option<&str>) -> anyhow::Result<boo
     let labs = PARTS.iter().map(|(part, _)| *part);
     let known: Vec<&str> = labs.chain([DOCKER]).collect();
     if let Some(unknown) = parts.iter().find(|part| !known.contains(&part.as_str())) {
-        return Err(bad(format!("unknown part {unknown}: use {}", known.join(", "))));
+        return Err(bad(format!(
+            "unknown benchmark {unknown}: use {}",
+            known.join(", ")
+        )));
     }
     let wanted = |part: &&str| parts.is_empty() || parts.iter().any(|wanted| wanted == part);
     for part in known.into_iter().filter(wanted) {
@@ -68,7 +71,7 @@ pub(super) fn run(parts: &[String], project: Option<&str>) -> anyhow::Result<boo
         let status = Command::new(std::env::current_exe()?)
             .args(["bench-part", part])
             .status()?;
-        ensure!(status.success(), "part {part} failed ({status})");
+        ensure!(status.success(), "benchmark {part} failed ({status})");
     }
     Ok(true)
 }
@@ -78,7 +81,7 @@ pub(super) fn part(name: &str) -> anyhow::Result<bool> {
     let (_, nodes) = PARTS
         .iter()
         .find(|(part, _)| *part == name)
-        .ok_or_else(|| bad("no such part"))?;
+        .ok_or_else(|| bad("no such benchmark"))?;
     let folder = std::env::temp_dir().join(format!("nemesis-bench-{}", std::process::id()));
     let before = Instant::now();
     let handle = lab::enter().map_err(bad)?;
@@ -136,7 +139,7 @@ fn specs(folder: &Path, nodes: usize) -> anyhow::Result<Vec<NodeSpec>> {
 
 /// Has a node measure something.
 fn order(lab: &Lab, place: usize, what: &str) -> anyhow::Result<String> {
-    let address = lab.address(&lab.nodes()[place]).context("a node of it")?;
+    let address = lab.address(&lab.nodes()[place]).context("no such node")?;
     let mut stream = TcpStream::connect((address, ORDERS))?;
     stream.set_read_timeout(Some(PATIENCE))?;
     writeln!(stream, "{what}")?;
@@ -182,14 +185,14 @@ fn partition(mut backend: Box<dyn Backend>, folder: &Path, rounds: usize) -> any
     let (mut applied, mut undone) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
         let (cut, took) = timed(|| nemesis.apply(&fault))?;
-        ensure!(cut.bit, "the partition did not bite");
+        ensure!(cut.bit, "the partition had no effect");
         applied.push(took);
         let (healed, took) = timed(|| nemesis.undo(cut.id))?;
         ensure!(healed.healed, "the partition did not heal");
         undone.push(took);
     }
     Ok(format!(
-        "links cut in {}, opened in {}; with journal on disk and probes applied in {}, undone in {} ({} nodes, {rounds} times)",
+        "links cut in {}, restored in {}; including journal and probes, applied in {}, undone in {} ({} nodes, {rounds} rounds)",
         middle_and_worst(&mut laid),
         middle_and_worst(&mut opened),
         middle_and_worst(&mut applied),
@@ -216,16 +219,19 @@ fn middle_and_worst(times: &mut [Duration]) -> String {
 fn switch(lab: &Lab) -> anyhow::Result<String> {
     let rtt = order(lab, 0, &format!("rtt {} 5000", address_of(1)))?;
     let local = order(lab, 0, &format!("rtt {} 5000", Ipv4Addr::LOCALHOST))?;
-    let (before, started) = (lab.switched().context("a switch")?, Instant::now());
+    let (before, started) = (lab.switched().context("this lab has no switch")?, Instant::now());
     let sent = order(lab, 0, &format!("flood {} 2", address_of(1)))?;
-    let (after, elapsed) = (lab.switched().context("a switch")?, started.elapsed());
+    let (after, elapsed) = (
+        lab.switched().context("this lab has no switch")?,
+        started.elapsed(),
+    );
     let packets = (after.packets - before.packets) as f64;
     let (rate, on_one_core) = (
         packets / elapsed.as_secs_f64(),
         packets / (after.busy - before.busy).as_secs_f64(),
     );
     Ok(format!(
-        "{rate:.0} packets/s passed on (of {sent} sent in 2 s), {on_one_core:.0} per second of one core; round trip {rtt}; over loopback {local}"
+        "{rate:.0} packets/s forwarded ({sent} sent in 2 s), {on_one_core:.0} per CPU second; round trip {rtt}; over loopback {local}"
     ))
 }
 
@@ -246,10 +252,12 @@ fn delay(lab: &Lab, folder: &Path) -> anyhow::Result<String> {
         r#"{"fault":"links","from":"n1","to":"n2,n3,n4,n5","link":{"delay":{"mean":"50ms","jitter":"20ms"}}}"#,
     )?;
     let applied = nemesis.apply(&fault)?;
-    ensure!(applied.bit, "the delay did not bite");
+    ensure!(applied.bit, "the delay had no effect");
     let others: Vec<String> = (1..5).map(|place| address_of(place).to_string()).collect();
     let times = order(lab, 0, &format!("flights 400 {}", others.join(" ")))?;
-    Ok(format!("50 +- 20 ms one way (30.4, 50, 69.6): {times}"))
+    Ok(format!(
+        "50 +- 20 ms one way (ideal: p1 30.4, p50 50, p99 69.6): {times}"
+    ))
 }
 
 /// A node: echoes, swallows, and measures when told to.
@@ -278,7 +286,7 @@ pub(super) fn node() -> anyhow::Result<bool> {
             ["flood", whom, secs] => flood(whom.parse()?, secs.parse()?),
             ["appends", secs] => appends(secs.parse()?),
             [] => continue,
-            _ => bail!("an order that nobody gave: {line}"),
+            _ => bail!("unknown benchmark command: {line}"),
         };
         writeln!(
             &client,
@@ -371,7 +379,10 @@ fn clock(socket: &UdpSocket) -> anyhow::Result<()> {
             ControlMessageOwned::ScmTimestampns(stamp) => Some(Duration::from(stamp)),
             _ => None,
         });
-        let (stamp, sender) = (stamp.context("a stamp")?, packet.address.context("a sender")?);
+        let (stamp, sender) = (
+            stamp.context("a packet has no timestamp")?,
+            packet.address.context("a packet has no sender")?,
+        );
         let came = u64::try_from(stamp.as_nanos())?;
         let took = came.saturating_sub(u64::from_be_bytes(buffer));
         socket.send_to(&took.to_be_bytes(), (sender.ip(), sender.port()))?;

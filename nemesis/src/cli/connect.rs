@@ -1,4 +1,4 @@
-//! Finding the running cluster, and asking whoever owns its nemesis.
+//! Finds the running cluster and connects to its nemesis, starting one in the background if necessary.
 //!
 //! A cluster with a `cluster.json` has an owner who serves a control socket. A
 //! compose cluster that was started by hand has none, nor have other machines: then
@@ -61,7 +61,11 @@ impl Connection {
                 let project = match crate::backend::docker::only_running_project() {
                     Ok(project) => project,
                     Err(DockerError::NoProject | DockerError::Missing) => return Err(bad(none)),
-                    Err(error) => return Err(bad(format!("{none}; no compose cluster either: {error}"))),
+                    Err(error) => {
+                        return Err(bad(format!(
+                            "{none}; looking for a Compose cluster also failed: {error}"
+                        )));
+                    }
                 };
                 Connection::of_site(&Site::Project {
                     project,
@@ -92,7 +96,7 @@ impl Connection {
 
     fn of_site(site: &Site) -> anyhow::Result<Connection> {
         let folder = warden_folder(site);
-        std::fs::create_dir_all(&folder).with_context(|| format!("making {}", folder.display()))?;
+        std::fs::create_dir_all(&folder).with_context(|| format!("creating {}", folder.display()))?;
         if let Ok(client) = Client::connect(&folder) {
             return Ok(Connection { client });
         }
@@ -108,7 +112,7 @@ impl Connection {
         // A session of its own: it stays when this terminal goes.
         // SAFETY: setsid is a system call that touches no memory.
         unsafe { command.pre_exec(|| nix::unistd::setsid().map(drop).map_err(Into::into)) };
-        let mut warden = command.spawn().context("starting the warden")?;
+        let mut warden = command.spawn().context("starting the background nemesis")?;
         let deadline = Instant::now() + PATIENCE;
         loop {
             if let Ok(client) = Client::connect(&folder) {
@@ -119,7 +123,7 @@ impl Connection {
                 let said = said
                     .lines()
                     .last()
-                    .unwrap_or("it said nothing")
+                    .unwrap_or("the background nemesis exited without a message")
                     .trim_start_matches("nemesis: ");
                 return Err(if status.code() == Some(254) {
                     bad(said)
@@ -130,7 +134,7 @@ impl Connection {
             // Reaching machines takes as long as the user's ssh timeouts allow; the warden exits when they expire.
             if matches!(site, Site::Project { .. }) && Instant::now() > deadline {
                 bail!(
-                    "the warden of {site} does not answer; its log is {}",
+                    "the background nemesis for {site} does not respond; see {}",
                     log.display()
                 );
             }
@@ -166,7 +170,8 @@ fn warden_folder(site: &Site) -> PathBuf {
 
 /// Owns the nemesis of a cluster as long as a fault is in force.
 pub(super) fn warden(site: &str) -> anyhow::Result<bool> {
-    let site: Site = serde_json::from_str(site).map_err(|error| bad(format!("warden: {error}")))?;
+    let site: Site =
+        serde_json::from_str(site).map_err(|error| bad(format!("invalid cluster description: {error}")))?;
     let folder = warden_folder(&site);
     let journal = folder.join(JOURNAL_NAME);
     // Chance goes by the journal's numbers: what `--dry-run` shows is what the next fault will do.

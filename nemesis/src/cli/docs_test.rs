@@ -1,5 +1,4 @@
-//! `docs/faults.md` is the code's: every fault that can be asked for has its row, every
-//! row can be asked for, and every name means what the page says.
+//! Tests that `docs/faults.md` lists exactly the faults, names and presets of the code.
 
 use std::collections::BTreeSet;
 use std::path::Path;

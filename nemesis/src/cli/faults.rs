@@ -1,4 +1,4 @@
-//! The faults that the verbs mean.
+//! Converts subcommands to faults.
 
 use super::args::{ClockVerb, DamageVerb, DiskVerb, MemberChange, Verb, Way};
 use crate::fault::duration::Span;
@@ -133,7 +133,7 @@ impl Verb {
                     lasting.lasting,
                 )
             }
-            _ => return Err("no fault".to_owned()),
+            _ => return Err("this command is not a fault".to_owned()),
         })
     }
 
@@ -153,7 +153,7 @@ impl Verb {
             ..
         } = self
         else {
-            return Err("no fault".to_owned());
+            return Err("this command is not a fault".to_owned());
         };
         let share = |share: &Option<Probability>| share.unwrap_or_default();
         let link = Link {
@@ -170,7 +170,10 @@ impl Verb {
             bandwidth: bandwidth.map(|bandwidth| bandwidth.0),
         };
         if link.is_good() {
-            return Err("say what befalls the packets: --delay, --loss, --duplicate, --reorder, --corrupt or --bandwidth".to_owned());
+            return Err(
+                "specify at least one of --delay, --loss, --duplicate, --reorder, --corrupt or --bandwidth"
+                    .to_owned(),
+            );
         }
         Ok(Fault::Links {
             from: from.clone(),
@@ -218,7 +221,7 @@ impl ClockVerb {
             ClockVerb::Jump { ms, lasting } => (ClockFault::Jump { offset_ms: *ms }, lasting.lasting),
             ClockVerb::Rate { rate, lasting } => {
                 if !(0.01..=100.0).contains(rate) {
-                    return Err(format!("rate {rate} is not from 0.01 to 100"));
+                    return Err(format!("the rate must be from 0.01 to 100, not {rate}"));
                 }
                 (ClockFault::Rate { rate: *rate }, lasting.lasting)
             }

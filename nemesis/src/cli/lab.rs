@@ -1,4 +1,4 @@
-//! `nemesis lab`: any program on every node of a lab, to play with.
+//! `nemesis lab`: runs a program on every node of a lab.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -24,11 +24,11 @@ use crate::injector::ticker::Ticker;
 pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
     if args.nodes == 0 || args.nodes > MAX_NODES {
         return Err(bad(format!(
-            "--nodes {} is not from 1 to {MAX_NODES}",
+            "--nodes must be from 1 to {MAX_NODES}, not {}",
             args.nodes
         )));
     }
-    std::fs::create_dir_all(&args.dir).with_context(|| format!("making {}", args.dir.display()))?;
+    std::fs::create_dir_all(&args.dir).with_context(|| format!("creating {}", args.dir.display()))?;
     let owner = std::process::id();
     let handle = lab::enter().map_err(bad)?;
     tracing_subscriber::fmt()
@@ -63,7 +63,7 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
     nemesis.observe(move |record| match record {
         Record::Crashed { node, status } => {
             let how = status.map_or_else(String::new, |status| format!(" ({status})"));
-            crate::complain!("{node} died without being told to{how}");
+            crate::complain!("{node} exited unexpectedly{how}");
             watched
                 .log_tail(node, 5)
                 .iter()
@@ -94,7 +94,7 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
         );
     }
     crate::say!(
-        "ready; nemesis --cluster {} finds it; Ctrl-C ends it",
+        "ready; inject faults with `nemesis --cluster {}`; press Ctrl-C to stop",
         args.dir.display()
     );
     ends.wait()?;
@@ -106,7 +106,7 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
 }
 
 fn specs(args: &LabArgs) -> anyhow::Result<Vec<NodeSpec>> {
-    let (program, rest) = args.command.split_first().context("no program")?;
+    let (program, rest) = args.command.split_first().context("no program given")?;
     let nodes: Vec<NodeId> = (1..=args.nodes).map(NodeId::numbered).collect();
     let names: Vec<&str> = nodes.iter().map(NodeId::as_str).collect();
     let addresses: Vec<String> = (0..args.nodes)

@@ -1,4 +1,4 @@
-//! The command line: faults by hand on a running cluster.
+//! The `nemesis` command.
 //!
 //! Exit codes: 0 done and seen to be so; 1 done, but what was seen is not what
 //! was asked for (a cut that let packets through, a node that did not heal);
@@ -65,7 +65,7 @@ pub fn main() -> ExitCode {
     };
     if args.dry_run && matches!(args.verb, Some(Verb::Lab(_) | Verb::Bench { .. })) {
         return report(Err(bad(
-            "--dry-run is for faults and their undoing: a lab breaks nothing",
+            "--dry-run applies only to injecting and undoing faults, not to `lab` or `bench`",
         )));
     }
     match &args.verb {
@@ -162,7 +162,7 @@ fn still_runs(connection: &mut Connection) -> anyhow::Result<bool> {
         .filter(|(_, state)| !state.is_alive())
         .collect();
     for (node, state) in &ended {
-        crate::say!("but {node} has ended again: {state}; its log says why");
+        crate::say!("but {node} exited again and is {state}; see its log");
     }
     Ok(ended.is_empty())
 }

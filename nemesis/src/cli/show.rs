@@ -1,4 +1,4 @@
-//! Answers as people read them.
+//! Human-readable output.
 
 use crate::backend::doctor::Finding;
 use crate::control::{Answer, Question};
@@ -21,19 +21,19 @@ pub(super) fn answer(question: &Question, answer: &Answer) {
                 ..
             } = question
             {
-                crate::say!("undone by itself after {lasting}");
+                crate::say!("will be undone automatically after {lasting}");
             } else if !applied.over && matches!(applied.fault, Fault::Restart { .. }) {
                 crate::say!(
-                    "one after the other; `nemesis undo {}` leaves the rest alone",
+                    "restarting one node at a time; `nemesis undo {}` cancels the remaining restarts",
                     applied.id.0
                 );
             } else if !applied.over {
-                crate::say!("until `nemesis undo {}` or `nemesis heal`", applied.id.0);
+                crate::say!("active until `nemesis undo {}` or `nemesis heal`", applied.id.0);
             }
             seen(&applied.seen);
         }
         Answer::Preview { effect, sentence } => {
-            crate::say!("would hit: {sentence}");
+            crate::say!("would target: {sentence}");
             crate::os::out::text(effect_lines(effect));
             if matches!(
                 question,
@@ -41,7 +41,7 @@ pub(super) fn answer(question: &Question, answer: &Answer) {
                     fault: Fault::KillElection
                 }
             ) {
-                crate::say!("  and whoever is seen to stand for election then: kill");
+                crate::say!("  then the first candidate for leader: kill");
             }
         }
         Answer::Undone(undone) => {
@@ -51,14 +51,14 @@ pub(super) fn answer(question: &Question, answer: &Answer) {
         Answer::Resumed { seen: probes } => seen(probes),
         Answer::Healed(healed) => {
             if healed.undone.is_empty() {
-                crate::say!("nothing was in force");
+                crate::say!("no faults were active");
             }
             for undone in &healed.undone {
                 crate::say!("{undone}");
             }
             let wrong: Vec<&Probe> = healed.seen.iter().filter(|probe| !probe.as_wanted()).collect();
             if wrong.is_empty() {
-                crate::say!("healed: every link carries packets, every node runs");
+                crate::say!("healed: all links work and all nodes are running");
             } else {
                 crate::say!("NOT healed:");
                 wrong.iter().for_each(|probe| crate::say!("  {probe}"));
@@ -70,7 +70,7 @@ pub(super) fn answer(question: &Question, answer: &Answer) {
 
 fn seen(probes: &[Probe]) {
     for probe in probes {
-        crate::say!("  seen: {probe}");
+        crate::say!("  observed: {probe}");
     }
 }
 
@@ -80,7 +80,7 @@ fn effect_lines(effect: &Effect) -> String {
         text += &format!("  {} -> {}: {}\n", change.from, change.to, change.link);
     }
     if let Some(rhythm) = &effect.rhythm {
-        text += &format!("  over and over: {}\n", beat(rhythm));
+        text += &format!("  repeating: {}\n", beat(rhythm));
     }
     for (node, change) in &effect.processes {
         let what = match change {
@@ -88,7 +88,7 @@ fn effect_lines(effect: &Effect) -> String {
             ProcessChange::Pause => "pause".to_owned(),
             ProcessChange::Restart { after } if after.0.is_zero() => "restart".to_owned(),
             ProcessChange::Restart { after } => format!("restart after {after}"),
-            ProcessChange::CrashLoop { rhythm } => format!("kill over and over: {}", beat(rhythm)),
+            ProcessChange::CrashLoop { rhythm } => format!("kill repeatedly: {}", beat(rhythm)),
             ProcessChange::PowerFailure { torn: false } => "power failure".to_owned(),
             ProcessChange::PowerFailure { torn: true } => "power failure, torn writes".to_owned(),
         };
@@ -105,10 +105,10 @@ fn effect_lines(effect: &Effect) -> String {
     }
     for (node, change) in &effect.members {
         let what = match change {
-            MembershipChange::Add => "made a member",
-            MembershipChange::Remove => "made a member no longer",
-            MembershipChange::Transfer => "made leader",
-            MembershipChange::Replace => "made a member no longer, killed, emptied, started, made a member",
+            MembershipChange::Add => "add to the cluster",
+            MembershipChange::Remove => "remove from the cluster",
+            MembershipChange::Transfer => "make leader",
+            MembershipChange::Replace => "remove from the cluster, kill, wipe, restart and add back",
         };
         text += &format!("  {node}: {what}\n");
     }
@@ -116,7 +116,7 @@ fn effect_lines(effect: &Effect) -> String {
 }
 
 fn beat(rhythm: &Rhythm) -> String {
-    format!("{} there, {} not", rhythm.on, rhythm.off)
+    format!("fault on for {}, off for {}", rhythm.on, rhythm.off)
 }
 
 /// What undoing would undo.
@@ -128,13 +128,13 @@ pub(super) fn would_undo(question: &Question, meant: &[&InForce], status: &Statu
             .filter(|(_, state)| *state == NodeState::Paused);
         let paused = join(paused.map(|(node, _)| node));
         return if paused.is_empty() {
-            "would continue nobody: no node is paused\n".to_owned()
+            "would resume nothing: no node is paused\n".to_owned()
         } else {
-            format!("would continue who of `{target}` is paused; paused are {paused}\n")
+            format!("would resume the paused nodes among `{target}`; currently paused: {paused}\n")
         };
     }
     if meant.is_empty() {
-        return "would undo nothing: no fault is in force\n".to_owned();
+        return "would undo nothing: no fault is active\n".to_owned();
     }
     let lines: String = meant.iter().map(|fault| in_force(fault)).collect();
     format!("would undo:\n{lines}")
@@ -145,7 +145,7 @@ fn matrix(status: &Status) -> String {
     let leader = status
         .leader
         .as_ref()
-        .map_or("no leader known".to_owned(), |node| format!("{node} leads"));
+        .map_or("no leader known".to_owned(), |node| format!("leader {node}"));
     let mut text = format!("{}, {} nodes, {leader}\n\n", status.backend, status.nodes.len());
     let wide = status
         .nodes
@@ -172,11 +172,11 @@ fn matrix(status: &Status) -> String {
             "\n"
         };
     }
-    text += "\nrow to column: ok reaches, ~ badly, x does not, ? unknown, ! not as wanted\n";
+    text += "\nlinks from row to column: ok working, ~ degraded, x cut, ? unknown, ! not as expected\n";
     if status.faults.is_empty() {
-        text += "\nno fault in force\n";
+        text += "\nno active faults\n";
     } else {
-        text += "\nin force:\n";
+        text += "\nactive faults:\n";
         status.faults.iter().for_each(|fault| text += &in_force(fault));
     }
     text
@@ -206,7 +206,7 @@ fn in_force(fault: &InForce) -> String {
         .map(|left| format!(", {} left", millis(left)))
         .unwrap_or_default();
     format!(
-        "  {} {}: {} (since {}{left})\n",
+        "  {} {}: {} (active for {}{left})\n",
         fault.id,
         fault.fault,
         fault.description,
@@ -263,7 +263,7 @@ mod tests {
             faults: Vec::new(),
         };
         let text = matrix(&status);
-        assert!(text.starts_with("lab, 2 nodes, n2 leads\n"), "{text}");
+        assert!(text.starts_with("lab, 2 nodes, leader n2\n"), "{text}");
         assert!(text.contains("n1  running   .   x\n"), "{text}");
         assert!(text.contains("n2  paused   ok   .  leader\n"), "{text}");
     }

@@ -1,4 +1,4 @@
-//! A command line that is not understood, told as every other error is.
+//! Formats a command-line usage error as one line.
 
 /// What is wrong with a command line of `program`, in one line: what, and what
 /// would mend it. clap takes several, with the usage among them.
@@ -22,7 +22,7 @@ pub fn one_line(error: &clap::Error, program: &str) -> String {
         .collect::<Vec<_>>()
         .join(" ");
     let command = if command.is_empty() { program } else { &command };
-    format!("{line}; `{command} --help` shows what there is")
+    format!("{line}; see `{command} --help`")
 }
 
 #[cfg(test)]

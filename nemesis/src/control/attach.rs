@@ -1,4 +1,4 @@
-//! A cluster that outlives whoever breaks it: containers, or other machines.
+//! Attaches a nemesis to a cluster that outlives it: containers, or other machines.
 //!
 //! The lab ends with its owner. These do not: whoever comes along opens the
 //! cluster where it stands, with the journal of who came before.
@@ -45,10 +45,10 @@ pub enum SiteError {
     #[error(transparent)]
     File(#[from] ClusterFileError),
     /// It describes a cluster that nobody but its owner can open.
-    #[error("{0} describes a lab, which only its owner can reach")]
+    #[error("{0} describes a lab, which can be reached only through the process that started it")]
     Lab(PathBuf),
     /// No HTTP client can be made.
-    #[error("an HTTP client: {0}")]
+    #[error("cannot create an HTTP client: {0}")]
     Http(std::io::Error),
     /// Its journal cannot be used.
     #[error(transparent)]

@@ -1,4 +1,4 @@
-//! The asking end of the control socket.
+//! Client of the control socket.
 
 use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::os::unix::net::UnixStream;
@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub enum ClientError {
     /// Nobody serves there.
     #[error(
-        "the cluster of {folder} is gone: nobody answers at its control socket ({source}); start one with `workloads up`"
+        "the cluster in {folder} is no longer running: cannot connect to its control socket ({source}); start one with `workloads up`"
     )]
     Gone {
         /// Folder of the cluster file.
@@ -30,14 +30,14 @@ pub enum ClientError {
     },
     /// Somebody else's.
     #[error(
-        "no permission to ask the owner of the cluster of {folder}: work as the user who started it, or with sudo"
+        "permission denied on the control socket in {folder}: run as the user who started the cluster, or with sudo"
     )]
     Forbidden {
         /// Folder of the cluster file.
         folder: PathBuf,
     },
     /// The owner went away or was silent in the middle.
-    #[error("the owner of the cluster did not answer: {0}")]
+    #[error("the process that runs the cluster did not respond: {0}")]
     Broken(String),
 }
 
@@ -88,7 +88,7 @@ impl Client {
             .map_err(|error| broken(&error))?;
         let mut line = String::new();
         match self.stream.read_line(&mut line) {
-            Ok(0) => Err(broken(&"it hung up")),
+            Ok(0) => Err(broken(&"it closed the connection")),
             Ok(_) => serde_json::from_str(&line).map_err(|error| broken(&error)),
             Err(error) => Err(broken(&error)),
         }

@@ -1,4 +1,4 @@
-//! `cluster.json`: how whoever started a cluster tells everyone else about it.
+//! `cluster.json`, which describes a running cluster to other processes.
 //!
 //! It lies in the store folder of the run, with the journal and the control
 //! socket of the owner beside it. `nemesis` reads nothing else.
@@ -69,7 +69,7 @@ pub enum BackendKind {
 pub enum ClusterFileError {
     /// None was found.
     #[error(
-        "no running cluster: found no {CURRENT} from {0} upwards, nor one in the folder that {STORE} names; start one with `workloads up`, or name one with --cluster PATH"
+        "no running cluster: looked for {CURRENT} in {0} and its parents, or under ${STORE} if that is set; start one with `workloads up`, or pass --cluster PATH"
     )]
     None(PathBuf),
     /// It could not be read or written.
@@ -134,7 +134,7 @@ impl ClusterFile {
             serde_json::from_slice(&text).map_err(|error| malformed(error.to_string()))?;
         if file.ordeal != 1 {
             return Err(malformed(format!(
-                "form {} is not known to this version",
+                "format version {} is not supported by this nemesis; upgrade it",
                 file.ordeal
             )));
         }
@@ -226,6 +226,9 @@ mod tests {
             .write(dir.path())
             .expect("writes");
         let error = ClusterFile::read(&path).expect_err("form 2").to_string();
-        assert!(error.contains("form 2") && error.contains(FILE_NAME), "{error}");
+        assert!(
+            error.contains("format version 2") && error.contains(FILE_NAME),
+            "{error}"
+        );
     }
 }

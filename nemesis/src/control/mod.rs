@@ -1,4 +1,4 @@
-//! The owner of a cluster serves a socket; whoever wants a fault asks there.
+//! Control of a nemesis from other processes: the control socket and its protocol.
 //!
 //! One nemesis per cluster: it belongs to the process that owns the cluster (in
 //! the lab nobody else can reach it). A question and its answer are one line of

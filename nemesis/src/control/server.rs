@@ -1,4 +1,4 @@
-//! The owner's end of the control socket.
+//! Server of the control socket.
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::os::unix::fs::PermissionsExt;
@@ -40,7 +40,7 @@ impl Server {
             Err(error) if error.kind() == ErrorKind::AddrInUse => {
                 if UnixStream::connect(&path).is_ok() {
                     let message = format!(
-                        "{} is served by another process",
+                        "{} is in use by another process",
                         folder.join(SOCKET_NAME).display()
                     );
                     return Err(std::io::Error::new(ErrorKind::AddrInUse, message));
@@ -129,7 +129,7 @@ fn accept(
                 })
         });
         if let Err(error) = served {
-            tracing::warn!(%error, "a caller of the control socket was refused");
+            tracing::warn!(%error, "could not accept a control socket connection");
             std::thread::sleep(Duration::from_millis(10));
         }
     }
@@ -146,7 +146,7 @@ fn serve(caller: &UnixStream, nemesis: &Mutex<Nemesis>) {
         let answer = match serde_json::from_str(&line) {
             Ok(question) => answer(&question, &mut nemesis.lock()),
             Err(error) => Answer::Refused {
-                message: format!("not understood: {error}"),
+                message: format!("invalid request: {error}"),
                 bad_input: true,
             },
         };

@@ -1,4 +1,4 @@
-//! Heals a cluster when its nemesis is gone without having done so.
+//! Watchdog process that heals the cluster if its nemesis dies.
 //!
 //! The lab needs none: it ends with its owner. Containers and other machines, and
 //! the rules in them, do not, so the owner starts a copy of its own program that

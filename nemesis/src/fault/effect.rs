@@ -1,5 +1,4 @@
-//! What a fault does once it is known who leads and whom chance picked: links,
-//! processes, disks, clocks, each by name.
+//! A fault resolved to specific links, processes, disks and clocks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Shapes of partitions, as pure functions from nodes to the links that are cut.
+//! Partition shapes, as pure functions from nodes to the links that are cut.
 //!
 //! A *grudge* (Jepsen's word) is the set of directed links over which nothing
 //! gets through. Which nodes stand where is chosen with the caller's random
@@ -58,7 +58,7 @@ pub enum Direction {
 pub enum ShapeError {
     /// The text names no shape.
     #[error(
-        "{0:?} is no partition: use one [NODE], minority, halves, majority, majorities-ring, bridge, leader, random, or groups like n1,n2/n3,n4,n5"
+        "{0:?} is not a partition shape: use one [NODE], minority, halves, majority, majorities-ring, bridge, leader, random, or groups like n1,n2/n3,n4,n5"
     )]
     Unknown(String),
     /// A group names a node that does not exist.
@@ -73,7 +73,7 @@ pub enum ShapeError {
     #[error("node {0} is named twice: a node belongs to one group")]
     Overlap(NodeId),
     /// The shape needs more nodes.
-    #[error("{shape} needs at least {needs} nodes, here are {nodes}")]
+    #[error("{shape} requires at least {needs} nodes, but the cluster has {nodes}")]
     TooFew {
         /// The shape.
         shape: Shape,
@@ -83,10 +83,10 @@ pub enum ShapeError {
         nodes: usize,
     },
     /// No node is known to lead right now.
-    #[error("no leader is known right now: try again, or name a node")]
+    #[error("no node reports a leader: try again, or name a node")]
     NoLeader,
     /// It would change nothing.
-    #[error("such a fault does nothing: {0}")]
+    #[error("this fault would have no effect: {0}")]
     Nothing(&'static str),
 }
 

@@ -1,4 +1,4 @@
-//! How packets fare from one node to another, and the full matrix of it.
+//! Link faults (delay, loss, bandwidth and so on), and the matrix of all links.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,5 +1,4 @@
-//! The catalogue of faults: what can be done to a cluster, said before it is
-//! known to whom.
+//! Faults as plain values, with no I/O. [`Fault`] lists every kind.
 
 mod ability;
 pub mod duration;
@@ -245,29 +244,29 @@ impl Fault {
         let never = |shares: &[&Probability]| shares.iter().all(|share| **share == Probability::NEVER);
         let none = |span: &Span| span.0.is_zero();
         match self {
-            Fault::Links { link, .. } if link.is_good() => Some("the links stay good"),
+            Fault::Links { link, .. } if link.is_good() => Some("it leaves the links unchanged"),
             Fault::Flap { down, .. } | Fault::CrashLoop { down, .. } if none(down) => {
-                Some("it is down for no time")
+                Some("its down time is zero")
             }
             Fault::Disk { disk, .. } => match disk {
                 DiskFault::Errors { read, write, fsync } if never(&[read, write, fsync]) => {
-                    Some("no call fails")
+                    Some("all failure probabilities are zero")
                 }
-                DiskFault::Slow { fsync } if none(fsync) => Some("no fsync takes longer"),
-                DiskFault::BitFlip { bits: 0 } => Some("no bit is flipped"),
+                DiskFault::Slow { fsync } if none(fsync) => Some("the fsync delay is zero"),
+                DiskFault::BitFlip { bits: 0 } => Some("it flips no bits"),
                 _ => None,
             },
             Fault::Damage { damage, .. } => match damage {
-                Damage::Truncate { bytes: 0 } => Some("no byte is cut off"),
-                Damage::BitFlip { bits: 0 } => Some("no bit is flipped"),
+                Damage::Truncate { bytes: 0 } => Some("it truncates no bytes"),
+                Damage::BitFlip { bits: 0 } => Some("it flips no bits"),
                 _ => None,
             },
             Fault::Clock { clock, .. } => match clock {
                 ClockFault::Jump { offset_ms: 0 } | ClockFault::Strobe { offset_ms: 0, .. } => {
-                    Some("the clock stays right")
+                    Some("it leaves the clock unchanged")
                 }
-                ClockFault::Rate { rate } if *rate == 1.0 => Some("the clock stays right"),
-                ClockFault::Strobe { period, .. } if none(period) => Some("it jumps in no time"),
+                ClockFault::Rate { rate } if *rate == 1.0 => Some("it leaves the clock unchanged"),
+                ClockFault::Strobe { period, .. } if none(period) => Some("its period is zero"),
                 _ => None,
             },
             _ => None,

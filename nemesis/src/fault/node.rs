@@ -1,4 +1,4 @@
-//! A member of the cluster under test, and what its process is doing.
+//! Node names, addresses and process states.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -128,12 +128,12 @@ impl fmt::Display for NodeState {
                 asked: false,
                 status: Some(status),
             } => {
-                write!(f, "dead without being told to ({status})")
+                write!(f, "dead (exited unexpectedly: {status})")
             }
             NodeState::Dead {
                 asked: false,
                 status: None,
-            } => f.write_str("dead without being told to"),
+            } => f.write_str("dead (exited unexpectedly)"),
         }
     }
 }
@@ -189,7 +189,7 @@ mod tests {
             asked: false,
             status: Some(EndStatus::Signaled(11)),
         };
-        assert_eq!(dead.to_string(), "dead without being told to (SIGSEGV)");
+        assert_eq!(dead.to_string(), "dead (exited unexpectedly: SIGSEGV)");
         let json = serde_json::to_string(&dead).expect("plain data");
         assert_eq!(json, r#"{"state":"dead","asked":false,"status":{"signaled":11}}"#);
         assert_eq!(

@@ -1,4 +1,4 @@
-//! What was seen when looking whether a fault is there, or gone.
+//! Observations that verify whether a fault took effect or was undone.
 
 use std::fmt;
 
@@ -78,7 +78,11 @@ impl fmt::Display for Probe {
             Probe::Process { node, seen, .. } => write!(f, "{node} is {seen}")?,
             Probe::Trial { node, seen, .. } => write!(f, "{node}: {seen}")?,
         }
-        f.write_str(if self.as_wanted() { "" } else { " (NOT as wanted)" })
+        f.write_str(if self.as_wanted() {
+            ""
+        } else {
+            " (NOT as expected)"
+        })
     }
 }
 
@@ -97,7 +101,7 @@ impl fmt::Display for LinkProbe {
             write!(f, ", {} kbit/s", rate / 1000)?;
         }
         match self.stopped {
-            Some(stopped) if stopped > 0 => write!(f, ", {stopped} stopped"),
+            Some(stopped) if stopped > 0 => write!(f, ", {stopped} dropped"),
             _ => Ok(()),
         }
     }

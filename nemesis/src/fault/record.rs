@@ -1,4 +1,4 @@
-//! What a nemesis did and saw, as it goes into a history and onto a terminal.
+//! Records of applied and undone faults, for histories and the terminal.
 
 use std::fmt;
 
@@ -59,7 +59,7 @@ impl Record {
     /// What is said of a node that [ended](Record::Ended).
     pub fn as_it_may(node: &NodeId, status: Option<EndStatus>, reason: &str) -> String {
         let how = status.map_or_else(String::new, |status| format!(" with {status}"));
-        format!("{node} ended{how}, as it may: {reason}")
+        format!("{node} exited{how}, which is allowed because {reason}")
     }
 }
 
@@ -154,8 +154,8 @@ impl Applied {
     pub fn doubt(&self) -> &'static str {
         match (self.bit, self.idle) {
             (true, _) => "",
-            (false, false) => " (did NOT bite)",
-            (false, true) => " (did NOT bite: whom or what it aims at was dead, paused or cut off already)",
+            (false, false) => " (had NO effect)",
+            (false, true) => " (had NO effect: its targets were already dead, paused or cut off)",
         }
     }
 }

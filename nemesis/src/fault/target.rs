@@ -1,4 +1,4 @@
-//! Which nodes a fault hits.
+//! Selects the nodes that a fault targets.
 
 use std::fmt;
 use std::str::FromStr;
@@ -78,7 +78,7 @@ impl Target {
 
 /// The text names no target.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no target: name nodes (n1,n3), or one, minority, majority, all, leader, followers")]
+#[error("{0:?} is not a target: use node names (n1,n3), or one, minority, majority, all, leader, followers")]
 pub struct BadTarget(String);
 
 impl FromStr for Target {

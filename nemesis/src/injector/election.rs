@@ -1,5 +1,4 @@
-//! A second blow while the cluster reels from the first: the leader is dead, and
-//! whoever reaches for its place is killed in the act.
+//! The `kill-election` fault: after the leader, kills the first candidate to replace it.
 
 use std::time::{Duration, Instant};
 
@@ -42,7 +41,7 @@ impl Nemesis {
         let Some((victim, how)) = self.await_candidate(&dead, old_term) else {
             return Ok(Probe::Trial {
                 node: dead,
-                seen: format!("no election was seen within {PATIENCE:?} of its death"),
+                seen: format!("no election was observed within {PATIENCE:?} after it was killed"),
                 as_wanted: false,
             });
         };
@@ -63,7 +62,10 @@ impl Nemesis {
         self.enforce()?;
         Ok(Probe::Trial {
             node: victim,
-            seen: format!("{how} {} ms after {dead} was killed: killed", after.as_millis()),
+            seen: format!(
+                "{how} {} ms after {dead} was killed, and was killed too",
+                after.as_millis()
+            ),
             as_wanted: true,
         })
     }
@@ -85,7 +87,7 @@ impl Nemesis {
 fn candidate(views: &[View], dead: &NodeId, old_term: u64) -> Option<(NodeId, String)> {
     let alive = || views.iter().filter(|view| view.node != *dead);
     if let Some(view) = alive().find(|view| view.candidate == Some(true)) {
-        let how = format!("stood for election in term {}", view.term);
+        let how = format!("became a candidate in term {}", view.term);
         return Some((view.node.clone(), how));
     }
     let newer = |view: &&View| view.term > old_term;
@@ -102,7 +104,7 @@ fn candidate(views: &[View], dead: &NodeId, old_term: u64) -> Option<(NodeId, St
         .filter(|view| view.candidate.is_none())
         .filter(newer)
         .max_by_key(|view| view.term)?;
-    let how = format!("was the first to know term {}", first.term);
+    let how = format!("was the first to report term {}", first.term);
     Some((first.node.clone(), how))
 }
 

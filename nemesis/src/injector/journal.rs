@@ -1,4 +1,4 @@
-//! The faults that are in force, on disk before they are applied.
+//! On-disk journal of the active faults, written before each is applied.
 //!
 //! JSON lines, only ever appended to: `begin` before a fault is applied, `amend`
 //! when part of it is undone, `end` once all of it is. What has begun and not
@@ -59,7 +59,9 @@ enum Line {
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
     /// Another nemesis holds it.
-    #[error("another nemesis works on this cluster (it holds {0}): end it, or ask it by `nemesis --cluster`")]
+    #[error(
+        "another nemesis controls this cluster (it has locked {0}): stop it, or send it commands with `nemesis --cluster`"
+    )]
     Held(PathBuf),
     /// It could not be read or written.
     #[error("journal {path}: {source}")]
@@ -71,7 +73,7 @@ pub enum JournalError {
     },
     /// A line before the last makes no sense, so nobody can know what to undo.
     #[error(
-        "journal {path}, line {line}: {message}; undo by hand what `nemesis status` shows, then delete the file"
+        "journal {path}, line {line}: {message}; manually undo the faults that `nemesis status` shows, then delete the file"
     )]
     Damaged {
         /// The file.
@@ -254,7 +256,8 @@ fn replay(text: &[u8]) -> Result<(Vec<Begun>, u64), (usize, String)> {
             }
             Line::Amend { id, effect } => {
                 let begun = held.iter_mut().find(|begun| begun.entry.id == id);
-                let begun = begun.ok_or_else(|| (number, format!("{id} was not begun")))?;
+                let begun =
+                    begun.ok_or_else(|| (number, format!("fault {id} is amended but was never started")))?;
                 begun.entry.effect = effect;
             }
             Line::End { id } => held.retain(|begun| begun.entry.id != id),

@@ -1,4 +1,4 @@
-//! Members that come and go, by the cluster's own requests.
+//! Membership faults, made through the cluster's admin API.
 //!
 //! A request that was agreed to proves nothing: whoever can be asked for the list
 //! of members is, until it shows the change.
@@ -35,7 +35,7 @@ impl Nemesis {
             .collect();
         if !missing.is_empty() {
             return Err(Unsupported::new(
-                "nobody said by what requests this system changes its membership",
+                "this system does not define the requests for this membership change",
                 format!("add {} to its system file", missing.join(" and ")),
             ));
         }
@@ -74,7 +74,7 @@ impl Nemesis {
     }
 
     fn ask_and_look(&self, node: &NodeId, change: MembershipChange) -> Result<String, String> {
-        let asker = self.asker.as_ref().ok_or("nobody to ask")?;
+        let asker = self.asker.as_ref().ok_or("no admin requests are configured")?;
         // Between two leaders every cluster refuses.
         let deadline = Instant::now() + LEADER_PATIENCE * 5;
         while asker.knows_leader() && asker.leader(LEADER_PATIENCE).is_none() && self.may_wait(deadline) {
@@ -89,7 +89,9 @@ impl Nemesis {
                     .leader(LEADER_PATIENCE)
                     .map(|leader| (leader == *node, format!("{leader} leads"))),
                 _ if !asker.knows_members() => {
-                    return Ok(format!("{answer} (no [requests.members] to see it by)"));
+                    return Ok(format!(
+                        "{answer} (not verified: the system file has no [requests.members])"
+                    ));
                 }
                 _ => asker.members(LEADER_PATIENCE).ok().map(|members| {
                     let there = members.contains(node);
@@ -103,7 +105,8 @@ impl Nemesis {
             match seen {
                 Some((true, seen)) => return Ok(seen),
                 seen if !self.may_wait(deadline) => {
-                    let seen = seen.map_or_else(|| "nobody says".to_owned(), |(_, seen)| seen);
+                    let seen =
+                        seen.map_or_else(|| "no node confirmed the change".to_owned(), |(_, seen)| seen);
                     return Err(format!("{answer}; but {seen}"));
                 }
                 _ => std::thread::sleep(LOOK),
@@ -129,7 +132,7 @@ impl Nemesis {
         if let Some(seen) = self.is_as_before(node, MembershipChange::Replace) {
             self.backend.start(node)?;
             return Ok(Err(format!(
-                "it is a member after all, and keeps its data: {seen}"
+                "it is still a member, so its data was not wiped: {seen}"
             )));
         }
         self.backend.wipe(node)?;
@@ -185,7 +188,7 @@ impl Nemesis {
             if self.crashed.contains_key(node) {
                 seen.push(Probe::Trial {
                     node: node.clone(),
-                    seen: "it has crashed, and stays as it is".to_owned(),
+                    seen: "it has crashed, so its membership was not restored".to_owned(),
                     as_wanted: false,
                 });
                 continue;

@@ -1,4 +1,4 @@
-//! The nemesis itself: what is desired, kept on disk, enforced, and looked at.
+//! The fault injector, [`Nemesis`]: journals, applies, verifies and undoes faults.
 
 mod election;
 pub mod journal;
@@ -48,7 +48,7 @@ pub enum NemesisError {
     #[error(transparent)]
     Shape(#[from] ShapeError),
     /// Such faults are not possible here.
-    #[error("{ability} is not possible on this cluster: {why}")]
+    #[error("{ability} faults are not supported on this cluster: {why}")]
     Unsupported {
         /// What it needs.
         ability: Ability,
@@ -62,9 +62,7 @@ pub enum NemesisError {
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// The cluster did not change its membership back. The fault stays in force.
-    #[error(
-        "{node} is not back where it was in the membership: {why}; mend the cluster, then run: nemesis heal"
-    )]
+    #[error("could not restore the membership of {node}: {why}; fix the cluster, then run: nemesis heal")]
     Membership {
         /// Whose membership.
         node: NodeId,
@@ -72,10 +70,10 @@ pub enum NemesisError {
         why: String,
     },
     /// A plan wants what cannot be done here: a line for each step.
-    #[error("nothing was started: {} of the plan's steps cannot be done here:{}", .0.len(), .0.concat())]
+    #[error("the plan was not started: {} of its steps cannot run on this cluster:{}", .0.len(), .0.concat())]
     Plan(Vec<String>),
     /// No such fault is in force.
-    #[error("no fault {0} is in force")]
+    #[error("fault {0} is not active; `nemesis status` lists the active faults")]
     NotInForce(FaultId),
 }
 
@@ -526,7 +524,7 @@ impl Nemesis {
                 // Half a fault is worse than none. If it cannot be taken back it
                 // stays in force and in the journal, for heal to try again.
                 if let Err(also) = self.withdraw(id) {
-                    tracing::warn!(%id, %also, "a fault that failed half-way could not be taken back");
+                    tracing::warn!(%id, %also, "could not undo a partly applied fault");
                 }
                 return Err(error);
             }
@@ -727,7 +725,7 @@ impl Nemesis {
         // What did not happen is told as well: the fault says that all of them are restarted.
         seen.extend(active.restarts.iter().map(|(_, node)| Probe::Trial {
             node: node.clone(),
-            seen: "not restarted, for its turn had not come".to_owned(),
+            seen: "not restarted: the rolling restart ended before its turn".to_owned(),
             as_wanted: true,
         }));
         let undone = self.take_back(id).and_then(|mut seen| {
@@ -1099,7 +1097,7 @@ impl Nemesis {
     /// [`Ticker`](crate::Ticker) do so.
     pub fn tick(&mut self) -> Option<Duration> {
         if let Err(error) = self.notice_removals() {
-            self.trouble(format!("ending the faults of removed containers: {error}"));
+            self.trouble(format!("could not end the faults of removed containers: {error}"));
         }
         // Before anything is enforced: who is to be dead anyway would not be seen to have died by itself.
         self.notice_crashes();
@@ -1123,7 +1121,7 @@ impl Nemesis {
             self.again = None;
             if let Err(error) = self.enforce() {
                 self.again = Some(Instant::now() + AGAIN);
-                self.trouble(format!("enforcing what is desired: {error}"));
+                self.trouble(format!("could not enforce the active faults: {error}"));
             }
         }
         self.next_due()
@@ -1149,7 +1147,7 @@ impl Nemesis {
                         .into_iter()
                         .for_each(|active| active.later.extend(seen.clone()));
                 }
-                Err(error) => self.trouble(format!("restarting {node}: {error}")),
+                Err(error) => self.trouble(format!("could not restart {node}: {error}")),
             }
         }
         let is_finished = |active: &&Active| {
@@ -1171,7 +1169,7 @@ impl Nemesis {
     /// Undoes what is over; what cannot be undone now is tried again in a while.
     fn end(&mut self, id: FaultId) {
         if let Err(error) = self.undo(id) {
-            self.trouble(format!("undoing {id}: {error}"));
+            self.trouble(format!("could not undo {id}: {error}"));
         }
     }
 
@@ -1262,7 +1260,7 @@ impl Nemesis {
 
     /// Somebody else has started a node that is to be dead.
     fn kill_again(&mut self, node: &NodeId) {
-        let seen = "it was started while it was to be dead: does something look after it, such as systemd?";
+        let seen = "it was restarted during a kill fault; disable automatic restarts, for example by systemd";
         for active in &mut self.active {
             if active.entry.effect.processes.contains_key(node) {
                 active.later.push(Probe::Trial {
@@ -1274,7 +1272,7 @@ impl Nemesis {
         }
         self.trouble(format!("{node}: {seen}"));
         if let Err(error) = self.backend.kill(node) {
-            self.trouble(format!("killing {node} again: {error}"));
+            self.trouble(format!("could not kill {node} again: {error}"));
         }
     }
 
@@ -1290,11 +1288,11 @@ impl Nemesis {
         };
         let may_have_panicked = matches!(status, Some(EndStatus::Exited(2 | 255)));
         if self.has_failing_disk(node) {
-            Some(("its disk fails", true))
+            Some(("a disk fault is active", true))
         } else if self.mended.contains_key(node) {
-            Some(("its disk failed until just now", true))
+            Some(("a disk fault had just ended", true))
         } else if self.is_removed(node) && !broke {
-            Some(("it is a member no more", !may_have_panicked))
+            Some(("it was removed from the cluster", !may_have_panicked))
         } else if self.damaged.contains(node) {
             Some(("its files were damaged", false))
         } else {

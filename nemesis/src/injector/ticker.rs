@@ -1,4 +1,4 @@
-//! The thread that does what is due between faults.
+//! Background thread that runs the injector's periodic work.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! This program, once more.
+//! Starts another process of the running executable.
 
 use std::io;
 use std::os::unix::process::CommandExt;

@@ -1,4 +1,4 @@
-//! What it takes to ask nodes that speak HTTPS.
+//! TLS setup and client certificates for nodes that serve HTTPS.
 //!
 //! Clients here take whatever certificate a node shows: it is the store that is tested, in clusters whose addresses no
 //! certificate knows.
@@ -45,7 +45,8 @@ impl Identity {
         let both = [part(&self.key)?, b"\n".to_vec(), part(&self.certificate)?].concat();
         reqwest::Identity::from_pem(&both).map_err(|error| {
             let (certificate, key) = (self.certificate.display(), self.key.display());
-            let problem = format!("{certificate} and {key} are no certificate and its key in PEM: {error}");
+            let problem =
+                format!("{certificate} and {key} are not a PEM certificate and its private key: {error}");
             io::Error::new(io::ErrorKind::InvalidData, problem)
         })
     }

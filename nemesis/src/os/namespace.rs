@@ -1,4 +1,4 @@
-//! Network namespaces: making one, and working inside one.
+//! Creates and enters network namespaces.
 
 use std::fs::File;
 use std::net::{Ipv4Addr, UdpSocket};

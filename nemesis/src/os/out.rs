@@ -1,4 +1,4 @@
-//! What people and scripts read: standard output, and complaints beside it.
+//! Printing to standard output and standard error that tolerates a closed pipe and escapes untrusted text.
 //!
 //! `println!` panics when its reader has gone, as in `workloads run | head -1`. That is no failure of ours: a run
 //! goes on to its verdict, a cluster is healed, and the exit code says what came of it. So whoever has stopped

@@ -361,7 +361,7 @@ mod tests {
             done.expect("unshare is a part of util-linux")
         };
         let program = std::env::current_exe().expect("this program");
-        let name = "process_tree::tests::workers_are_found_however_they_detach";
+        let name = "os::process_tree::tests::workers_are_found_however_they_detach";
         let done = apart(&program, &["--exact", name]);
         let said = String::from_utf8_lossy(&done.stdout);
         assert!(done.status.success() && said.contains("1 passed"), "{done:?}");

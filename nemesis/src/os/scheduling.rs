@@ -1,4 +1,4 @@
-//! Threads that share processors with the nodes, and whose lateness would be taken for the nodes'.
+//! Scheduler hints for latency-sensitive threads that share processors with the nodes.
 
 /// Has the kernel run this thread as soon as there is something to do. It takes no privilege, and where
 /// the kernel refuses all stays as it was.

@@ -1,4 +1,4 @@
-//! Signals as whoever started this process left them.
+//! Detects signals that this process inherited as ignored.
 
 use nix::sys::signal::Signal;
 

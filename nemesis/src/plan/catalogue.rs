@@ -1,4 +1,4 @@
-//! Faults and sets of faults by the names that options and plans use.
+//! Named faults and presets, as used by `--nemesis` and `nemesis plan`.
 
 use crate::fault::duration::Span;
 use crate::fault::grudge::{Direction, Shape};
@@ -25,13 +25,13 @@ pub static PRESETS: [Preset; 6] = [
         name: "gentle",
         faults: &["partition-one", "kill-one", "pause-one"],
         at_once: 1,
-        purpose: "one node at a time: a quorum is always left",
+        purpose: "one node at a time, so a quorum always remains",
     },
     Preset {
         name: "standard",
         faults: &["partition", "kill", "pause"],
         at_once: 1,
-        purpose: "every partition, kills and pauses, one at a time",
+        purpose: "all partition shapes, kills and pauses, one at a time",
     },
     Preset {
         name: "hostile",
@@ -48,7 +48,7 @@ pub static PRESETS: [Preset; 6] = [
             "reorder",
         ],
         at_once: 2,
-        purpose: "everything a network and a scheduler can do, two at once",
+        purpose: "network and process faults, two at once",
     },
     Preset {
         name: "power",
@@ -61,7 +61,7 @@ pub static PRESETS: [Preset; 6] = [
             "slow-disk",
         ],
         at_once: 1,
-        purpose: "power failures and bad disks",
+        purpose: "power failures and disk faults",
     },
     Preset {
         name: "network",
@@ -77,13 +77,13 @@ pub static PRESETS: [Preset; 6] = [
             "bandwidth",
         ],
         at_once: 2,
-        purpose: "only the network, in every way",
+        purpose: "all network faults, and no others",
     },
     Preset {
         name: "churn",
         faults: &["membership", "partition-one", "kill-one"],
         at_once: 2,
-        purpose: "members come and go while nodes fail",
+        purpose: "membership changes while nodes fail",
     },
 ];
 

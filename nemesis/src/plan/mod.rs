@@ -1,4 +1,4 @@
-//! When which fault strikes: a pure function of a seed.
+//! Fault schedules, generated from a seed.
 //!
 //! A plan is a list of steps: at this time this fault, for so long, and after it
 //! so much time to recover. It says *whom* only by target ("the leader", "a
@@ -94,7 +94,7 @@ pub enum PlanError {
     #[error("{0}")]
     Empty(String),
     /// A range that ends before it begins.
-    #[error("{what} is from {from} to {to}: the second must not be shorter")]
+    #[error("{what} ranges from {from} to {to}: write the shorter duration first")]
     Range {
         /// Which.
         what: &'static str,
@@ -174,7 +174,7 @@ impl Plan {
         }
         if steps.is_empty() {
             let message = format!(
-                "no fault fits into a run of {}: it takes {} of quiet, {} of fault and {} of calm",
+                "no fault fits into a run of {}: it needs {} before the first fault, {} for the fault and {} of final recovery; make the run longer",
                 options.length, options.first, options.lasting.0, options.calm
             );
             return Err(PlanError::Empty(message));
@@ -261,10 +261,10 @@ impl Plan {
                 })
             };
             if k > 0 && step.at < plan.steps[k - 1].at {
-                return wrong("it begins before the step before it");
+                return wrong("it starts earlier than the previous step");
             }
             if step.at.0.saturating_add(step.lasting.0) > plan.length.0 {
-                return wrong("it ends after the run");
+                return wrong("it ends after the plan's length");
             }
         }
         Ok(plan)
@@ -307,12 +307,13 @@ impl PlanOptions {
     fn check(&self) -> Result<(), PlanError> {
         if self.families.is_empty() || self.families.iter().any(Vec::is_empty) || self.at_once == 0 {
             return Err(PlanError::Empty(
-                "a plan needs at least one fault, also of each family, and one at once".to_owned(),
+                "a plan requires at least one fault, no empty fault family, and at least one fault at a time"
+                    .to_owned(),
             ));
         }
         for (what, (from, to)) in [
-            ("the time of a fault", self.lasting),
-            ("the time to recover", self.recovery),
+            ("the fault duration", self.lasting),
+            ("the recovery time", self.recovery),
         ] {
             if from > to {
                 return Err(PlanError::Range { what, from, to });
@@ -322,7 +323,9 @@ impl PlanOptions {
         if self.lasting.1.0 + self.recovery.1.0 == Duration::ZERO
             || self.recovery.1.0 == Duration::ZERO && self.families.iter().flatten().all(Fault::is_momentary)
         {
-            return Err(PlanError::Empty("faults must take some time".to_owned()));
+            return Err(PlanError::Empty(
+                "the fault duration or the recovery time must be above zero".to_owned(),
+            ));
         }
         Ok(())
     }
@@ -358,7 +361,7 @@ impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
-            "plan of seed {}, {} long, calm from {}",
+            "plan for seed {}, {} long, no faults after {}",
             self.seed,
             self.length,
             self.calm_from()

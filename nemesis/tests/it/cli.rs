@@ -86,26 +86,32 @@ fn run_in(folder: &Path, args: &[&str]) -> Output {
 fn faults_by_hand() {
     let mut playground = Playground::new();
     let at = |args: &[&str], what: &str| playground.says(args, what);
-    at(&[], "no fault in force");
-    at(&["partition", "n1/n2,n3", "--dry-run"], "would hit: n1 | n2, n3");
-    at(&["status"], "no fault in force");
-    at(&["partition", "n1/n2,n3"], "seen: n1 -/-> n2: 0 of");
+    at(&[], "no active faults");
+    at(
+        &["partition", "n1/n2,n3", "--dry-run"],
+        "would target: n1 | n2, n3",
+    );
+    at(&["status"], "no active faults");
+    at(&["partition", "n1/n2,n3"], "observed: n1 -/-> n2: 0 of");
     let matrix = at(&[], "#1 partition n1/n2,n3: n1 | n2, n3");
     assert!(matrix.contains("n1  running   .   x   x\n"), "{matrix}");
     assert!(matrix.contains("n3  running   x  ok   .\n"), "{matrix}");
-    at(&["kill", "n3"], "seen: n3 is dead");
+    at(&["kill", "n3"], "observed: n3 is dead");
     at(&["pause", "n2", "--json"], r#""state":"paused""#);
-    at(&["resume", "all"], "seen: n2 is running");
-    at(&["restart", "n3"], "seen: n3 is running");
+    at(&["resume", "all"], "observed: n2 is running");
+    at(&["restart", "n3"], "observed: n3 is running");
     at(&["undo", "#1"], "undone");
     at(&["links", "n1", "n2", "--delay", "20ms", "--both"], "n1 <-> n2");
     at(&["disk", "n1", "full"], "No space left");
-    at(&["power-failure", "n2", "--torn"], "n2: lost 1 names");
-    at(&["heal"], "healed: every link carries packets, every node runs");
-    at(&["status"], "no fault in force");
+    at(&["power-failure", "n2", "--torn"], "n2: lost 1 directory entries");
+    at(&["heal"], "healed: all links work and all nodes are running");
+    at(&["status"], "no active faults");
 
     // One that undoes itself, though the tool that asked for it is long gone.
-    at(&["kill", "n1", "--for", "200ms"], "undone by itself after 200ms");
+    at(
+        &["kill", "n1", "--for", "200ms"],
+        "undone automatically after 200ms",
+    );
     let deadline = Instant::now() + PATIENCE;
     while !String::from_utf8_lossy(&playground.run(&["status"]).stdout).contains("n1  running") {
         assert!(Instant::now() < deadline, "it is still dead");
@@ -116,10 +122,10 @@ fn faults_by_hand() {
 
     playground.refuses(&["kill", "n9"], "unknown node n9: the nodes are n1, n2, n3");
     playground.refuses(&["partition", "n1,n2/n2"], "n2 is named twice");
-    playground.refuses(&["partition", "leader"], "no leader is known");
+    playground.refuses(&["partition", "leader"], "no node reports a leader");
     playground.refuses(&["clock", "n1", "jump", "--ms", "5"], "nemesis lab --clocks");
     playground.refuses(&["member", "remove", "n1"], "membership");
-    playground.refuses(&["undo", "99"], "no fault #99 is in force");
+    playground.refuses(&["undo", "99"], "fault #99 is not active");
     playground.refuses(&["nonsense"], "unrecognized subcommand");
     playground.refuses(&["plan", "--preset", "nonsense"], "gentle, standard, hostile");
 
@@ -137,10 +143,7 @@ fn faults_by_hand() {
         step(0, r#"{"fault":"partition","shape":"halves"}"#),
         step(150, r#"{"fault":"kill","target":"one"}"#),
     ];
-    let played = at(
-        &["play", &plan(&good.join(","))],
-        "healed: every link carries packets",
-    );
+    let played = at(&["play", &plan(&good.join(","))], "healed: all links work");
     assert!(played.contains("-/->") && played.contains("is dead"), "{played}");
     let bad = [
         good[0].clone(),
@@ -153,14 +156,14 @@ fn faults_by_hand() {
     ];
     let path = plan(&bad.join(","));
     for what in [
-        "nothing was started: 3 of",
+        "the plan was not started: 3 of",
         "step 2, clock one: rate x2",
         "step 3, add n1",
         "step 4, kill n9: unknown node n9",
     ] {
         playground.refuses(&["play", &path], what);
     }
-    at(&["status"], "no fault in force");
+    at(&["status"], "no active faults");
 
     // A second nemesis on the same cluster, and a cluster that went away.
     let again = run_in(
@@ -180,7 +183,7 @@ fn faults_by_hand() {
     while playground.run(&["status"]).status.code() != Some(254) {
         assert!(Instant::now() < deadline, "it still answers");
     }
-    playground.refuses(&["status"], "is gone");
+    playground.refuses(&["status"], "is no longer running");
 }
 
 /// Every verb says with `--dry-run` what it would do, and does nothing.
@@ -189,13 +192,16 @@ fn without_doing_it(playground: &Playground) {
     let before = std::fs::read(&journal).expect("a journal");
     for (typed, says) in [
         ("partition n1/n2,n3", "n1 -> n2: cut"),
-        ("flap n1/n2,n3", "over and over: 300ms there, 300ms not"),
+        ("flap n1/n2,n3", "repeating: fault on for 300ms, off for 300ms"),
         ("links n1 n2 --loss 50%", "n1 -> n2: loss 50%"),
         ("kill n1", "n1: kill"),
         ("pause n1", "n1: pause"),
         ("restart n1", "n1: restart"),
         ("restart all --rolling 2s", "n3: restart after 4s"),
-        ("crash-loop n2", "n2: kill over and over: 500ms there, 1s not"),
+        (
+            "crash-loop n2",
+            "n2: kill repeatedly: fault on for 500ms, off for 1s",
+        ),
         ("power-failure n1 --torn", "n1: power failure, torn writes"),
         ("disk n1 full", "n1: disk full"),
         ("disk n1 error --read 10%", "n1: disk EIO on read 10%"),
@@ -210,11 +216,11 @@ fn without_doing_it(playground: &Playground) {
         playground.says(&args, says);
     }
     // What cannot be done cannot be tried either, and says the same.
-    playground.refuses(&["kill-election", "--dry-run"], "no leader is known");
+    playground.refuses(&["kill-election", "--dry-run"], "no node reports a leader");
     playground.refuses(&["clock", "n1", "rate", "2", "--dry-run"], "nemesis lab --clocks");
     playground.refuses(&["member", "add", "n1", "--dry-run"], "membership");
-    playground.refuses(&["undo", "99", "--dry-run"], "no fault #99 is in force");
-    playground.refuses(&["lab", "--dry-run", "--", "true"], "a lab breaks nothing");
+    playground.refuses(&["undo", "99", "--dry-run"], "fault #99 is not active");
+    playground.refuses(&["lab", "--dry-run", "--", "true"], "not to `lab` or `bench`");
     assert_eq!(
         std::fs::read(&journal).expect("a journal"),
         before,
@@ -225,7 +231,7 @@ fn without_doing_it(playground: &Playground) {
     let number = said.split(['#', ' ']).nth(1).expect("a number").to_owned();
     playground.says(&["heal", "--dry-run"], &format!("#{number} pause n2"));
     playground.says(&["undo", &number, "--dry-run"], &format!("#{number} pause n2"));
-    playground.says(&["resume", "all", "--dry-run"], "paused are n2");
+    playground.says(&["resume", "all", "--dry-run"], "currently paused: n2");
     playground.says(&["status"], "n2  paused");
     playground.says(&["undo", &number], "undone");
 }
@@ -246,7 +252,7 @@ fn watched(playground: &Playground) {
         assert!(seen.is_some(), "watch ended before it showed {what}");
     };
     until("n1  running");
-    until("no fault in force");
+    until("no active faults");
     playground.says(&["kill", "n1"], "n1 is dead");
     until("n1  dead");
     until("kill n1");
@@ -266,7 +272,7 @@ fn without_a_cluster_there_is_nothing_to_break() {
     assert!(plan.status.success());
     std::fs::write(folder.path().join("plan.json"), &plan.stdout).expect("writable");
     let shown = run_in(folder.path(), &["play", "plan.json", "--dry-run"]);
-    assert!(String::from_utf8_lossy(&shown.stdout).starts_with("plan of seed 7, 30s long"));
+    assert!(String::from_utf8_lossy(&shown.stdout).starts_with("plan for seed 7, 30s long"));
     std::fs::write(folder.path().join("plan.json"), "{\"seed\":1}").expect("writable");
     assert_eq!(
         run_in(folder.path(), &["play", "plan.json"]).status.code(),
@@ -326,5 +332,5 @@ fn somebody_else_may_not_break_the_cluster() {
         "{said}"
     );
     assert_eq!(said.trim().lines().count(), 1, "{said}");
-    playground.says(&["status"], "no fault in force");
+    playground.says(&["status"], "no active faults");
 }

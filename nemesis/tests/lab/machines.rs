@@ -264,10 +264,10 @@ pub(crate) fn play(lab: &Lab, folder: &Path) {
     // By hand: a warden owns the cluster, and when it is killed its watchdog heals, also
     // what cannot be undone at first.
     let said = by_hand(&path, &["partition", "one", "n1"]);
-    assert!(said.contains("seen: n1 -/-> n2"), "{said}");
+    assert!(said.contains("observed: n1 -/-> n2"), "{said}");
     assert!(tables(&file, 2).contains("-j DROP"));
     let said = by_hand(&path, &["kill", "n3"]);
-    assert!(said.contains("seen: n3 is dead"), "{said}");
+    assert!(said.contains("observed: n3 is dead"), "{said}");
     let refuses = folder.join("n3").join(REFUSES);
     std::fs::write(&refuses, "").expect("writable");
     let warden = processes_named("warden");
@@ -280,7 +280,7 @@ pub(crate) fn play(lab: &Lab, folder: &Path) {
         processes_named("NEMESIS_WATCHDOG").is_empty()
     });
     assert_clean(&file);
-    assert!(by_hand(&path, &["status"]).contains("no fault in force"));
+    assert!(by_hand(&path, &["status"]).contains("no active faults"));
 }
 
 /// Cuts, loss and narrow links: seen by probes, by the nodes, and in the tables.

@@ -2,10 +2,10 @@
 //! of its own in a process of its own, started by the main process here, which
 //! stays on the host and looks at what is left.
 
-mod company;
 mod machines;
 mod node;
 mod outside;
+mod process_tree;
 mod scenarios;
 
 use std::process::ExitCode;

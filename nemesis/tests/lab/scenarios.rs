@@ -76,7 +76,7 @@ pub(crate) fn run(name: &str, folder: &Path) -> ExitCode {
             .to_string();
         assert_eq!(
             error,
-            "node n3 did not start: it ended with exit code 7\n  n3 | this node is broken"
+            "node n3 did not start: it exited with exit code 7\n  n3 | this node is broken"
         );
         return ExitCode::SUCCESS;
     }
@@ -96,7 +96,7 @@ pub(crate) fn run(name: &str, folder: &Path) -> ExitCode {
         }
         "many" => many(&lab, folder),
         "crash" => crash(&lab, folder),
-        "company" => company::play(&lab, folder),
+        "company" => process_tree::play(&lab, folder),
         "replaced" => replaced(&lab, folder),
         "disk" => disk(&lab, folder),
         "clock" => clock(&lab, folder),
@@ -164,13 +164,13 @@ fn refused(name: &str, error: &str, folder: &Path) -> ExitCode {
             let port = taken_port(folder);
             assert!(
                 error.starts_with(&format!(
-                    "port {port} of 127.0.0.1 for node n2: Address already in use"
+                    "cannot listen on port {port} of 127.0.0.1 for node n2: Address already in use"
                 )),
                 "{error}"
             );
         }
         "no-tun-switch" => assert!(
-            error.starts_with("no lab here: ") && error.contains("tun; "),
+            error.starts_with("cannot start the lab: ") && error.contains("tun; "),
             "{error}"
         ),
         _ => panic!("{error}"),
@@ -412,7 +412,7 @@ fn replaced(lab: &Lab, folder: &Path) {
     std::fs::rename(folder.join("another"), folder.join("program")).expect("replaced");
     let refused = nemesis.heal();
     let said = format!("{refused:?}");
-    assert!(said.contains("another program lies there now"), "{said}");
+    assert!(said.contains("the binary has changed"), "{said}");
     assert!(!refused.is_ok_and(|healed| healed.healed), "{said}");
     assert!(ask_at(lab, &n(2), "id").is_err(), "nobody is started");
 }

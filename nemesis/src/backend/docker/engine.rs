@@ -1,4 +1,4 @@
-//! What is asked of the Docker engine, by its own command.
+//! Calls to the `docker` command, and its output.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;

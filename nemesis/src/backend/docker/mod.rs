@@ -1,4 +1,4 @@
-//! A cluster run by Docker Compose.
+//! Backend for a cluster run by Docker Compose.
 //!
 //! Links are cut by iptables inside each container's network namespace, signals
 //! are sent by the engine. It needs to enter those namespaces, so it needs root.
@@ -48,10 +48,10 @@ const GLANCE: Duration = Duration::from_secs(1);
 #[derive(Debug, thiserror::Error)]
 pub enum DockerError {
     /// There is no `docker` command.
-    #[error("there is no docker command: install Docker, or run the cluster in the lab")]
+    #[error("docker is not installed: install Docker, or run the cluster in the lab")]
     Missing,
     /// The engine does not talk to us.
-    #[error("the Docker engine does not answer: {message} (start it, or: sudo usermod -aG docker $USER)")]
+    #[error("cannot reach the Docker engine: {message} (start it, or run: sudo usermod -aG docker $USER)")]
     Unreachable {
         /// What it said.
         message: String,
@@ -63,7 +63,9 @@ pub enum DockerError {
     #[error("{0}")]
     Project(String),
     /// Another nemesis works on the project.
-    #[error("another nemesis works on compose project {0}: end it first, or ask it by `nemesis --cluster`")]
+    #[error(
+        "another nemesis controls compose project {0}: stop it first, or send it commands with `nemesis --cluster`"
+    )]
     Claimed(String),
     /// A container that was there is no more.
     #[error("{0}")]
@@ -222,7 +224,7 @@ impl DockerBackend {
                 }
             }
             Err(DockerError::Gone(_)) => self.forget_removed()?,
-            Err(error) => return Err(refused("asking the engine")(error)),
+            Err(error) => return Err(refused("querying the Docker engine")(error)),
         }
         self.glanced = Instant::now();
         Ok(())
@@ -230,7 +232,7 @@ impl DockerBackend {
 
     /// Finds out which containers were removed, and refreshes the others, which may still need healing.
     fn forget_removed(&mut self) -> Result<(), BackendError> {
-        let containers = engine::containers(&self.project).map_err(refused("asking the engine"))?;
+        let containers = engine::containers(&self.project).map_err(refused("querying the Docker engine"))?;
         for (node, id) in self.ids.clone() {
             match containers.iter().find(|container| container.id == id) {
                 Some(container) => self.learn(node, container.clone()),
@@ -296,7 +298,7 @@ impl DockerBackend {
                 self.known.remove(node);
                 Err(self.removed(node))
             }
-            Err(error) => Err(refused("asking the engine")(error)),
+            Err(error) => Err(refused("querying the Docker engine")(error)),
         }
     }
 
@@ -323,7 +325,9 @@ impl DockerBackend {
         };
         let laid = netfilter::everywhere(&self.nodes, lay);
         for (node, laid) in self.nodes.iter().zip(laid) {
-            laid.map_err(BackendError::system(format!("iptables rules for node {node}")))?;
+            laid.map_err(BackendError::system(format!(
+                "installing iptables rules for node {node}"
+            )))?;
         }
         Ok(())
     }
@@ -362,8 +366,8 @@ impl DockerBackend {
         if container.volumes.is_empty() {
             return Err(BackendError::Refused {
                 what: format!("the data of node {node}"),
-                message: "its container has no volume: give it one in the compose file (a folder of yours that is mounted \
-                          there is left alone)"
+                message: "its container has no volume: add one in the compose file (bind mounts \
+                          are never damaged)"
                     .into(),
             });
         }
@@ -374,7 +378,7 @@ impl DockerBackend {
         if let Some(volume) = container.volumes.iter().find(shared) {
             return Err(BackendError::Refused {
                 what: format!("the data of node {node}"),
-                message: format!("other nodes use {} as well", volume.display()),
+                message: format!("its volume {} is shared with other nodes", volume.display()),
             });
         }
         Ok(&container.volumes)
@@ -429,7 +433,7 @@ impl Backend for DockerBackend {
             Ability::Kill | Ability::Membership => Ok(()),
             _ if let Some(host) = &self.elsewhere => Err(Unsupported::new(
                 format!(
-                    "the engine runs on {host}, whose processes, networks and volumes are out of reach here"
+                    "the Docker engine runs on {host}, so its processes, networks and volumes cannot be reached from here"
                 ),
                 "run this on that machine",
             )),
@@ -439,10 +443,10 @@ impl Backend for DockerBackend {
             {
                 Err(Unsupported::new(
                     format!(
-                        "container {} has an IPv6 address too, over which it would go on talking",
+                        "container {} also has an IPv6 address, which would bypass network faults",
                         container.service
                     ),
-                    "give the compose network `enable_ipv6: false`",
+                    "set `enable_ipv6: false` on the compose network",
                 ))
             }
             Ability::Partition | Ability::Links | Ability::Loss | Ability::Bandwidth
@@ -450,10 +454,10 @@ impl Backend for DockerBackend {
             {
                 Err(Unsupported::new(
                     format!(
-                        "container {} has no network of its own, and others would be cut off with it",
+                        "container {} shares its network namespace, so network faults would also hit other processes",
                         container.service
                     ),
-                    "take `network_mode` out of the compose file",
+                    "remove `network_mode` from the compose file",
                 ))
             }
             Ability::Partition => doctor::can_cut_containers(),
@@ -468,7 +472,7 @@ impl Backend for DockerBackend {
                 None => Ok(()),
             },
             Ability::PowerFailure | Ability::Disk | Ability::Clock => Err(Unsupported::new(
-                format!("the docker backend has no {ability} faults"),
+                format!("the docker backend does not support {ability} faults"),
                 "run the cluster in the lab",
             )),
         }
@@ -499,7 +503,9 @@ impl Backend for DockerBackend {
                         namespaces.insert(node.clone(), namespace);
                         Ok(socket)
                     });
-                    Some(socket.map_err(BackendError::system(format!("a probe socket in node {node}")))?)
+                    Some(socket.map_err(BackendError::system(format!(
+                        "opening a probe socket on node {node}"
+                    )))?)
                 }
                 // Between dead machines there is nothing to see.
                 _ => None,
@@ -612,9 +618,8 @@ impl Backend for DockerBackend {
     }
 
     fn wipe(&mut self, node: &NodeId) -> Result<(), BackendError> {
-        damage::empty(self.volumes(node)?).map_err(BackendError::system(format!(
-            "emptying the volumes of node {node}"
-        )))
+        damage::empty(self.volumes(node)?)
+            .map_err(BackendError::system(format!("wiping the volumes of node {node}")))
     }
 
     fn instances(&mut self) -> BTreeMap<NodeId, String> {
@@ -638,7 +643,7 @@ impl Backend for DockerBackend {
         }
         self.glanced = Instant::now();
         if let Err(error) = self.refresh() {
-            tracing::warn!(%error, "looking for containers that came back");
+            tracing::warn!(%error, "could not check for restarted containers");
             return false;
         }
         came_back(self)

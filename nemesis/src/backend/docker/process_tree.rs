@@ -1,4 +1,4 @@
-//! All processes of a container: the engine signals the first alone, which may be a shell or an init.
+//! Pauses all processes of a container. Docker signals only the first, which may be a shell or an init.
 
 use std::time::{Duration, Instant};
 
@@ -30,7 +30,7 @@ impl DockerBackend {
                 return Err(BackendError::Refused {
                     what,
                     message: format!(
-                        "{count} processes run in its container, and only root can stop them all"
+                        "its container has {count} processes, and pausing them all requires root; run with sudo"
                     ),
                 });
             }

@@ -1,4 +1,4 @@
-//! Which compose project is meant, and which of its containers is which node.
+//! Selects the Compose project and maps its containers to nodes.
 
 use super::DockerError;
 use super::engine::{self, Container};

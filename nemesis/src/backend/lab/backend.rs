@@ -1,4 +1,4 @@
-//! The lab as a backend.
+//! The lab's implementation of [`Backend`].
 
 use std::time::Duration;
 
@@ -18,7 +18,8 @@ use crate::fault::{Ability, ClockFault, Damage, DiskFault};
 /// How long a sync is waited for that a failure of power can tear.
 const BUSY: Duration = Duration::from_millis(100);
 /// What is seen of a fault of a disk that its node does not use.
-const UNUSED: &str = "there is nothing on its disk to lose: does its command say where its data go ({data})?";
+const UNUSED: &str =
+    "its simulated disk is empty; make sure that the node's command stores its data in {data}";
 
 /// Faults in a lab.
 #[derive(Debug)]
@@ -41,11 +42,11 @@ impl LabBackend {
                 let n = links.nodes().len();
                 let all = (0..n * n).map(|k| *links.at(k / n, k % n)).collect();
                 let laid = switch.board().lay(Rules::from_links(n, all));
-                laid.map_err(BackendError::system("laying rules on the lab's switch"))
+                laid.map_err(BackendError::system("installing rules on the lab's switch"))
             }
             Network::Bridge(bridge) => bridge
                 .lay(&self.lab.inner.machines, links)
-                .map_err(BackendError::system("laying iptables rules in the lab")),
+                .map_err(BackendError::system("installing iptables rules in the lab")),
         }
     }
 }
@@ -167,7 +168,7 @@ impl Backend for LabBackend {
             return Ok(());
         }
         damage::empty(std::slice::from_ref(&machine.spec.data)).map_err(BackendError::system(format!(
-            "emptying the data folder of node {node}"
+            "wiping the data directory of node {node}"
         )))
     }
 
@@ -195,7 +196,7 @@ impl Backend for LabBackend {
             .ok_or_else(|| BackendError::unsupported("lab", Ability::Clock, node))?;
         clock
             .set(fault)
-            .map_err(BackendError::system(format!("the clock of node {node}")))?;
+            .map_err(BackendError::system(format!("setting the clock of node {node}")))?;
         let (as_wanted, seen) = clock.trial();
         Ok(Probe::Trial {
             node: node.clone(),

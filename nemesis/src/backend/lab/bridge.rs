@@ -1,5 +1,4 @@
-//! The kernel's own network between the nodes: a bridge in the runner's namespace
-//! with a pair of virtual Ethernet devices to each node.
+//! The lab's kernel network: a bridge with a veth pair to each node.
 //!
 //! Packets go where the kernel takes them, and what befalls them is iptables' and
 //! tc's doing ([`crate::backend::linux::netfilter`]), as with containers or real hosts. So a test can

@@ -1,4 +1,4 @@
-//! Wrong wall clocks by libfaketime, a library put before the node's own.
+//! Clock faults through libfaketime, a preloaded library.
 //!
 //! It reads a file at every look at the clock: `+60.0 x1` is a minute ahead,
 //! `+0 x1.5` half as fast again. Its rate counts from the start of the process,
@@ -143,16 +143,19 @@ impl Clock {
             .offsets(&[Duration::ZERO])
             .and_then(|off| off.first().copied())
         else {
-            return (false, "date did not run under libfaketime".to_owned());
+            return (
+                false,
+                "could not run `date` under libfaketime to verify the clock".to_owned(),
+            );
         };
         (
             (off - wanted_ms as f64 / 1e3).abs() < 0.5,
-            format!("a program started now is off by {off:+.3} s"),
+            format!("the clock is off by {off:+.3} s"),
         )
     }
 
     fn trial_of_rate(&self, wanted: f64) -> (bool, String) {
-        let mut seen = "date did not run under libfaketime".to_owned();
+        let mut seen = "could not run `date` under libfaketime to verify the clock".to_owned();
         // On a busy machine a look may come late, so look more than once.
         for _ in 0..TRIES {
             let Some([first, last]) = self
@@ -163,7 +166,7 @@ impl Clock {
             };
             let measured = 1.0 + (last - first) / STRETCH.as_secs_f64();
             seen = format!(
-                "in {} ms of true time a program's clock went on by {:.0} ms (x{measured:.2})",
+                "in {} ms of real time the clock advanced {:.0} ms (x{measured:.2})",
                 STRETCH.as_millis(),
                 measured * STRETCH.as_secs_f64() * 1e3
             );
@@ -191,7 +194,7 @@ impl Clock {
         }
         (
             wrong > 0 && right > 0,
-            format!("programs started one after the other: {wrong} were {offset_ms:+} ms off, {right} right"),
+            format!("clock samples: {wrong} off by {offset_ms:+} ms, {right} correct"),
         )
     }
 
@@ -250,7 +253,7 @@ impl Strobe {
                 while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(period) {
                     off = !off;
                     if let Err(error) = write(&file, if off { offset_s } else { 0.0 }, 1.0) {
-                        tracing::warn!(%error, "a strobing clock");
+                        tracing::warn!(%error, "could not update a strobing clock");
                     }
                 }
             })?;
@@ -283,19 +286,19 @@ pub fn can_be_fooled(program: &Path) -> Result<(), Unsupported> {
     if has_interpreter(&found) == Some(false) {
         return Err(Unsupported::new(
             format!(
-                "{} is a static binary, which libfaketime cannot reach",
+                "{} is a static binary, which libfaketime cannot intercept",
                 found.display()
             ),
-            "build it dynamically",
+            "link it dynamically",
         ));
     }
     if is_of_go(&found) == Some(true) {
         return Err(Unsupported::new(
             format!(
-                "{} is written in Go, which asks no library for the time, so that libfaketime cannot reach it",
+                "{} is written in Go, which reads the time without libc, so libfaketime cannot intercept it",
                 found.display()
             ),
-            "leave clocks out",
+            "run without clock faults",
         ));
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Going into the lab: three processes, each the death of the next.
+//! Creates the lab's namespaces and its three supervising processes.
 //!
 //! ```text
 //! outer    the user's process, in the host's namespaces: passes signals on,
@@ -45,14 +45,14 @@ use crate::os::signals::is_ignored;
 pub enum EnterError {
     /// Namespaces must be made before any thread is.
     #[error(
-        "the lab must be entered before any thread is started, but there are {0}: call enter first thing in main"
+        "the lab must be entered before any thread is started, but {0} are running: call `enter` at the start of `main`"
     )]
     Threads(usize),
     /// This machine does not let us make namespaces.
-    #[error("no lab here: {0}")]
+    #[error("cannot start the lab: {0}")]
     Refused(#[from] Unsupported),
     /// Something inside the new namespaces did not work.
-    #[error("no lab here: {step}: {errno}")]
+    #[error("cannot start the lab: {step}: {errno}")]
     Failed {
         /// What was tried.
         step: String,
@@ -132,7 +132,7 @@ pub fn enter() -> Result<LabHandle, EnterError> {
                 _ => {
                     let ended = waitpid(init, None);
                     Err(EnterError::Failed {
-                        step: format!("the lab's first process ended ({ended:?})"),
+                        step: format!("the lab's init process exited ({ended:?})"),
                         errno: Errno::ECHILD,
                     })
                 }
@@ -324,7 +324,7 @@ fn listen(line: BorrowedFd<'_>, port: u16) {
         ),
     };
     if let Err(errno) = answer {
-        tracing::warn!(%errno, "could not answer the lab");
+        tracing::warn!(%errno, "could not reply to the lab");
     }
 }
 
@@ -345,14 +345,15 @@ fn init(line: OwnedFd, map: Option<(u32, u32)>) -> LabHandle {
         quit(255)
     };
     let set_up = || -> Result<(), (&str, Errno)> {
-        set_pdeathsig(Signal::SIGKILL).map_err(|errno| ("asking to die with the outer process", errno))?;
+        set_pdeathsig(Signal::SIGKILL)
+            .map_err(|errno| ("setting the parent-death signal of the lab's init process", errno))?;
         if let Some((uid, gid)) = map {
             map_user(uid, gid).map_err(|errno| ("mapping the user into its namespace", errno))?;
         }
-        setpgid(Pid::from_raw(0), Pid::from_raw(0)).map_err(|errno| ("making a process group", errno))?;
+        setpgid(Pid::from_raw(0), Pid::from_raw(0)).map_err(|errno| ("creating a process group", errno))?;
         let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
         mount(None::<&str>, "/", None::<&str>, private, None::<&str>)
-            .map_err(|errno| ("keeping mounts private", errno))?;
+            .map_err(|errno| ("making mounts private", errno))?;
         // Programs that look themselves up by pid want a /proc of this pid
         // namespace. Containers forbid it; the host's does for nearly everything.
         let quiet = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
@@ -361,7 +362,7 @@ fn init(line: OwnedFd, map: Option<(u32, u32)>) -> LabHandle {
         // killed program left there would be met by the next. It goes with the lab.
         let shared = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
         let _ = mount(Some("tmpfs"), "/dev/shm", Some("tmpfs"), shared, None::<&str>);
-        net::loopback_up().map_err(|errno| ("raising the loopback device", errno))
+        net::loopback_up().map_err(|errno| ("bringing up the loopback device", errno))
     };
     if let Err((step, errno)) = set_up() {
         give_up(step, errno);
@@ -379,7 +380,7 @@ fn init(line: OwnedFd, map: Option<(u32, u32)>) -> LabHandle {
         }
         Ok(ForkResult::Child) => {
             if let Err(errno) = set_pdeathsig(Signal::SIGKILL) {
-                give_up("asking to die with the first process", errno);
+                give_up("setting the parent-death signal of the runner", errno);
             }
             if getppid() != Pid::from_raw(1) {
                 quit(255);
@@ -388,7 +389,7 @@ fn init(line: OwnedFd, map: Option<(u32, u32)>) -> LabHandle {
             // SAFETY: ignoring a signal installs no handler.
             let ignored = unsafe { signal(Signal::SIGTTOU, SigHandler::SigIgn) };
             if let Err(errno) = ignored.and(say(line.as_fd(), &Word::Ready, None)) {
-                give_up("reporting to the outer process", errno);
+                give_up("reporting to the lab's supervisor process", errno);
             }
             // SAFETY: this process has one thread.
             unsafe { remove_proxy_variables() };
@@ -483,7 +484,9 @@ impl LabHandle {
                 Ok((listener, address))
             }
             Some((Word::Refused { errno }, _)) => Err(std::io::Error::from_raw_os_error(errno)),
-            _ => Err(std::io::Error::other("the outer process does not answer")),
+            _ => Err(std::io::Error::other(
+                "the lab's supervisor process does not respond",
+            )),
         }
     }
 }

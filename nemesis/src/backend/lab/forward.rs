@@ -1,4 +1,4 @@
-//! A port of a node on the host's loopback, so that curl works.
+//! Forwards a port on the host's loopback to a node.
 
 use std::io::copy;
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -72,13 +72,13 @@ fn accept(listener: &TcpListener, node: SocketAddr, stop: &AtomicBool) {
                     .stack_size(STACK)
                     .spawn(move || serve(&client, node));
                 if let Err(error) = served {
-                    tracing::warn!(%error, "a forwarded connection was refused");
+                    tracing::warn!(%error, "could not serve a forwarded connection");
                 }
             }
             Err(_) if stop.load(Ordering::Acquire) => return,
             // Out of descriptors, or a client gone before it was accepted.
             Err(error) => {
-                tracing::warn!(%error, "accepting a forwarded connection");
+                tracing::warn!(%error, "could not accept a forwarded connection");
                 std::thread::sleep(Duration::from_millis(10));
             }
         }

@@ -1,4 +1,4 @@
-//! One machine of the lab: a network namespace, a log, and the node's process.
+//! One lab node: its network namespace, log and process.
 
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
@@ -177,7 +177,7 @@ impl Machine {
             return Ok(());
         }
         Err(std::io::Error::other(
-            "another program lies there now than when the node was first started; leave it alone while a run lasts",
+            "the binary has changed since the node was first started; do not rebuild or replace it during a run",
         ))
     }
 
@@ -244,7 +244,7 @@ impl Machine {
             self.kill_tree(None)?;
             and();
             drop(process);
-            return self.until("the end of all it started", || self.kill_tree(None));
+            return self.until("the exit of the child processes", || self.kill_tree(None));
         };
         *self.asked.lock() = !has_ended(pid);
         self.kill_tree(Some(pid))?;
@@ -255,11 +255,11 @@ impl Machine {
             .wait_while_for(&mut process, alive, PATIENCE)
             .timed_out()
         {
-            return Err(self.late("the end"));
+            return Err(self.late("the exit"));
         }
         drop(process);
         // The others end without anybody waiting for them here.
-        self.until("the end of all it started", || {
+        self.until("the exit of the child processes", || {
             let gone = killpg(pid, None) == Err(Errno::ESRCH);
             Ok(self.kill_tree(None)? && gone)
         })
@@ -320,7 +320,7 @@ impl Machine {
         let what = format!("node {}", self.spec.id);
         BackendError::Refused {
             what,
-            message: "it is dead; `nemesis restart` starts it".into(),
+            message: "it is not running; start it with `nemesis restart`".into(),
         }
     }
 
@@ -362,8 +362,8 @@ impl Machine {
             let why = match self.state()? {
                 NodeState::Dead {
                     status: Some(status), ..
-                } => format!("it ended with {status}"),
-                NodeState::Dead { status: None, .. } => "it ended".to_owned(),
+                } => format!("it exited with {status}"),
+                NodeState::Dead { status: None, .. } => "it exited".to_owned(),
                 _ if Instant::now() > deadline => format!("it was not ready after {patience:?}"),
                 _ => {
                     std::thread::sleep(Duration::from_millis(5));
@@ -468,7 +468,7 @@ impl Spawner {
     }
 
     fn spawn(&self, command: Command) -> std::io::Result<std::process::Child> {
-        let gone = || std::io::Error::other("the lab is being taken down");
+        let gone = || std::io::Error::other("the lab is shutting down");
         let (answer, answered) = channel();
         let requests = self.requests.lock().clone().ok_or_else(gone)?;
         requests.send((command, answer)).map_err(|_| gone())?;

@@ -1,5 +1,4 @@
-//! The lab: a cluster of plain processes on one machine, each with a network of
-//! its own, made by nothing but the kernel and rootless.
+//! The lab: a rootless cluster of local processes, each in its own network namespace.
 //!
 //! Every node gets a network namespace with one device, whose packets go through
 //! a switch of ours in the runner: that is where links are cut, delayed, lossy.
@@ -110,7 +109,7 @@ impl std::str::FromStr for Net {
             "switch" => Ok(Net::Switch),
             "iptables" => Ok(Net::Iptables),
             other => Err(format!(
-                "{other:?} is no network of the lab: use switch, iptables or auto"
+                "{other:?} is not a lab network: use switch, iptables or auto"
             )),
         }
     }
@@ -153,10 +152,12 @@ pub enum LabError {
     #[error("{0}")]
     Nodes(String),
     /// This machine lacks something.
-    #[error("no lab here: {0}")]
+    #[error("cannot start the lab: {0}")]
     Unsupported(#[from] Unsupported),
     /// A port of the host could not be opened.
-    #[error("port {port} of 127.0.0.1 for node {node}: {source}; choose another, or 0 for any")]
+    #[error(
+        "cannot listen on port {port} of 127.0.0.1 for node {node}: {source}; choose another port, or 0 for any free one"
+    )]
     Port {
         /// Whose.
         node: NodeId,
@@ -248,7 +249,7 @@ impl Lab {
                 net::tun(&device, address)?;
                 Ok(Some(device))
             })
-            .map_err(system(format!("the network of node {}", spec.id)))?;
+            .map_err(system(format!("creating the network of node {}", spec.id)))?;
             match device {
                 Some(device) => ports.push(switch::Port {
                     device,
@@ -258,7 +259,7 @@ impl Lab {
             }
             let socket = namespace
                 .inside(|| probe_socket(address))
-                .map_err(system(format!("a probe socket in node {}", spec.id)))?;
+                .map_err(system(format!("opening a probe socket on node {}", spec.id)))?;
             sockets.push(socket);
             let id = spec.id.clone();
             wanted.extend(spec.forward.iter().map(|forward| (id.clone(), address, *forward)));
@@ -270,19 +271,20 @@ impl Lab {
             let clock = match &library {
                 Some(library) => Some(
                     clock::Clock::new(library, &spec.dir)
-                        .map_err(system(format!("the clock of node {}", spec.id)))?,
+                        .map_err(system(format!("setting up the clock of node {}", spec.id)))?,
                 ),
                 None => None,
             };
             machines.push(machine::Machine::new(spec, namespace, disk, clock));
         }
         let network = if net == Net::Iptables {
-            let bridge = bridge::Bridge::new(&nodes, sockets).map_err(system("probe sockets".into()))?;
+            let bridge =
+                bridge::Bridge::new(&nodes, sockets).map_err(system("opening probe sockets".into()))?;
             Network::Bridge(Box::new(bridge))
         } else {
             let device = open_tun(&options.tun)
                 .and_then(|device| net::tun(&device, RUNNER).map(|()| device).map_err(Into::into))
-                .map_err(system("the runner's network".into()))?;
+                .map_err(system("creating the runner's network".into()))?;
             ports.push(switch::Port {
                 device,
                 last_byte: RUNNER.octets()[3],
@@ -290,13 +292,14 @@ impl Lab {
             let switch = switch::Switch::start(machines.len(), ports, options.seed)
                 .map_err(system("starting the switch".into()))?;
             let sockets = sockets.into_iter().map(Some).collect();
-            let prober = Prober::new(sockets).map_err(system("probe sockets".into()))?;
+            let prober = Prober::new(sockets).map_err(system("opening probe sockets".into()))?;
             Network::Switch {
                 switch,
                 prober: Mutex::new(prober),
             }
         };
-        let spawner = machine::Spawner::start().map_err(system("starting the spawner".into()))?;
+        let spawner =
+            machine::Spawner::start().map_err(system("starting the thread that launches nodes".into()))?;
         let mut forwards = BTreeMap::new();
         for (node, address, forwarding) in wanted {
             let forward = open_forward(&handle, &node, address, forwarding)?;
@@ -392,7 +395,7 @@ impl Lab {
         for machine in &self.inner.machines {
             if machine.clock().is_none() {
                 return Err(Unsupported::new(
-                    "this lab was started without wrong clocks",
+                    "this lab was started without support for clock faults",
                     "start one with them: nemesis lab --clocks, or workloads run --nemesis clock",
                 ));
             }
@@ -448,7 +451,7 @@ impl Inner {
             for machine in &self.machines {
                 scope.spawn(|| {
                     if let Err(error) = machine.kill() {
-                        tracing::warn!(%error, "taking the lab down");
+                        tracing::warn!(%error, "could not kill a node while stopping the lab");
                     }
                 });
             }
@@ -493,7 +496,7 @@ fn choose_net(options: &LabOptions) -> Result<Net, LabError> {
         (_, Err(error)) => doctor::why_no_tun(&options.tun, &error),
     };
     if options.net == Net::Auto && can_iptables().is_ok() {
-        tracing::warn!("{why_no_switch}; until then the lab has the kernel's network, with iptables");
+        tracing::warn!("{why_no_switch}; using a kernel bridge with iptables instead");
         return Ok(Net::Iptables);
     }
     Err(why_no_switch.into())
@@ -512,14 +515,14 @@ fn no_bridge(source: std::io::Error) -> LabError {
             )
             .into()
         }
-        _ => system("the lab's bridge".into())(source),
+        _ => system("creating the lab's bridge".into())(source),
     }
 }
 
 fn mount_disk(path: &Path, seed: u64) -> Result<disk::Disk, LabError> {
     disk::Disk::mount(path, seed).map_err(|error| match OpenOptions::new().read(true).open(disk::DEVICE) {
         Err(device) => doctor::why_no_fuse(Path::new(disk::DEVICE), &device).into(),
-        Ok(_) => system(format!("a simulated disk at {}", path.display()))(error),
+        Ok(_) => system(format!("mounting a simulated disk at {}", path.display()))(error),
     })
 }
 

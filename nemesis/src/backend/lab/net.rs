@@ -1,4 +1,4 @@
-//! Network namespaces and the devices in them, by plain system calls.
+//! Configures network devices with ioctls.
 
 use std::fs::File;
 use std::net::Ipv4Addr;

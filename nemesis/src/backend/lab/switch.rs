@@ -1,5 +1,4 @@
-//! The switch between the nodes: reads every packet that a node sends, lets
-//! befall it what the rules say, and writes it to the node that it is meant for.
+//! User-space packet switch that applies link faults between the lab's nodes.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

@@ -1,4 +1,4 @@
-//! Damage to the files of a dead node: where it strikes, and striking.
+//! Truncates or corrupts the files of a dead node.
 //!
 //! There is no undo: the node must notice.
 
@@ -12,7 +12,7 @@ use rand::rngs::ChaCha8Rng;
 use crate::fault::Damage;
 
 /// Why nothing was damaged.
-pub(crate) const NOTHING: &str = "there is nothing in its files to damage";
+pub(crate) const NOTHING: &str = "it has no data to damage";
 
 /// A file that could be damaged.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +44,7 @@ impl std::fmt::Display for Wound {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Wound::Cut { path, length, was } => {
-                write!(f, "{} cut from {was} to {length} bytes", path.display())
+                write!(f, "{} truncated from {was} to {length} bytes", path.display())
             }
             Wound::Flip { path, offset, bit } => {
                 write!(f, "{}: bit {bit} of byte {offset} flipped", path.display())

@@ -1,4 +1,4 @@
-//! Sends real packets from namespace to namespace to see what arrives.
+//! Verifies link faults by sending UDP packets between network namespaces.
 //!
 //! Used wherever we can have a socket in each node's network: in the lab over
 //! either of its networks, and in containers.

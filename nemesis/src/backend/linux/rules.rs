@@ -1,5 +1,4 @@
-//! What the switch does to packets, and what it counted: the one place that the
-//! switch shares with everyone else.
+//! Link rules and packet counters, shared by the lab's switch and the prober.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -124,7 +123,7 @@ impl Board {
         if waited.timed_out() {
             return Err(std::io::Error::new(
                 std::io::ErrorKind::TimedOut,
-                "the switch does not answer",
+                "the switch does not respond",
             ));
         }
         Ok(())

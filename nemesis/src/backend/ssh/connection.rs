@@ -1,4 +1,4 @@
-//! A shell on another machine, at the far end of one ssh connection.
+//! A persistent ssh connection to a shell on one machine.
 //!
 //! One `ssh` runs for each node as long as the backend lives, with a shell behind
 //! it that is handed one script after the other. No control socket, no helper and
@@ -149,7 +149,7 @@ impl Open {
                 Err(RecvTimeoutError::Timeout) => {
                     return Err(Error::new(
                         ErrorKind::TimedOut,
-                        format!("no answer by ssh within {timeout:?}"),
+                        format!("no response over ssh within {timeout:?}"),
                     ));
                 }
             }
@@ -168,7 +168,7 @@ impl Open {
         Error::new(
             ErrorKind::NotConnected,
             if said.is_empty() {
-                "the ssh connection broke".to_owned()
+                "the ssh connection was lost".to_owned()
             } else {
                 said
             },

@@ -1,4 +1,4 @@
-//! A cluster on other machines, reached by ssh. Experimental.
+//! Backend for a cluster on other machines, reached by ssh. Experimental.
 //!
 //! Links are worsened by iptables and tc over there, with the very same chain as
 //! in containers; processes are found, signalled and started by the commands that
@@ -113,7 +113,9 @@ impl Mark {
 #[derive(Debug, thiserror::Error)]
 pub enum SshError {
     /// A node's address is none that rules could name.
-    #[error("node {node}: {address:?} is no IPv4 address: the rules on the other machines name it")]
+    #[error(
+        "node {node}: {address:?} is not an IPv4 address, which the iptables rules on the other machines require"
+    )]
     Address {
         /// Which node.
         node: NodeId,
@@ -121,7 +123,7 @@ pub enum SshError {
         address: String,
     },
     /// A machine does not answer, or refuses.
-    #[error("node {node} is not reached by `{command}`: {source}")]
+    #[error("cannot reach node {node} with `{command}`: {source}")]
     Unreachable {
         /// Which node.
         node: NodeId,
@@ -177,7 +179,7 @@ impl SshBackend {
             return Err(error);
         }
         away.iter()
-            .for_each(|error| crate::complain!("{error}; going on without it"));
+            .for_each(|error| crate::complain!("{error}; continuing without this node"));
         backend.learn_addresses(&told);
         Ok(backend)
     }
@@ -245,7 +247,7 @@ impl SshBackend {
         let pids = self.filled(&self.cluster.pids, node);
         format!(
             "found=$(exec 2>/dev/null; {pids}\n); code=$?; for p in $found; do {what}; done; \
-             [ $code -le 1 ] || {{ echo \"the command that finds its processes (pids) ended with $code\"; false; }}"
+             [ $code -le 1 ] || {{ echo \"the pids command in cluster.json exited with code $code\"; false; }}"
         )
     }
 
@@ -268,8 +270,9 @@ impl SshBackend {
         let named = self.nodes.iter().zip(counted);
         named
             .map(|(node, counted)| {
-                let counted =
-                    counted.map_err(BackendError::system(format!("iptables counters of node {node}")))?;
+                let counted = counted.map_err(BackendError::system(format!(
+                    "reading the iptables counters of node {node}"
+                )))?;
                 Ok((node.clone(), counted))
             })
             .collect()
@@ -294,9 +297,9 @@ impl Backend for SshBackend {
             {
                 Err(Unsupported::new(
                     format!(
-                        "the machines of {node} and {other} have IPv6 addresses too, over which they would go on talking"
+                        "the machines of {node} and {other} also have IPv6 addresses, which would bypass network faults"
                     ),
-                    "take those away, or have the nodes' machines do without IPv6",
+                    "remove those addresses, or disable IPv6 on the machines",
                 ))
             }
             Ability::Partition | Ability::Loss | Ability::Bandwidth | Ability::Links => self.means[&ability]
@@ -304,11 +307,11 @@ impl Backend for SshBackend {
                 .clone(),
             Ability::Damage if self.cluster.data.is_some() => Ok(()),
             Ability::Damage => Err(Unsupported::new(
-                "nobody said where the nodes' data is",
+                "the nodes' data directory is not configured",
                 "add \"data\" to the backend in cluster.json",
             )),
             Ability::PowerFailure | Ability::Disk | Ability::Clock => Err(Unsupported::new(
-                format!("the ssh backend has no {ability} faults"),
+                format!("the ssh backend does not support {ability} faults"),
                 "run the cluster in the lab",
             )),
         }
@@ -325,7 +328,7 @@ impl Backend for SshBackend {
         let laid = self.everywhere(|node, line| netfilter::lay(line, node, links, &self.addresses, counting));
         for (node, laid) in self.nodes.iter().zip(laid) {
             laid.map_err(BackendError::system(format!(
-                "rules on the machine of node {node}"
+                "installing network rules on the machine of node {node}"
             )))?;
         }
         self.marks.clear();
@@ -359,7 +362,7 @@ impl Backend for SshBackend {
         let mut pings = BTreeMap::new();
         for (node, seen) in self.nodes.iter().zip(seen) {
             let seen = seen.map_err(BackendError::system(format!(
-                "ping on the machine of node {node}"
+                "running ping on the machine of node {node}"
             )))?;
             pings.insert(node.clone(), seen);
         }
@@ -399,11 +402,11 @@ impl Backend for SshBackend {
                 && mark != *laid
             {
                 let why = if mark.boot == laid.boot {
-                    "somebody changed the rules on it"
+                    "its rules were changed"
                 } else {
-                    "it was booted anew"
+                    "it was rebooted"
                 };
-                tracing::warn!(%node, "the machine is not as we left it ({why}): laying its links again");
+                tracing::warn!(%node, "reapplying network faults to a machine because {why}");
                 forgot = true;
             }
         }
@@ -416,7 +419,7 @@ impl Backend for SshBackend {
         let printed = self
             .line(node)?
             .script(&script)
-            .map_err(BackendError::system(format!("looking at node {node}")))?;
+            .map_err(BackendError::system(format!("reading the state of node {node}")))?;
         let alive: Vec<&str> = printed
             .split_whitespace()
             .filter(|state| !matches!(*state, "Z" | "X"))
@@ -483,7 +486,7 @@ impl Backend for SshBackend {
                 .collect();
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
             let Some(wounds) = damage::choose(damage, &found, &mut rng) else {
-                return Ok((false, "there is nothing in its files to damage".to_owned()));
+                return Ok((false, damage::NOTHING.to_owned()));
             };
             let mut seen = true;
             for wound in &wounds {
@@ -506,7 +509,7 @@ impl Backend for SshBackend {
             .script(&format!("find -H {data} -mindepth 1 -delete"))
             .map(drop)
             .map_err(BackendError::system(format!(
-                "emptying the data folder of node {node}"
+                "wiping the data directory of node {node}"
             )))
     }
 }

@@ -1,5 +1,4 @@
-//! Packets between machines where we can run commands only: ping sends them, and
-//! the receiver's chain counts what came.
+//! Verifies link faults over ssh, with ping and the receiver's iptables counters.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -77,7 +76,7 @@ pub(super) fn ping(line: &Line, targets: &[(Ipv4Addr, Link)]) -> std::io::Result
         )
     };
     let script: String = targets.iter().map(one).collect();
-    let missing = "echo 'there is no ping: apt-get install iputils-ping' && false";
+    let missing = "echo 'ping is not installed; run: apt-get install iputils-ping' && false";
     let printed = line.script(&format!(
         "command -v ping >/dev/null || {{ {missing}; }} && {{ {script} wait; }}"
     ))?;

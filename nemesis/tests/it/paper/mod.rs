@@ -606,7 +606,7 @@ fn a_rolling_restart_that_ends_early_says_whom_it_left_out() {
     let ended = nemesis.undo(rolling.expect("begins").id).expect("ends");
     let seen: Vec<String> = ended.seen.iter().map(ToString::to_string).collect();
     for node in ["n2", "n3"] {
-        let left_out = format!("{node}: not restarted, for its turn had not come");
+        let left_out = format!("{node}: not restarted: the rolling restart ended before its turn");
         assert!(seen.contains(&left_out), "{seen:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! The image as a FUSE file system, with the faults of the disk in between.
+//! FUSE file system that serves the disk image and injects disk faults.
 //!
 //! Attributes and names are never cached by the kernel (time to live zero), and
 //! pages not beyond a file's being closed: after a power failure the kernel must

@@ -1,5 +1,6 @@
-//! A disk in memory that knows what was synced, mounted where a node keeps its
-//! data. It can lose power, tear writes, fail, fill up, slow down and rot.
+//! A simulated in-memory disk that tracks what was synced, mounted on a node's data directory.
+//!
+//! It can lose power, tear writes, fail, fill up, slow down and flip bits.
 
 mod fs;
 mod image;
@@ -197,7 +198,7 @@ impl Disk {
         let State { image, rng, .. } = &mut *state;
         let lost = image.lose(torn.then_some(rng));
         let mut text = format!(
-            "lost {} names, unsynced writes of {} files ({} pages)",
+            "lost {} directory entries and the unsynced writes of {} files ({} pages)",
             lost.names, lost.files, lost.pages
         );
         if torn {
@@ -231,7 +232,7 @@ impl Disk {
         if let Some(flipped) = flipped {
             drop(state);
             if flipped.is_empty() {
-                return Err("there was not a bit on the disk to flip".to_owned());
+                return Err("the disk holds no data to corrupt".to_owned());
             }
             self.drop_cached(&flipped);
             let places: Vec<String> = flipped
@@ -279,13 +280,19 @@ impl Disk {
                     nix::errno::Errno::EIO => chance > 0.0,
                     _ => false,
                 };
-                (meant, format!("a synced write and a read: {}", errno.desc()))
+                (
+                    meant,
+                    format!("a test write, fsync and read failed: {}", errno.desc()),
+                )
             }
             None => {
                 let meant = !faults.full && chance == 0.0 && slowest >= faults.slow;
                 (
                     meant,
-                    format!("a synced write and a read worked in {} us", slowest.as_micros()),
+                    format!(
+                        "a test write, fsync and read succeeded in {} us",
+                        slowest.as_micros()
+                    ),
                 )
             }
         }
@@ -350,7 +357,7 @@ impl Disk {
 impl Drop for Disk {
     fn drop(&mut self) {
         if let Err(error) = self.unmount() {
-            tracing::warn!(%error, path = %self.path.display(), "unmounting a simulated disk");
+            tracing::warn!(%error, path = %self.path.display(), "could not unmount a simulated disk");
         }
     }
 }

@@ -1,5 +1,4 @@
-//! The bytes of a file as sparse pages, shared between what programs see and
-//! what is safely on disk until one of the two changes.
+//! File contents as sparse copy-on-write pages, shared by the visible and the durable version.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! iptables rules in a node's network.
+//! iptables rules that drop a node's incoming packets.
 //!
 //! Everything of ours is in one chain, which `iptables-restore --noflush`
 //! replaces as a whole: there is no moment with half of the rules. What a node

@@ -1,5 +1,4 @@
-//! Links worsened by the kernel's own means: iptables cuts and loses, tc delays,
-//! doubles, damages, reorders and narrows.
+//! Link faults through the kernel: iptables cuts and drops; tc delays, duplicates, corrupts, reorders and throttles.
 //!
 //! The docker and ssh backends have nothing else, and the lab may be asked to use
 //! them instead of its switch. A node's rules are laid in its own network: what it
@@ -160,7 +159,7 @@ fn in_spare_network(trial: impl FnOnce() -> Result<(), Unsupported> + Send) -> R
     match tried {
         Ok((_, outcome)) => outcome,
         Err(error) => Err(Unsupported::new(
-            format!("no network namespace to try it in ({error})"),
+            format!("cannot create a network namespace to test it in ({error})"),
             "run it with sudo, or run the cluster in the lab",
         )),
     }
@@ -174,20 +173,20 @@ pub(crate) fn try_out(shell: &impl Shell, ability: Ability) -> Result<(), Unsupp
         Ability::Partition => cut(Link::CUT).map_err(|error| no_iptables(&error)),
         Ability::Loss => cut(queues::sample(Ability::Loss)).map_err(|error| {
             Unsupported::new(
-                format!("iptables cannot lose packets by chance ({error})"),
+                format!("iptables cannot drop packets at random ({error})"),
                 "use a kernel with xt_statistic (modprobe xt_statistic), or the lab's switch",
             )
         }),
         Ability::Bandwidth => shape(&queues::sample(Ability::Bandwidth)).map_err(|error| {
             Unsupported::new(
-                format!("tc cannot make links narrow ({error})"),
+                format!("tc cannot limit bandwidth ({error})"),
                 "use a kernel with sch_htb and cls_u32 (modprobe sch_htb cls_u32), or the lab's switch",
             )
         }),
         _ => shape(&queues::sample(Ability::Links)).map_err(|error| {
             Unsupported::new(
                 format!(
-                    "this kernel has no netem, so links cannot be delayed, doubled or reordered ({error})"
+                    "this kernel has no netem, so packets cannot be delayed, duplicated or reordered ({error})"
                 ),
                 "use a kernel with sch_netem (modprobe sch_netem), or the lab's switch",
             )
@@ -198,7 +197,7 @@ pub(crate) fn try_out(shell: &impl Shell, ability: Ability) -> Result<(), Unsupp
 fn no_iptables(error: &std::io::Error) -> Unsupported {
     if error.kind() == std::io::ErrorKind::NotFound {
         return Unsupported::new(
-            "there is no iptables-restore",
+            "iptables-restore is not installed",
             "run: sudo apt-get install iptables",
         );
     }
@@ -352,7 +351,7 @@ pub(crate) mod tests {
         let why = try_out(&shell, Ability::Links).expect_err("there is no netem");
         assert_eq!(
             why.to_string(),
-            "this kernel has no netem, so links cannot be delayed, doubled or reordered \
+            "this kernel has no netem, so packets cannot be delayed, duplicated or reordered \
              (Error: Specified qdisc kind is unknown.); \
              use a kernel with sch_netem (modprobe sch_netem), or the lab's switch"
         );

@@ -1,4 +1,4 @@
-//! tc queues at a node's device: what it sends over bad links is held back there.
+//! tc qdiscs that degrade a node's outgoing packets.
 //!
 //! A root of ours (`htb`) has a class for each kind of bad link, to which `u32`
 //! sends packets by address; in the class a `netem` does what netem can, or a short
@@ -118,7 +118,7 @@ fn classes(sent: &[(Ipv4Addr, Link)]) -> Vec<(Link, Vec<Ipv4Addr>)> {
 pub(super) fn no_mixed_duplication(error: &std::io::Error) -> Unsupported {
     Unsupported::new(
         format!("this kernel refuses a duplicating netem beside another netem on one device ({error})"),
-        "give all bad links of a node the same settings and no bandwidth limit, or use the lab's switch",
+        "give all degraded links of a node the same settings and no bandwidth limit, or use the lab's switch",
     )
 }
 
@@ -179,7 +179,7 @@ pub(super) fn lay(shell: &impl Shell, sent: &[(Ipv4Addr, Link)]) -> std::io::Res
     for (address, link) in bad {
         let route = shell.run(&["ip", "-o", "route", "get", &address.to_string()], None)?;
         let device = device_of(&route)
-            .ok_or_else(|| std::io::Error::other(format!("no way to {address}: {}", route.trim())))?;
+            .ok_or_else(|| std::io::Error::other(format!("no route to {address}: {}", route.trim())))?;
         by_device.entry(device).or_default().push((address, link));
     }
     for (device, root) in &before {
@@ -189,7 +189,7 @@ pub(super) fn lay(shell: &impl Shell, sent: &[(Ipv4Addr, Link)]) -> std::io::Res
             "0:" => {}
             other if by_device.contains_key(device) => {
                 return Err(std::io::Error::other(format!(
-                    "{device} has queues of its own (root {other}), which would be lost: remove them first (tc qdisc del dev {device} root)"
+                    "{device} already has a qdisc (root {other}), which would be replaced: remove it first (tc qdisc del dev {device} root)"
                 )));
             }
             _ => {}

@@ -1,4 +1,4 @@
-//! What survives: what syncing makes safe, and what a power failure and rot leave.
+//! Durability rules: the effects of fsync, power failures and bit flips on the image.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;

@@ -1,5 +1,4 @@
-//! A disk's content twice: as programs see it, and as it would be found after
-//! the power failed. Pure: no FUSE, no clock, no thread.
+//! The disk image: its visible contents, and what would survive a power failure. No FUSE, clock or thread.
 //!
 //! What is durable follows POSIX, not a kind file system: a file's bytes are
 //! safe after `fsync` of the file; a name is safe after `fsync` of its folder.
