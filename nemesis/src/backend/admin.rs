@@ -331,7 +331,7 @@ impl AdminClient {
     ) -> Result<String, String> {
         let request = self
             .request(change)
-            .ok_or_else(|| format!("the system file has no request for {change:?}"))?;
+            .ok_or_else(|| format!("the system file has no request for the membership change {change:?}"))?;
         let leader = self.leader(patience);
         let others = self
             .endpoints
@@ -385,7 +385,7 @@ impl MembersQuery {
         let list = json
             .pointer(&self.pointer)
             .and_then(Value::as_array)
-            .ok_or_else(|| format!("there is no list at {} in {answer}", self.pointer))?;
+            .ok_or_else(|| format!("the response has no list at {}: {answer}", self.pointer))?;
         let name = |member: &Value| {
             let name = match &self.name {
                 Some(pointer) => member.pointer(pointer)?,

@@ -175,17 +175,26 @@ fn in_container(here: &impl Surroundings) -> bool {
 
 /// Why the TUN driver cannot be used.
 pub(crate) fn why_no_tun(path: &Path, error: &std::io::Error) -> Unsupported {
+    why_no_driver("tun", "/dev/net/tun", path, error)
+}
+
+/// Why the FUSE driver cannot be used.
+pub(crate) fn why_no_fuse(path: &Path, error: &std::io::Error) -> Unsupported {
+    why_no_driver("fuse", "/dev/fuse", path, error)
+}
+
+fn why_no_driver(module: &str, device: &str, path: &Path, error: &std::io::Error) -> Unsupported {
     let path = path.display();
     match error.kind() {
         ErrorKind::NotFound => Unsupported::new(
             format!("{path} does not exist"),
-            "run: sudo modprobe tun (in a container: docker run --device /dev/net/tun)",
+            format!("run: sudo modprobe {module} (in a container: docker run --device {device})"),
         ),
         ErrorKind::PermissionDenied => Unsupported::new(
             format!("no permission to open {path}"),
             format!("run: sudo chmod 666 {path} (the usual mode)"),
         ),
-        _ => Unsupported::new(format!("{path}: {error}"), "run: sudo modprobe tun"),
+        _ => Unsupported::new(format!("{path}: {error}"), format!("run: sudo modprobe {module}")),
     }
 }
 
@@ -298,22 +307,6 @@ fn makes_namespaces(here: &impl Surroundings) -> Result<(), Unsupported> {
             "cannot test this because unshare is not installed",
             "run: sudo apt-get install util-linux",
         )),
-    }
-}
-
-/// Why the FUSE driver cannot be used.
-pub(crate) fn why_no_fuse(path: &Path, error: &std::io::Error) -> Unsupported {
-    let path = path.display();
-    match error.kind() {
-        ErrorKind::NotFound => Unsupported::new(
-            format!("{path} does not exist"),
-            "run: sudo modprobe fuse (in a container: docker run --device /dev/fuse)",
-        ),
-        ErrorKind::PermissionDenied => Unsupported::new(
-            format!("no permission to open {path}"),
-            format!("run: sudo chmod 666 {path} (the usual mode)"),
-        ),
-        _ => Unsupported::new(format!("{path}: {error}"), "run: sudo modprobe fuse"),
     }
 }
 

@@ -35,7 +35,7 @@ pub(super) struct Args {
 }
 
 /// How long a fault lasts.
-#[derive(Clone, Copy, Debug, clap::Args)]
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(super) struct Lasting {
     /// Undo the fault automatically after this time (30, 500ms, 1m30s), even after this command exits
     #[arg(long = "for", value_name = "TIME")]
@@ -50,7 +50,7 @@ pub(super) enum Way {
     In,
 }
 
-#[derive(Debug, Subcommand)]
+#[derive(Clone, Debug, Subcommand)]
 pub(super) enum Verb {
     /// Show node states, connectivity, the leader and active faults
     #[command(after_help = "Example: nemesis status --json")]
@@ -291,7 +291,7 @@ pub(super) enum Verb {
     },
 }
 
-#[derive(Debug, Subcommand)]
+#[derive(Clone, Debug, Subcommand)]
 pub(super) enum DiskVerb {
     /// Fail every write that needs space with ENOSPC
     Full {
@@ -328,7 +328,7 @@ pub(super) enum DiskVerb {
     },
 }
 
-#[derive(Debug, Subcommand)]
+#[derive(Clone, Debug, Subcommand)]
 pub(super) enum DamageVerb {
     /// Truncate one random data file
     Truncate {
@@ -348,7 +348,7 @@ pub(super) enum DamageVerb {
     },
 }
 
-#[derive(Debug, Subcommand)]
+#[derive(Clone, Debug, Subcommand)]
 pub(super) enum ClockVerb {
     /// Shift the clock by a fixed offset
     Jump {
@@ -391,7 +391,7 @@ pub(super) enum MemberChange {
 }
 
 /// Arguments of `nemesis plan`.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 pub(super) struct PlanArgs {
     /// A set of faults: gentle, standard, hostile, power, network or churn
     #[arg(long)]
@@ -414,7 +414,7 @@ pub(super) struct PlanArgs {
 }
 
 /// Arguments of `nemesis lab`.
-#[derive(Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 #[command(
     after_help = "The placeholders {node}, {address}, {data}, {nodes} and {addresses} in the program's arguments are replaced for each node.\n\nExample:\n  nemesis lab --nodes 3 --port 8000 -- python3 -m http.server 8000"
 )]

@@ -1,33 +1,26 @@
 //! Converts subcommands to faults.
 
-use super::args::{ClockVerb, DamageVerb, DiskVerb, MemberChange, Verb, Way};
+use super::args::{ClockVerb, DamageVerb, DiskVerb, Lasting, MemberChange, Verb, Way};
 use crate::fault::duration::Span;
-use crate::fault::grudge::{Direction, Shape};
-use crate::fault::link::{Delay, Link, Probability};
-use crate::fault::target::Target;
+use crate::fault::grudge::{Direction, Shape, ShapeError};
+use crate::fault::link::{Delay, Link};
 use crate::fault::{ClockFault, Damage, DiskFault, Fault, MembershipChange};
 
 impl Verb {
-    /// The fault that this verb means, and for how long.
+    /// The fault that this subcommand asks for, and its `--for`.
     pub(super) fn fault(&self) -> Result<(Fault, Option<Span>), String> {
-        let target = |target: &Target| target.clone();
-        Ok(match self {
+        let (fault, Lasting { lasting }) = match self.clone() {
             Verb::Partition {
                 spec,
                 one_way,
                 lasting,
             } => {
+                let shape = shape(&spec)?;
                 let direction = one_way.map_or(Direction::Both, |way| match way {
                     Way::Out => Direction::Out,
                     Way::In => Direction::In,
                 });
-                (
-                    Fault::Partition {
-                        shape: shape(spec)?,
-                        direction,
-                    },
-                    lasting.lasting,
-                )
+                (Fault::Partition { shape, direction }, lasting)
             }
             Verb::Flap {
                 spec,
@@ -35,88 +28,80 @@ impl Verb {
                 up,
                 lasting,
             } => {
-                let shape = shape(spec)?;
-                (
-                    Fault::Flap {
-                        shape,
-                        direction: Direction::Both,
-                        down: *down,
-                        up: *up,
-                    },
-                    lasting.lasting,
-                )
+                let fault = Fault::Flap {
+                    shape: shape(&spec)?,
+                    direction: Direction::Both,
+                    down,
+                    up,
+                };
+                (fault, lasting)
             }
-            Verb::Links { lasting, .. } => (self.links()?, lasting.lasting),
-            Verb::Kill { target: t, lasting } => (Fault::Kill { target: target(t) }, lasting.lasting),
-            Verb::Pause { target: t, lasting } => (Fault::Pause { target: target(t) }, lasting.lasting),
-            Verb::Restart { target: t, rolling } => (
-                Fault::Restart {
-                    target: target(t),
-                    rolling: *rolling,
-                },
-                None,
-            ),
+            Verb::Links {
+                from,
+                to,
+                delay,
+                jitter,
+                distribution,
+                loss,
+                duplicate,
+                reorder,
+                corrupt,
+                bandwidth,
+                both,
+                lasting,
+            } => {
+                let link = Link {
+                    cut: false,
+                    delay: delay.map(|mean| Delay {
+                        mean,
+                        jitter: jitter.unwrap_or_default(),
+                        distribution,
+                    }),
+                    loss: loss.unwrap_or_default(),
+                    duplicate: duplicate.unwrap_or_default(),
+                    reorder: reorder.unwrap_or_default(),
+                    corrupt: corrupt.unwrap_or_default(),
+                    bandwidth: bandwidth.map(|bandwidth| bandwidth.0),
+                };
+                if link.is_good() {
+                    let flags = "--delay, --loss, --duplicate, --reorder, --corrupt or --bandwidth";
+                    return Err(format!("specify at least one of {flags}"));
+                }
+                (Fault::Links { from, to, link, both }, lasting)
+            }
+            Verb::Kill { target, lasting } => (Fault::Kill { target }, lasting),
+            Verb::KillElection { lasting } => (Fault::KillElection, lasting),
+            Verb::Pause { target, lasting } => (Fault::Pause { target }, lasting),
+            Verb::Restart { target, rolling } => (Fault::Restart { target, rolling }, Lasting::default()),
             Verb::CrashLoop {
-                target: t,
+                target,
                 up,
                 down,
                 lasting,
-            } => (
-                Fault::CrashLoop {
-                    target: target(t),
-                    up: *up,
-                    down: *down,
-                },
-                lasting.lasting,
-            ),
+            } => (Fault::CrashLoop { target, up, down }, lasting),
             Verb::PowerFailure {
-                target: t,
+                target,
                 torn,
                 lasting,
-            } => (
-                Fault::PowerFailure {
-                    target: target(t),
-                    torn: *torn,
-                },
-                lasting.lasting,
-            ),
-            Verb::Disk { target: t, disk } => {
+            } => (Fault::PowerFailure { target, torn }, lasting),
+            Verb::Disk { target, disk } => {
                 let (disk, lasting) = disk.fault();
-                (
-                    Fault::Disk {
-                        target: target(t),
-                        disk,
-                    },
-                    lasting,
-                )
+                (Fault::Disk { target, disk }, lasting)
             }
-            Verb::KillElection { lasting } => (Fault::KillElection, lasting.lasting),
-            Verb::Damage { target: t, damage } => {
+            Verb::Damage { target, damage } => {
                 let (damage, lasting) = match damage {
-                    DamageVerb::Truncate { bytes, lasting } => (Damage::Truncate { bytes: *bytes }, lasting),
-                    DamageVerb::BitFlip { bits, lasting } => (Damage::BitFlip { bits: *bits }, lasting),
+                    DamageVerb::Truncate { bytes, lasting } => (Damage::Truncate { bytes }, lasting),
+                    DamageVerb::BitFlip { bits, lasting } => (Damage::BitFlip { bits }, lasting),
                 };
-                (
-                    Fault::Damage {
-                        target: target(t),
-                        damage,
-                    },
-                    lasting.lasting,
-                )
+                (Fault::Damage { target, damage }, lasting)
             }
-            Verb::Clock { target: t, clock } => {
+            Verb::Clock { target, clock } => {
                 let (clock, lasting) = clock.fault()?;
-                (
-                    Fault::Clock {
-                        target: target(t),
-                        clock,
-                    },
-                    lasting,
-                )
+                (Fault::Clock { target, clock }, lasting)
             }
             Verb::Member {
                 change,
-                target: t,
+                target,
                 lasting,
             } => {
                 let change = match change {
@@ -125,113 +110,50 @@ impl Verb {
                     MemberChange::Transfer => MembershipChange::Transfer,
                     MemberChange::Replace => MembershipChange::Replace,
                 };
-                (
-                    Fault::Membership {
-                        target: target(t),
-                        change,
-                    },
-                    lasting.lasting,
-                )
+                (Fault::Membership { target, change }, lasting)
             }
             _ => return Err("this command is not a fault".to_owned()),
-        })
-    }
-
-    fn links(&self) -> Result<Fault, String> {
-        let Verb::Links {
-            from,
-            to,
-            delay,
-            jitter,
-            distribution,
-            loss,
-            duplicate,
-            reorder,
-            corrupt,
-            bandwidth,
-            both,
-            ..
-        } = self
-        else {
-            return Err("this command is not a fault".to_owned());
         };
-        let share = |share: &Option<Probability>| share.unwrap_or_default();
-        let link = Link {
-            cut: false,
-            delay: delay.map(|mean| Delay {
-                mean,
-                jitter: jitter.unwrap_or_default(),
-                distribution: *distribution,
-            }),
-            loss: share(loss),
-            duplicate: share(duplicate),
-            reorder: share(reorder),
-            corrupt: share(corrupt),
-            bandwidth: bandwidth.map(|bandwidth| bandwidth.0),
-        };
-        if link.is_good() {
-            return Err(
-                "specify at least one of --delay, --loss, --duplicate, --reorder, --corrupt or --bandwidth"
-                    .to_owned(),
-            );
-        }
-        Ok(Fault::Links {
-            from: from.clone(),
-            to: to.clone(),
-            link,
-            both: *both,
-        })
+        Ok((fault, lasting))
     }
 }
 
 fn shape(spec: &[String]) -> Result<Shape, String> {
     spec.join(" ")
         .parse()
-        .map_err(|error: crate::fault::grudge::ShapeError| error.to_string())
+        .map_err(|error: ShapeError| error.to_string())
 }
 
 impl DiskVerb {
-    fn fault(&self) -> (DiskFault, Option<Span>) {
+    fn fault(self) -> (DiskFault, Lasting) {
         match self {
-            DiskVerb::Full { lasting } => (DiskFault::Full, lasting.lasting),
+            DiskVerb::Full { lasting } => (DiskFault::Full, lasting),
             DiskVerb::Error {
                 read,
                 write,
                 fsync,
                 lasting,
-            } => (
-                DiskFault::Errors {
-                    read: *read,
-                    write: *write,
-                    fsync: *fsync,
-                },
-                lasting.lasting,
-            ),
-            DiskVerb::Slow { fsync_time, lasting } => {
-                (DiskFault::Slow { fsync: *fsync_time }, lasting.lasting)
-            }
-            DiskVerb::BitFlip { bits } => (DiskFault::BitFlip { bits: *bits }, None),
+            } => (DiskFault::Errors { read, write, fsync }, lasting),
+            DiskVerb::Slow { fsync_time, lasting } => (DiskFault::Slow { fsync: fsync_time }, lasting),
+            DiskVerb::BitFlip { bits } => (DiskFault::BitFlip { bits }, Lasting::default()),
         }
     }
 }
 
 impl ClockVerb {
-    fn fault(&self) -> Result<(ClockFault, Option<Span>), String> {
+    fn fault(self) -> Result<(ClockFault, Lasting), String> {
         Ok(match self {
-            ClockVerb::Jump { ms, lasting } => (ClockFault::Jump { offset_ms: *ms }, lasting.lasting),
+            ClockVerb::Jump { ms, lasting } => (ClockFault::Jump { offset_ms: ms }, lasting),
             ClockVerb::Rate { rate, lasting } => {
-                if !(0.01..=100.0).contains(rate) {
+                if !(0.01..=100.0).contains(&rate) {
                     return Err(format!("the rate must be from 0.01 to 100, not {rate}"));
                 }
-                (ClockFault::Rate { rate: *rate }, lasting.lasting)
+                (ClockFault::Rate { rate }, lasting)
             }
-            ClockVerb::Strobe { ms, period, lasting } => (
-                ClockFault::Strobe {
-                    offset_ms: *ms,
-                    period: *period,
-                },
-                lasting.lasting,
-            ),
+            ClockVerb::Strobe { ms, period, lasting } => {
+                let offset_ms = ms;
+                (ClockFault::Strobe { offset_ms, period }, lasting)
+            }
         })
     }
 }
@@ -282,10 +204,10 @@ mod tests {
                 "{line}"
             );
         }
-        assert_eq!(
-            fault("nemesis kill n3 --for 10s").map(|(_, lasting)| lasting),
-            Ok(Some(Span::from_secs(10)))
-        );
+        for line in ["nemesis kill n3 --for 10s", "nemesis kill n3 --for 10"] {
+            let lasting = fault(line).map(|(_, lasting)| lasting);
+            assert_eq!(lasting, Ok(Some(Span::from_secs(10))), "{line}");
+        }
     }
 
     #[test]
@@ -294,7 +216,7 @@ mod tests {
             "nemesis partition",
             "nemesis partition n1,n2/n2",
             "nemesis kill",
-            "nemesis kill n3 --for 10",
+            "nemesis kill n3 --for 10x",
             "nemesis links all all",
             "nemesis links all all --loss 120%",
             "nemesis clock n1 rate 0",

@@ -31,11 +31,7 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
     std::fs::create_dir_all(&args.dir).with_context(|| format!("creating {}", args.dir.display()))?;
     let owner = std::process::id();
     let handle = lab::enter().map_err(bad)?;
-    tracing_subscriber::fmt()
-        .with_writer(std::io::stderr)
-        .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
-        .without_time()
-        .init();
+    super::init_logging();
     // Before any thread is started, so that no other takes the signal.
     let mut ends = SigSet::empty();
     [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP]
@@ -57,8 +53,7 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
         lab::LabError::Start(_) | lab::LabError::Port { .. } | lab::LabError::Unsupported(_) => bad(error),
         other => other.into(),
     })?;
-    let nemesis = Nemesis::new(Box::new(lab.backend()), &journal, args.seed).map_err(|error| bad(&error))?;
-    let mut nemesis = nemesis;
+    let mut nemesis = Nemesis::new(Box::new(lab.backend()), &journal, args.seed).map_err(bad)?;
     let watched = lab.clone();
     nemesis.observe(move |record| match record {
         Record::Crashed { node, status } => {

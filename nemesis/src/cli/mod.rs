@@ -1,8 +1,7 @@
 //! The `nemesis` command.
 //!
-//! Exit codes: 0 done and seen to be so; 1 done, but what was seen is not what
-//! was asked for (a cut that let packets through, a node that did not heal);
-//! 254 bad arguments, an unknown node, no such cluster; 255 it could not be done.
+//! Exit codes: 0 done and verified; 1 done, but verification failed (a cut link passed packets, a node did not
+//! recover); 254 bad arguments, an unknown node or no such cluster; 255 any other error.
 
 mod args;
 mod bench;
@@ -75,12 +74,16 @@ pub fn main() -> ExitCode {
         Some(Verb::BenchNode) => return report(bench::node()),
         _ => {}
     }
+    init_logging();
+    report(run(&args))
+}
+
+fn init_logging() {
     tracing_subscriber::fmt()
         .with_writer(std::io::stderr)
         .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
         .without_time()
         .init();
-    report(run(&args))
 }
 
 fn report(outcome: anyhow::Result<bool>) -> ExitCode {

@@ -35,6 +35,16 @@ pub enum Probe {
 }
 
 impl Probe {
+    /// A [`Probe::Trial`] on `node`.
+    pub(crate) fn trial(node: &NodeId, seen: impl Into<String>, as_wanted: bool) -> Probe {
+        let (node, seen) = (node.clone(), seen.into());
+        Probe::Trial {
+            node,
+            seen,
+            as_wanted,
+        }
+    }
+
     /// True if what was seen is what was wanted.
     pub fn as_wanted(&self) -> bool {
         match self {

@@ -39,11 +39,8 @@ impl Nemesis {
             .clone();
         let started = Instant::now();
         let Some((victim, how)) = self.await_candidate(&dead, old_term) else {
-            return Ok(Probe::Trial {
-                node: dead,
-                seen: format!("no election was observed within {PATIENCE:?} after it was killed"),
-                as_wanted: false,
-            });
+            let seen = format!("no election was observed within {PATIENCE:?} after it was killed");
+            return Ok(Probe::trial(&dead, seen, false));
         };
         let after = started.elapsed();
         let active = self

@@ -66,11 +66,7 @@ impl Nemesis {
             Ok(seen) => format!("{verb}: {seen}"),
             Err(why) => format!("not {verb}: {why}"),
         };
-        Ok(Probe::Trial {
-            node: node.clone(),
-            seen,
-            as_wanted,
-        })
+        Ok(Probe::trial(node, seen, as_wanted))
     }
 
     fn ask_and_look(&self, node: &NodeId, change: MembershipChange) -> Result<String, String> {
@@ -186,11 +182,8 @@ impl Nemesis {
         let mut seen = Vec::new();
         for (node, change) in &effect.members {
             if self.crashed.contains_key(node) {
-                seen.push(Probe::Trial {
-                    node: node.clone(),
-                    seen: "it has crashed, so its membership was not restored".to_owned(),
-                    as_wanted: false,
-                });
+                let why = "it has crashed, so its membership was not restored";
+                seen.push(Probe::trial(node, why, false));
                 continue;
             }
             let outcome = match (change, self.is_as_before(node, *change)) {
@@ -217,11 +210,7 @@ impl Nemesis {
                 self.backend.start(node)?;
                 self.started(node);
             }
-            seen.push(Probe::Trial {
-                node: node.clone(),
-                seen: answer,
-                as_wanted: true,
-            });
+            seen.push(Probe::trial(node, answer, true));
         }
         Ok(seen)
     }

@@ -723,11 +723,10 @@ impl Nemesis {
         let active = active.ok_or(NemesisError::NotInForce(id))?;
         let (entry, mut seen) = (active.entry.clone(), active.later.clone());
         // What did not happen is told as well: the fault says that all of them are restarted.
-        seen.extend(active.restarts.iter().map(|(_, node)| Probe::Trial {
-            node: node.clone(),
-            seen: "not restarted: the rolling restart ended before its turn".to_owned(),
-            as_wanted: true,
-        }));
+        let skipped = "not restarted: the rolling restart ended before its turn";
+        for (_, node) in &active.restarts {
+            seen.push(Probe::trial(node, skipped, true));
+        }
         let undone = self.take_back(id).and_then(|mut seen| {
             seen.extend(self.look(&entry.effect)?);
             Ok(seen)
@@ -1263,11 +1262,7 @@ impl Nemesis {
         let seen = "it was restarted during a kill fault; disable automatic restarts, for example by systemd";
         for active in &mut self.active {
             if active.entry.effect.processes.contains_key(node) {
-                active.later.push(Probe::Trial {
-                    node: node.clone(),
-                    seen: seen.to_owned(),
-                    as_wanted: false,
-                });
+                active.later.push(Probe::trial(node, seen, false));
             }
         }
         self.trouble(format!("{node}: {seen}"));

@@ -610,11 +610,7 @@ impl Backend for DockerBackend {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let (as_wanted, seen) = damage::damage_folders(damage, self.volumes(node)?, &mut rng)
             .map_err(BackendError::system(format!("damaging files of node {node}")))?;
-        Ok(Probe::Trial {
-            node: node.clone(),
-            seen,
-            as_wanted,
-        })
+        Ok(Probe::trial(node, seen, as_wanted))
     }
 
     fn wipe(&mut self, node: &NodeId) -> Result<(), BackendError> {

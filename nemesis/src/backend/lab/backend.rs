@@ -139,11 +139,8 @@ impl Backend for LabBackend {
         self.lay(&laid)?;
         killed?;
         let seen = seen.ok_or_else(|| BackendError::unsupported("lab", Ability::PowerFailure, node))?;
-        Ok(Probe::Trial {
-            node: node.clone(),
-            seen: if unused { UNUSED.to_owned() } else { seen },
-            as_wanted: !unused,
-        })
+        let seen = if unused { UNUSED.to_owned() } else { seen };
+        Ok(Probe::trial(node, seen, !unused))
     }
 
     fn damage(&mut self, node: &NodeId, damage: Damage, seed: u64) -> Result<Probe, BackendError> {
@@ -155,11 +152,7 @@ impl Backend for LabBackend {
             None => damage::damage_folders(damage, data, &mut rng)
                 .map_err(BackendError::system(format!("damaging files of node {node}")))?,
         };
-        Ok(Probe::Trial {
-            node: node.clone(),
-            seen,
-            as_wanted,
-        })
+        Ok(Probe::trial(node, seen, as_wanted))
     }
 
     fn wipe(&mut self, node: &NodeId) -> Result<(), BackendError> {
@@ -182,11 +175,7 @@ impl Backend for LabBackend {
         };
         let seen = self.lab.machine(node)?.with_disk(set_and_try);
         let (as_wanted, seen) = seen.ok_or_else(|| BackendError::unsupported("lab", Ability::Disk, node))?;
-        Ok(Probe::Trial {
-            node: node.clone(),
-            seen,
-            as_wanted,
-        })
+        Ok(Probe::trial(node, seen, as_wanted))
     }
 
     fn set_clock(&mut self, node: &NodeId, fault: Option<ClockFault>) -> Result<Probe, BackendError> {
@@ -198,11 +187,7 @@ impl Backend for LabBackend {
             .set(fault)
             .map_err(BackendError::system(format!("setting the clock of node {node}")))?;
         let (as_wanted, seen) = clock.trial();
-        Ok(Probe::Trial {
-            node: node.clone(),
-            seen,
-            as_wanted,
-        })
+        Ok(Probe::trial(node, seen, as_wanted))
     }
 }
 

@@ -496,11 +496,7 @@ impl Backend for SshBackend {
         };
         let (as_wanted, seen) =
             strike().map_err(BackendError::system(format!("damaging files of node {node}")))?;
-        Ok(Probe::Trial {
-            node: node.clone(),
-            seen,
-            as_wanted,
-        })
+        Ok(Probe::trial(node, seen, as_wanted))
     }
 
     fn wipe(&mut self, node: &NodeId) -> Result<(), BackendError> {
