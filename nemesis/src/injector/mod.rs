@@ -1,9 +1,9 @@
 //! The fault injector, [`Nemesis`]: journals, applies, verifies and undoes faults.
 
 mod election;
-pub mod journal;
+pub(crate) mod journal;
 mod membership;
-pub mod ticker;
+pub(crate) mod ticker;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
