@@ -11,7 +11,7 @@ use nemesis::node::EndStatus;
 use nemesis::{Ability, Backend, Direction, Nemesis, NodeId, NodeState, Target};
 
 use crate::node::ask;
-use crate::{company, machines};
+use crate::{machines, process_tree};
 
 const PORT: u16 = 7000;
 const PATIENCE: Duration = Duration::from_secs(10);
