@@ -1,7 +1,7 @@
-//! Faults by hand: `nemesis partition halves`, `nemesis kill n3 --for 10s`, `nemesis heal`.
+//! Entry point of the `nemesis` command.
 
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    nemesis::watchdog::serve_if_watchdog().unwrap_or_else(nemesis::cli::main)
+    nemesis::control::watchdog::serve_if_watchdog().unwrap_or_else(nemesis::cli::main)
 }

@@ -1,4 +1,4 @@
-//! `nemesis lab`: any program on every node of a lab, to play with.
+//! `nemesis lab`: runs a program on every node of a lab.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -10,32 +10,28 @@ use parking_lot::Mutex;
 
 use super::args::LabArgs;
 use super::bad;
-use crate::cluster_file::{BackendKind, ClusterFile, ClusterNode, JOURNAL_NAME};
+use crate::backend::admin::Requests;
+use crate::backend::lab::{self, Forwarding, Lab, LabOptions, MAX_NODES, NodeSpec, address_of};
 use crate::control::Server;
-use crate::journal::Journal;
-use crate::keeper::Keeper;
-use crate::lab::{self, Forwarding, Lab, LabOptions, MAX_NODES, NodeSpec, address_of};
-use crate::nemesis::Nemesis;
-use crate::node::NodeId;
-use crate::record::Record;
-use crate::requests::Requests;
+use crate::control::cluster_file::{BackendKind, ClusterFile, JOURNAL_NAME};
+use crate::fault::node::{ClusterNode, NodeId};
+use crate::fault::record::Record;
+use crate::injector::Nemesis;
+use crate::injector::journal::Journal;
+use crate::injector::ticker::Ticker;
 
 /// Enters a lab and stays until a signal ends it.
 pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
     if args.nodes == 0 || args.nodes > MAX_NODES {
         return Err(bad(format!(
-            "--nodes {} is not from 1 to {MAX_NODES}",
+            "--nodes must be from 1 to {MAX_NODES}, not {}",
             args.nodes
         )));
     }
-    std::fs::create_dir_all(&args.dir).with_context(|| format!("making {}", args.dir.display()))?;
+    std::fs::create_dir_all(&args.dir).with_context(|| format!("creating {}", args.dir.display()))?;
     let owner = std::process::id();
-    let seat = lab::enter().map_err(bad)?;
-    tracing_subscriber::fmt()
-        .with_writer(std::io::stderr)
-        .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
-        .without_time()
-        .init();
+    let handle = lab::enter().map_err(bad)?;
+    super::init_logging();
     // Before any thread is started, so that no other takes the signal.
     let mut ends = SigSet::empty();
     [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP]
@@ -53,17 +49,16 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
     let journal = args.dir.join(JOURNAL_NAME);
     // Before the programs of a second lab work on the data of the first.
     Journal::is_free(&journal).map_err(bad)?;
-    let lab = Lab::start(seat, &options, specs(args)?).map_err(|error| match error {
+    let lab = Lab::start(handle, &options, specs(args)?).map_err(|error| match error {
         lab::LabError::Start(_) | lab::LabError::Port { .. } | lab::LabError::Unsupported(_) => bad(error),
         other => other.into(),
     })?;
-    let nemesis = Nemesis::new(Box::new(lab.backend()), &journal, args.seed).map_err(|error| bad(&error))?;
-    let mut nemesis = nemesis;
+    let mut nemesis = Nemesis::new(Box::new(lab.backend()), &journal, args.seed).map_err(bad)?;
     let watched = lab.clone();
     nemesis.observe(move |record| match record {
         Record::Crashed { node, status } => {
             let how = status.map_or_else(String::new, |status| format!(" ({status})"));
-            crate::complain!("{node} died without being told to{how}");
+            crate::complain!("{node} exited unexpectedly{how}");
             watched
                 .log_tail(node, 5)
                 .iter()
@@ -78,7 +73,7 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
     let nemesis = Arc::new(Mutex::new(nemesis));
     // What an earlier lab left in the journal ended with that lab.
     nemesis.lock().abandon()?;
-    let keeper = Keeper::start(Arc::clone(&nemesis))?;
+    let ticker = Ticker::start(Arc::clone(&nemesis))?;
     let server = Server::start(&args.dir, Arc::clone(&nemesis))?;
     let file = cluster_file(args, &lab, owner).write(&args.dir)?;
     for node in lab.nodes() {
@@ -94,19 +89,19 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
         );
     }
     crate::say!(
-        "ready; nemesis --cluster {} finds it; Ctrl-C ends it",
+        "ready; inject faults with `nemesis --cluster {}`; press Ctrl-C to stop",
         args.dir.display()
     );
     ends.wait()?;
     let _ = std::fs::remove_file(file);
     drop(server);
-    drop(keeper);
+    drop(ticker);
     lab.stop();
     Ok(true)
 }
 
 fn specs(args: &LabArgs) -> anyhow::Result<Vec<NodeSpec>> {
-    let (program, rest) = args.command.split_first().context("no program")?;
+    let (program, rest) = args.command.split_first().context("no program given")?;
     let nodes: Vec<NodeId> = (1..=args.nodes).map(NodeId::numbered).collect();
     let names: Vec<&str> = nodes.iter().map(NodeId::as_str).collect();
     let addresses: Vec<String> = (0..args.nodes)
