@@ -19,13 +19,12 @@ use std::ops::RangeInclusive;
 use rustc_hash::FxHashMap;
 use thiserror::Error;
 
-use crate::check::{CheckError, model_of};
 use crate::convert::Explicit;
 use crate::history::{
     Event, EventKind, History, HistoryError, NEVER, Nanos, OpId, Operation, Outcome, Process, Value,
 };
-use crate::model::Function;
-use crate::options::{CheckOptions, ModelName};
+use crate::model::{CheckError, Function, model_of};
+use crate::verdict::{CheckOptions, ModelName};
 
 /// What to keep; what is not said is kept whole.
 #[derive(Clone, Debug, Default)]

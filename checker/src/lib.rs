@@ -81,52 +81,42 @@
 //! Sources: Wing & Gong 1993 and Lowe 2017 (searching just in time), Gibbons & Korach 1997 (values written once),
 //! Horn & Kroening 2015 (one key at a time), Junker 2004 (small cores).
 
-mod at_a_glance;
 mod check;
-mod contradictions;
+mod compat;
 pub mod convert;
 pub mod cut;
-mod edn_writer;
-mod engine;
 mod explain;
-mod faults;
-pub mod figures;
 pub mod generate;
 pub mod history;
-mod judge;
+mod measure;
+mod minimize;
 pub mod model;
 mod monitor;
-mod near;
-mod options;
-#[cfg(test)]
-mod oracle;
-mod precheck;
 mod proof;
 #[cfg(test)]
 mod properties;
-mod quantiles;
 mod read;
+mod reference;
 pub mod render;
-mod replay;
+mod search;
 mod sequential;
-mod set_full;
-mod stale_bound;
-pub mod stats;
-mod subhistory;
 pub mod transactions;
 mod verdict;
 
-pub use check::{CheckError, check, check_key_first, check_model, model_of};
-pub use explain::{minimize, timeline};
+pub use check::{check, check_key_first, check_model};
+pub use compat::*;
+pub use explain::timeline;
+pub use measure::{
+    Duplicate, Element, Quantiles, SetFull, Stale, StaleBound, StaleLimits, StaleRead, set_full, stale_bound,
+    stats,
+};
+pub use minimize::minimize;
+pub use model::infer::{CheckError, model_of};
 pub use monitor::{Monitor, Status};
-pub use options::{CasFail, CheckOptions, Explain, ModelName, Violations};
 pub use proof::{ClaimError, Fault, Proof, ProofError, verify};
-pub use quantiles::Quantiles;
 pub use read::{ReadOptions, Tuples};
 pub use sequential::sequential;
-pub use set_full::{Duplicate, Element, SetFull, Stale, set_full};
-pub use stale_bound::{StaleBound, StaleLimits, StaleRead, stale_bound};
 pub use verdict::{
-    Analysis, Anomaly, Asked, CoreOperation, Counterexample, CycleEdge, Limit, Linearization, Prefix, Stand,
-    Validity, Verdict, Witness,
+    Analysis, Anomaly, Asked, CasFail, CheckOptions, CoreOperation, Counterexample, CycleEdge, Explain,
+    Limit, Linearization, ModelName, Prefix, Stand, Validity, Verdict, Violations, Witness,
 };

@@ -1,7 +1,7 @@
 //! Random small histories, judged by every engine and by the oracle that tries every order.
 
 mod growing;
-pub(crate) mod late;
+mod late;
 mod models;
 mod revisions;
 mod shrink;
@@ -13,21 +13,24 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use rustc_hash::FxHashSet;
 
-use crate::at_a_glance::{Room, at_a_glance};
-use crate::contradictions;
-use crate::engine::{self, Answer, Blocks, Budget};
 use crate::generate::{Bug, Mix, Simulation, Values};
-use crate::history::{Event, EventKind, Header, History, NEVER, Nanos, OpId, ProcessId, Value};
-use crate::judge::{Ruling, judge};
+use crate::history::{
+    Event, EventKind, Header, History, Moments, NEVER, Nanos, OpId, ProcessId, Subhistories, Value,
+};
 use crate::model::{Domain, Guarded, RegisterRules, Registers};
-use crate::options::CasFail;
-use crate::oracle;
-use crate::precheck;
-use crate::replay::{replay, replay_on_values};
-use crate::subhistory::{Moments, Subhistories};
-use crate::{CheckOptions, Monitor, Proof, Status, Verdict, check, verify};
-
+use crate::monitor::{Monitor, Status};
+use crate::proof::{Proof, verify};
+use crate::reference::{Ruling, judge, replay, replay_on_values};
+use crate::search::precheck::{self, contradictions};
+use crate::search::{
+    Answer, Blocks, Budget, Compile, Room, at_a_glance, decide, order, refute, search, search_in_breadth,
+    search_in_depth,
+};
+use crate::verdict::{CasFail, CheckOptions, Verdict};
 use shrink::hold;
+
+#[cfg(test)]
+pub(crate) use late::late;
 
 /// How many histories each property is tried on; the nightly sets more.
 pub(crate) fn cases() -> u64 {
@@ -241,7 +244,7 @@ fn agree(history: &History, init: Value, context: &str) -> bool {
         let explained = oracle::explains(&domain, &Moments::some(history, moments.packed(), &named));
         assert_eq!(explained, Some(false), "{context}: {named:?} is no contradiction");
     }
-    match engine::decide(&problem) {
+    match decide(&problem) {
         Blocks::Legal(calls) => {
             assert!(legal, "{context}: blocks have an order that the oracle has not");
             let order: Vec<OpId> = calls.into_iter().map(|call| problem.call(call).op).collect();
@@ -252,22 +255,16 @@ fn agree(history: &History, init: Value, context: &str) -> bool {
     }
     let mut meter = budget.meter();
     let searches = [
-        ("all", engine::search(&mut problem, &mut meter)),
-        ("depth", engine::search_in_depth(&mut problem, &mut meter)),
-        (
-            "breadth 1",
-            engine::search_in_breadth(&mut problem, 1, &mut meter),
-        ),
-        (
-            "breadth 4",
-            engine::search_in_breadth(&mut problem, 4, &mut meter),
-        ),
+        ("all", search(&mut problem, &mut meter)),
+        ("depth", search_in_depth(&mut problem, &mut meter)),
+        ("breadth 1", search_in_breadth(&mut problem, 1, &mut meter)),
+        ("breadth 4", search_in_breadth(&mut problem, 4, &mut meter)),
     ];
     for (name, answer) in searches {
         match answer {
             Answer::Legal(steps) => {
                 assert!(legal, "{context}: {name} found an order that the oracle did not");
-                let order = engine::order(&mut problem, &steps);
+                let order = order(&mut problem, &steps);
                 assert_eq!(
                     replay(&domain, &moments, &order),
                     Ok(()),
@@ -279,7 +276,7 @@ fn agree(history: &History, init: Value, context: &str) -> bool {
         }
     }
     for from in 0..problem.moments.len() {
-        match engine::refute(&mut problem, from, usize::MAX, &mut meter).unwrap_or(None) {
+        match refute(&mut problem, from, usize::MAX, &mut meter).unwrap_or(None) {
             Some(_) => assert!(!legal, "{context}: from moment {from} on an order is refuted"),
             None => assert!(
                 legal || from > 0,
@@ -506,30 +503,30 @@ fn engines_agree_with_each_other_on_longer_histories() {
         }
         let patient = || budget.meter().patient(PATIENCE);
         let searches = [
-            engine::search(&mut problem, &mut budget.meter()),
-            engine::search_in_depth(&mut problem, &mut patient()),
-            engine::search_in_breadth(&mut problem, 1, &mut patient()),
-            engine::search_in_breadth(&mut problem, 4, &mut patient()),
+            search(&mut problem, &mut budget.meter()),
+            search_in_depth(&mut problem, &mut patient()),
+            search_in_breadth(&mut problem, 1, &mut patient()),
+            search_in_breadth(&mut problem, 4, &mut patient()),
         ];
         let legal = matches!(searches[0], Answer::Legal(_));
         for answer in searches {
             match answer {
                 Answer::Legal(steps) => {
                     assert!(legal, "{context}: not all find an order");
-                    let order = engine::order(&mut problem, &steps);
+                    let order = order(&mut problem, &steps);
                     assert_eq!(replay(&domain, &moments, &order), Ok(()), "{context}");
                 }
                 Answer::Illegal { .. } => assert!(!legal, "{context}: not all miss an order"),
                 Answer::Exhausted { .. } => unknown += 1,
             }
         }
-        match engine::decide(&problem) {
+        match decide(&problem) {
             Blocks::Legal(_) => assert!(legal, "{context}: blocks have an order"),
             Blocks::Illegal => assert!(!legal, "{context}: blocks have none"),
             Blocks::NotApplicable => {}
         }
         for from in (0..problem.moments.len()).step_by(5) {
-            let refuted = engine::refute(&mut problem, from, usize::MAX, &mut patient()).unwrap_or(None);
+            let refuted = refute(&mut problem, from, usize::MAX, &mut patient()).unwrap_or(None);
             assert!(
                 refuted.is_none() || !legal,
                 "{context}: refuted from moment {from} on"

@@ -11,11 +11,10 @@ use checker::{
 };
 use clap::Args;
 
-use super::convert::failed;
 use super::input::{Reading, Unsaid, about};
 use super::limits::{Limits, in_order};
 use super::measures::{self, Manner, Question};
-use super::output::{Output, json_line, nobody_reads, spare};
+use super::output::{Output, failed, json_line, nobody_reads, spare};
 use super::transactions::{self, Asked, Flags};
 use super::{BAD_INPUT, INTERNAL, complain, explain};
 

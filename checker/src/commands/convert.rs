@@ -7,7 +7,7 @@ use checker::convert::{ConvertError, Explicit, Target};
 use clap::{Args, ValueEnum};
 
 use super::input::Input;
-use super::output::{Output, nobody_reads};
+use super::output::{Output, failed};
 use super::{BAD_INPUT, INTERNAL, complain};
 
 #[derive(Debug, Args)]
@@ -111,27 +111,5 @@ pub(crate) fn write(history: Explicit, form: Form, output: &Path) -> u8 {
             complain(problem);
             BAD_INPUT
         }
-    }
-}
-
-/// Writing failed; says how to exit.
-pub(crate) fn failed(output: &Path, error: &io::Error) -> u8 {
-    if nobody_reads(error) {
-        return 0;
-    }
-    let name = if output.as_os_str() == "-" {
-        "standard output".into()
-    } else {
-        output.display().to_string()
-    };
-    complain(format_args!("{name}: {error}; nothing was put there"));
-    match error.kind() {
-        // No place to write to was named: that is no failure of the machine.
-        ErrorKind::NotFound
-        | ErrorKind::NotADirectory
-        | ErrorKind::IsADirectory
-        | ErrorKind::PermissionDenied
-        | ErrorKind::InvalidInput => BAD_INPUT,
-        _ => INTERNAL,
     }
 }

@@ -7,8 +7,7 @@ use checker::generate::{Bug, Mix, Simulation, Values};
 use checker::history::Writer;
 use clap::{Args, ValueEnum};
 
-use super::convert::failed;
-use super::output::Output;
+use super::output::{Output, failed};
 use super::{BAD_INPUT, complain};
 
 #[derive(Debug, Args)]

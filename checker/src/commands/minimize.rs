@@ -7,9 +7,8 @@ use checker::history::{Event, Header, History, Writer};
 use checker::{Verdict, minimize};
 use clap::Args;
 
-use super::convert::failed;
 use super::input::Judged;
-use super::output::Output;
+use super::output::{Output, failed};
 use super::{BAD_INPUT, complain, explain};
 
 #[derive(Debug, Args)]

@@ -1,7 +1,7 @@
 //! Where a command writes: a file that is there whole or not at all, or standard output.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, ErrorKind, Write};
 use std::os::fd::AsRawFd;
 #[cfg(target_os = "linux")]
 use std::os::unix::fs::OpenOptionsExt;
@@ -14,7 +14,7 @@ use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::unistd::linkat;
 use serde::Serialize;
 
-use super::convert::failed;
+use super::{BAD_INPUT, INTERNAL, complain};
 
 /// A file on its way, or standard output.
 ///
@@ -58,7 +58,7 @@ impl Output {
             let to = To::Special(BufWriter::with_capacity(BUFFER, file));
             return Ok(Output { to });
         }
-        let name = place.file_name().ok_or(io::ErrorKind::InvalidInput)?;
+        let name = place.file_name().ok_or(ErrorKind::InvalidInput)?;
         let mut hidden = std::ffi::OsString::from(".");
         hidden.push(name);
         hidden.push(format!(".{}.part", process::id()));
@@ -175,7 +175,7 @@ pub(crate) fn spare(history: &Path, output: &Path) -> Result<(), String> {
 
 /// Whether writing failed because nobody reads any more, as `checker ... | head` has it: no failure of ours.
 pub(crate) fn nobody_reads(error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::BrokenPipe
+    error.kind() == ErrorKind::BrokenPipe
 }
 
 /// Writes what was found of a file as one line of JSON that begins with the file's name.
@@ -200,5 +200,27 @@ pub(crate) fn text_to(path: &Path, text: &str, code: u8) -> u8 {
     match written {
         Err(error) if !nobody_reads(&error) => failed(path, &error),
         _ => code,
+    }
+}
+
+/// Writing failed; says how to exit.
+pub(crate) fn failed(output: &Path, error: &io::Error) -> u8 {
+    if nobody_reads(error) {
+        return 0;
+    }
+    let name = if output.as_os_str() == "-" {
+        "standard output".into()
+    } else {
+        output.display().to_string()
+    };
+    complain(format_args!("{name}: {error}; nothing was put there"));
+    match error.kind() {
+        // No place to write to was named: that is no failure of the machine.
+        ErrorKind::NotFound
+        | ErrorKind::NotADirectory
+        | ErrorKind::IsADirectory
+        | ErrorKind::PermissionDenied
+        | ErrorKind::InvalidInput => BAD_INPUT,
+        _ => INTERNAL,
     }
 }

@@ -7,9 +7,8 @@ use std::path::PathBuf;
 use checker::render::{Found, page};
 use clap::Args;
 
-use super::convert::failed;
 use super::input::Judged;
-use super::output::Output;
+use super::output::{Output, failed};
 use super::{BAD_INPUT, complain, explain};
 
 #[derive(Debug, Args)]

@@ -1,13 +1,13 @@
 //! Says of sets, queues and counters what is wrong, in terms of elements.
 
 use super::Story;
-use super::sentence::{Told, did};
+use super::phrases::{Told, did};
 use super::words::Words;
 use crate::history::{History, OpId, Value};
 use crate::model::{Domain, Invocation, Observed};
 use crate::verdict::Anomaly;
 
-/// What a core comes to, where it is one of those that [`crate::contradictions`] finds.
+/// What a core comes to, where it is one of those that [`crate::search::precheck::contradictions`] finds.
 pub(super) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Option<Told> {
     let teller = Teller {
         history,

@@ -13,9 +13,8 @@ use petgraph::graph::{DiGraph, NodeIndex};
 use rustc_hash::FxHashMap;
 
 use super::words::Words;
-use crate::history::{History, OpId, Operation, Value};
+use crate::history::{History, Moments, OpId, Operation, Value};
 use crate::model::{Domain, Effect, Model, appended};
-use crate::subhistory::Moments;
 use crate::verdict::CycleEdge;
 
 /// More operations than this are too many for anybody to follow.

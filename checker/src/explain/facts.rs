@@ -1,8 +1,7 @@
 //! What the operations of a subhistory saw and left behind.
 
-use crate::history::{History, NEVER, OpId, Operation, Outcome, Value};
+use crate::history::{History, Moments, NEVER, OpId, Operation, Outcome, Value};
 use crate::model::{Domain, Effect, Invocation, Observed};
-use crate::subhistory::Moments;
 
 /// One operation with what it saw and what it made.
 #[derive(Clone)]

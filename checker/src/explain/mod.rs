@@ -3,9 +3,8 @@
 mod cause;
 mod collections;
 mod constraints;
-mod excerpt;
 mod facts;
-mod minimal;
+mod phrases;
 mod reduce;
 mod sentence;
 mod stuck;
@@ -14,28 +13,22 @@ mod timeline;
 mod window;
 mod words;
 
-use reduce::{Core, reduce};
 use rustc_hash::FxHashSet;
 
-use crate::check::is_illegal;
-use crate::contradictions;
-use crate::engine::Budget;
-use crate::faults::Fault;
-use crate::history::{History, NEVER, Nanos, OpId, Operation, Value};
+use crate::history::{self, Fault, History, Moments, NEVER, Nanos, OpId, Operation, Value};
 use crate::model::{Domain, Invocation, Model, ModelFailure, Observed, caught};
-use crate::options::Explain;
-use crate::precheck;
-use crate::subhistory::Moments;
-use crate::verdict::{Anomaly, CoreOperation, Counterexample, CycleEdge, Prefix};
-
-pub use minimal::minimize;
-pub use timeline::timeline;
+use crate::search::precheck::{self, contradictions};
+use crate::search::{Budget, Compile, is_illegal};
+use crate::verdict::{Anomaly, CoreOperation, Counterexample, CycleEdge, Explain, Prefix};
+use reduce::{Core, reduce};
 use window::Window;
-pub(crate) use words::Words;
+use words::Words;
+
+pub use timeline::timeline;
 
 /// Explains why a subhistory is illegal, given an operation whose completion could not be explained. A model that
 /// fails at that takes nothing from the verdict.
-pub(crate) fn explain<D: Domain>(
+pub(crate) fn explain<D: Compile>(
     history: &History,
     domain: &D,
     moments: &Moments<'_>,
@@ -51,7 +44,7 @@ pub(crate) fn explain<D: Domain>(
     })
 }
 
-fn tell<D: Domain>(
+fn tell<D: Compile>(
     history: &History,
     domain: &D,
     moments: &Moments<'_>,
@@ -123,7 +116,12 @@ fn untold<D: Domain>(history: &History, domain: &D, moments: &Moments<'_>) -> Co
 }
 
 /// The core of a contradiction that shows without a search.
-fn at_once<D: Domain>(history: &History, domain: &D, moments: &Moments<'_>, budget: &Budget) -> Option<Core> {
+fn at_once<D: Compile>(
+    history: &History,
+    domain: &D,
+    moments: &Moments<'_>,
+    budget: &Budget,
+) -> Option<Core> {
     let problem = domain.compile(history, moments);
     let witness = precheck::find(&problem)?;
     let witness: Vec<OpId> = witness.into_iter().map(|call| problem.call(call).op).collect();
@@ -133,7 +131,7 @@ fn at_once<D: Domain>(history: &History, domain: &D, moments: &Moments<'_>, budg
 }
 
 /// What a violation needs of a few operations that contradict each other.
-fn reduced<D: Domain>(
+fn reduced<D: Compile>(
     history: &History,
     domain: &D,
     moments: &Moments<'_>,
@@ -250,7 +248,7 @@ const MOST_FOLLOWED: usize = 64;
 ///
 /// That is the one that the search could not explain, unless the search knew from what was still to come that
 /// it need not go on; then it is a later one.
-fn first_illegal<D: Domain>(
+fn first_illegal<D: Compile>(
     history: &History,
     domain: &D,
     moments: &Moments<'_>,
@@ -406,7 +404,7 @@ pub(crate) fn phrase(call: &Invocation, key: Option<&Value>) -> String {
 /// The faults that were on while an operation was, or the last that had been before.
 pub(crate) fn faults(history: &History, operation: Operation<'_>) -> Vec<String> {
     let (begun, over) = (operation.invoked_index(), operation.completed_index());
-    let mut before = crate::faults::faults(history, |event| event.index);
+    let mut before = history::faults(history, |event| event.index);
     before.retain(|fault| fault.harms && over.is_none_or(|over| fault.from < over));
     let is_on = |fault: &Fault| fault.to.is_none_or(|to| to > begun);
     if before.iter().any(is_on) {
@@ -428,3 +426,7 @@ pub(crate) fn faults(history: &History, operation: Operation<'_>) -> Vec<String>
 
 /// How many faults are told with a violation.
 const FAULTS_SHOWN: usize = 4;
+
+/// How many moves a violation is reduced for, a few seconds' worth at most. One about a value that was written hundreds
+/// of times needs them all, and is told as far as it was reduced by then.
+pub(crate) const EXPLAINING: u64 = 5_000_000;

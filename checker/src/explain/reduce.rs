@@ -8,11 +8,8 @@
 use rustc_hash::FxHashSet;
 
 use super::window::Window;
-use crate::check::is_illegal;
-use crate::engine::Budget;
-use crate::history::{History, OpId};
-use crate::model::Domain;
-use crate::subhistory::Moments;
+use crate::history::{History, Moments, OpId};
+use crate::search::{Budget, Compile, is_illegal};
 
 /// The operations whose completions a violation needs.
 #[derive(Clone, Debug)]
@@ -23,7 +20,7 @@ pub(crate) struct Core {
 }
 
 /// Reduces by QuickXplain (Junker 2004): about k log n checks for a core of k among n.
-pub(crate) fn reduce<D: Domain>(
+pub(crate) fn reduce<D: Compile>(
     history: &History,
     domain: &D,
     prefix: &[u32],
@@ -97,7 +94,7 @@ struct Reducer<'a, D> {
     gave_up: bool,
 }
 
-impl<D: Domain> Reducer<'_, D> {
+impl<D: Compile> Reducer<'_, D> {
     /// Whether the prefix is illegal with only these completions known.
     fn illegal(&mut self, known: &[OpId]) -> bool {
         // What is left out nearby is of unknown outcome: it could only help to explain more.
@@ -213,10 +210,10 @@ const PATIENCE: u64 = 400_000;
 mod tests {
     use super::*;
     use crate::generate::{Bug, Simulation};
+    use crate::history::Subhistories;
     use crate::model::{Guarded, RegisterRules, Registers};
-    use crate::options::{CasFail, CheckOptions};
-    use crate::subhistory::Subhistories;
     use crate::verdict::Verdict;
+    use crate::verdict::{CasFail, CheckOptions};
     use crate::{check, history::Value};
 
     /// What is found from few moments close to a violation holds in all of the history: the core is illegal there, and

@@ -3,18 +3,12 @@
 use rustc_hash::FxHashMap;
 
 use super::cause::{Fate, Sight};
-use super::facts::{Fact, Facts, Refusal};
-use super::{Story, Words, collections, phrase};
-use crate::history::{History, NEVER, OpId, Operation, Value};
-use crate::model::{Domain, Invocation};
+use super::facts::{Fact, Refusal};
+use super::phrases::{Teller, Told, named};
+use super::{Story, collections};
+use crate::history::{History, NEVER, OpId, Value};
+use crate::model::Domain;
 use crate::verdict::Anomaly;
-
-/// A sentence, and which operations it concerns besides the core.
-pub(crate) struct Told {
-    pub(crate) sentence: String,
-    pub(crate) anomaly: Anomaly,
-    pub(crate) concerned: Vec<OpId>,
-}
 
 /// Says what is wrong with a core.
 pub(crate) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Told {
@@ -36,38 +30,7 @@ pub(crate) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) 
     told.unwrap_or_else(|| teller.list())
 }
 
-pub(super) struct Teller<'a> {
-    pub(super) core: Vec<Fact<'a>>,
-    /// Everything that was done to the key, in the whole history.
-    pub(super) facts: Facts<'a>,
-    init: Value,
-    /// The operations of the cycle, if there is one.
-    cycle: Vec<OpId>,
-    stuck: OpId,
-    words: Words,
-    /// Whether anything is appended.
-    appends: bool,
-}
-
 impl<'a> Teller<'a> {
-    fn new<D: Domain>(history: &'a History, domain: &D, story: &Story<'_>) -> Teller<'a> {
-        let mut core: Vec<Fact<'a>> = story
-            .core
-            .iter()
-            .filter_map(|&op| Fact::of(history, domain, op))
-            .collect();
-        core.sort_by_key(|fact| fact.operation.record().invoked);
-        Teller {
-            core,
-            facts: Facts::of(history, domain, story.moments),
-            init: domain.init_value(),
-            cycle: story.cycle.iter().map(|edge| edge.from).collect(),
-            stuck: story.stuck,
-            words: Words::of(history),
-            appends: history.knows("append"),
-        }
-    }
-
     /// The observation that cannot be: the first of the core that saw what a write in the core had replaced; else the
     /// last of the core to complete that saw anything.
     fn victim(&self) -> Option<&Fact<'a>> {
@@ -328,7 +291,7 @@ impl<'a> Teller<'a> {
             let sentence = format!(
                 "{}, which lacks {}, but {}, before that began",
                 self.did(victim),
-                super::text::named(&piece),
+                named(&piece),
                 self.did(lost)
             );
             return Some(Told {
@@ -490,35 +453,6 @@ impl<'a> Teller<'a> {
         }
     }
 
-    /// The value was there all the time.
-    pub(super) fn shown(&self, what: &str, later: &Fact<'_>) -> String {
-        format!(
-            "; {what} was not lost, for {}: the answer was old",
-            self.did(later)
-        )
-    }
-
-    /// The value is gone for good.
-    pub(super) fn gone(&self, what: &str, looked: usize, last: &Fact<'_>) -> String {
-        format!("; {what} is lost: {}", self.agree(looked, last))
-    }
-
-    fn agree(&self, looked: usize, last: &Fact<'_>) -> String {
-        match looked {
-            1 => format!("{} as well", self.did(last)),
-            _ => format!("{looked} other answers say the same, at last {}", self.did(last)),
-        }
-    }
-
-    /// Two nodes hold different things for good.
-    pub(super) fn apart(&self, one: &Fact<'_>, other: &Fact<'_>) -> String {
-        format!(
-            "; when nobody wrote any more, {}, but {}: the nodes hold different values",
-            self.did(one),
-            self.did(other)
-        )
-    }
-
     /// A cas was told that the value is another, but it can only have been that one.
     fn never_another(&self, victim: &Fact<'a>) -> Option<Told> {
         let missed = victim.missed.as_ref()?;
@@ -641,45 +575,6 @@ impl<'a> Teller<'a> {
             .take(MAKERS_SHOWN)
             .collect()
     }
-
-    pub(super) fn init(&self) -> &Value {
-        &self.init
-    }
-
-    /// `from 12.100 s to 12.200 s`.
-    pub(super) fn when(&self, operation: Operation<'_>) -> String {
-        self.words.when(operation)
-    }
-
-    /// `process 3 from 12.100 s to 12.200 s`.
-    pub(super) fn who(&self, fact: &Fact<'_>) -> String {
-        format!(
-            "process {} {}",
-            fact.operation.process(),
-            self.words.when(fact.operation)
-        )
-    }
-
-    /// `process 3 read k=4 through n2 from 12.310 s to 12.350 s`.
-    pub(super) fn did(&self, fact: &Fact<'_>) -> String {
-        did(&fact.call, fact.operation, &self.words)
-    }
-}
-
-/// `process 3 read k=4 through n2 from 12.310 s to 12.350 s`.
-pub(super) fn did(call: &Invocation, operation: Operation<'_>, words: &Words) -> String {
-    let key = operation.key();
-    let node = operation
-        .node()
-        .map(|node| format!(" through {node}"))
-        .unwrap_or_default();
-    let what = phrase(call, key.as_ref());
-    format!(
-        "process {} {what}{}{node} {}",
-        operation.process(),
-        words.revision(call),
-        words.when(operation)
-    )
 }
 
 /// Where more operations than this wrote what was seen, no cas is singled out.

@@ -1,10 +1,9 @@
 //! Says why none of the operations that were open could come next, where the search ended.
 
 use super::words::Words;
-use crate::history::{History, OpId};
-use crate::judge::{Ruling, Standstill, UNSEEN, judge};
+use crate::history::{History, Moments, OpId};
 use crate::model::{Domain, Model};
-use crate::subhistory::Moments;
+use crate::reference::{Ruling, Standstill, UNSEEN, judge};
 
 /// Steps that may be spent on this; a core that takes more is not one for a person to follow step by step.
 const STEPS: u64 = 20_000;

@@ -4,7 +4,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::cause::{Fate, Sight};
 use super::facts::Fact;
-use super::sentence::{Teller, Told};
+use super::phrases::{Teller, Told, named};
 use crate::history::{NEVER, Value};
 use crate::verdict::Anomaly;
 
@@ -424,14 +424,6 @@ fn times_in_words(times: usize) -> String {
         2 => "twice".to_owned(),
         more => format!("{more} times"),
     }
-}
-
-/// A piece of a text as sentences name it: without a comma that ends it, which would read as one of the sentence.
-pub(super) fn named(piece: &str) -> &str {
-    piece
-        .strip_suffix(',')
-        .filter(|rest| !rest.is_empty())
-        .unwrap_or(piece)
 }
 
 #[cfg(test)]

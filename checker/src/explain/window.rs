@@ -5,11 +5,10 @@
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::check::MOMENTS_PER_MOVE;
-use crate::engine::{self, CallId, ClassId, Machine, Meter, Moment, Need, PLENTY, Problem, Shape};
-use crate::history::{History, OpId};
-use crate::model::Domain;
-use crate::subhistory::Moments;
+use crate::history::{History, Moments, OpId};
+use crate::search::{
+    CallId, ClassId, Compile, MOMENTS_PER_MOVE, Machine, Meter, Moment, Need, PLENTY, Problem, Shape, refute,
+};
 
 /// A stretch up to the last of some moments that nothing explains.
 #[derive(Clone, Copy, Debug)]
@@ -26,7 +25,7 @@ const SHORTEST: usize = 8;
 impl Window {
     /// The shortest stretch, of those each twice as long as the one before, that shows some moments to be illegal.
     /// Nothing if none does, which says nothing.
-    pub(crate) fn find<D: Domain>(
+    pub(crate) fn find<D: Compile>(
         history: &History,
         domain: &D,
         moments: &Moments<'_>,
@@ -40,7 +39,7 @@ impl Window {
         let mut length = problem.slots().1.max(SHORTEST);
         while length < end {
             let from = end - length;
-            if engine::refute(&mut problem, from, TRIES, meter).ok()?.is_some() {
+            if refute(&mut problem, from, TRIES, meter).ok()?.is_some() {
                 let from = place(history, &problem, from);
                 return Some(Window { from });
             }
@@ -50,7 +49,7 @@ impl Window {
     }
 
     /// Whether these moments are shown to be illegal by the same stretch.
-    pub(crate) fn shows<D: Domain>(
+    pub(crate) fn shows<D: Compile>(
         self,
         history: &History,
         domain: &D,
@@ -65,7 +64,7 @@ impl Window {
         // Moments are in the order of their places.
         let from = places.find(|&at| place(history, &problem, at) >= self.from);
         let Some(from) = from else { return false };
-        matches!(engine::refute(&mut problem, from, TRIES, meter), Ok(Some(_)))
+        matches!(refute(&mut problem, from, TRIES, meter), Ok(Some(_)))
     }
 
     /// What of some moments the stretch hangs on.
@@ -73,7 +72,7 @@ impl Window {
     /// What is done before it does not say what was seen there: only which states there may be, what is open, and how
     /// many operations of unknown outcome there are of each kind. More of a kind than can be open at once, or than
     /// are counted, are as good as any number, so that few moments do for all.
-    pub(crate) fn ground<D: Domain>(self, history: &History, domain: &D, moments: &Moments<'_>) -> Ground {
+    pub(crate) fn ground<D: Compile>(self, history: &History, domain: &D, moments: &Moments<'_>) -> Ground {
         let problem = domain.compile(history, moments);
         let most = problem.slots().1.max(PLENTY as usize);
         let (mut groups, mut before): (Vec<Group>, Vec<Group>) = (Vec::new(), Vec::new());

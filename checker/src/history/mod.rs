@@ -15,28 +15,33 @@ mod compact;
 mod error;
 mod event;
 mod events;
+mod faults;
 mod header;
 mod operation;
 mod pool;
 mod repeats;
+mod subhistory;
 mod value;
 mod writer;
 
 use std::collections::BTreeMap;
 
-pub use error::{Flaw, HistoryError, Place};
-pub use event::{Event, EventKind, Name, Nanos, Process, ProcessId};
-pub use header::{FORM_VERSION, Header};
-pub use operation::{OpId, Operation, Outcome};
 use serde::Serialize;
-pub use value::{Real, Value};
-pub use writer::Writer;
 
 pub(crate) use builder::{Builder, RawEvent};
 pub(crate) use compact::Renumbering;
+pub use error::{Flaw, HistoryError, Place};
+pub use event::{Event, EventKind, Name, Nanos, Process, ProcessId};
+pub(crate) use faults::{Fault, faults};
+pub use header::{FORM_VERSION, Header};
 pub(crate) use operation::{Details, Margin, NEVER, Record};
+pub use operation::{OpId, Operation, Outcome};
 pub(crate) use pool::{Parts, Pool, Word, hash_text};
 pub(crate) use repeats::writes;
+pub(crate) use subhistory::{Moments, Numbers, Subhistories};
+pub(crate) use value::by_name;
+pub use value::{Real, Value};
+pub use writer::Writer;
 
 /// The form a history was read from. It decides what the form leaves unsaid: the initial value, and what a
 /// failed cas means.

@@ -3,7 +3,6 @@
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
-use serde::ser::{SerializeMap, SerializeSeq};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
@@ -351,6 +350,14 @@ impl PartialOrd for Real {
 impl Ord for Real {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         f64::from_bits(self.bits()).total_cmp(&f64::from_bits(other.bits()))
+    }
+}
+
+/// A key as the name that it has where values are told by key: in JSON numbers are texts there.
+pub(crate) fn by_name(key: Value) -> Value {
+    match key {
+        Value::Int(number) => Value::from(number.to_string()),
+        key => key,
     }
 }
 

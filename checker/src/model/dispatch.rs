@@ -1,8 +1,10 @@
 //! Finds the domain of a model by its name.
 
-use super::{Bag, Counter, Domain, Fifo, Guarded, Lock, MultiRegister, RegisterRules, Registers, Set};
+use super::{
+    Bag, Counter, Fifo, General, Guarded, Lock, Model, MultiRegister, RegisterRules, Registers, Set,
+};
 use crate::history::{History, Value};
-use crate::options::{CasFail, ModelName};
+use crate::verdict::{CasFail, ModelName};
 
 /// What a history is judged by.
 #[derive(Clone, Debug)]
@@ -14,12 +16,15 @@ pub(crate) struct Judged {
     pub(crate) cas_fail: CasFail,
 }
 
-/// Something to do with a domain, whichever it is.
+/// Work to do with a domain. Each kind of domain has a method, so that callers can require more of it than
+/// [`Domain`](super::Domain).
 pub(crate) trait WithDomain {
     type Output;
 
+    fn registers(self, domain: &Registers) -> Self::Output;
+
     /// `whole` says that operations touch several keys at once, so that the history cannot be split by key.
-    fn run<D: Domain>(self, domain: &D, whole: bool) -> Self::Output;
+    fn general<M: Model>(self, domain: &General<M>, whole: bool) -> Self::Output;
 }
 
 /// Does something with the domain of a model.
@@ -44,14 +49,14 @@ pub(crate) fn with_domain<W: WithDomain>(
                 name: by.model.as_str(),
                 rules,
             };
-            what.run(&domain, false)
+            what.registers(&domain)
         }
-        ModelName::Set => what.run(&Set::domain(&by.init)?, false),
-        ModelName::Counter => what.run(&Counter::domain(&by.init)?, false),
-        ModelName::Lock => what.run(&Lock::domain(&by.init), false),
-        ModelName::Queue if is_bag(history) => what.run(&Bag::domain(&by.init)?, false),
-        ModelName::Queue => what.run(&Fifo::domain(&by.init)?, false),
-        ModelName::MultiRegister => what.run(&MultiRegister::domain(&by.init), true),
+        ModelName::Set => what.general(&Set::domain(&by.init)?, false),
+        ModelName::Counter => what.general(&Counter::domain(&by.init)?, false),
+        ModelName::Lock => what.general(&Lock::domain(&by.init), false),
+        ModelName::Queue if is_bag(history) => what.general(&Bag::domain(&by.init)?, false),
+        ModelName::Queue => what.general(&Fifo::domain(&by.init)?, false),
+        ModelName::MultiRegister => what.general(&MultiRegister::domain(&by.init), true),
         ModelName::ListAppend
         | ModelName::RwRegister
         | ModelName::LongFork

@@ -3,24 +3,14 @@
 use rustc_hash::FxHashSet;
 
 use super::register::{FUNCTIONS, Function, RegisterRules, Versioned, appended, register_call};
-use super::register_compiler::compile_register;
-use super::register_glance::glance_at_register;
-use super::register_machine::RegisterMachine;
 use super::{Guarded, Invocation, Model, WordRegister};
-use crate::engine::{Glance, Machine, Problem};
 use crate::history::{Flaw, History, OpId, Operation, Value};
-use crate::near::{Near, Nth};
-use crate::options::CasFail;
-use crate::subhistory::Moments;
+use crate::verdict::CasFail;
 
 /// A model and the functions of histories that it judges.
 pub(crate) trait Domain: Sync {
     /// The model in plain words, for replaying and for the oracle.
     type Rules: Model;
-    /// The model compiled.
-    type Compiled<'a>: Machine
-    where
-        Self: 'a;
 
     fn rules(&self) -> &Self::Rules;
 
@@ -33,14 +23,6 @@ pub(crate) trait Domain: Sync {
     /// What an operation asked and saw, or `None` if it certainly did nothing and saw nothing. `complete` says
     /// whether its completion counts.
     fn call(&self, operation: Operation<'_>, complete: bool) -> Result<Option<Invocation>, Flaw>;
-
-    /// Some moments as a problem for an engine.
-    fn compile<'a>(&'a self, history: &'a History, moments: &Moments<'a>) -> Problem<Self::Compiled<'a>>;
-
-    /// An order that explains some moments, where one is found at the first glance. Nothing says nothing.
-    fn glance(&self, _near: &Near<'_>, _room: &mut Glance) -> Option<Vec<Nth>> {
-        None
-    }
 
     /// The rules on words, where they can be had so.
     fn words<'a>(&'a self, _history: &'a History) -> Option<WordRegister<'a>> {
@@ -91,7 +73,6 @@ impl Registers {
 
 impl Domain for Registers {
     type Rules = Guarded<RegisterRules>;
-    type Compiled<'a> = RegisterMachine;
 
     fn rules(&self) -> &Guarded<RegisterRules> {
         &self.rules
@@ -126,14 +107,6 @@ impl Domain for Registers {
             true => (value, rev),
             false => (Value::from(instead), rev),
         }
-    }
-
-    fn compile<'a>(&'a self, history: &'a History, moments: &Moments<'a>) -> Problem<RegisterMachine> {
-        compile_register(history, &self.rules, moments)
-    }
-
-    fn glance(&self, near: &Near<'_>, room: &mut Glance) -> Option<Vec<Nth>> {
-        glance_at_register(&self.rules, near, room)
     }
 
     fn words<'a>(&'a self, history: &'a History) -> Option<WordRegister<'a>> {

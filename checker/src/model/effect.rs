@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use super::{Invocation, Observed};
 use crate::history::Value;
-use crate::options::ModelName;
+use crate::verdict::ModelName;
 
 /// What an operation says about the value of its subhistory. Constraints between operations follow from it
 /// without any search.

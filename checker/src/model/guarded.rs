@@ -124,9 +124,11 @@ impl<M: Model> Model for Guarded<M> {
 /// A model that fails where tests want it to.
 #[cfg(test)]
 pub(crate) mod fragile {
-    use super::{Guarded, Invocation, Model};
+    use super::Guarded;
     use crate::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
-    use crate::model::{General, Observed};
+    use crate::model::Observed;
+    use crate::model::general::General;
+    use crate::model::{Invocation, Model};
 
     /// A counter, until somebody adds 13 or wants a state described.
     #[derive(Clone, Debug)]
@@ -187,7 +189,7 @@ pub(crate) mod fragile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Domain;
+    use crate::model::domain::Domain;
 
     #[test]
     fn only_what_a_model_says_is_caught() {

@@ -1,48 +1,44 @@
 //! Models: what a store would do if it did one thing at a time.
 
-mod catalogue;
 mod counter;
 mod dispatch;
 mod domain;
 mod effect;
 mod general;
-mod growing;
 mod guarded;
+pub(crate) mod infer;
 mod lock;
 mod multi_register;
 mod power_set;
 mod queue;
 mod register;
-mod register_compiler;
-mod register_glance;
-mod register_machine;
 mod set;
 mod shared;
-mod text;
 mod words;
 
 use std::fmt;
 use std::hash::Hash;
 
-pub(crate) use catalogue::Catalogue;
+use serde::Serialize;
+
+use crate::history::{Name, Value};
+
 pub(crate) use counter::Counter;
-pub(crate) use dispatch::{Judged, WithDomain, is_bag, with_domain};
+pub(crate) use dispatch::{WithDomain, is_bag, with_domain};
 pub(crate) use domain::{Domain, Registers};
 pub(crate) use effect::Effect;
 pub(crate) use general::General;
 #[cfg(test)]
 pub(crate) use guarded::fragile;
 pub(crate) use guarded::{Guarded, ModelFailure, caught, words_of};
+pub(crate) use infer::{CheckError, choose_init, judged_by, model_of, registers};
 pub(crate) use lock::Lock;
 pub(crate) use multi_register::MultiRegister;
 pub use power_set::{Nondeterministic, PowerSet};
 pub(crate) use queue::{Bag, Fifo};
 pub(crate) use register::{FUNCTIONS, Function, RegisterRules, appended, gone_at, is_at, is_mismatch};
-use serde::Serialize;
 pub(crate) use set::Set;
 pub(crate) use words::{Stepped, WordRegister};
-
-use crate::history::{Name, Value};
 
 /// An operation as a model sees it: what was asked and what came back.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]

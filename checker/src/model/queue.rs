@@ -264,7 +264,7 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
-    use crate::model::{Nondeterministic, PowerSet};
+    use crate::model::power_set::{Nondeterministic, PowerSet};
 
     /// The bag as anybody would write it: every possibility is followed.
     struct Plain;

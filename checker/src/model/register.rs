@@ -5,7 +5,7 @@ use std::borrow::Cow;
 
 use super::{Invocation, Model, Observed};
 use crate::history::{Flaw, Name, Operation, Outcome, Value};
-use crate::options::CasFail;
+use crate::verdict::CasFail;
 
 /// The register in plain words. Replaying and the oracle use it; the engines use a compiled one
 /// (`register_machine`), and tests compare the two.

@@ -4,11 +4,9 @@ use rustc_hash::FxHashSet;
 
 use super::action::{Action, State, action};
 use super::frontier::{Frontier, Passed};
-use crate::check::explanation;
-use crate::engine::{Budget, Meter};
-use crate::history::{Builder, NEVER, Nanos, OpId, Pool, Renumbering, Value, Word};
+use crate::history::{Builder, Moments, NEVER, Nanos, OpId, Pool, Renumbering, Value, Word};
 use crate::model::{Domain, Guarded, RegisterRules, Registers};
-use crate::subhistory::Moments;
+use crate::search::{Budget, Meter, explanation};
 use crate::verdict::Stand;
 
 /// What is known of one key, and what is still to be explained.

@@ -5,21 +5,17 @@ mod frontier;
 mod lane;
 mod offers;
 mod online;
-#[cfg(test)]
-mod tests;
 mod whole;
 
 use std::io::Read;
 use std::path::Path;
 
+use crate::history::{Builder, Event, Flaw, Form, Header, HistoryError, Nanos, Place, Value};
+use crate::model::{CheckError, model_of};
+use crate::read::{Clock, JsonLines, Shape, Sink, Source, event_of, malformed, name_of, nothing, unreadable};
+use crate::verdict::{Analysis, CheckOptions, Limit, ModelName, Verdict};
 use online::Online;
 use whole::{Unwatched, Whole};
-
-use crate::check::{CheckError, model_of};
-use crate::history::{Builder, Event, Flaw, Form, Header, HistoryError, Nanos, Place, Value};
-use crate::options::{CheckOptions, ModelName};
-use crate::read::{Clock, JsonLines, Shape, Sink, Source, event_of, malformed, name_of, nothing, unreadable};
-use crate::verdict::{Analysis, Limit, Verdict};
 
 /// Takes events as they happen, and notices a violation as soon as the outcomes of what was open are known.
 ///
@@ -351,3 +347,6 @@ fn stream(
     }
     monitor.finish()
 }
+
+#[cfg(test)]
+mod tests;

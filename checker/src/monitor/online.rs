@@ -3,17 +3,17 @@
 use super::action::validate;
 use super::lane::Lane;
 use super::or_noticed;
-use crate::check::{CheckError, EXPLAINING, check, choose_init, is_illegal, search_limit};
-use crate::engine::Budget;
-use crate::explain;
+use crate::check::{check, search_limit};
+use crate::explain::{self, EXPLAINING};
 use crate::history::{
-    Builder, Event, EventKind, HistoryError, Nanos, OpId, Pool, Process, RawEvent, Value, Word,
+    Builder, Event, EventKind, HistoryError, Nanos, Numbers, OpId, Pool, Process, RawEvent, Value, Word,
 };
-use crate::model::Registers;
-use crate::options::{CheckOptions, ModelName};
+use crate::model::{CheckError, Registers, choose_init, registers};
 use crate::read::Sink;
-use crate::subhistory::Numbers;
-use crate::verdict::{Analysis, Anomaly, Counterexample, Limit, Prefix, Stand, Verdict, Witness};
+use crate::search::{Budget, is_illegal};
+use crate::verdict::{
+    Analysis, Anomaly, Asked, CheckOptions, Counterexample, Limit, ModelName, Prefix, Stand, Verdict, Witness,
+};
 
 /// All keys of a history, and of its events what they still need.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ const LEAST_FOR_VALUES: usize = 64 << 10;
 impl Online {
     pub(super) fn new(mut builder: Builder, options: &CheckOptions, model: ModelName) -> Online {
         builder.note_order();
-        let domain = crate::check::registers(&builder.history, options, model);
+        let domain = registers(&builder.history, options, model);
         let init = builder
             .history
             .pool
@@ -331,7 +331,7 @@ impl Online {
     fn analysis(&self, verdict: Verdict) -> Analysis {
         Analysis {
             verdict,
-            question: crate::Asked::Linearizable,
+            question: Asked::Linearizable,
             consistency_models: Vec::new(),
             model: self.domain.name.to_owned(),
             init: self.domain.rules.init.clone(),

@@ -9,9 +9,8 @@ use super::*;
 use crate::check::check;
 use crate::generate::{Bug, Mix, Simulation, Values, seeds};
 use crate::history::{EventKind, Nanos, ProcessId, Value};
-use crate::options::Explain;
 use crate::properties::{cases, each_is_common, first_seed};
-use crate::verdict::{Limit, Verdict};
+use crate::verdict::{Explain, Limit, Verdict};
 
 fn word(verdict: &Verdict) -> &'static str {
     match verdict {

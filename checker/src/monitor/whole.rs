@@ -3,13 +3,15 @@
 use std::time::{Duration, Instant};
 
 use super::or_noticed;
-use crate::check::{CheckError, check, choose_init, completed, model_of};
-use crate::engine::available;
+use crate::check::{check, completed};
 use crate::history::{Builder, Event, HistoryError, Nanos, Operation, Pool, RawEvent, Value};
-use crate::options::{CheckOptions, Explain, ModelName, Violations};
+use crate::model::{CheckError, choose_init, model_of};
 use crate::read::Sink;
-use crate::transactions::{ConsistencyModel, TransactionOptions};
-use crate::verdict::{Analysis, Asked, Limit, Stand, Verdict};
+use crate::search::available;
+use crate::verdict::{
+    Analysis, Asked, CheckOptions, ConsistencyModel, Explain, Limit, ModelName, Stand, TransactionOptions,
+    Verdict, Violations,
+};
 
 /// A history that is held whole, and judged as far as it has come now and then.
 ///

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
-use super::Fault;
-use crate::history::{History, Value};
-use crate::options::ModelName;
-use crate::verdict::Asked;
+use super::outcome::Fault;
+use crate::history::{History, Subhistories, Value};
+use crate::verdict::{Asked, ModelName};
 
 /// Why a file holds no claim.
 #[derive(Debug, thiserror::Error)]
@@ -195,4 +195,13 @@ pub(super) fn same(told: &Json, truth: &Json) -> bool {
 /// A value as whoever reads results finds it: fractions may change their last digit on the way.
 pub(super) fn as_read(truth: &Json) -> Json {
     serde_json::from_str(&truth.to_string()).unwrap_or_default()
+}
+
+/// The subhistories by their keys, as results name them.
+pub(super) fn numbers(history: &History, subhistories: &Subhistories) -> FxHashMap<Option<String>, usize> {
+    let key = |at: usize| subhistories.key(at).present().map(|key| history.pool.value(key));
+    let name = |key: Value| as_read(&key.to_json()).to_string();
+    (0..subhistories.len())
+        .map(|at| (key(at).map(name), at))
+        .collect()
 }

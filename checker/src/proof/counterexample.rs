@@ -5,14 +5,13 @@ use std::collections::BTreeSet;
 use rustc_hash::FxHashSet;
 use serde_json::Value as Json;
 
-use super::claim::same;
-use super::{Fault, Proof, cycle, numbers};
-use crate::explain;
-use crate::history::{History, NEVER, OpId, Operation, Value};
-use crate::judge::{Ruling, judge};
+use super::claim::{numbers, same};
+use super::cycle;
+use super::outcome::{Fault, Proof};
+use crate::history::{History, Moments, NEVER, OpId, Operation, Subhistories, Value};
 use crate::model::{Domain, Observed};
-use crate::subhistory::{Moments, Subhistories};
-use crate::verdict::Asked;
+use crate::reference::{Ruling, judge};
+use crate::verdict::{Asked, Counterexample};
 
 /// Steps of the model that one question to the judge may take.
 const STEPS: u64 = 2_000_000;
@@ -23,6 +22,9 @@ const MOST_JUDGED: usize = 5000;
 
 /// A check that was not asked for operations, or that had forgotten most of them, names none.
 pub(super) const UNTOLD: &str = "the counterexample names no operations, so there is nothing to check";
+
+/// Words a counterexample from its operations and whether they are minimal. Only a note depends on it.
+pub(super) type Describe<'a> = &'a dyn Fn(&Moments<'_>, &[OpId], bool) -> Counterexample;
 
 /// The operations that a counterexample names, looked up in the history.
 #[derive(Default)]
@@ -40,8 +42,9 @@ pub(super) fn verify<D: Domain>(
     history: &History,
     domain: &D,
     subhistories: &Subhistories,
+    describe: Describe<'_>,
 ) -> Proof {
-    let proof = examine(found, history, domain, subhistories).unwrap_or_else(Proof::from);
+    let proof = examine(found, history, domain, subhistories, describe).unwrap_or_else(Proof::from);
     match (
         proof,
         check_keys(illegal_keys, found, history, domain, subhistories),
@@ -76,6 +79,7 @@ fn examine<D: Domain>(
     history: &History,
     domain: &D,
     subhistories: &Subhistories,
+    describe: Describe<'_>,
 ) -> Result<Proof, Fault> {
     if is_untold(found) {
         return Ok(Proof::Undecided(UNTOLD.to_owned()));
@@ -119,7 +123,7 @@ fn examine<D: Domain>(
     notes.extend(check_minimal(found, history, needed, |less| {
         explained(less, FEW_STEPS)
     })?);
-    notes.extend(check_telling(found, history, domain, &moments, needed)?);
+    notes.extend(check_telling(found, history, domain, &moments, needed, describe)?);
     Ok(Proof::Holds {
         question: Asked::Linearizable,
         shown: match needed.len() {
@@ -323,12 +327,13 @@ fn check_telling<D: Domain>(
     domain: &D,
     moments: &Moments<'_>,
     needed: &[OpId],
+    describe: Describe<'_>,
 ) -> Result<Option<String>, Fault> {
     let key = history.operation(needed[0]).key();
     check_field(found, "key", &key.as_ref().map_or(Json::Null, Value::to_json))?;
     check_field(found, "init", &domain.init_value().to_json())?;
     let minimal = found["minimal"] == true;
-    let told = explain::describe(history, domain, moments, needed, minimal);
+    let told = describe(moments, needed, minimal);
     let truth = serde_json::to_value(&told).expect("a counterexample is JSON");
     // What the results have and this version does not say is another word, too.
     let objects = [&truth, found].into_iter().filter_map(Json::as_object);

@@ -8,10 +8,9 @@
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
-use super::Fault;
-use crate::history::{History, OpId, Value};
+use super::outcome::Fault;
+use crate::history::{History, Moments, OpId, Value};
 use crate::model::{Domain, Effect, Model, appended};
-use crate::subhistory::Moments;
 
 /// Which operation must come before which.
 type Table = Vec<Vec<bool>>;

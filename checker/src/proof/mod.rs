@@ -2,7 +2,7 @@
 //!
 //! What a report says of a history is a claim. It is taken apart here by code that shares nothing with the engines
 //! but the model in plain words: a witness is replayed; a counterexample's operations are compared with the
-//! history, field by field, weakened as it says, and judged by the plainest search there is ([`crate::judge`]);
+//! history, field by field, weakened as it says, and judged by the plainest search there is ([`crate::reference::search`]);
 //! every edge of its cycle must follow from the history. Its words prove nothing and are not held against it.
 //! Whoever trusts this module, the models and the readers of histories need trust nothing else of this crate.
 //!
@@ -11,97 +11,24 @@
 mod claim;
 mod counterexample;
 mod cycle;
+mod outcome;
 mod sequential;
 mod transactions;
 mod witness;
 
-use std::fmt;
-
-use rustc_hash::FxHashMap;
-
-use crate::check::{CheckError, judged_by, model_of};
-use crate::history::{History, OpId, Value};
-use crate::model::{Domain, ModelFailure, WithDomain, caught, with_domain};
-use crate::options::{CheckOptions, ModelName};
-use crate::subhistory::Subhistories;
-use crate::verdict::Asked;
+use crate::explain::describe;
+use crate::history::{History, Subhistories};
+use crate::model::{
+    CheckError, Domain, General, Model, ModelFailure, Registers, WithDomain, caught, judged_by, model_of,
+    with_domain,
+};
+use crate::transactions::validate;
+use crate::verdict::{Asked, CheckOptions, ModelName};
+use claim::{Claim, Said};
+use outcome::UNKNOWN;
 
 pub use claim::ClaimError;
-use claim::{Claim, Said, as_read};
-
-/// What became of a proof.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Proof {
-    /// It proves what it claims; with what a person should know about that.
-    Holds {
-        /// Which question it answers.
-        question: Asked,
-        /// What was shown: that the history is legal, or illegal, and in what sense.
-        shown: String,
-        /// What could not be decided on the way, and does not matter to what was shown.
-        notes: Vec<String>,
-    },
-    /// It does not, and this is why.
-    Wrong(Fault),
-    /// It cannot be told.
-    Undecided(String),
-}
-
-/// What is wrong with a proof.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fault {
-    /// Where in the results: `counterexample.operations[2].output`.
-    pub place: String,
-    /// The line of the history that says otherwise, if one does.
-    pub line: Option<u64>,
-    /// What is wrong.
-    pub problem: String,
-}
-
-impl Proof {
-    /// The exit code: 0 if it holds, 1 if it is wrong, 2 if it cannot be told.
-    pub fn exit_code(&self) -> u8 {
-        match self {
-            Proof::Holds { .. } => 0,
-            Proof::Wrong(_) => 1,
-            Proof::Undecided(_) => 2,
-        }
-    }
-}
-
-impl Fault {
-    fn new(place: impl Into<String>, problem: impl Into<String>) -> Fault {
-        Fault {
-            place: place.into(),
-            line: None,
-            problem: problem.into(),
-        }
-    }
-
-    /// One that a line of the history shows.
-    fn at(history: &History, op: OpId, place: impl Into<String>, problem: impl Into<String>) -> Fault {
-        Fault {
-            line: Some(history.operation(op).line()),
-            ..Fault::new(place, problem)
-        }
-    }
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}: {}", self.place, self.problem)?;
-        match self.line {
-            Some(line) => write!(out, " (line {line} of the history)"),
-            None => Ok(()),
-        }
-    }
-}
-
-impl From<Fault> for Proof {
-    fn from(fault: Fault) -> Proof {
-        Proof::Wrong(fault)
-    }
-}
+pub use outcome::{Fault, Proof};
 
 /// Why a proof could not be looked at.
 #[derive(Debug, thiserror::Error)]
@@ -136,7 +63,7 @@ pub fn verify(results: &str, history: &History, options: &CheckOptions) -> Resul
         return Ok(fault.into());
     }
     let proof = match model.is_transactional() {
-        true => transactions::verify(&claim, history, model, options)?,
+        true => transactions::verify(&claim, history, model, options, validate)?,
         false => of_operations(&claim, history, options, model)?,
     };
     Ok(match proof {
@@ -182,7 +109,17 @@ struct Question<'a> {
 impl WithDomain for Question<'_> {
     type Output = Result<Proof, ProofError>;
 
-    fn run<D: Domain>(self, domain: &D, whole: bool) -> Self::Output {
+    fn registers(self, domain: &Registers) -> Self::Output {
+        self.run(domain, false)
+    }
+
+    fn general<M: Model>(self, domain: &General<M>, whole: bool) -> Self::Output {
+        self.run(domain, whole)
+    }
+}
+
+impl Question<'_> {
+    fn run<D: Domain>(self, domain: &D, whole: bool) -> Result<Proof, ProofError> {
         let Question {
             claim,
             asked,
@@ -209,7 +146,16 @@ impl WithDomain for Question<'_> {
             }
             (Said::Legal(witness), _) => witness::verify(witness, history, domain, &subhistories),
             (Said::Illegal(found), _) => {
-                counterexample::verify(found, &claim.illegal_keys, history, domain, &subhistories)
+                let describe: counterexample::Describe<'_> =
+                    &|moments, core, minimal| describe(history, domain, moments, core, minimal);
+                counterexample::verify(
+                    found,
+                    &claim.illegal_keys,
+                    history,
+                    domain,
+                    &subhistories,
+                    describe,
+                )
             }
             (Said::Unknown | Said::Other(_), _) => Proof::Undecided(UNKNOWN.to_owned()),
             (Said::Anomalies(_), _) => Fault::new(
@@ -224,18 +170,8 @@ impl WithDomain for Question<'_> {
     }
 }
 
-/// The subhistories by their keys, as results name them.
-fn numbers(history: &History, subhistories: &Subhistories) -> FxHashMap<Option<String>, usize> {
-    let key = |at: usize| subhistories.key(at).present().map(|key| history.pool.value(key));
-    let name = |key: Value| as_read(&key.to_json()).to_string();
-    (0..subhistories.len())
-        .map(|at| (key(at).map(name), at))
-        .collect()
-}
-
 const UNSAID: &str = "the results do not say what was asked: they prove sequential consistency, not linearizability; \
                       check again, and the results will say";
-const UNKNOWN: &str = "the results say that the verdict is unknown, so there is nothing to check";
 const STREAMED: &str = "the history was judged while it was read, and the violation is told from a moment within it, \
                         which is not checked here: checker check without --stream tells it from the beginning";
 
@@ -244,7 +180,7 @@ mod tests {
     use super::*;
     use crate::check::check;
     use crate::model::fragile;
-    use crate::options::Explain;
+    use crate::verdict::Explain;
 
     /// What a check by the plain counter says of a history, looked at by a model that fails.
     fn looked_at(operations: &[(&str, &'static str, i64, i64)], explain: Explain) -> Proof {

@@ -11,10 +11,11 @@ use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 use serde_json::Value as Json;
 
 use super::counterexample::{UNTOLD, check_ending, check_field, check_minimal, is_untold, listed};
-use super::{Fault, Proof, witness};
+use super::outcome::{Fault, Proof};
+use super::witness;
 use crate::history::{History, NEVER, OpId, Operation, ProcessId, Value, Word};
 use crate::model::{Domain, Effect, Invocation, Model, Observed};
-use crate::replay::replay_processes;
+use crate::reference::replay_processes;
 use crate::verdict::Asked;
 
 /// Steps of the model that one question may take.

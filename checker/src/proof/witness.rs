@@ -2,11 +2,11 @@
 
 use serde_json::Value as Json;
 
-use super::{Fault, Proof, numbers};
-use crate::history::{History, OpId};
+use super::claim::numbers;
+use super::outcome::{Fault, Proof};
+use crate::history::{History, OpId, Subhistories};
 use crate::model::Domain;
-use crate::replay::{ReplayError, must_count, replay_on_values};
-use crate::subhistory::Subhistories;
+use crate::reference::{ReplayError, must_count, replay_on_values};
 use crate::verdict::Asked;
 
 /// What is judged while it is read leaves no order.

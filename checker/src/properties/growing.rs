@@ -9,10 +9,11 @@ use rand::{RngExt, SeedableRng};
 use super::late::late;
 use super::shrink::{Held, hold};
 use super::{cases, each_is_common, first_seed};
+use crate::check;
 use crate::history::{Event, EventKind, Header, History, Nanos, Process, ProcessId, Value};
-use crate::options::ModelName;
+use crate::monitor::{Monitor, Status};
 use crate::transactions::{Store, TransactionSimulation, Workload};
-use crate::{CheckOptions, Explain, Monitor, Status, Verdict, check};
+use crate::verdict::{CheckOptions, Explain, ModelName, Verdict};
 
 /// Has a monitor look at a history after every event, holds what it says against what is said of the whole, and says
 /// whether it noticed a violation: before the last event, after it, or not at all.

@@ -5,23 +5,19 @@
 //! up.
 
 use rand::rngs::ChaCha8Rng;
-use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::growing::{Noticed, noticed};
 use super::shrink::{Held, hold};
 use super::{cases, each_is_common, first_seed};
-use crate::engine::{self, Answer, Blocks, Budget};
-use crate::history::{Event, EventKind, Header, History, Nanos, OpId, ProcessId, Value};
+use crate::history::{Event, EventKind, Header, History, Nanos, OpId, ProcessId, Subhistories, Value};
 use crate::model::{
-    Bag, Counter, Domain, Fifo, Guarded, Invocation, Lock, Model, MultiRegister, Observed, RegisterRules,
-    Registers, Set,
+    Bag, Counter, Fifo, Guarded, Invocation, Lock, Model, MultiRegister, Observed, RegisterRules, Registers,
+    Set,
 };
-use crate::options::CasFail;
-use crate::oracle;
-use crate::replay::replay;
-use crate::subhistory::Subhistories;
-use crate::{CheckOptions, Explain, Verdict, check};
+use crate::reference::replay;
+use crate::search::{Answer, Blocks, Budget, Compile, decide, order, search};
+use crate::verdict::{CasFail, CheckOptions, Explain, Verdict};
 
 /// What a store does wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +51,7 @@ struct Running {
 }
 
 /// A history of one simulated store per key.
-fn simulated<D: Domain>(domain: &D, words: &Vocabulary, seed: u64) -> History {
+fn simulated<D: Compile>(domain: &D, words: &Vocabulary, seed: u64) -> History {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let rules = domain.rules();
     let fault =
@@ -155,7 +151,7 @@ fn simulated<D: Domain>(domain: &D, words: &Vocabulary, seed: u64) -> History {
 }
 
 /// Every engine gives the verdict of trying every order, for each key and for the whole.
-fn agree<D: Domain>(domain: &D, history: &History, init: &Value) -> Held<bool> {
+fn agree<D: Compile>(domain: &D, history: &History, init: &Value) -> Held<bool> {
     domain
         .validate(history)
         .map_err(|(op, flaw)| format!("operation {}: {flaw}", op.0))?;
@@ -172,7 +168,7 @@ fn agree<D: Domain>(domain: &D, history: &History, init: &Value) -> Held<bool> {
         let replays = |order: &[OpId], who: &str| {
             replay(domain, &moments, order).map_err(|error| format!("{who} has an order in which {error}"))
         };
-        match engine::decide(&problem) {
+        match decide(&problem) {
             Blocks::Legal(calls) => {
                 let order: Vec<OpId> = calls.into_iter().map(|call| problem.call(call).op).collect();
                 replays(&order, "blocks")?;
@@ -181,9 +177,9 @@ fn agree<D: Domain>(domain: &D, history: &History, init: &Value) -> Held<bool> {
             Blocks::Illegal => same(legal, false, "blocks")?,
             Blocks::NotApplicable => {}
         }
-        match engine::search(&mut problem, &mut Budget::new(None, None).meter()) {
+        match search(&mut problem, &mut Budget::new(None, None).meter()) {
             Answer::Legal(steps) => {
-                replays(&engine::order(&mut problem, &steps), "the search")?;
+                replays(&order(&mut problem, &steps), "the search")?;
                 same(legal, true, "the search")?;
             }
             Answer::Illegal { .. } => same(legal, false, "the search")?,
@@ -233,7 +229,7 @@ fn same(legal: bool, said: bool, who: &str) -> Held<()> {
 }
 
 /// Tries a model on its share of the cases; both verdicts must be common, or little was tested.
-fn try_model<D: Domain>(domain: &D, words: &Vocabulary) {
+fn try_model<D: Compile>(domain: &D, words: &Vocabulary) {
     let count = cases() / MODELS;
     let (mut verdicts, mut early) = ([0u64; 2], 0);
     for seed in crate::generate::seeds(first_seed() ^ 0x30de1, count) {

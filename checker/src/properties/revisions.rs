@@ -7,7 +7,8 @@ use super::shrink::hold;
 use super::{agree, cases, first_seed};
 use crate::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
 use crate::model::appended;
-use crate::{CheckOptions, Monitor, Status};
+use crate::monitor::{Monitor, Status};
+use crate::verdict::CheckOptions;
 
 /// One key of a healthy store: every write that takes effect has the next revision; what is not there has 0.
 #[derive(Default)]

@@ -5,10 +5,11 @@ use rand::{RngExt, SeedableRng};
 use rustc_hash::FxHashSet;
 
 use super::{MANY, cases, each_is_common, first_seed, registers};
-use crate::contradictions;
-use crate::history::{Event, EventKind, Header, History, Nanos, OpId, ProcessId, Value};
-use crate::oracle;
-use crate::subhistory::{Moments, Subhistories};
+use crate::history::{
+    Event, EventKind, Header, History, Moments, Nanos, OpId, ProcessId, Subhistories, Value,
+};
+use crate::reference::brute_force;
+use crate::search::precheck::contradictions;
 
 /// A store that mostly appends and tells what is there, and now and then something else.
 fn history(random: &mut ChaCha8Rng, init: &Value) -> History {

@@ -5,9 +5,11 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::{arbitrary, cases, each_is_common, first_seed, registers};
+use crate::check;
 use crate::history::{Event, Header, History, NEVER, Nanos, Operation, Process, Value};
 use crate::model::{Domain, Invocation, Model, Observed, RegisterRules};
-use crate::{CheckOptions, Monitor, check};
+use crate::monitor::Monitor;
+use crate::verdict::CheckOptions;
 
 /// The events of a history whose clock ticks so rarely that most of them share an instant.
 fn coarse(history: &History, tick: u64) -> Vec<Event> {

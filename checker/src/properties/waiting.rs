@@ -4,10 +4,9 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::{PATIENCE, cases, first_seed, registers, whole};
-use crate::engine::{self, Answer, Budget};
 use crate::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
-use crate::model::Domain;
-use crate::{CheckOptions, Verdict, check};
+use crate::search::{Answer, Budget, Compile, refute, search, search_in_breadth, search_in_depth};
+use crate::verdict::{CheckOptions, Verdict};
 
 /// How many may wait at once.
 const MOST: usize = 7;
@@ -91,10 +90,10 @@ fn exchanges_that_wait_are_no_violation() {
         let mut problem = domain.compile(&history, &moments);
         let patient = || budget.meter().patient(PATIENCE);
         for answer in [
-            engine::search(&mut problem, &mut patient()),
-            engine::search_in_depth(&mut problem, &mut patient()),
-            engine::search_in_breadth(&mut problem, 1, &mut patient()),
-            engine::search_in_breadth(&mut problem, 4, &mut patient()),
+            search(&mut problem, &mut patient()),
+            search_in_depth(&mut problem, &mut patient()),
+            search_in_breadth(&mut problem, 1, &mut patient()),
+            search_in_breadth(&mut problem, 4, &mut patient()),
         ] {
             assert!(
                 !matches!(answer, Answer::Illegal { .. }),
@@ -102,7 +101,7 @@ fn exchanges_that_wait_are_no_violation() {
             );
         }
         for from in (0..problem.moments.len()).step_by(9) {
-            let refuted = engine::refute(&mut problem, from, usize::MAX, &mut patient()).unwrap_or(None);
+            let refuted = refute(&mut problem, from, usize::MAX, &mut patient()).unwrap_or(None);
             assert!(refuted.is_none(), "seed {seed}: refuted from moment {from} on");
         }
         let verdict = check(&history, &CheckOptions::default()).expect("judged").verdict;

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Read};
 
 use memchr::memmem;
 
-use super::edn::{Parser, Stop};
+use super::edn::parser::{Parser, Stop};
 use super::{LOGGER, Tuples, is_keyed_read, refuse_unsplit, unreadable};
 use crate::history::{
     Builder, Event, EventKind, Flaw, Form, Header, History, HistoryError, Name, Nanos, Process, ProcessId,

@@ -1,25 +1,19 @@
 //! Reads histories: looks at the content, not at the name, to know which form a file has.
 
-mod blocks;
-mod cursor;
 mod edn;
-mod edn_history;
-mod fields;
 mod jepsen_log;
-mod json;
 mod jsonl;
-mod parsed;
-mod plain;
 mod source;
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-pub(crate) use jsonl::{Clock, JsonLines, Sink, event_of};
-use source::STANDARD_INPUT;
-pub(crate) use source::Source;
-
 use crate::history::{Flaw, History, HistoryError, Place, Value};
+use source::STANDARD_INPUT;
+
+pub(crate) use edn::KEYS_IN_VALUES;
+pub(crate) use jsonl::{Clock, JsonLines, Sink, event_of};
+pub(crate) use source::Source;
 
 /// What a reader must be told because the file does not say it.
 #[derive(Clone, Debug, Default)]
@@ -92,7 +86,7 @@ fn from_source(
 ) -> Result<History, HistoryError> {
     let shape = Shape::of_source(&mut source, name.as_deref())?;
     let keyed = |first: &[u8]| match shape {
-        Shape::Edn => edn_history::is_keyed(first),
+        Shape::Edn => edn::is_keyed(first),
         Shape::JepsenLog => jepsen_log::is_keyed(first),
         _ => false,
     };
@@ -106,7 +100,7 @@ fn from_source(
     match shape {
         Shape::Empty => Err(nothing(name.as_deref())),
         Shape::JsonLines => jsonl::read(source, name),
-        Shape::Edn => edn_history::read(source, name, tuples),
+        Shape::Edn => edn::read(source, name, tuples),
         Shape::JepsenLog => jepsen_log::read(source, name, tuples),
         Shape::Other => Err(malformed(
             name.as_deref(),

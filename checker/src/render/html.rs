@@ -12,8 +12,7 @@ use super::found::Found;
 use super::lanes::Lanes;
 use super::pack::{pack, reach};
 use super::points::points;
-use crate::faults::{Fault, faults};
-use crate::history::{History, OpId};
+use crate::history::{Fault, History, OpId, faults};
 use crate::verdict::Validity;
 
 const STYLE: &str = include_str!("page.css");

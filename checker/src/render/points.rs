@@ -58,8 +58,9 @@ pub(super) fn points(history: &History, orders: &[Vec<OpId>], axis: Axis) -> Vec
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::check;
     use crate::generate::Simulation;
-    use crate::{CheckOptions, Verdict, check};
+    use crate::verdict::{CheckOptions, Verdict};
 
     #[test]
     fn moments_follow_the_order_and_lie_within_the_intervals() {

@@ -13,10 +13,10 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
+use super::program::Answer;
 use super::saturation::{Graph, SOUGHT, Source, Toll};
-use super::search::Answer;
-use crate::engine::{Exhausted, Meter};
 use crate::history::OpId;
+use crate::search::{Exhausted, Meter};
 
 /// Looks for an order of what must have happened, of which so much is required, in which everything that was seen comes
 /// between the write that it shows and the next.

@@ -5,14 +5,13 @@ use std::fmt::Write;
 use rustc_hash::FxHashSet;
 
 use super::Question;
-use super::program::{Need, Piece, Program};
-use super::search::{Answer, search};
-use crate::check::{EXPLAINING, MOMENTS_PER_MOVE};
-use crate::explain;
+use super::program::{Answer, Need, Piece, Program};
+use super::search::search;
+use crate::explain::{self, EXPLAINING};
 use crate::history::{History, OpId, Operation, ProcessId, Value};
 use crate::model::Domain;
-use crate::options::Explain;
-use crate::verdict::{Anomaly, CoreOperation, Counterexample, Prefix};
+use crate::search::MOMENTS_PER_MOVE;
+use crate::verdict::{Anomaly, CoreOperation, Counterexample, Explain, Prefix};
 
 /// Searches of one step of the reduction give up after so many moves: weakened operations multiply the ways.
 const PATIENCE: u64 = 200_000;

@@ -18,16 +18,20 @@ mod search;
 
 use rustc_hash::FxHashMap;
 
-use crate::check::{CheckError, check, choose_init, completed, model_of, registers};
-use crate::engine::{Budget, Exhausted};
+use crate::check::{check, completed};
 use crate::history::{History, HistoryError, NEVER, OpId, ProcessId};
-use crate::model::{Bag, Counter, Domain, Fifo, Lock, ModelFailure, MultiRegister, Set, caught};
-use crate::options::{CheckOptions, Explain, ModelName, Violations};
-use crate::replay::replay_processes;
-use crate::verdict::{Analysis, Asked, Limit, Linearization, Stand, Verdict, Witness};
-
-use program::Program;
-use search::{Answer, search};
+use crate::model::{
+    Bag, CheckError, Counter, Domain, Fifo, Lock, ModelFailure, MultiRegister, Set, caught, choose_init,
+    is_bag, model_of, registers,
+};
+use crate::reference::replay_processes;
+use crate::search::{Budget, Exhausted};
+use crate::verdict::{
+    Analysis, Asked, CheckOptions, Explain, Limit, Linearization, ModelName, Stand, Verdict, Violations,
+    Witness,
+};
+use program::{Answer, Program};
+use search::search;
 
 /// Decides whether a history is sequentially consistent. The witness is one order of all operations; it keeps to
 /// processes, not to time.
@@ -78,9 +82,7 @@ pub fn sequential(history: &History, options: &CheckOptions) -> Result<Analysis,
         ModelName::Set => question.judge(&Set::domain(&init).map_err(wrong)?),
         ModelName::Counter => question.judge(&Counter::domain(&init).map_err(wrong)?),
         ModelName::Lock => question.judge(&Lock::domain(&init)),
-        ModelName::Queue if crate::model::is_bag(history) => {
-            question.judge(&Bag::domain(&init).map_err(wrong)?)
-        }
+        ModelName::Queue if is_bag(history) => question.judge(&Bag::domain(&init).map_err(wrong)?),
         ModelName::Queue => question.judge(&Fifo::domain(&init).map_err(wrong)?),
         ModelName::MultiRegister => question.judge(&MultiRegister::domain(&init)),
         ModelName::ListAppend

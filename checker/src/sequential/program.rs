@@ -3,7 +3,8 @@
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::history::{History, NEVER, OpId, ProcessId, Word};
-use crate::model::{Catalogue, Domain, Invocation, Model, Observed};
+use crate::model::{Domain, Invocation, Model, Observed};
+use crate::search::{Catalogue, Exhausted};
 
 /// Whether an operation must take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -224,4 +225,15 @@ impl Parts {
     fn of(&mut self, process: ProcessId) -> usize {
         self.root(self.processes[&process])
     }
+}
+
+/// What a search found.
+#[derive(Clone, Debug)]
+pub(super) enum Answer {
+    /// An order.
+    Legal(Vec<OpId>),
+    /// There is none.
+    Illegal,
+    /// Something ran out when at best so many of the operations had been taken that must be.
+    Exhausted { limit: Exhausted, taken: usize },
 }

@@ -16,9 +16,9 @@ use std::mem;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::program::{Need, Program};
-use crate::engine::{Exhausted, Meter};
 use crate::history::{OpId, Value};
 use crate::model::{Domain, Effect};
+use crate::search::{Exhausted, Meter};
 
 /// What was found.
 pub(super) enum Saturated {

@@ -15,22 +15,11 @@ use hashbrown::HashSet;
 use rustc_hash::FxBuildHasher;
 
 use super::arrangement::arrange;
-use super::program::{Need, Piece, Program};
+use super::program::{Answer, Need, Piece, Program};
 use super::saturation::{Before, Saturated, saturate};
-use crate::engine::{Exhausted, Meter};
 use crate::history::OpId;
 use crate::model::Domain;
-
-/// What a search found.
-#[derive(Clone, Debug)]
-pub(super) enum Answer {
-    /// An order.
-    Legal(Vec<OpId>),
-    /// There is none.
-    Illegal,
-    /// Something ran out when at best so many of the operations had been taken that must be.
-    Exhausted { limit: Exhausted, taken: usize },
-}
+use crate::search::{Exhausted, Meter};
 
 /// One way to go on.
 #[derive(Clone, Copy, Debug)]

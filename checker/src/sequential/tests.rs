@@ -7,9 +7,9 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::Proof;
 use crate::history::{Event, EventKind, Header, NEVER, Nanos, Outcome, Value};
 use crate::model::{General, Guarded, Invocation, Model, Registers, fragile};
+use crate::proof::Proof;
 
 /// Operations as (process, f, key, value): one after another in time.
 fn one_by_one(steps: &[(u64, &'static str, &str, i64)]) -> History {

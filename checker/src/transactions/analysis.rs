@@ -4,16 +4,14 @@ use std::time::Duration;
 
 use serde::{Serialize, Serializer};
 
-use crate::history::{History, OpId, Operation, Value};
-use crate::verdict::{Asked, CoreOperation, Validity};
-
-use super::TransactionOptions;
-use super::anomaly::{AnomalyKind, Evidence};
-use super::consistency::{ConsistencyModel, boundary};
+use super::budget::Pace;
 use super::finding::{Finding, Findings};
-use super::graph::Relation;
-use super::pace::Pace;
-use super::serial::TransactionOrder;
+use super::order::TransactionOrder;
+use crate::history::{History, OpId, Operation, Value};
+use crate::verdict::{
+    AnomalyKind, Asked, ConsistencyModel, CoreOperation, Evidence, Relation, TransactionOptions, Validity,
+    boundary,
+};
 
 /// Everything that one check of transactions found out.
 #[derive(Clone, Debug, Serialize)]
@@ -117,6 +115,7 @@ pub(super) struct Frame<'a> {
     pub(super) exhausted: Option<String>,
     pub(super) witness: Option<TransactionOrder>,
     pub(super) notes: Vec<String>,
+    pub(super) elapsed: Duration,
 }
 
 impl<'a> Frame<'a> {
@@ -136,6 +135,7 @@ impl<'a> Frame<'a> {
             exhausted: options.ran_out(history, pace),
             witness: None,
             notes: Vec::new(),
+            elapsed: pace.elapsed(),
         }
     }
 }
@@ -146,7 +146,6 @@ impl TransactionAnalysis {
         frame: Frame<'_>,
         findings: Findings,
         said: impl Fn(OpId) -> String,
-        elapsed: Duration,
     ) -> TransactionAnalysis {
         let kinds = findings.kinds();
         let forbidden = |kind: AnomalyKind| frame.expected.iter().any(|model| model.forbids(kind));
@@ -198,7 +197,7 @@ impl TransactionAnalysis {
             unknown,
             gave_up,
             notes: frame.notes,
-            elapsed,
+            elapsed: frame.elapsed,
         }
     }
 

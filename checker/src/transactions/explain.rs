@@ -1,11 +1,10 @@
 //! Says of every edge of a cycle why it is one.
 
-use crate::history::{Form, History, OpId, Operation};
-
-use super::anomaly::{AnomalyKind, Evidence, Shape};
 use super::finding::{Dependency, Finding};
-use super::graph::{Grounds, Relation};
+use super::graph::Grounds;
 use super::transaction::{Transactions, WriteId};
+use crate::history::{Form, History, OpId, Operation};
+use crate::verdict::{AnomalyKind, Evidence, Relation, Shape};
 
 /// Knows what was written and read, so that it can say why one transaction depends on another.
 pub(super) trait Explain {

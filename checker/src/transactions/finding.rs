@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::history::{OpId, Value};
-
-use super::anomaly::{AnomalyKind, Evidence};
-use super::graph::Relation;
+use crate::verdict::{AnomalyKind, Evidence, Relation};
 
 /// One case of one kind of violation.
 #[derive(Clone, Debug)]

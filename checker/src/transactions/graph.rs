@@ -8,47 +8,11 @@
 
 use petgraph::Directed;
 use petgraph::graph::{Graph, NodeIndex};
-use serde::{Serialize, Serializer};
 
-use crate::history::{NEVER, OpId, Outcome};
-
-use super::anomaly::{Evidence, Shape};
-use super::pace::{Bounds, Stopped};
+use super::budget::{Bounds, Stopped};
 use super::transaction::{Transactions, WriteId};
-
-/// Why one transaction precedes another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Relation {
-    /// It wrote the version that the other one's write replaced, directly or not.
-    Ww,
-    /// It wrote the version that the other one read.
-    Wr,
-    /// It read a version that the other one's write replaced, directly or not.
-    Rw,
-    /// The same process did it before the other one.
-    Process,
-    /// It had ended before the other one began.
-    Realtime,
-}
-
-impl Relation {
-    /// Its short name.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Relation::Ww => "ww",
-            Relation::Wr => "wr",
-            Relation::Rw => "rw",
-            Relation::Process => "process",
-            Relation::Realtime => "realtime",
-        }
-    }
-}
-
-impl Serialize for Relation {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.as_str())
-    }
-}
+use crate::history::{NEVER, OpId, Outcome};
+use crate::verdict::{Evidence, Relation, Shape};
 
 /// What an edge rests on, and so what a cycle with it shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +30,7 @@ impl Grounds {
     };
 
     /// Reads and writes, of which some may have been aborted although they were read: if so, that alone is
-    /// [`G1a`](super::AnomalyKind::G1a), which whoever forbids `G1c` forbids.
+    /// [`G1a`](crate::verdict::AnomalyKind::G1a), which whoever forbids `G1c` forbids.
     pub(super) const UNLESS_ABORTED: Grounds = Grounds {
         evidence: Evidence::Data,
         least: Shape::G1c,
@@ -350,10 +314,10 @@ mod tests {
     use rand::rngs::ChaCha8Rng;
     use rand::{RngExt, SeedableRng};
 
-    use super::super::pace::Pace;
-    use super::super::simulate::{TransactionSimulation, Workload};
-    use super::super::transaction::Form;
     use super::*;
+    use crate::transactions::budget::Pace;
+    use crate::transactions::simulate::{TransactionSimulation, Workload};
+    use crate::transactions::transaction::Form;
 
     /// The edges between transactions, relays passed.
     fn edges(dependencies: &Dependencies, relation: Relation) -> BTreeSet<(usize, usize)> {

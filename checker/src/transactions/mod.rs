@@ -70,120 +70,60 @@
 //! question forbid it and nothing worse was found.
 
 mod analysis;
-mod anomaly;
-mod arrangement;
-mod bank;
-mod consistency;
+mod budget;
+mod cycles;
 mod explain;
 mod finding;
-mod flows;
-mod footprint;
 mod graph;
+mod invariants;
 mod list_append;
-mod long_fork;
 mod met;
-mod monotonic;
 mod node;
-mod overlaps;
-mod pace;
-mod passed;
-mod polygraph;
+mod order;
 mod rw_register;
-mod search;
-mod serial;
 mod simulate;
 mod transaction;
 mod verdict;
 mod version_order;
-mod watch;
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-pub use analysis::{Anomalies, Case, CaseEdge, TransactionAnalysis};
-pub use anomaly::{AnomalyKind, Evidence, Shape};
-pub use bank::{BankOptions, bank};
-pub use consistency::ConsistencyModel;
-pub use graph::Relation;
-pub use long_fork::long_fork;
-pub use monotonic::monotonic;
-pub use rw_register::{RegisterOptions, Unwritten};
-pub use serial::TransactionOrder;
-pub use simulate::{Store, TransactionSimulation, Workload};
-pub use watch::watch;
-
-pub use verdict::check;
-
-pub(crate) use consistency::boundary;
-pub(crate) use list_append::OwnAppends;
-pub(crate) use verdict::suggested;
-
-use crate::engine::available;
 use crate::history::{History, HistoryError, OpId, Outcome, Value};
-use crate::options::ModelName;
-
+use crate::search::available;
+use crate::verdict::ModelName;
 use analysis::Frame;
+use budget::{Bounds, Pace, Stopped};
 use explain::Explain;
 use finding::Findings;
 use graph::Dependencies;
-use pace::{Bounds, Pace, Stopped};
-use serial::{Seeker, Sought};
+use order::{Seeker, Sought};
 use transaction::{Form, Transactions, said};
 
-/// What a history of transactions is to satisfy.
-#[derive(Clone, Debug)]
-pub struct TransactionOptions {
-    /// The consistency models; their anomalies make a history illegal, others are only reported.
-    pub consistency_models: Vec<ConsistencyModel>,
-    /// What is assumed of registers; lists need no assumptions.
-    pub registers: RegisterOptions,
-    /// What is known of banks.
-    pub bank: BankOptions,
-    /// Stop looking for cycles after so long, from the beginning of the check.
-    pub time_limit: Option<Duration>,
-    /// Give up when the dependencies would take more than so many bytes.
-    pub memory_limit: Option<u64>,
-}
-
-impl Default for TransactionOptions {
-    fn default() -> Self {
-        TransactionOptions {
-            consistency_models: vec![ConsistencyModel::StrictSerializable],
-            registers: RegisterOptions::default(),
-            bank: BankOptions::default(),
-            time_limit: None,
-            memory_limit: None,
-        }
-    }
-}
+pub use crate::verdict::{
+    AnomalyKind, BankOptions, ConsistencyModel, Evidence, RegisterOptions, Relation, Shape,
+    TransactionOptions, Unwritten,
+};
+pub use analysis::{Anomalies, Case, CaseEdge, TransactionAnalysis};
+pub use invariants::bank::bank;
+pub use invariants::long_fork::long_fork;
+pub use invariants::monotonic::monotonic;
+pub use invariants::watch::watch;
+pub use order::TransactionOrder;
+pub use simulate::{Store, TransactionSimulation, Workload};
+pub use verdict::check;
 
 impl TransactionOptions {
-    /// Whether one of the consistency models forbids such an anomaly.
-    fn forbids(&self, kind: AnomalyKind) -> bool {
-        self.consistency_models.iter().any(|model| model.forbids(kind))
-    }
-
-    /// What the consistency models make of a transaction's reads of its own appends.
-    pub(crate) fn own_appends(&self) -> OwnAppends {
-        match self.forbids(AnomalyKind::LostUpdate) {
-            true => OwnAppends::Placed,
-            false => OwnAppends::Pending,
-        }
-    }
-
-    /// When the time is over; what cannot be added to an instant is no limit.
-    fn deadline(&self, begun: Instant) -> Option<Instant> {
-        self.time_limit.and_then(|limit| begun.checked_add(limit))
-    }
-
     /// How many bytes a check may hold, if that is known.
     fn memory(&self) -> Option<u64> {
         self.memory_limit.or_else(available)
     }
 
-    /// How far passes may go.
-    fn pace(&self, begun: Instant) -> Pace {
+    /// Starts the clock. A time limit too large to add to an instant is no limit.
+    fn pace(&self) -> Pace {
         Pace::new(Bounds {
-            deadline: self.deadline(begun),
+            deadline: self
+                .time_limit
+                .and_then(|limit| Instant::now().checked_add(limit)),
             memory: self.memory(),
         })
     }
@@ -224,23 +164,21 @@ pub fn list_append(
     history: &History,
     options: &TransactionOptions,
 ) -> Result<TransactionAnalysis, HistoryError> {
-    let begun = Instant::now();
-    lists(history, options, begun, &mut options.pace(begun))
+    lists(history, options, &mut options.pace())
 }
 
 fn lists(
     history: &History,
     options: &TransactionOptions,
-    begun: Instant,
     pace: &mut Pace,
 ) -> Result<TransactionAnalysis, HistoryError> {
     let mut findings = Findings::default();
     let Some(transactions) = Transactions::of(history, Form::ListAppend, pace)? else {
-        return Ok(given_up(history, "list-append", findings, options, begun, pace));
+        return Ok(given_up(history, "list-append", findings, options, pace));
     };
     let lists = list_append::Lists::of(&transactions, options.own_appends(), &mut findings, pace);
     if pace.stopped().is_some() {
-        return Ok(given_up(history, "list-append", findings, options, begun, pace));
+        return Ok(given_up(history, "list-append", findings, options, pace));
     }
     let held = transactions.bytes();
     let mut graph = Dependencies::new(transactions.list.len(), options.room(held, pace));
@@ -255,7 +193,7 @@ fn lists(
         options,
         &Value::Nil,
         lists.notes(),
-        begun,
+        pace,
     ))
 }
 
@@ -267,27 +205,25 @@ pub fn rw_register(
     history: &History,
     options: &TransactionOptions,
 ) -> Result<TransactionAnalysis, HistoryError> {
-    let begun = Instant::now();
-    registers(history, options, begun, &mut options.pace(begun))
+    registers(history, options, &mut options.pace())
 }
 
 fn registers(
     history: &History,
     options: &TransactionOptions,
-    begun: Instant,
     pace: &mut Pace,
 ) -> Result<TransactionAnalysis, HistoryError> {
     let mut findings = Findings::default();
     let Some(transactions) = Transactions::of(history, Form::RwRegister, pace)? else {
-        return Ok(given_up(history, "rw-register", findings, options, begun, pace));
+        return Ok(given_up(history, "rw-register", findings, options, pace));
     };
     let mut registers = rw_register::Registers::of(&transactions, options, &mut findings, pace)?;
     if pace.stopped().is_some() {
-        return Ok(given_up(history, "rw-register", findings, options, begun, pace));
+        return Ok(given_up(history, "rw-register", findings, options, pace));
     }
     let happened = registers.order(&mut findings, pace);
     if pace.stopped().is_some() {
-        return Ok(given_up(history, "rw-register", findings, options, begun, pace));
+        return Ok(given_up(history, "rw-register", findings, options, pace));
     }
     let held = transactions.bytes() + registers.bytes();
     let mut graph = Dependencies::new(transactions.list.len(), options.room(held, pace));
@@ -303,7 +239,7 @@ fn registers(
         options,
         registers.init(),
         notes,
-        begun,
+        pace,
     ))
 }
 
@@ -322,19 +258,11 @@ pub(crate) fn validate(
             Some(transactions) => transactions.refuse_writes_of(&options.registers.init_of(history)),
             None => Ok(()),
         },
-        ModelName::LongFork => long_fork::validate(history),
-        ModelName::Bank => bank::validate(history),
-        ModelName::Watch => watch::validate(history),
-        ModelName::Monotonic => monotonic::validate(history),
+        ModelName::LongFork => invariants::long_fork::validate(history),
+        ModelName::Bank => invariants::bank::validate(history),
+        ModelName::Watch => invariants::watch::validate(history),
+        ModelName::Monotonic => invariants::monotonic::validate(history),
         _ => transactions(Form::ListAppend).map(|_| ()),
-    }
-}
-
-/// A key as the name that it has where values are told by key: in JSON numbers are texts there.
-pub(crate) fn by_name(key: Value) -> Value {
-    match key {
-        Value::Int(number) => Value::from(number.to_string()),
-        key => key,
     }
 }
 
@@ -349,10 +277,10 @@ fn judge(
     options: &TransactionOptions,
     init: &Value,
     mut notes: Vec<String>,
-    begun: Instant,
+    pace: &Pace,
 ) -> TransactionAnalysis {
     graph.link_orders(transactions, |id| happened[id.0 as usize]);
-    let deadline = options.deadline(begun);
+    let deadline = pace.bounds().deadline;
     let expected = &options.consistency_models;
     let forbidden = |kind: AnomalyKind| expected.iter().any(|model| model.forbids(kind));
     let mut given_up = Vec::new();
@@ -400,8 +328,9 @@ fn judge(
         exhausted,
         witness,
         notes,
+        elapsed: pace.elapsed(),
     };
-    TransactionAnalysis::new(frame, findings, |id| transactions.said(id), begun.elapsed())
+    TransactionAnalysis::new(frame, findings, |id| transactions.said(id))
 }
 
 /// Looks for an order of the transactions that explains every read, first for one that proves most; and where none does,
@@ -475,12 +404,11 @@ fn given_up(
     model: &'static str,
     findings: Findings,
     options: &TransactionOptions,
-    begun: Instant,
     pace: &Pace,
 ) -> TransactionAnalysis {
     let frame = Frame::without_graph(history, model, options, pace);
     let said = |id: OpId| said(history.operation(id));
-    TransactionAnalysis::new(frame, findings, said, begun.elapsed())
+    TransactionAnalysis::new(frame, findings, said)
 }
 
 /// What to say if the dependencies take more memory or time than is allowed. While cycles are looked for, each strongly

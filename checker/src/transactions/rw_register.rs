@@ -10,74 +10,18 @@
 //! Whoever knows that single keys are sequentially consistent or linearizable may say so; then the same
 //! inferences hold without such reservations.
 
-use crate::history::{Form, History, HistoryError, OpId, Outcome, Value};
-
-use super::TransactionOptions;
-use super::anomaly::{AnomalyKind, Evidence, Shape};
-use super::consistency::ConsistencyModel;
+use super::budget::Pace;
 use super::explain::Explain;
 use super::finding::{Finding, Findings, MOST_NAMED, all_of};
-use super::graph::{Dependencies, Grounds, Relation, happened};
+use super::graph::{Dependencies, Grounds, happened};
 use super::met::Met;
 use super::node::{Node, push_under};
-use super::pace::Pace;
 use super::transaction::{Step, Transactions, WriteId};
-use super::version_order::{Because, Order, Orders, Touch, forgotten};
-
-/// What is assumed of registers.
-#[derive(Clone, Debug, Default)]
-pub struct RegisterOptions {
-    /// The value of every key before the run; otherwise the header's, otherwise nil.
-    pub init: Option<Value>,
-    /// What to make of values that no transaction wrote; otherwise [`Unwritten::Garbage`] in our own form and
-    /// [`Unwritten::Outside`] in imported ones, which may be excerpts.
-    pub unwritten: Option<Unwritten>,
-    /// Assume that each key alone is sequentially consistent: processes see its versions in order.
-    pub sequential_keys: bool,
-    /// Assume that each key alone is linearizable: its versions are in real-time order.
-    pub linearizable_keys: bool,
-}
-
-impl RegisterOptions {
-    /// The value of every key before the run.
-    pub(crate) fn init_of(&self, history: &History) -> Value {
-        let told = self.init.clone().or_else(|| history.header().init.clone());
-        told.unwrap_or_default()
-    }
-}
-
-/// Where a value comes from that no transaction of the history wrote.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unwritten {
-    /// From nowhere: reading it is an anomaly.
-    Garbage,
-    /// From a writer that the history does not show; nothing follows from reading it.
-    Outside,
-}
-
-impl Unwritten {
-    /// Where such values come from in this history: what the caller says, or the header, or else what is usual in its form.
-    pub(crate) fn of(history: &History, told: Option<Unwritten>) -> Unwritten {
-        let header = history
-            .header()
-            .other
-            .get("unwritten")
-            .and_then(|said| said.as_str());
-        told.unwrap_or(match (header, history.form()) {
-            (Some("outside"), _) => Unwritten::Outside,
-            (Some("garbage"), _) | (_, Form::Ordeal) => Unwritten::Garbage,
-            _ => Unwritten::Outside,
-        })
-    }
-
-    /// What the header says of it where a history is written anew.
-    pub(crate) fn said_of(history: &History, told: Option<Unwritten>) -> &'static str {
-        match Unwritten::of(history, told) {
-            Unwritten::Garbage => "garbage",
-            Unwritten::Outside => "outside",
-        }
-    }
-}
+use super::version_order::{Because, Order, Orders, Touch, Version, forgotten};
+use crate::history::{HistoryError, OpId, Outcome, Value};
+use crate::verdict::{
+    AnomalyKind, ConsistencyModel, Evidence, Relation, Shape, TransactionOptions, Unwritten,
+};
 
 /// What the reads and writes say about the registers.
 pub(super) struct Registers<'t, 'a> {
@@ -94,13 +38,6 @@ pub(super) struct Registers<'t, 'a> {
     outside: usize,
     assumed: Vec<(Because, Grounds)>,
     init: Value,
-}
-
-/// A version of a key: a write, or the initial version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Version {
-    Initial(u32),
-    Written(WriteId),
 }
 
 /// What a read saw.

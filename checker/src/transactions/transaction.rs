@@ -1,9 +1,8 @@
 //! Transactions, taken from the operations of a history.
 
-use crate::history::{Flaw, History, HistoryError, NEVER, OpId, Operation, Outcome, Value, Word};
-
+use super::budget::Pace;
 use super::node::{Node, Numbers};
-use super::pace::Pace;
+use crate::history::{Flaw, History, HistoryError, NEVER, OpId, Operation, Outcome, Value, Word};
 
 /// How transactions write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,15 +1,12 @@
 //! What was found of transactions, in the terms of the rest of this crate.
 
+use super::analysis::{Anomalies, Case, TransactionAnalysis};
 use crate::explain;
 use crate::history::{Flaw, History, HistoryError, NEVER, Operation, Value};
-use crate::options::ModelName;
 use crate::verdict::{
-    Analysis, Anomaly, Asked, Counterexample, CycleEdge, Limit, Linearization, Prefix, Validity, Verdict,
-    Witness,
+    Analysis, Anomaly, Asked, Counterexample, CycleEdge, Limit, Linearization, ModelName, Prefix,
+    TransactionOptions, Validity, Verdict, Witness,
 };
-
-use super::analysis::{Anomalies, Case, TransactionAnalysis};
-use super::{TransactionOptions, bank, list_append, long_fork, monotonic, rw_register, watch};
 
 /// Checks a history by one of the models of transactions.
 ///
@@ -36,52 +33,6 @@ pub fn check(
             flaw: Flaw::Field(format!("{other} is no model of transactions")),
         }),
     }
-}
-
-/// The model that the transactions of a history suggest: by the first write in them, or by being transfers.
-pub(crate) fn suggested(history: &History) -> Option<ModelName> {
-    let are = |names: &[&str]| !history.is_empty() && history.operations().all(|op| names.contains(&op.f()));
-    if are(&["read", "transfer"]) && history.knows("transfer") {
-        return Some(ModelName::Bank);
-    }
-    if are(&["inc", "read"]) && history.knows("inc") {
-        return Some(ModelName::Monotonic);
-    }
-    if history.knows("watch") {
-        return Some(ModelName::Watch);
-    }
-    let is_map = |op: Operation<'_>| op.output().as_map().is_some();
-    if are(&["read"]) && history.operations().any(is_map) {
-        return Some(ModelName::Bank);
-    }
-    // As Jepsen's workload of that name writes them: [[:w 1 1]], [[:r 1 nil] [:r 2 nil]].
-    if are(&["read", "write"]) && history.operations().all(|op| is_transaction(op.input())) {
-        return Some(ModelName::LongFork);
-    }
-    if !are(&["txn"]) {
-        return None;
-    }
-    let f = |step: &Value| step.as_list()?.first()?.as_str().map(str::to_owned);
-    history.operations().find_map(|operation| {
-        let input = operation.input();
-        let mut names = input.as_list()?.iter().filter_map(f);
-        names.find_map(|name| match name.as_str() {
-            "append" => Some(ModelName::ListAppend),
-            "w" => Some(ModelName::RwRegister),
-            _ => None,
-        })
-    })
-}
-
-/// Whether a value is a list of steps that read and write.
-fn is_transaction(value: Value) -> bool {
-    let is_step = |step: &Value| {
-        let f = step.as_list().and_then(|step| step.first()?.as_str());
-        matches!(f, Some("r" | "w"))
-    };
-    value
-        .as_list()
-        .is_some_and(|steps| !steps.is_empty() && steps.iter().all(is_step))
 }
 
 impl TransactionAnalysis {

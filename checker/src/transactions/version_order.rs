@@ -8,11 +8,9 @@ use petgraph::graph::Graph;
 use petgraph::visit::EdgeRef;
 use rustc_hash::FxHashMap;
 
-use crate::history::{NEVER, OpId};
-
-use super::pace::Pace;
-use super::rw_register::Version;
+use super::budget::Pace;
 use super::transaction::WriteId;
+use crate::history::{NEVER, OpId};
 
 /// Two versions of one key of which one came before the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -287,4 +285,11 @@ fn cycle<'a>(orders: impl Iterator<Item = &'a Order>) -> Option<Vec<Order>> {
             return Some(orders);
         }
     }
+}
+
+/// A version of a key: a write, or the initial version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) enum Version {
+    Initial(u32),
+    Written(WriteId),
 }

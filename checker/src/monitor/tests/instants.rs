@@ -4,9 +4,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::word;
-use crate::history::EventKind::{Invoke, Ok};
-use crate::history::{Event, EventKind, Header, Nanos, ProcessId, Value};
-use crate::{CheckOptions, Monitor, Status};
+use crate::history::EventKind::{self, Invoke, Ok};
+use crate::history::{Event, Header, Nanos, ProcessId, Value};
+use crate::monitor::{Monitor, Status};
+use crate::verdict::CheckOptions;
 
 fn event(index: u64, time: u64, process: u64, kind: EventKind, f: &'static str, value: Value) -> Event {
     Event::new(index, Nanos(time), ProcessId(process), kind, f, value)

@@ -1,7 +1,10 @@
 //! Lines of a file that is being written, one by one.
 
+use crate::check;
 use crate::history::{Header, History};
-use crate::{CheckOptions, Monitor, ReadOptions, Status, check};
+use crate::monitor::{Monitor, Status};
+use crate::read::ReadOptions;
+use crate::verdict::CheckOptions;
 
 const READ: &str = r#""process":0,"type":"invoke","f":"get""#;
 const SEEN: &str = r#""process":0,"type":"ok","f":"get","value":null"#;

@@ -6,12 +6,13 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::{forgetful, simulation, word};
+use crate::check;
 use crate::generate::seeds;
 use crate::history::{Event, Header, History, Writer};
-use crate::options::Explain;
-use crate::properties::late::late;
-use crate::properties::{cases, each_is_common, first_seed};
-use crate::{CheckOptions, Monitor, ReadOptions, Status, check};
+use crate::monitor::{Monitor, Status};
+use crate::properties::{cases, each_is_common, first_seed, late};
+use crate::read::ReadOptions;
+use crate::verdict::{CheckOptions, Explain};
 
 fn plain() -> CheckOptions {
     CheckOptions {

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::{History, OpId, Operation, Outcome, Value};
-use crate::transactions::by_name;
+use crate::history::{History, OpId, Operation, Outcome, Value, by_name};
 
 /// Whether some first balance of an account, not under `lowest`, explains every `balance` of it that a read showed.
 pub(super) fn agree(

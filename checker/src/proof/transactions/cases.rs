@@ -3,13 +3,12 @@
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
 
-use crate::history::{OpId, Outcome, Value};
-use crate::proof::Fault;
-use crate::proof::counterexample::compare;
-use crate::transactions::{AnomalyKind, Evidence, Relation, Unwritten};
-
 use super::edges::kind_of;
 use super::facts::Facts;
+use crate::history::{OpId, Outcome, Value};
+use crate::proof::counterexample::compare;
+use crate::proof::outcome::Fault;
+use crate::verdict::{AnomalyKind, Evidence, Relation, Unwritten};
 
 /// One case as the results tell it.
 pub(super) struct Told<'a> {

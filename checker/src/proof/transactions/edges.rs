@@ -1,9 +1,8 @@
 //! Why one transaction precedes another, from the two and the history alone.
 
-use crate::history::{OpId, Outcome, Value};
-use crate::transactions::{AnomalyKind, Evidence, Relation, Shape};
-
 use super::facts::Facts;
+use crate::history::{OpId, Outcome, Value};
+use crate::verdict::{AnomalyKind, Evidence, Relation, Shape};
 
 /// What an edge rests on besides what was read and written, and the least shape of a cycle with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,9 +3,8 @@
 use rustc_hash::FxHashMap;
 
 use crate::history::{History, NEVER, OpId, Outcome, Value};
-use crate::options::ModelName;
-use crate::proof::Fault;
-use crate::transactions::{AnomalyKind, ConsistencyModel, Evidence, TransactionOptions, Unwritten};
+use crate::proof::outcome::Fault;
+use crate::verdict::{AnomalyKind, ConsistencyModel, Evidence, ModelName, TransactionOptions, Unwritten};
 
 /// Every transaction of a history, and who wrote and read what.
 pub(super) struct Facts<'a> {

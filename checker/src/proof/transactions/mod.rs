@@ -22,25 +22,25 @@ use serde_json::Value as Json;
 
 use super::claim::{Claim, Said};
 use super::counterexample::check_ending;
-use super::{Fault, Proof, UNKNOWN};
-use crate::check::CheckError;
-use crate::history::History;
-use crate::options::{CheckOptions, ModelName};
-use crate::transactions::{
-    self, AnomalyKind, ConsistencyModel, Evidence, OwnAppends, TransactionOptions, boundary,
+use super::outcome::{Fault, Proof, UNKNOWN};
+use crate::history::{History, HistoryError};
+use crate::model::CheckError;
+use crate::verdict::{
+    AnomalyKind, Asked, CheckOptions, ConsistencyModel, Evidence, ModelName, OwnAppends, TransactionOptions,
+    boundary,
 };
-use crate::verdict::Asked;
-
 use cases::{Told, operation};
 use facts::Facts;
 use monotonic::Numbers;
 use watch::Streams;
 
+/// `validate` rejects malformed histories as the checker does. It can only turn the outcome into an error.
 pub(super) fn verify(
     claim: &Claim,
     history: &History,
     model: ModelName,
     options: &CheckOptions,
+    validate: fn(&History, ModelName, &TransactionOptions) -> Result<(), HistoryError>,
 ) -> Result<Proof, CheckError> {
     if claim.tells_init()
         && let Err(fault) = claim.judged_as(&options.init_of(history), 1)
@@ -65,7 +65,7 @@ pub(super) fn verify(
         return Ok(Fault::new("consistency_models", problem).into());
     }
     // What is malformed is bad input, not a wrong proof.
-    transactions::validate(history, model, &options)?;
+    validate(history, model, &options)?;
     let question = Question {
         history,
         model,

@@ -7,11 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
 
-use crate::history::{History, NEVER, OpId, Outcome, ProcessId, Value};
-use crate::proof::Fault;
-use crate::transactions::{AnomalyKind, Evidence, by_name};
-
 use super::cases::Told;
+use crate::history::{History, NEVER, OpId, Outcome, ProcessId, Value, by_name};
+use crate::proof::outcome::Fault;
+use crate::verdict::{AnomalyKind, Evidence};
 
 /// Stands for what was seen and is no number.
 const NO_NUMBER: i64 = i64::MIN;

@@ -3,12 +3,11 @@
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::history::{OpId, Outcome, Value};
-use crate::proof::Fault;
-use crate::transactions::Evidence;
-
 use super::cases::Told;
 use super::facts::{Facts, Step};
+use crate::history::{OpId, Outcome, Value};
+use crate::proof::outcome::Fault;
+use crate::verdict::Evidence;
 
 /// States that one question may visit.
 const MOST: usize = 1_000_000;

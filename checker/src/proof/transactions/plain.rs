@@ -2,13 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::{Form, History, OpId, Outcome, Value};
-use crate::options::ModelName;
-use crate::proof::Fault;
-use crate::transactions::{AnomalyKind, TransactionOptions, by_name};
-
 use super::balances;
 use super::cases::Told;
+use crate::history::{Form, History, OpId, Outcome, Value, by_name};
+use crate::proof::outcome::Fault;
+use crate::verdict::{AnomalyKind, ModelName, TransactionOptions};
 
 /// What one read showed of each key.
 pub(super) type Read = BTreeMap<Value, Value>;

@@ -2,10 +2,9 @@
 
 use rustc_hash::FxHashMap;
 
-use crate::history::{NEVER, OpId, Outcome, Value};
-use crate::transactions::Evidence;
-
 use super::facts::Facts;
+use crate::history::{NEVER, OpId, Outcome, Value};
+use crate::verdict::Evidence;
 
 /// Why an order explains nothing: the transaction that shows it, and how.
 pub(super) struct Broken {

@@ -2,11 +2,10 @@
 
 use rustc_hash::FxHashMap;
 
-use crate::history::{OpId, Outcome, Value};
-use crate::transactions::Evidence;
-
 use super::facts::{Facts, Step};
 use super::serial::Broken;
+use crate::history::{OpId, Outcome, Value};
+use crate::verdict::Evidence;
 
 /// Gives every transaction a snapshot where the order names it first, and has it commit where it is named again.
 ///

@@ -10,12 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
 
+use super::cases::Told;
 use crate::history::{History, NEVER, OpId, Operation, Outcome, Value};
 use crate::model::Function;
-use crate::proof::Fault;
-use crate::transactions::{AnomalyKind, Evidence};
-
-use super::cases::Told;
+use crate::proof::outcome::Fault;
+use crate::verdict::{AnomalyKind, Evidence};
 use implied::Silence;
 
 /// Somebody tells that a key got a value at a revision.

@@ -5,11 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{Streams, expected, saw, written};
-use crate::history::{OpId, Operation, Outcome, Value};
-use crate::judge::{Ruling, judge};
+use crate::history::{Moments, OpId, Operation, Outcome, Subhistories, Value};
 use crate::model::Registers;
-use crate::subhistory::{Moments, Subhistories};
-use crate::transactions::AnomalyKind;
+use crate::reference::{Ruling, judge};
+use crate::verdict::AnomalyKind;
 
 /// Steps of the model that one key may take.
 const STEPS: u64 = 2_000_000;

@@ -7,8 +7,7 @@ use imbl::OrdMap;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{Streams, expected, found, saw, written};
-use crate::history::{OpId, Operation, Outcome, Value};
-use crate::subhistory::Subhistories;
+use crate::history::{OpId, Operation, Outcome, Subhistories, Value};
 
 /// How many configurations are looked at, besides two for each moment.
 const TRIES: usize = 500_000;

@@ -1,0 +1,177 @@
+//! Which transactions show a violation without the rest of their history.
+//!
+//! Those that a case names are not enough: what they read must have been written by somebody, or they are accused of
+//! reading what nobody wrote; and that one write came before another is known, perhaps, from a read that plays no other
+//! part. So writers come along with unknown outcome, which accuses nobody, and where that does not do, whatever else the
+//! violation does not show without.
+
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::{Kept, events};
+use crate::history::{Header, History, NEVER, OpId, Operation, Outcome, Value};
+use crate::transactions::check;
+use crate::verdict::{Anomaly, AnomalyKind, Counterexample, ModelName, TransactionOptions};
+
+/// So many operations may be judged until what is kept is small enough.
+const JUDGED: usize = 1_000_000;
+
+/// A history of transactions with what is wrong with it.
+pub(super) struct Excerpt<'a> {
+    pub(super) history: &'a History,
+    pub(super) model: ModelName,
+    pub(super) options: &'a TransactionOptions,
+    /// The header that the rest is to be judged by.
+    pub(super) header: &'a Header,
+    pub(super) found: &'a Counterexample,
+}
+
+/// A value of a key, as it was written or seen.
+type Version = (Value, Value);
+
+impl Excerpt<'_> {
+    /// The operations to keep, in the order of their invocations.
+    pub(super) fn kept(&self) -> Vec<Kept> {
+        let writers = self.writers();
+        let named: FxHashSet<OpId> = self.found.operations.iter().map(|core| core.id).collect();
+        let with = |others: &[OpId]| {
+            let whole: FxHashSet<OpId> = named.iter().chain(others).copied().collect();
+            self.with_writers(&whole, &writers)
+        };
+        let alone = with(&[]);
+        let mut others: Vec<OpId> = self.history.operations().map(Operation::id).collect();
+        others.retain(|other| !named.contains(other));
+        if self.shows(&alone) || !self.shows(&with(&others)) {
+            return alone;
+        }
+        let mut left = JUDGED;
+        // Zeller & Hildebrandt, "Simplifying and isolating failure-inducing input", 2002: larger parts first.
+        let mut part = others.len().div_ceil(2);
+        loop {
+            let mut at = 0;
+            while at < others.len() && left > 0 {
+                let end = (at + part).min(others.len());
+                let rest = [&others[..at], &others[end..]].concat();
+                let kept = with(&rest);
+                left = left.saturating_sub(kept.len());
+                match self.shows(&kept) {
+                    true => others = rest,
+                    false => at = end,
+                }
+            }
+            if part <= 1 || left == 0 {
+                return with(&others);
+            }
+            part = part.div_ceil(2);
+        }
+    }
+
+    /// Whether these operations alone show a violation of the same kind.
+    fn shows(&self, kept: &[Kept]) -> bool {
+        let small = History::from_events(self.header.clone(), events(self.history, kept));
+        let judged = small.and_then(|small| check(&small, self.model, self.options));
+        let worst = judged.ok().and_then(|judged| judged.anomalies.into_iter().next());
+        worst.is_some_and(|worst| worst.forbidden && Anomaly::Isolation(worst.kind) == self.found.anomaly)
+    }
+
+    /// Some operations as they were, and whoever wrote what they saw.
+    fn with_writers(&self, whole: &FxHashSet<OpId>, writers: &FxHashMap<Version, OpId>) -> Vec<Kept> {
+        let seen = whole.iter().flat_map(|&op| self.seen(self.history.operation(op)));
+        let mut wrote: FxHashSet<OpId> = seen.filter_map(|seen| writers.get(&seen).copied()).collect();
+        // Whoever left out a transfer would accuse the balances after it.
+        if self.found.anomaly == Anomaly::Isolation(AnomalyKind::StaleRead) && self.model == ModelName::Bank {
+            let ends = whole
+                .iter()
+                .map(|&op| self.history.operation(op).record().completed);
+            let end = ends.filter(|&end| end != NEVER).max().unwrap_or(NEVER);
+            let transfers = self.history.operations().filter(|op| op.f() == "transfer");
+            let before = transfers.filter(|op| op.outcome() != Outcome::Fail && op.record().invoked < end);
+            wrote.extend(before.map(Operation::id));
+        }
+        let mut kept: Vec<Kept> = whole
+            .iter()
+            .map(|&op| Kept { op, known: true })
+            .chain(wrote.difference(whole).map(|&op| Kept { op, known: false }))
+            .collect();
+        kept.sort_unstable_by_key(|kept| kept.op);
+        kept
+    }
+
+    /// Who wrote what. Increments of a key are told apart by their number.
+    fn writers(&self) -> FxHashMap<Version, OpId> {
+        let mut writers = FxHashMap::default();
+        let mut increments: FxHashMap<Value, i64> = FxHashMap::default();
+        for operation in self
+            .history
+            .operations()
+            .filter(|op| op.outcome() != Outcome::Fail)
+        {
+            let (key, input) = (operation.key().unwrap_or_default(), operation.input());
+            let written = match (operation.f(), input) {
+                ("inc", _) => {
+                    let count = increments.entry(key.clone()).or_default();
+                    *count += 1;
+                    vec![(key, Value::Int(*count))]
+                }
+                ("txn" | "read" | "write", Value::List(steps)) => {
+                    steps.iter().filter_map(|step| version(step, false)).collect()
+                }
+                ("cas" | "compare-and-set", Value::List(pair)) => {
+                    pair.into_iter().skip(1).map(|new| (key.clone(), new)).collect()
+                }
+                (_, value) => vec![(key, value)],
+            };
+            for version in written.into_iter().filter(|(_, value)| !value.is_nil()) {
+                writers.entry(version).or_insert(operation.id());
+            }
+        }
+        writers
+    }
+
+    /// What an operation saw, each part of it by its key.
+    fn seen(&self, operation: Operation<'_>) -> Vec<Version> {
+        let key = || operation.key().unwrap_or_default();
+        let numbers = |key: &Value, seen: &Value| -> Vec<Version> {
+            let most = seen.as_int().unwrap_or(0).min(self.history.len() as i64);
+            (1..=most)
+                .map(|number| (key.clone(), Value::Int(number)))
+                .collect()
+        };
+        match (self.model, operation.output()) {
+            (ModelName::Monotonic, Value::Map(entries)) => {
+                let each = entries.iter();
+                each.flat_map(|(key, seen)| numbers(key, seen)).collect()
+            }
+            (ModelName::Monotonic, seen) => numbers(&key(), &seen),
+            (ModelName::Watch, Value::List(told)) if operation.f() == "watch" => {
+                let change = |change: &Value| match change.as_list() {
+                    Some([_, key, value]) => Some((key.clone(), value.clone())),
+                    _ => None,
+                };
+                told.iter().filter_map(change).collect()
+            }
+            (ModelName::Watch, seen) => {
+                let expected = operation.input().as_list().and_then(|pair| pair.first().cloned());
+                let all = [Some(seen), operation.current(), expected].into_iter().flatten();
+                all.map(|value| (key(), value)).collect()
+            }
+            (ModelName::ListAppend, Value::List(steps)) => {
+                let lists = steps.iter().filter_map(|step| version(step, true));
+                let elements = |(key, list): Version| {
+                    let elements = list.as_list().unwrap_or_default().to_vec();
+                    elements.into_iter().map(move |element| (key.clone(), element))
+                };
+                lists.flat_map(elements).collect()
+            }
+            (_, Value::List(steps)) => steps.iter().filter_map(|step| version(step, true)).collect(),
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// What a step of a transaction reads, or writes.
+fn version(step: &Value, reads: bool) -> Option<Version> {
+    match step.as_list() {
+        Some([f, key, value]) if (f.as_str() == Some("r")) == reads => Some((key.clone(), value.clone())),
+        _ => None,
+    }
+}

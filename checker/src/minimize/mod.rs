@@ -1,0 +1,252 @@
+//! The smallest history that shows a violation.
+
+mod excerpt;
+
+use serde_json::json;
+
+use crate::history::{
+    Event, EventKind, Form, Header, History, Nanos, OpId, Operation, Outcome, ProcessId, Value,
+};
+use crate::model::Function;
+use crate::verdict::{Analysis, Asked, CheckOptions, Counterexample, ModelName, Unwritten, Verdict};
+use excerpt::Excerpt;
+
+/// Cuts an illegal history down to the operations of its counterexample, in our own form.
+///
+/// What is weakened comes back with unknown outcome, as another process, since a process that got no answer asks
+/// for nothing any more. Where it is the order of each process that is broken, it stays as it was. All else is left out:
+/// less may have happened, so that the rest is still illegal. Of registers and transactions whoever wrote what they read stays, too.
+/// Imported histories, whose order is that of their lines, get times that keep it. Nothing if the analysis, which was
+/// made with these options, found no violation.
+pub fn minimize(
+    history: &History,
+    options: &CheckOptions,
+    analysis: &Analysis,
+) -> Option<(Header, Vec<Event>)> {
+    let Verdict::Illegal(found) = &analysis.verdict else {
+        return None;
+    };
+    let mut header = header(history, options, analysis, found);
+    let model = analysis.model.parse::<ModelName>();
+    let kept: Vec<Kept> = match (analysis.question, model) {
+        (Asked::Transactions, Ok(model)) => {
+            let mut judged_by = options.transactions_of(history);
+            // The header says these.
+            (judged_by.registers.unwritten, judged_by.bank.total) = (None, None);
+            let excerpt = Excerpt {
+                history,
+                model,
+                options: &judged_by,
+                header: &header,
+                found,
+            };
+            excerpt.kept()
+        }
+        (question, _) => {
+            let known = |weakened: bool, op| !weakened && history.operation(op).outcome() != Outcome::Info;
+            let kept = found.operations.iter().map(|core| Kept {
+                op: core.id,
+                known: question == Asked::Sequential || known(core.weakened, core.id),
+            });
+            let kept: Vec<Kept> = kept.collect();
+            // Where processes are what counts, whoever may come at any time could explain it.
+            let makers = match question {
+                Asked::Sequential => Vec::new(),
+                _ => makers(history, &kept, &found.init),
+            };
+            let kept = [kept, makers].concat();
+            let may_stay = |kept_one: &Kept| kept_one.known || may_have_happened(history, &kept, kept_one.op);
+            kept.iter().copied().filter(may_stay).collect()
+        }
+    };
+    let from = history.file().unwrap_or("a history without a file");
+    let comment = format!(
+        "{} of the {} operations of {from}: {}",
+        kept.len(),
+        history.len(),
+        found.sentence
+    );
+    header.other.insert("comment".to_owned(), json!(comment));
+    let mut events = events(history, &kept);
+    if analysis.question != Asked::Transactions {
+        // What failed is in a core only if it saw that the value is another.
+        let failed = events.iter_mut().filter(|event| event.kind == EventKind::Fail);
+        failed.for_each(|event| event.error = Some("mismatch".to_owned()));
+    }
+    Some((header, events))
+}
+
+/// An operation of the smaller history: as it was, or with unknown outcome where that plays no part.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Kept {
+    pub(super) op: OpId,
+    pub(super) known: bool,
+}
+
+/// Of registers, for each value that somebody kept saw and nobody kept wrote, one who may have: without him that would be
+/// another violation, and the wrong one accused.
+fn makers(history: &History, kept: &[Kept], init: &Value) -> Vec<Kept> {
+    let pair = |operation: Operation<'_>, at: usize| Some(operation.input().as_list()?.get(at)?.clone());
+    let made = |operation: Operation<'_>| match Function::named(operation.f())? {
+        Function::Set => Some(operation.input()),
+        Function::Cas => pair(operation, 1),
+        Function::Get | Function::Append | Function::Delete => None,
+    };
+    let saw = |operation: Operation<'_>| match Function::named(operation.f())? {
+        Function::Get => Some(operation.output()),
+        Function::Cas if operation.outcome() == Outcome::Ok => pair(operation, 0),
+        Function::Cas => operation.current(),
+        Function::Set | Function::Append | Function::Delete => None,
+    };
+    let mut makers: Vec<Kept> = Vec::new();
+    for one in kept.iter().filter(|one| one.known) {
+        let reader = history.operation(one.op);
+        let Some(value) = saw(reader).filter(|value| !value.is_nil() && value != init) else {
+            continue;
+        };
+        let makes = |op: OpId| {
+            let writer = history.operation(op);
+            writer.key_word() == reader.key_word() && made(writer).as_ref() == Some(&value)
+        };
+        if kept.iter().chain(&makers).any(|kept| makes(kept.op)) {
+            continue;
+        }
+        // The last that had begun by then.
+        let begun = |write: &Operation<'_>| write.record().invoked < reader.record().completed;
+        let writes = history.operations().filter(begun);
+        let writes = writes.filter(|write| write.outcome() != Outcome::Fail && makes(write.id()));
+        makers.extend(writes.last().map(|write| Kept {
+            op: write.id(),
+            known: false,
+        }));
+    }
+    makers
+}
+
+/// Whether an operation can stand in a smaller history as one of unknown outcome, by another process. One that failed did
+/// not happen; and one that followed another of its process within one instant would be free to come first.
+fn may_have_happened(history: &History, kept: &[Kept], op: OpId) -> bool {
+    let operation = history.operation(op);
+    let follows = |before: &Kept| {
+        let before = history.operation(before.op);
+        before.process() == operation.process()
+            && before.completed_at() == Some(operation.invoked_at())
+            && before.completed_index() < Some(operation.invoked_index())
+    };
+    let is_tied = history.form() == Form::Ordeal && kept.iter().filter(|kept| kept.known).any(follows);
+    operation.outcome() != Outcome::Fail && !is_tied
+}
+
+/// When one of the events of an operation happened, which is to have this index.
+fn time(history: &History, operation: Operation<'_>, completes: bool, index: u64) -> Nanos {
+    match (history.form(), completes) {
+        (Form::Ordeal, false) => operation.invoked_at(),
+        (Form::Ordeal, true) => operation.completed_at().unwrap_or_default(),
+        // One microsecond apart.
+        _ => Nanos((index + 1) * 1000),
+    }
+}
+
+/// The events of a smaller history.
+pub(super) fn events(history: &History, kept: &[Kept]) -> Vec<Event> {
+    let mut moments: Vec<(u64, Operation<'_>, bool, bool)> = Vec::new();
+    for &Kept { op, known } in kept {
+        let operation = history.operation(op);
+        moments.push((operation.invoked_index(), operation, false, known));
+        let completed = operation.completed_index().filter(|_| known);
+        moments.extend(completed.map(|at| (at, operation, true, known)));
+    }
+    moments.sort_by_key(|&(at, ..)| at);
+    let most = history
+        .operations()
+        .map(|operation| operation.process().0)
+        .max()
+        .unwrap_or(0);
+    let mut events: Vec<Event> = Vec::new();
+    let (mut retired, mut infos) = (most, Vec::new());
+    for (_, operation, completes, known) in moments {
+        let index = events.len() as u64;
+        let time = time(history, operation, completes, index);
+        let process = match known {
+            true => operation.process(),
+            false => {
+                retired += 1;
+                infos.push((operation, ProcessId(retired)));
+                ProcessId(retired)
+            }
+        };
+        events.push(match completes {
+            false => invocation(operation, index, time, process),
+            true => completion(operation, index, time, process),
+        });
+    }
+    let end = events.last().map_or(Nanos(0), |event| event.time);
+    for (operation, process) in infos {
+        let mut event = invocation(operation, events.len() as u64, end, process);
+        event.kind = EventKind::Info;
+        event.rev = None;
+        event.error = Some("minimized: it may have happened at any time, or never".to_owned());
+        events.push(event);
+    }
+    events
+}
+
+/// With everything that the model must be told to find the same.
+fn header(history: &History, options: &CheckOptions, analysis: &Analysis, found: &Counterexample) -> Header {
+    let old = history.header();
+    let mut header = Header {
+        model: Some(analysis.model.clone()),
+        seed: old.seed,
+        system: old.system.clone(),
+        nodes: old.nodes.clone(),
+        started: old.started.clone(),
+        init: Some(found.init.clone()),
+        ..Header::default()
+    };
+    for setting in ["queue", "total-amount", "untouched-balance", "unwritten"] {
+        let told = old.other.get(setting);
+        header
+            .other
+            .extend(told.map(|told| (setting.to_owned(), told.clone())));
+    }
+    if let Some(total) = options.transactions.bank.total {
+        header.other.insert("total-amount".to_owned(), total.into());
+    }
+    if analysis.model == ModelName::RwRegister.as_str() {
+        let said = Unwritten::said_of(history, options.transactions.registers.unwritten);
+        header.other.insert("unwritten".to_owned(), said.into());
+    }
+    header
+}
+
+fn invocation(operation: Operation<'_>, index: u64, time: Nanos, process: ProcessId) -> Event {
+    let f = operation.f().to_owned();
+    let mut event = Event::new(index, time, process, EventKind::Invoke, f, operation.input());
+    event.key = operation.key();
+    event.rev = operation.asked_rev();
+    event.node = operation.node().map(str::to_owned);
+    if process != operation.process() {
+        event
+            .other
+            .insert("was_process".to_owned(), json!(operation.process().0));
+    }
+    event
+        .other
+        .insert("was_index".to_owned(), json!(operation.invoked_index()));
+    event
+}
+
+fn completion(operation: Operation<'_>, index: u64, time: Nanos, process: ProcessId) -> Event {
+    let mut event = invocation(operation, index, time, process);
+    event.other.clear();
+    event.rev = operation.told_rev();
+    event.value = operation.output();
+    event.kind = match operation.outcome() {
+        Outcome::Ok => EventKind::Ok,
+        Outcome::Fail => EventKind::Fail,
+        Outcome::Info => EventKind::Info,
+    };
+    event.error = operation.error().map(str::to_owned);
+    event.current = operation.current();
+    event
+}

@@ -1,0 +1,454 @@
+//! The short way through a line: fields and values as recorders write them, without a copy and without a table.
+//!
+//! What is unusual in any way (escapes, maps, fractions, a field twice, an unknown field, an error) is left to
+//! the long way, which knows all of JSON and says what is wrong. The short way accepts nothing that the long way
+//! would not, and understands it in the same way; a test compares them.
+
+use std::num::NonZeroU32;
+
+use super::cursor::Cursor;
+use super::fields::must_say_value;
+use crate::history::{EventKind, Word, hash_text};
+
+/// A value that was understood without the history's pool; places are those of the [`Parsed`] it is part of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cell {
+    Absent,
+    /// Nothing, or a small whole number.
+    Word(Word),
+    Text(u32),
+    Pair(u32),
+}
+
+/// A text without escapes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Text {
+    pub(super) start: u32,
+    pub(super) end: u32,
+    pub(super) hash: u64,
+}
+
+/// The place of a name among those of its block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct NameId(u32);
+
+/// An event of a client. There are millions, and each is written here by one thread and read by another: what most
+/// do not say is apart.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PlainLine {
+    pub(super) index: Option<u64>,
+    pub(super) time: Option<u64>,
+    pub(super) process: u64,
+    pub(super) key: Cell,
+    pub(super) value: Cell,
+    pub(super) f: NameId,
+    pub(super) kind: EventKind,
+    /// Where the rest is, if it says more.
+    rest: Option<NonZeroU32>,
+}
+
+/// What only some events say.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rest {
+    pub(super) error: Option<NameId>,
+    pub(super) current: Cell,
+    pub(super) rev: Option<i64>,
+    pub(super) node: Option<NameId>,
+    pub(super) intended: Option<u64>,
+}
+
+const NOTHING: Rest = Rest {
+    error: None,
+    current: Cell::Absent,
+    rev: None,
+    node: None,
+    intended: None,
+};
+
+/// The values and names of the lines of one block.
+#[derive(Debug)]
+pub(super) struct Cells {
+    pub(super) texts: Vec<Text>,
+    pub(super) pairs: Vec<(Cell, Cell)>,
+    names: Vec<String>,
+    /// Short names by their hash, as [`Cursor::short`] has them. To search for them instead ends at a place that the
+    /// processor cannot foresee.
+    short: Box<[(u64, NameId); 256]>,
+    rests: Vec<Rest>,
+}
+
+/// A name is looked for among so many that came last.
+const NAMES_SEARCHED: usize = 32;
+const NO_NAME: (u64, NameId) = (0, NameId(0));
+
+impl Default for Cells {
+    fn default() -> Cells {
+        Cells {
+            texts: Vec::new(),
+            pairs: Vec::new(),
+            names: Vec::new(),
+            short: Box::new([NO_NAME; 256]),
+            rests: Vec::new(),
+        }
+    }
+}
+
+impl Cells {
+    pub(super) fn clear(&mut self) {
+        self.texts.clear();
+        self.pairs.clear();
+        self.names.clear();
+        self.short.fill(NO_NAME);
+        self.rests.clear();
+    }
+
+    #[inline]
+    pub(super) fn name(&self, id: NameId) -> &str {
+        &self.names[id.0 as usize]
+    }
+
+    /// What else a line says.
+    #[inline]
+    pub(super) fn rest(&self, line: &PlainLine) -> &Rest {
+        match line.rest {
+            Some(number) => &self.rests[number.get() as usize - 1],
+            None => &NOTHING,
+        }
+    }
+
+    /// Understands the line that begins somewhere, and says where it ends; or leaves it to the long way.
+    #[inline]
+    pub(super) fn line(&mut self, bytes: &[u8], start: usize) -> Option<(PlainLine, usize)> {
+        let at = Cursor::new(bytes, start);
+        self.as_recorded(at).or_else(|| self.in_any_order(at))
+    }
+
+    /// A line as our own writer makes it: the fields in its order, and no spaces.
+    #[inline(always)]
+    fn as_recorded(&mut self, mut at: Cursor<'_>) -> Option<(PlainLine, usize)> {
+        let index = Some(at.past(br#"{"index":"#)?.unsigned()?);
+        let time = Some(at.past(br#","time":"#)?.unsigned()?);
+        let process = at.past(br#","process":"#)?.unsigned()?;
+        let kind = kind_at(at.past(br#","type":"#)?)?;
+        let f = self.name_at(at.past(br#","f":"#)?)?;
+        let key = match at.passes(br#","key":"#) && !at.passes(b"null") {
+            true => self.single(&mut at)?,
+            false => Cell::Absent,
+        };
+        let value = self.cell(at.past(br#","value":"#)?)?;
+        let rest = match at.peek()? {
+            b',' => self.rest_as_recorded(&mut at).map(|rest| self.keep(rest))?,
+            _ => None,
+        };
+        at.take(b'}')?;
+        let line = PlainLine {
+            index,
+            time,
+            process,
+            key,
+            value,
+            f,
+            kind,
+            rest,
+        };
+        matches!(at.peek(), Some(b'\n') | None).then_some((line, at.place()))
+    }
+
+    #[inline(always)]
+    fn rest_as_recorded(&mut self, at: &mut Cursor<'_>) -> Option<Rest> {
+        let mut rest = NOTHING;
+        if at.passes(br#","error":"#) {
+            rest.error = Some(self.name_at(at)?);
+        }
+        if at.passes(br#","current":"#) {
+            rest.current = self.single(at)?;
+        }
+        if at.passes(br#","rev":"#) {
+            rest.rev = Some(at.signed()?);
+        }
+        if at.passes(br#","node":"#) {
+            rest.node = Some(self.name_at(at)?);
+        }
+        if at.passes(br#","intended":"#) {
+            rest.intended = Some(at.unsigned()?);
+        }
+        Some(rest)
+    }
+
+    #[inline]
+    fn keep(&mut self, rest: Rest) -> Option<NonZeroU32> {
+        self.rests.push(rest);
+        NonZeroU32::new(self.rests.len() as u32)
+    }
+
+    #[inline(never)]
+    fn in_any_order(&mut self, mut at: Cursor<'_>) -> Option<(PlainLine, usize)> {
+        at.take(b'{')?;
+        let (mut index, mut time, mut process, mut kind) = (None, None, None, None);
+        let (mut f, mut key, mut value, mut rest) = (None, None, None, None);
+        loop {
+            let name = at.name()?;
+            at.take(b':')?;
+            at.pass_space();
+            match name {
+                b"index" => once(&mut index, at.unsigned()?)?,
+                b"time" => once(&mut time, at.unsigned()?)?,
+                b"process" => once(&mut process, at.unsigned()?)?,
+                b"type" => once(&mut kind, kind_at(&mut at)?)?,
+                b"f" => once(&mut f, self.name_at(&mut at)?)?,
+                b"key" if at.passes(b"null") => once(&mut key, Cell::Absent)?,
+                b"key" => once(&mut key, self.cell(&mut at)?)?,
+                b"value" => once(&mut value, self.cell(&mut at)?)?,
+                other => self.more(other, &mut at, rest.get_or_insert(NOTHING))?,
+            }
+            at.pass_space();
+            match at.next()? {
+                b',' => at.pass_space(),
+                b'}' => break,
+                _ => return None,
+            }
+        }
+        at.pass_space();
+        if !matches!(at.peek(), Some(b'\n') | None) {
+            return None;
+        }
+        let (f, kind) = (f?, kind?);
+        if value.is_none() && must_say_value(kind, self.name(f)) {
+            return None;
+        }
+        let line = PlainLine {
+            index,
+            time,
+            process: process?,
+            key: key.unwrap_or(Cell::Absent),
+            value: value.unwrap_or(Cell::Word(Word::NIL)),
+            f,
+            kind,
+            rest: rest.and_then(|rest| self.keep(rest)),
+        };
+        Some((line, at.place()))
+    }
+
+    /// A field that only some events have.
+    fn more(&mut self, name: &[u8], at: &mut Cursor<'_>, rest: &mut Rest) -> Option<()> {
+        match name {
+            b"error" => once(&mut rest.error, self.name_at(at)?),
+            b"current" if rest.current == Cell::Absent => {
+                rest.current = self.cell(at)?;
+                Some(())
+            }
+            b"rev" => once(&mut rest.rev, at.signed()?),
+            b"node" => once(&mut rest.node, self.name_at(at)?),
+            b"intended" => once(&mut rest.intended, at.unsigned()?),
+            _ => None,
+        }
+    }
+
+    #[inline(always)]
+    fn name_at(&mut self, at: &mut Cursor<'_>) -> Option<NameId> {
+        let Some((short, end)) = at.short() else {
+            return Some(self.number(at.text()?));
+        };
+        // Fibonacci hashing (Knuth, volume 3, section 6.4).
+        let slot = (short.swap_bytes().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as usize;
+        if self.short[slot].0 != short {
+            self.short[slot] = (short, self.number(at.text()?));
+        }
+        *at = end;
+        Some(self.short[slot].1)
+    }
+
+    #[inline(never)]
+    fn number(&mut self, found: &str) -> NameId {
+        let recent = self.names.len().saturating_sub(NAMES_SEARCHED);
+        let known = self.names[recent..].iter().position(|name| name == found);
+        let place = known.map_or(self.names.len(), |place| recent + place);
+        if known.is_none() {
+            self.names.push(found.to_owned());
+        }
+        NameId(place as u32)
+    }
+
+    /// A value that is no list of values other than two.
+    #[inline(always)]
+    fn cell(&mut self, at: &mut Cursor<'_>) -> Option<Cell> {
+        if !at.passes(b"[") {
+            return self.single(at);
+        }
+        at.pass_space();
+        let first = self.single(at)?;
+        at.pass_space();
+        at.take(b',')?;
+        at.pass_space();
+        let second = self.single(at)?;
+        at.pass_space();
+        at.take(b']')?;
+        if let (Cell::Word(first), Cell::Word(second)) = (first, second)
+            && let Some(pair) = Word::pair(first, second)
+        {
+            return Some(Cell::Word(pair));
+        }
+        self.pairs.push((first, second));
+        Some(Cell::Pair(self.pairs.len() as u32 - 1))
+    }
+
+    #[inline(always)]
+    fn single(&mut self, at: &mut Cursor<'_>) -> Option<Cell> {
+        match at.peek()? {
+            b'"' => {
+                let start = at.place() + 1;
+                let text = at.text()?;
+                let hash = hash_text(text);
+                let (start, end) = (start as u32, (start + text.len()) as u32);
+                self.texts.push(Text { start, end, hash });
+                Some(Cell::Text(self.texts.len() as u32 - 1))
+            }
+            b'n' => at.passes(b"null").then_some(Cell::Word(Word::NIL)),
+            _ => Word::small(at.signed()?).map(Cell::Word),
+        }
+    }
+}
+
+/// A field that is there twice is unusual.
+fn once<T>(field: &mut Option<T>, found: T) -> Option<()> {
+    if field.is_some() {
+        return None;
+    }
+    *field = Some(found);
+    Some(())
+}
+
+#[inline(always)]
+fn kind_at(at: &mut Cursor<'_>) -> Option<EventKind> {
+    if at.passes(br#""invoke""#) {
+        Some(EventKind::Invoke)
+    } else if at.passes(br#""ok""#) {
+        Some(EventKind::Ok)
+    } else if at.passes(br#""fail""#) {
+        Some(EventKind::Fail)
+    } else {
+        at.passes(br#""info""#).then_some(EventKind::Info)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::ChaCha8Rng;
+    use rand::{RngExt, SeedableRng};
+
+    use super::*;
+    use crate::history::{Event, Pool, Process, ProcessId, Value};
+    use crate::read::jsonl::fields::Fields;
+    use crate::read::jsonl::json::Scanner;
+
+    fn value(cells: &Cells, bytes: &[u8], cell: Cell) -> Option<Value> {
+        match cell {
+            Cell::Absent => None,
+            Cell::Word(word) => Some(Pool::default().value(word)),
+            Cell::Text(at) => {
+                let text = cells.texts[at as usize];
+                let text = std::str::from_utf8(&bytes[text.start as usize..text.end as usize]);
+                Some(Value::from(text.expect("text")))
+            }
+            Cell::Pair(at) => {
+                let (first, second) = cells.pairs[at as usize];
+                let part = |cell| value(cells, bytes, cell).expect("parts of pairs are there");
+                Some(Value::from((part(first), part(second))))
+            }
+        }
+    }
+
+    /// Whether the short way understood the line; if so, then as the long way does.
+    fn agree(line: &[u8]) -> bool {
+        let mut cells = Cells::default();
+        let Some((plain, end)) = cells.line(line, 0) else {
+            return false;
+        };
+        assert_eq!(end, line.len());
+        let shown = String::from_utf8_lossy(line);
+        let long = Fields::read(&mut Scanner::new(line));
+        let long = long.unwrap_or_else(|flaw| panic!("{shown}: only the short way accepts it: {flaw}"));
+        let name = |id: Option<NameId>| id.map(|id| cells.name(id).to_owned());
+        let value = |cell| value(&cells, line, cell);
+        let rest = *cells.rest(&plain);
+        assert_eq!(plain.index, long.index, "{shown}");
+        assert_eq!(plain.time, long.time, "{shown}");
+        assert_eq!(
+            Some(Process::Client(ProcessId(plain.process))),
+            long.process,
+            "{shown}"
+        );
+        assert_eq!(Some(plain.kind), long.kind, "{shown}");
+        assert_eq!(name(Some(plain.f)), long.f, "{shown}");
+        assert_eq!(value(plain.key), long.key, "{shown}");
+        assert_eq!(
+            value(plain.value),
+            Some(long.value.unwrap_or_default()),
+            "{shown}"
+        );
+        assert_eq!(name(rest.error), long.error, "{shown}");
+        assert_eq!(value(rest.current), long.current, "{shown}");
+        assert_eq!(rest.rev, long.rev, "{shown}");
+        assert_eq!(name(rest.node), long.node, "{shown}");
+        assert_eq!(rest.intended, long.intended, "{shown}");
+        assert!(long.other.is_empty(), "{shown}");
+        true
+    }
+
+    const LINES: [&str; 9] = [
+        r#"{"index":0,"time":12,"process":3,"type":"invoke","f":"get","key":"a key","value":null}"#,
+        r#"{"index":1,"time":120345,"process":3,"type":"ok","f":"get","key":7,"value":"v","rev":9,"node":"n1"}"#,
+        r#"{"index":2,"time":9,"process":0,"type":"fail","f":"cas","value":[1,-2],"error":"mismatch","current":null}"#,
+        r#"{"index":3,"time":9,"process":0,"type":"info","f":"cas","value":["a",null],"error":"timed out"}"#,
+        r#"{ "process" : 12, "type" : "invoke", "f" : "set", "value" : "h\u00e4", "intended" : 4 } "#,
+        r#"{"process":1,"type":"ok","f":"txn","value":[["r","x",[1,2]],["append","x",3]]}"#,
+        r#"{"process":"nemesis","type":"info","f":"partition","value":{"n1":["n2"]},"time":3}"#,
+        r#"{"process":1,"type":"ok","f":"set","key":["a",1],"value":1.5e3,"extra":true}"#,
+        r#"{"process":1,"type":"ok","f":"set","value":"ein längerer Text mit Umlauten: äöü ſß, and on and on"}"#,
+    ];
+
+    #[test]
+    fn usual_lines_take_the_short_way() {
+        let short: Vec<bool> = LINES.iter().map(|line| agree(line.as_bytes())).collect();
+        assert_eq!(short, [true, true, true, true, false, false, false, false, true]);
+    }
+
+    #[test]
+    fn the_order_of_our_own_writer_is_the_one_that_is_expected() {
+        let all = br#"{"intended":1,"node":"n1","rev":2,"current":3,"error":"mismatch","value":[4,5],"key":"k","f":"cas","type":"fail","process":6,"time":7,"index":8}"#;
+        let line = serde_json::to_vec(&Event::from_line(all).expect("an event")).expect("JSON");
+        assert!(Cells::default().as_recorded(Cursor::new(&line, 0)).is_some());
+        assert!(agree(&line) && agree(all));
+    }
+
+    #[test]
+    fn both_ways_agree_on_whatever_is_left_of_a_line() {
+        let seed = 20_261_121;
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        let bits: &[u8] = b"\"\\{}[],:0123456789-+.eEntru \t\r\x00\x1f\x7f\xc3\xa4";
+        let (mut short, mut tried) = (0, 0);
+        for round in 0..60_000 {
+            let mut line = LINES[round % LINES.len()].as_bytes().to_vec();
+            for _ in 0..random.random_range(0..4) {
+                let at = random.random_range(0..line.len());
+                match random.random_range(0..4) {
+                    0 => line[at] = bits[random.random_range(0..bits.len())],
+                    1 => line.insert(at, bits[random.random_range(0..bits.len())]),
+                    2 => drop(line.remove(at)),
+                    _ => {
+                        let to = random.random_range(at..line.len());
+                        let piece = line[at..to].to_vec();
+                        let into = random.random_range(0..line.len());
+                        line.splice(into..into, piece);
+                    }
+                }
+            }
+            tried += 1;
+            short += u32::from(agree(&line));
+        }
+        assert!(
+            short > tried / 8,
+            "seed {seed}: only {short} of {tried} took the short way"
+        );
+    }
+}

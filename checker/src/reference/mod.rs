@@ -1,0 +1,9 @@
+//! Slow, simple code that the search is checked against. It imports nothing from `search`.
+
+#[cfg(test)]
+pub(crate) mod brute_force;
+mod replay;
+mod search;
+
+pub(crate) use replay::{ReplayError, must_count, replay, replay_on_values, replay_processes};
+pub(crate) use search::{Ruling, Standstill, UNSEEN, judge};

@@ -1,0 +1,224 @@
+//! Checks a linearization. Shares nothing with the engines but the model in plain words.
+
+use std::cell::{Cell, OnceCell};
+
+use rustc_hash::{FxHashMap, FxHashSet};
+use thiserror::Error;
+
+use crate::history::{History, Moments, NEVER, OpId, Operation, Outcome, ProcessId, Word};
+use crate::model::{Domain, Model, Observed, Stepped, WordRegister};
+
+/// Why an order is no linearization.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub(crate) enum ReplayError {
+    /// The order has an operation twice, or one that does not belong into it.
+    #[error("operation {} is there twice or does not belong there", .0.0)]
+    OutOfPlace(OpId),
+    /// The order leaves out an operation that completed.
+    #[error("operation {} completed but is not there", .0.0)]
+    Missing(OpId),
+    /// The order puts an operation before one that had completed when it was invoked.
+    #[error("operation {} comes before operation {}, which had completed when it was invoked", .0.0, .1.0)]
+    OutOfTime(OpId, OpId),
+    /// The model says that an operation cannot have ended so.
+    #[error("operation {} cannot have had its result there", .0.0)]
+    Impossible(OpId),
+}
+
+/// Replays an order of the operations of a subhistory through the model.
+pub(crate) fn replay<D: Domain>(
+    domain: &D,
+    moments: &Moments<'_>,
+    order: &[OpId],
+) -> Result<(), ReplayError> {
+    match retrace(domain, moments, order, domain.words(moments.history())) {
+        Ok(Said::All) => Ok(()),
+        Ok(Said::NotAll) => retrace(domain, moments, order, None).map(|_| ()),
+        Err(error) => Err(error),
+    }
+}
+
+/// The same without words, by the model alone.
+pub(crate) fn replay_on_values<D: Domain>(
+    domain: &D,
+    moments: &Moments<'_>,
+    order: &[OpId],
+) -> Result<(), ReplayError> {
+    retrace(domain, moments, order, None).map(|_| ())
+}
+
+/// Whether words said everything that they were asked.
+enum Said {
+    All,
+    NotAll,
+}
+
+/// Replays an order on words, or without them on values.
+fn retrace<D: Domain>(
+    domain: &D,
+    moments: &Moments<'_>,
+    order: &[OpId],
+    words: Option<WordRegister<'_>>,
+) -> Result<Said, ReplayError> {
+    let mut left = Left::of(moments);
+    let said = trace(domain, moments, order, words, &mut left);
+    left.forget(moments);
+    said
+}
+
+/// Operations that the order has not come to yet, marked by their numbers in the whole history: a key has few of them, far
+/// apart, and to look for each among those of its key takes longer than all else.
+struct Left(Vec<u64>);
+
+thread_local! {
+    /// Room for the marks, without any.
+    static MARKS: Cell<Vec<u64>> = const { Cell::new(Vec::new()) };
+}
+
+impl Left {
+    /// All that are invoked.
+    fn of(moments: &Moments<'_>) -> Left {
+        let mut left = Left(MARKS.take());
+        let words = moments.history().len().div_ceil(64);
+        if left.0.len() < words {
+            left.0.resize(words, 0);
+        }
+        for op in moments.invoked() {
+            left.0[op.0 as usize / 64] |= 1 << (op.0 % 64);
+        }
+        left
+    }
+
+    fn has(&self, op: OpId) -> bool {
+        let word = self.0.get(op.0 as usize / 64);
+        word.is_some_and(|word| word >> (op.0 % 64) & 1 == 1)
+    }
+
+    /// Takes one out; says whether it was there.
+    fn take(&mut self, op: OpId) -> bool {
+        let had = self.has(op);
+        if had {
+            self.0[op.0 as usize / 64] &= !(1 << (op.0 % 64));
+        }
+        had
+    }
+
+    /// Leaves the room for the next.
+    fn forget(mut self, moments: &Moments<'_>) {
+        for op in moments.invoked() {
+            self.0[op.0 as usize / 64] = 0;
+        }
+        MARKS.set(self.0);
+    }
+}
+
+fn trace<D: Domain>(
+    domain: &D,
+    moments: &Moments<'_>,
+    order: &[OpId],
+    mut words: Option<WordRegister<'_>>,
+    left: &mut Left,
+) -> Result<Said, ReplayError> {
+    let ties = moments.has_ties();
+    // Of those who did one thing after another within one instant.
+    let members: OnceCell<FxHashSet<OpId>> = OnceCell::new();
+    let mut state = domain.rules().init();
+    // The operation of the latest invocation so far: nothing that comes now may have completed before that.
+    let mut latest: Option<Operation<'_>> = None;
+    for &op in order {
+        if !left.take(op) {
+            return Err(ReplayError::OutOfPlace(op));
+        }
+        let operation = moments.operation(op);
+        if let Some(latest) = latest
+            && operation.record().completed < latest.record().invoked
+        {
+            return Err(ReplayError::OutOfTime(latest.id(), op));
+        }
+        if latest.is_none_or(|latest| latest.record().invoked < operation.record().invoked) {
+            latest = Some(operation);
+        }
+        let must = |before| {
+            let members = members.get_or_init(|| moments.invoked().collect());
+            let counts = members.contains(&before) && must_count(domain, moments, before);
+            counts.then(|| left.has(before).then_some(before))
+        };
+        if ties && let Some(Some(before)) = moments.after(op, must) {
+            return Err(ReplayError::OutOfTime(op, before));
+        }
+        if let Some(words) = &mut words {
+            match words.step(operation, moments.is_complete(op)) {
+                Stepped::On => continue,
+                Stepped::Impossible => return Err(ReplayError::Impossible(op)),
+                Stepped::Unsaid => return Ok(Said::NotAll),
+            }
+        }
+        let call = domain.call(operation, moments.is_complete(op)).ok().flatten();
+        let call = call.ok_or(ReplayError::OutOfPlace(op))?;
+        state = domain
+            .rules()
+            .step(&state, &call)
+            .ok_or(ReplayError::Impossible(op))?;
+    }
+    match moments
+        .invoked()
+        .find(|&op| left.has(op) && must_count(domain, moments, op))
+    {
+        Some(op) => Err(ReplayError::Missing(op)),
+        None => Ok(Said::All),
+    }
+}
+
+/// Replays one order of all operations of a history that keeps each process's own, whatever the clock says. What has an
+/// unknown outcome may take effect at any time: it comes after what its process did before, and nothing waits for it.
+pub(crate) fn replay_processes<D: Domain>(
+    history: &History,
+    domain: &D,
+    order: &[OpId],
+) -> Result<(), ReplayError> {
+    let call = |op: OpId| {
+        let operation = history.operation(op);
+        let complete = operation.record().completed != NEVER;
+        domain.call(operation, complete).ok().flatten()
+    };
+    let mut last: FxHashMap<ProcessId, OpId> = FxHashMap::default();
+    let mut states: FxHashMap<Word, <D::Rules as Model>::State> = FxHashMap::default();
+    let mut seen = vec![false; history.len()];
+    for &op in order {
+        let operation = history.operation(op);
+        let call = call(op).ok_or(ReplayError::OutOfPlace(op))?;
+        if std::mem::replace(&mut seen[op.0 as usize], true) {
+            return Err(ReplayError::OutOfPlace(op));
+        }
+        // The operations of a process are numbered in its order; this is the last of those that came so far.
+        let last = last.entry(operation.process()).or_insert(op);
+        if *last > op && operation.record().completed != NEVER {
+            return Err(ReplayError::OutOfTime(*last, op));
+        }
+        *last = op.max(*last);
+        let state = states
+            .entry(operation.key_word())
+            .or_insert_with(|| domain.rules().init());
+        *state = domain
+            .rules()
+            .step(state, &call)
+            .ok_or(ReplayError::Impossible(op))?;
+    }
+    let must = |op: &OpId| call(*op).is_some_and(|call| call.result != Observed::Unknown);
+    let missing = (0..history.len() as u32)
+        .map(OpId)
+        .find(|op| !seen[op.0 as usize] && must(op));
+    missing.map_or(Ok(()), |op| Err(ReplayError::Missing(op)))
+}
+
+/// Whether an operation must have taken effect.
+pub(crate) fn must_count<D: Domain>(domain: &D, moments: &Moments<'_>, op: OpId) -> bool {
+    let operation = moments.operation(op);
+    let record = operation.record();
+    let complete = moments.is_complete(op) && record.completed != NEVER;
+    if !complete || record.outcome == Outcome::Info {
+        return false;
+    }
+    let call = domain.call(operation, complete).ok().flatten();
+    call.is_some_and(|call| call.result != Observed::Unknown)
+}

@@ -1,0 +1,175 @@
+//! Compiles any [`Model`]: states and operations are numbered as they are met.
+
+use std::cell::LazyCell;
+use std::fmt;
+
+use hashbrown::HashMap;
+use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
+
+use super::Compile;
+use super::catalogue::Catalogue;
+use crate::history::{History, Moments, OpId, Value};
+use crate::model::{Domain, General, Invocation, Model, Observed};
+use crate::search::problem::{Call, CallId, ClassId, DynMachine, Need, Packed, Problem, Shape, StateId};
+
+impl<M: Model> Compile for General<M> {
+    type Compiled<'a>
+        = Box<dyn DynMachine + 'a>
+    where
+        M: 'a;
+
+    fn compile<'a>(
+        &'a self,
+        history: &'a History,
+        moments: &Moments<'a>,
+    ) -> Problem<Box<dyn DynMachine + 'a>> {
+        let mut machine = Interned::new(&self.model);
+        let needed = LazyCell::new(|| self.needed(history, moments));
+        let mut classes: HashMap<Invocation, ClassId, FxBuildHasher> = HashMap::with_hasher(FxBuildHasher);
+        let mut numbers: FxHashMap<OpId, CallId> = FxHashMap::default();
+        let (mut calls, mut packed) = (Vec::new(), Vec::new());
+        for (op, completes) in moments.iter() {
+            if completes {
+                packed.extend(numbers.get(&op).copied().map(Packed::completed));
+                continue;
+            }
+            let call = self.call(history.operation(op), moments.is_complete(op));
+            let Some(invocation) = call.expect("histories are validated first") else {
+                continue;
+            };
+            let optional = invocation.result == Observed::Unknown;
+            if optional && (self.model.only_observes(&invocation) || self.is_in_vain(&invocation, &needed)) {
+                continue;
+            }
+            let after = moments.after(op, |before| numbers.get(&before).copied());
+            let class = if after.is_some() {
+                machine.class(invocation)
+            } else {
+                *classes
+                    .entry(invocation.clone())
+                    .or_insert_with(|| machine.class(invocation))
+            };
+            let call = CallId(calls.len() as u32);
+            let need = if optional { Need::Optional } else { Need::Required };
+            calls.push(Call {
+                op,
+                class,
+                need,
+                after,
+            });
+            packed.push(Packed::invoked(call));
+            if !optional {
+                numbers.insert(op, call);
+            }
+        }
+        Problem {
+            machine: Box::new(machine),
+            calls,
+            moments: packed,
+        }
+    }
+}
+
+impl<M: Model> General<M> {
+    /// What operations that completed had to find.
+    fn needed(&self, history: &History, moments: &Moments<'_>) -> FxHashSet<Value> {
+        let completed = moments.invoked().filter(|&op| moments.is_complete(op));
+        let calls = completed.filter_map(|op| self.call(history.operation(op), true).ok()?);
+        calls.flat_map(|call| self.model.needs(&call)).collect()
+    }
+
+    /// Whether nobody needs what an operation of unknown outcome may have done.
+    fn is_in_vain(
+        &self,
+        unknown: &Invocation,
+        needed: &LazyCell<FxHashSet<Value>, impl FnOnce() -> FxHashSet<Value>>,
+    ) -> bool {
+        let offers = self.model.offers(unknown);
+        offers.is_some_and(|offers| !offers.iter().any(|value| needed.contains(value)))
+    }
+}
+
+/// A model, with the states that were met and the steps that were taken.
+pub(crate) struct Interned<'m, M: Model> {
+    model: &'m M,
+    states: Catalogue<M::State>,
+    operations: Vec<Invocation>,
+    steps: FxHashMap<(StateId, ClassId), Option<StateId>>,
+    /// About how many bytes the states take.
+    bytes: u64,
+    /// How many words were gone through by steps.
+    effort: u64,
+}
+
+/// How many bytes a word takes.
+const WORD: u64 = size_of::<usize>() as u64;
+
+/// How many bytes a step takes that is remembered.
+const STEP: u64 = 2 * size_of::<((StateId, ClassId), Option<StateId>)>() as u64;
+
+impl<'m, M: Model> Interned<'m, M> {
+    fn new(model: &'m M) -> Self {
+        let mut states = Catalogue::new();
+        states.of(model.init());
+        Interned {
+            model,
+            states,
+            operations: Vec::new(),
+            steps: FxHashMap::default(),
+            bytes: 0,
+            effort: 0,
+        }
+    }
+
+    fn class(&mut self, operation: Invocation) -> ClassId {
+        self.operations.push(operation);
+        ClassId(self.operations.len() as u32 - 1)
+    }
+}
+
+impl<M: Model> DynMachine for Interned<'_, M> {
+    fn dyn_init(&self) -> StateId {
+        StateId(0)
+    }
+
+    fn dyn_step(&mut self, state: StateId, class: ClassId) -> Option<StateId> {
+        if let Some(&known) = self.steps.get(&(state, class)) {
+            return known;
+        }
+        let operation = &self.operations[class.0 as usize];
+        let before = &self.states.things()[state.0 as usize];
+        let next = self.model.step(before, operation);
+        let size = self.model.size(next.as_ref().unwrap_or(before)) as u64;
+        self.effort += 1 + size / WORD + operation.length();
+        let known = self.states.things().len();
+        let next = next.map(|next| StateId(self.states.of(next)));
+        self.bytes += size * (self.states.things().len() - known) as u64;
+        self.steps.insert((state, class), next);
+        next
+    }
+
+    fn dyn_shape(&self, class: ClassId) -> Shape {
+        let operation = &self.operations[class.0 as usize];
+        match self.model.only_observes(operation) {
+            true => Shape::Observation,
+            false if self.model.always_possible(operation) => Shape::Total,
+            false => Shape::General,
+        }
+    }
+
+    fn dyn_bytes(&self) -> u64 {
+        self.bytes + self.steps.capacity() as u64 * STEP
+    }
+
+    fn dyn_effort(&self) -> u64 {
+        self.effort
+    }
+}
+
+impl<M: Model> fmt::Debug for Interned<'_, M> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("Interned")
+            .field("states", &self.states)
+            .finish_non_exhaustive()
+    }
+}

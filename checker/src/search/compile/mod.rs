@@ -1,0 +1,44 @@
+//! Compiles the operations of a subhistory into a [`Problem`], in which states and operations are small numbers.
+
+pub(super) mod catalogue;
+mod general;
+mod register;
+mod register_machine;
+mod text;
+
+use super::fast_path::Glance;
+use super::fast_path::locality::{Near, Nth};
+use super::fast_path::register::glance_at_register;
+use super::problem::{Machine, Problem};
+use crate::history::{History, Moments};
+use crate::model::{Domain, Registers};
+use register::compile_register;
+use register_machine::RegisterMachine;
+
+/// A domain that can be searched.
+pub(crate) trait Compile: Domain {
+    /// The model compiled.
+    type Compiled<'a>: Machine
+    where
+        Self: 'a;
+
+    /// Some moments as a problem for an engine.
+    fn compile<'a>(&'a self, history: &'a History, moments: &Moments<'a>) -> Problem<Self::Compiled<'a>>;
+
+    /// A linearization, if the fast path finds one. `None` proves nothing.
+    fn glance(&self, _near: &Near<'_>, _room: &mut Glance) -> Option<Vec<Nth>> {
+        None
+    }
+}
+
+impl Compile for Registers {
+    type Compiled<'a> = RegisterMachine;
+
+    fn compile<'a>(&'a self, history: &'a History, moments: &Moments<'a>) -> Problem<RegisterMachine> {
+        compile_register(history, &self.rules, moments)
+    }
+
+    fn glance(&self, near: &Near<'_>, room: &mut Glance) -> Option<Vec<Nth>> {
+        glance_at_register(&self.rules, near, room)
+    }
+}

@@ -1,0 +1,190 @@
+//! Decides one subhistory, trying the cheapest method first. Every linearization found is replayed.
+
+use rustc_hash::FxHashSet;
+
+use super::budget::{Exhausted, Meter};
+use super::compile::Compile;
+use super::dfs::order::order;
+use super::dfs::{self, Answer};
+use super::fast_path::Glance;
+use super::fast_path::locality::{Copies, Near};
+use super::precheck::{self, contradictions};
+use super::problem::{Blocks, CallId, Machine, Moment, Packed, Problem};
+use super::unique_values;
+use crate::history::{History, Moments, OpId};
+use crate::model::ModelFailure;
+use crate::reference::replay;
+use crate::verdict::Stand;
+
+/// Room for a glance at one subhistory after another.
+#[derive(Debug, Default)]
+pub(crate) struct Room {
+    copies: Copies,
+    glance: Glance,
+}
+
+/// A linearization, if the fast path finds one. `None` proves nothing.
+pub(crate) fn at_a_glance<D: Compile>(
+    domain: &D,
+    moments: &Moments<'_>,
+    room: &mut Room,
+) -> Option<Vec<OpId>> {
+    let near = Near::of(moments, &mut room.copies);
+    let order = domain.glance(&near, &mut room.glance)?;
+    let order: Vec<OpId> = order.into_iter().map(|nth| near.op(nth)).collect();
+    let replayed = replay(domain, moments, &order);
+    assert_eq!(replayed, Ok(()), "an order found at a glance must replay");
+    Some(order)
+}
+
+/// What became of one subhistory.
+pub(crate) enum Finding {
+    Legal(Vec<OpId>),
+    /// The completion of this operation cannot be explained.
+    Illegal(OpId),
+    Exhausted(Exhausted, Stand),
+    /// The model failed.
+    Failed(ModelFailure),
+}
+
+pub(crate) fn search_one<D: Compile>(
+    history: &History,
+    domain: &D,
+    moments: &Moments<'_>,
+    room: &mut Room,
+    meter: &mut Meter<'_>,
+) -> Finding {
+    if let Some(found) = contradictions::find(domain, moments) {
+        let ops = found.operations.into_iter();
+        let last = ops.max_by_key(|op| history.operation(*op).record().completed);
+        return Finding::Illegal(last.expect("a contradiction has operations"));
+    }
+    // Most histories are legal and show it at once.
+    if let Some(order) = at_a_glance(domain, moments, room) {
+        return Finding::Legal(order);
+    }
+    let mut problem = domain.compile(history, moments);
+    let first_completed = |problem: &Problem<D::Compiled<'_>>| {
+        let completed = problem.moments.iter().find_map(|moment| match moment.moment() {
+            Moment::Completed(call) => Some(problem.call(call).op),
+            Moment::Invoked(_) => None,
+        });
+        completed.expect("without a completion everything is legal")
+    };
+    match unique_values::decide(&problem) {
+        Blocks::Legal(calls) => {
+            let order: Vec<OpId> = calls.into_iter().map(|call| problem.call(call).op).collect();
+            let replayed = replay(domain, moments, &order);
+            assert_eq!(replayed, Ok(()), "the order of blocks must replay");
+            return Finding::Legal(order);
+        }
+        // Where the violation is, its explanation finds out.
+        Blocks::Illegal => return Finding::Illegal(first_completed(&problem)),
+        Blocks::NotApplicable => {}
+    }
+    let found = |problem: &mut Problem<D::Compiled<'_>>, steps: &[dfs::Step]| {
+        let order = order(problem, steps);
+        let replayed = replay(domain, moments, &order);
+        assert_eq!(replayed, Ok(()), "the engine's own order must replay");
+        Finding::Legal(order)
+    };
+    // Many of the others are legal, too.
+    if let Some(steps) = dfs::search_briefly(&mut problem, meter) {
+        return found(&mut problem, &steps);
+    }
+    if let Some(found) = contradictions::find_any(domain, moments) {
+        let ops = found.operations.into_iter();
+        let last = ops.max_by_key(|op| history.operation(*op).record().completed);
+        return Finding::Illegal(last.expect("a contradiction has operations"));
+    }
+    if let Some(witness) = precheck::find(&problem) {
+        let witness: FxHashSet<OpId> = witness.into_iter().map(|call| problem.call(call).op).collect();
+        let alone = Moments::some(history, moments.packed(), &witness);
+        // A second opinion, on a question that is easy by now. The explanation finds the rest again.
+        if is_illegal(history, domain, &alone, meter) == Some(true) {
+            let last = witness
+                .into_iter()
+                .max_by_key(|op| history.operation(*op).record().completed);
+            return Finding::Illegal(last.expect("a contradiction has operations"));
+        }
+    }
+    match dfs::search(&mut problem, meter) {
+        Answer::Legal(steps) => found(&mut problem, &steps),
+        Answer::Illegal { furthest } => match problem.moments[furthest].moment() {
+            Moment::Completed(call) => Finding::Illegal(problem.call(call).op),
+            Moment::Invoked(_) => unreachable!("only a completion can fail to be explained"),
+        },
+        Answer::Exhausted { limit, furthest } => Finding::Exhausted(limit, stand(&problem, furthest)),
+    }
+}
+
+/// How far a search came that stood, at best, at this place of the moments.
+fn stand<M: Machine>(problem: &Problem<M>, furthest: usize) -> Stand {
+    let completed = |moments: &[Packed]| {
+        let moments = moments.iter().map(|packed| packed.moment());
+        moments
+            .filter(|moment| matches!(moment, Moment::Completed(_)))
+            .count()
+    };
+    Stand {
+        key: None,
+        explained: completed(&problem.moments[..furthest]),
+        of: completed(&problem.moments),
+    }
+}
+
+/// So many moments that are made ready for a search take as long as a move of it.
+pub(crate) const MOMENTS_PER_MOVE: u64 = 4;
+
+/// Whether some moments are illegal; `None` if the budget ran out.
+pub(crate) fn is_illegal<D: Compile>(
+    history: &History,
+    domain: &D,
+    moments: &Moments<'_>,
+    meter: &mut Meter<'_>,
+) -> Option<bool> {
+    let found = way_through(history, domain, moments, meter, |_, _| ());
+    found.map(|found| found.is_none())
+}
+
+/// An order that explains some moments, and nothing in its place if there is none; `None` if the budget ran out.
+pub(crate) fn explanation<D: Compile>(
+    history: &History,
+    domain: &D,
+    moments: &Moments<'_>,
+    meter: &mut Meter<'_>,
+) -> Option<Option<Vec<OpId>>> {
+    way_through(history, domain, moments, meter, |problem, way| match way {
+        Way::Blocks(calls) => calls.iter().map(|&call| problem.call(call).op).collect(),
+        Way::Steps(steps) => order(problem, &steps),
+    })
+}
+
+/// An explanation as the engines tell it.
+enum Way {
+    Blocks(Vec<CallId>),
+    Steps(Vec<dfs::Step>),
+}
+
+fn way_through<'h, D: Compile, T>(
+    history: &'h History,
+    domain: &'h D,
+    moments: &Moments<'h>,
+    meter: &mut Meter<'_>,
+    told: impl FnOnce(&mut Problem<D::Compiled<'h>>, Way) -> T,
+) -> Option<Option<T>> {
+    if !meter.prepare(moments.packed().len() as u64 / MOMENTS_PER_MOVE) {
+        return None;
+    }
+    let mut problem = domain.compile(history, moments);
+    match unique_values::decide(&problem) {
+        Blocks::Legal(calls) => return Some(Some(told(&mut problem, Way::Blocks(calls)))),
+        Blocks::Illegal => return Some(None),
+        Blocks::NotApplicable => {}
+    }
+    match dfs::search(&mut problem, meter) {
+        Answer::Legal(steps) => Some(Some(told(&mut problem, Way::Steps(steps)))),
+        Answer::Illegal { .. } => Some(None),
+        Answer::Exhausted { .. } => None,
+    }
+}

@@ -1,0 +1,706 @@
+//! The depth-first engine: looks for one order that explains a subhistory.
+//!
+//! Just in time (Lowe, "Testing for linearizability", 2017): operations are linearized only when the next
+//! completion demands it. A configuration holds what is open, not what has passed, so that memory follows the
+//! concurrency of a history and not its length. What keeps the search narrow:
+//!
+//! - Observations are linearized as soon as they are possible. That is sound only because they change no state
+//!   whatever the state is.
+//! - An overwrite hides: every other open operation that is possible in every state may have come right before
+//!   it, and need not be decided upon. Nor need an operation that would have had no effect in a state that was
+//!   passed. Both are *spare*.
+//! - An overwrite that nobody demands yet is tried only if it makes something possible that was not.
+//! - Of operations that do the same, the one that completes first goes first; any order of them can be put so. Those
+//!   that are spare are no others' like, unless they overwrite.
+//! - Operations of unknown outcome are counted by what they do, and tried only where they make something
+//!   possible.
+//! - A configuration that a failed one covers is not tried again (see [`Memo::covers`]).
+
+mod beam;
+mod heuristic;
+mod mask;
+mod memo;
+mod moves;
+pub(super) mod order;
+pub(super) mod pruning;
+pub(super) mod refute;
+mod supply;
+mod usage;
+mod window;
+
+use std::mem;
+
+use super::budget::{Exhausted, MOVES_PER_LOOK, Meter};
+use super::problem::{CallId, ClassId, Machine, Moment, Need, Problem, Shape, StateId};
+use heuristic::Lessons;
+use mask::{Mask, Narrow, Wide};
+use memo::{Configuration, Memo};
+use usage::{UsageId, Usages};
+use window::{Kind, Window};
+
+/// What a search found.
+#[derive(Clone, Debug)]
+pub(crate) enum Answer {
+    /// The steps of an explanation, in order.
+    Legal(Vec<Step>),
+    /// There is none; the completion at this place of the moments cannot be explained.
+    Illegal { furthest: usize },
+    /// Something ran out while the search stood, at best, at this place.
+    Exhausted { limit: Exhausted, furthest: usize },
+}
+
+/// One step of an explanation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Step {
+    /// The place of the moments where it was taken: everything invoked before may be linearized here.
+    pub(crate) at: u32,
+    pub(crate) what: Taken,
+}
+
+/// What was linearized.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Taken {
+    /// A required call, here.
+    Call(CallId),
+    /// A required call, somewhere between its invocation and here, where it left no trace.
+    Traceless(CallId),
+    /// The operation of unknown outcome of this class that was invoked first and is not used yet.
+    Optional(ClassId),
+}
+
+/// Searches with masks as wide as the subhistory needs.
+///
+/// Engines take turns: the depth-first one for a while, which decides nearly everything; then the breadth-first
+/// one with more and more configurations; then the depth-first one to the end.
+pub(crate) fn search<M: Machine>(problem: &mut Problem<M>, meter: &mut Meter<'_>) -> Answer {
+    let answer = search_for(problem, usize::MAX, meter);
+    answer.expect("it has all the turns there are")
+}
+
+/// An explanation, if the depth-first engine finds one in its first turn.
+pub(crate) fn search_briefly<M: Machine>(
+    problem: &mut Problem<M>,
+    meter: &mut Meter<'_>,
+) -> Option<Vec<Step>> {
+    match search_for(problem, 0, meter) {
+        Some(Answer::Legal(steps)) => Some(steps),
+        Some(Answer::Illegal { .. } | Answer::Exhausted { .. }) | None => None,
+    }
+}
+
+/// Searches until the depth-first engine has had so many turns after its first.
+fn search_for<M: Machine>(problem: &mut Problem<M>, turns: usize, meter: &mut Meter<'_>) -> Option<Answer> {
+    let (slots, count) = problem.slots();
+    match count {
+        0..=64 if M::COMMON => Search::<M, Narrow<1>>::new(problem, slots, count).decide(turns, meter),
+        65..=128 if M::COMMON => Search::<M, Narrow<2>>::new(problem, slots, count).decide(turns, meter),
+        129..=256 if M::COMMON => Search::<M, Narrow<4>>::new(problem, slots, count).decide(turns, meter),
+        _ => Search::<M, Wide>::new(problem, slots, count).decide(turns, meter),
+    }
+}
+
+/// The depth-first engine alone, for tests.
+#[cfg(test)]
+pub(crate) fn search_in_depth<M: Machine>(problem: &mut Problem<M>, meter: &mut Meter<'_>) -> Answer {
+    let (slots, count) = problem.slots();
+    let mut search = Search::<M, Wide>::new(problem, slots, count);
+    search.counts_loosely = false;
+    let answer = search.depth_first(meter, u64::MAX, u64::MAX);
+    answer.expect("it has all the moves there are")
+}
+
+/// The breadth-first engine alone, keeping so many configurations at first, for tests.
+#[cfg(test)]
+pub(crate) fn search_in_breadth<M: Machine>(
+    problem: &mut Problem<M>,
+    calm: usize,
+    meter: &mut Meter<'_>,
+) -> Answer {
+    let (slots, count) = problem.slots();
+    let mut search = Search::<M, Narrow<1>>::new(problem, slots, count);
+    search.counts_loosely = false;
+    let mut standing = Some(search.stand(calm));
+    let answer = search.breadth_first(meter, &mut standing, usize::MAX);
+    answer.expect("it may fail as often as it must")
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Move {
+    /// The demanded call is spare: it was linearized already.
+    Spare,
+    /// Whatever else there is besides that, which is not listed before it is needed: nearly always that does.
+    Others,
+    /// Linearize the call in this slot.
+    Slot(u32),
+    /// Use an operation of unknown outcome.
+    Optional(ClassId),
+}
+
+/// A configuration whose moves are being tried.
+#[derive(Debug)]
+struct Frame<B> {
+    configuration: Configuration<B>,
+    /// Its untried moves are those from here to the end, last first.
+    moves: usize,
+    steps: usize,
+}
+
+#[derive(Debug)]
+struct Search<'p, M, B> {
+    problem: &'p mut Problem<M>,
+    window: Window<B>,
+    /// Where each call completes.
+    deadlines: Vec<u32>,
+    memo: Memo<B>,
+    usages: Usages,
+    frames: Vec<Frame<B>>,
+    moves: Vec<Move>,
+    steps: Vec<Step>,
+    furthest: usize,
+    /// How many calls are open at once, at most.
+    slot_count: usize,
+    candidates: Vec<(Rank, u32, Move)>,
+    tried: Vec<Tried>,
+    /// What reaching a state is good for, of those that the present moves were held against.
+    uses: Vec<(StateId, Option<Rank>)>,
+    scratch: Vec<u32>,
+    lessons: Lessons,
+    /// Whether operations of unknown outcome are not counted while there are plenty.
+    counts_loosely: bool,
+    effort: Effort,
+}
+
+/// Moves per moment that the depth-first engine may take before the other has a turn.
+const PATIENCE: u64 = 8;
+/// Moves that it may take without getting further.
+const STUCK: u64 = 4 * MOVES_PER_LOOK;
+/// By how much more that is with each turn.
+const MORE_STUCK: u64 = 8;
+/// How often all configurations of the breadth-first engine may fail in its first turn.
+const FAILURES: usize = 12;
+/// By how much more that is with each turn.
+const MORE_FAILURES: usize = 3;
+/// With more than this, the depth-first engine takes the last turn.
+const MOST_FAILURES: usize = 100;
+/// About how many masks are gone through or copied with a move.
+const MASKS: usize = 8;
+/// Of calls that are alike: what they do, whether they are spare, the first completion, and the place of its move.
+type Tried = (ClassId, bool, u32, usize);
+/// The order in which moves are tried; the least is tried first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// Demanded, and something that is open waits for it.
+    Wanted,
+    Spare,
+    /// Possible only in the present state.
+    Exchange,
+    Demanded,
+    /// Makes the demanded call possible.
+    Enables,
+    Useful,
+    Optional,
+    /// Changes nothing but lets others count as hidden.
+    Hides,
+}
+
+impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
+    fn new(problem: &'p mut Problem<M>, slots: Vec<u32>, count: usize) -> Self {
+        let mut deadlines = vec![u32::MAX; problem.calls.len()];
+        for (at, moment) in problem.moments.iter().enumerate() {
+            if let Moment::Completed(call) = moment.moment() {
+                deadlines[call.0 as usize] = at as u32;
+            }
+        }
+        let window = Window::new(problem, slots, count);
+        let lessons = Lessons::new(window.supply.as_ref());
+        // Only where states are known beforehand are there finitely many: a queue that unknown operations fill as
+        // often as one likes never comes to an end.
+        let counts_loosely = window.supply.is_some();
+        Search {
+            problem,
+            window,
+            deadlines,
+            memo: Memo::new(),
+            usages: Usages::default(),
+            frames: Vec::new(),
+            moves: Vec::new(),
+            steps: Vec::new(),
+            furthest: 0,
+            slot_count: count,
+            candidates: Vec::new(),
+            tried: Vec::new(),
+            uses: Vec::new(),
+            scratch: Vec::new(),
+            lessons,
+            counts_loosely,
+            effort: Effort::default(),
+        }
+    }
+
+    fn decide(mut self, turns: usize, meter: &mut Meter<'_>) -> Option<Answer> {
+        let answer = self.take_turns(turns, meter);
+        if let Some(Answer::Legal(steps)) = &answer
+            && !self.is_affordable(steps)
+        {
+            self.counts_loosely = false;
+            self.forget();
+            return self.take_turns(turns, meter);
+        }
+        answer
+    }
+
+    /// Nothing if so many turns do not suffice.
+    fn take_turns(&mut self, turns: usize, meter: &mut Meter<'_>) -> Option<Answer> {
+        let mut turn = 0;
+        let patience = PATIENCE * self.problem.moments.len() as u64 + MOVES_PER_LOOK;
+        let (mut stuck, mut failures) = (STUCK, FAILURES);
+        let mut standing = None;
+        loop {
+            // Where states are not known beforehand the breadth-first engine cannot prove a violation where it is.
+            let last = self.window.supply.is_none() && failures > MOST_FAILURES;
+            let patience = if last { u64::MAX } else { patience.max(stuck) };
+            let answer = self.depth_first(meter, patience, if last { u64::MAX } else { stuck });
+            if answer.is_some() || turn == turns {
+                return answer;
+            }
+            turn += 1;
+            self.forget();
+            let answer = self.breadth_first(meter, &mut standing, failures);
+            if answer.is_some() {
+                return answer;
+            }
+            self.forget();
+            (stuck, failures) = (
+                stuck.saturating_mul(MORE_STUCK),
+                failures.saturating_mul(MORE_FAILURES),
+            );
+        }
+    }
+
+    /// Begins anew.
+    fn forget(&mut self) {
+        self.memo = Memo::new();
+        self.effort.beside = 0;
+        self.frames.clear();
+        self.moves.clear();
+        self.steps.clear();
+        self.window.back_to(self.problem, 0);
+    }
+
+    /// Room for every slot.
+    fn room(&self) -> usize {
+        self.window.open.words().len() * 64
+    }
+
+    /// Nothing if so many moves do not suffice, or if so many in a row lead no further than any before.
+    fn depth_first(&mut self, meter: &mut Meter<'_>, moves: u64, stuck: u64) -> Option<Answer> {
+        let begun = self.effort.spent();
+        let (mut furthest, mut since, mut counted) = (0, begun, begun);
+        let slots = self.window.open.without(&self.window.open);
+        let mut here = Configuration {
+            at: 0,
+            state: self.problem.machine.init(),
+            done: slots.clone(),
+            spare: slots,
+            used: UsageId::NOTHING,
+        };
+        let mut made = 0;
+        loop {
+            if self.advance(&mut here) {
+                if self.window.at() == self.problem.moments.len() {
+                    return Some(Answer::Legal(mem::take(&mut self.steps)));
+                }
+                if let Err(limit) = self.consider(here, meter) {
+                    return Some(self.exhausted(limit));
+                }
+            }
+            made += 1;
+            if (made == MOVES_PER_LOOK || self.is_overdue())
+                && let Err(limit) = self.look(mem::take(&mut made), meter)
+            {
+                return Some(self.exhausted(limit));
+            }
+            // The meter may have been asked while moves were listed, too.
+            let spent = self.effort.spent();
+            if spent != counted {
+                counted = spent;
+                if furthest != self.furthest {
+                    (furthest, since) = (self.furthest, spent);
+                }
+                if spent - begun >= moves || spent - since >= stuck {
+                    return None;
+                }
+            }
+            match self.next(meter) {
+                Ok(Some(next)) => here = next,
+                Ok(None) => {
+                    let furthest = self.furthest;
+                    return Some(Answer::Illegal { furthest });
+                }
+                Err(limit) => return Some(self.exhausted(limit)),
+            }
+        }
+    }
+
+    /// Passes moments until a completion demands a call that is not linearized, or the end. Says whether the
+    /// configuration may still lead somewhere.
+    fn advance(&mut self, here: &mut Configuration<B>) -> bool {
+        loop {
+            let at = self.window.at();
+            here.at = at as u32;
+            let Some(packed) = self.problem.moments.get(at) else {
+                return true;
+            };
+            match packed.moment() {
+                Moment::Invoked(call) => {
+                    self.window.forward(self.problem);
+                    if self.problem.call(call).need == Need::Required {
+                        self.meet(here, call);
+                    }
+                }
+                Moment::Completed(call) => {
+                    let slot = self.window.slot(call);
+                    if !here.done.has(slot) {
+                        self.furthest = self.furthest.max(at);
+                        return !self.problem.machine.hopeless(here.state, at);
+                    }
+                    here.done.take(slot);
+                    self.window.forward(self.problem);
+                }
+            }
+        }
+    }
+
+    /// A call is invoked.
+    #[inline]
+    fn meet(&mut self, here: &mut Configuration<B>, call: CallId) {
+        let kind = self.window.kind(call);
+        if matches!(kind, Kind::Exchange | Kind::Bound) {
+            return;
+        }
+        let slot = self.window.slot(call);
+        let next = self
+            .problem
+            .machine
+            .step(here.state, self.problem.call(call).class);
+        match (kind, next) {
+            (Kind::Observation, Some(_)) => {
+                here.done.put(slot);
+                let at = self.window.at() as u32;
+                self.steps.push(Step {
+                    at,
+                    what: Taken::Call(call),
+                });
+            }
+            (Kind::Traceless, Some(next)) if next == here.state => here.spare.put(slot),
+            _ => {}
+        }
+    }
+
+    /// Notes the moves of a configuration, unless it is known to fail.
+    fn consider(&mut self, here: Configuration<B>, meter: &mut Meter<'_>) -> Result<(), Exhausted> {
+        // What an earlier configuration of the same place covers need not be tried even while that one is being
+        // tried: whatever would succeed from here would succeed from there.
+        let same_place = self
+            .frames
+            .iter()
+            .rev()
+            .take_while(|frame| frame.configuration.at == here.at);
+        let mut compared = 0;
+        let mut earlier = same_place.map(|frame| &frame.configuration);
+        let known = earlier.any(|earlier| {
+            compared += 1;
+            earlier.covers(&here, &self.usages)
+        });
+        self.effort.add(compared * here.done.words().len());
+        if known || self.memo.covers(&here, &self.window.traceless, &self.usages) {
+            return Ok(());
+        }
+        let moves = self.moves.len();
+        let demanded = self.window.slot(self.demanded());
+        match here.spare.has(demanded) && !self.is_wanted(&here, demanded) {
+            true => self.moves.extend([Move::Others, Move::Spare]),
+            false => self.find_moves(&here, meter)?,
+        }
+        self.frames.push(Frame {
+            configuration: here,
+            moves,
+            steps: self.steps.len(),
+        });
+        Ok(())
+    }
+
+    /// Takes the next untried move; configurations without one have failed.
+    fn next(&mut self, meter: &mut Meter<'_>) -> Result<Option<Configuration<B>>, Exhausted> {
+        loop {
+            let Some(frame) = self.frames.last() else {
+                return Ok(None);
+            };
+            let (at, steps) = (frame.configuration.at as usize, frame.steps);
+            self.steps.truncate(steps);
+            self.window.back_to(self.problem, at);
+            if self.moves.len() == frame.moves {
+                let failed = self.frames.pop().expect("just seen").configuration;
+                self.memo.insert(failed, &self.window.traceless);
+                continue;
+            }
+            let chosen = self.moves.pop().expect("more than the frame's first");
+            let here = frame.configuration.clone();
+            if chosen == Move::Others {
+                self.find_moves(&here, meter)?;
+                let first = self.moves.pop();
+                debug_assert_eq!(first, Some(Move::Spare), "it is the best there is");
+                continue;
+            }
+            if let Some(next) = self.take(here, chosen) {
+                return Ok(Some(next));
+            }
+        }
+    }
+
+    fn take(&mut self, mut here: Configuration<B>, chosen: Move) -> Option<Configuration<B>> {
+        let at = here.at;
+        let (class, what) = match chosen {
+            Move::Spare => {
+                let call = self.demanded();
+                here.done.put(self.window.slot(call));
+                here.spare.take(self.window.slot(call));
+                self.steps.push(Step {
+                    at,
+                    what: Taken::Traceless(call),
+                });
+                return Some(here);
+            }
+            Move::Others => unreachable!("listed before anything of it is taken"),
+            Move::Slot(slot) => {
+                let call = self.window.call(slot as usize);
+                here.done.put(slot as usize);
+                here.spare.take(slot as usize);
+                (self.problem.call(call).class, Taken::Call(call))
+            }
+            Move::Optional(class) => {
+                if !self.is_plenty(class, here.used) {
+                    here.used = self.usages.with(here.used, class);
+                }
+                (class, Taken::Optional(class))
+            }
+        };
+        here.state = self.problem.machine.step(here.state, class)?;
+        self.steps.push(Step { at, what });
+        if let Shape::Overwrite(_) = self.problem.machine.shape(class) {
+            self.hide(&mut here);
+        }
+        self.settle(&mut here).then_some(here)
+    }
+
+    /// Right before an overwrite anything may have come that is possible in every state.
+    fn hide(&mut self, here: &mut Configuration<B>) {
+        let left = self.window.traceless.without(&here.done);
+        for slot in left.slots() {
+            if let Shape::Overwrite(_) | Shape::Total = self.shape(slot) {
+                here.spare.put(slot);
+            }
+        }
+    }
+
+    /// Linearizes the observations that the new state makes possible and finds what would have no effect in it.
+    /// Says whether none became impossible for good.
+    fn settle(&mut self, here: &mut Configuration<B>) -> bool {
+        let waiting = self.window.observations.without(&here.done);
+        self.gone_through(&waiting);
+        for slot in waiting.slots() {
+            let call = self.window.call(slot);
+            let class = self.problem.call(call).class;
+            if self.problem.machine.step(here.state, class).is_some() {
+                here.done.put(slot);
+                self.steps.push(Step {
+                    at: here.at,
+                    what: Taken::Call(call),
+                });
+            } else if self.problem.machine.missed(here.state, class) {
+                return false;
+            }
+        }
+        let mut left = self.window.traceless.without(&here.done);
+        left.take_all(&here.spare);
+        self.gone_through(&left);
+        for slot in left.slots() {
+            let class = self.problem.call(self.window.call(slot)).class;
+            if self.problem.machine.step(here.state, class) == Some(here.state) {
+                here.spare.put(slot);
+            }
+        }
+        !self.problem.machine.hopeless(here.state, here.at as usize) && self.can_be_met(here)
+    }
+
+    fn shape(&self, slot: usize) -> Shape {
+        self.problem
+            .machine
+            .shape(self.problem.call(self.window.call(slot)).class)
+    }
+
+    fn demanded(&self) -> CallId {
+        match self.problem.moments[self.window.at()].moment() {
+            Moment::Completed(call) => call,
+            Moment::Invoked(_) => unreachable!("the search stands where a completion is demanded"),
+        }
+    }
+
+    fn bytes(&self) -> u64 {
+        let frame = size_of::<Frame<B>>() + self.window.open.words().len() * 16;
+        self.memo.bytes()
+            + self.usages.bytes()
+            + (self.frames.capacity() * frame
+                + self.moves.capacity() * size_of::<Move>()
+                + self.steps.capacity() * size_of::<Step>()
+                + self.problem.moments.len() * 24) as u64
+    }
+}
+
+/// The work done by a search, so that limits end it in time however long a move takes.
+///
+/// A move nearly always looks at a few dozen open operations, and steps are look-ups. With thousands open, and states
+/// that are as long, one move takes as long as many thousands elsewhere. So what is gone through is counted, and
+/// counts for as many moves.
+#[derive(Clone, Copy, Debug, Default)]
+struct Effort {
+    /// Open operations that were looked at since the meter was last asked.
+    looked_at: u64,
+    /// The machine's own effort that has been counted.
+    counted: u64,
+    /// All that has been counted, in moves.
+    spent: u64,
+    /// Bytes that are held beside the search, when the meter was last asked.
+    beside: u64,
+}
+
+/// So many open operations looked at, or words of states gone through, count for a move.
+const EFFORT_PER_MOVE: u64 = 1024;
+/// And for a reason to ask the meter.
+const EFFORT_PER_LOOK: u64 = MOVES_PER_LOOK * EFFORT_PER_MOVE;
+/// So many classes are compared in the time in which an open operation is looked at.
+const COMPARED: usize = 16;
+/// Masks of so many words are gone through with every move, and not counted.
+const FEW_WORDS: usize = 4;
+
+impl Effort {
+    /// So many more were looked at.
+    #[inline]
+    fn add(&mut self, looked_at: usize) {
+        self.looked_at += looked_at as u64;
+    }
+
+    /// A class was compared with so many.
+    #[inline]
+    fn compared(&mut self, classes: usize) {
+        self.looked_at += (classes / COMPARED) as u64;
+    }
+
+    /// How many moves have been counted so far.
+    fn spent(&self) -> u64 {
+        self.spent
+    }
+}
+
+impl<M: Machine, B: Mask> Search<'_, M, B> {
+    /// These open operations were looked at with a move, which counts where they may be very many.
+    #[inline]
+    fn gone_through(&mut self, slots: &B) {
+        if slots.words().len() > FEW_WORDS {
+            self.effort.add(slots.count());
+        }
+    }
+
+    /// Whether so much was gone through that the meter must be asked before the next move.
+    #[inline]
+    fn is_overdue(&self) -> bool {
+        self.effort.looked_at + self.problem.machine.effort() - self.effort.counted >= EFFORT_PER_LOOK
+    }
+
+    /// Asks whether the search may go on after so many moves and what they took.
+    fn look(&mut self, moves: u64, meter: &mut Meter<'_>) -> Result<(), Exhausted> {
+        let machine = self.problem.machine.effort();
+        let stepped = machine - mem::replace(&mut self.effort.counted, machine);
+        let effort = mem::take(&mut self.effort.looked_at) + stepped;
+        let moves = moves.max(effort / EFFORT_PER_MOVE);
+        self.effort.spent += moves;
+        meter.allow(
+            self.bytes() + self.problem.machine.bytes() + self.effort.beside,
+            moves,
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::history::{Event, EventKind, Header, History, Nanos, ProcessId, Subhistories, Value};
+    use crate::model::Fifo;
+    use crate::search::budget::Budget;
+    use crate::search::compile::Compile;
+
+    /// So many values asked to be enqueued that nobody ever answered for, and some of them taken, the last first.
+    fn open_enqueues(count: u64) -> History {
+        let enqueues = |kind| (0..count).map(move |value| (value, kind, "enqueue", Value::Int(value as i64)));
+        let dequeues = (0..20).flat_map(|turn| {
+            let taken = Value::Int((count - 1 - turn) as i64);
+            [
+                (count, EventKind::Invoke, "dequeue", Value::Nil),
+                (count, EventKind::Ok, "dequeue", taken),
+            ]
+        });
+        let all = enqueues(EventKind::Invoke)
+            .chain(dequeues)
+            .chain(enqueues(EventKind::Ok));
+        let events = all.zip(0..).map(|((process, kind, f, value), at)| {
+            Event::new(at, Nanos(at), ProcessId(process), kind, f, value)
+        });
+        History::from_events(Header::for_model("queue"), events.collect()).expect("the events pair")
+    }
+
+    /// A move among thousands of open operations takes as long as many thousands elsewhere: limits count that.
+    #[test]
+    fn searches_end_in_time_however_long_a_move_is() {
+        let history = open_enqueues(400);
+        let domain = Fifo::domain(&Value::Nil).expect("an empty queue");
+        let subhistories = Subhistories::whole(&history);
+        let moments = subhistories.moments(&history, 0);
+        let unbounded = Budget::new(None, None);
+        let mut problem = domain.compile(&history, &moments);
+        let moves = 8 * problem.moments.len() as u64 + MOVES_PER_LOOK;
+        let _ = search_briefly(&mut problem, &mut unbounded.meter());
+        let brief = problem.machine.effort();
+        let most = (moves + 2 * MOVES_PER_LOOK) * EFFORT_PER_MOVE;
+        assert!(
+            brief <= most,
+            "a short search went through {brief} words, not {most}"
+        );
+        // No time at all, and hardly any memory.
+        let mut problem = domain.compile(&history, &moments);
+        let none = Budget::new(Some(Duration::ZERO), None);
+        let answer = search(&mut problem, &mut none.meter());
+        let time = matches!(
+            answer,
+            Answer::Exhausted {
+                limit: Exhausted::Time,
+                ..
+            }
+        );
+        assert!(time || problem.machine.effort() == 0, "{answer:?}");
+        // One open operation may look at all others before the meter is asked again.
+        assert!(problem.machine.effort() <= 2 * EFFORT_PER_LOOK);
+        let mut problem = domain.compile(&history, &moments);
+        let little = Budget::new(None, Some(1 << 16));
+        match search(&mut problem, &mut little.meter()) {
+            Answer::Exhausted {
+                limit: Exhausted::Memory,
+                ..
+            } => {}
+            other => panic!("{other:?}"),
+        }
+        let most = (1 << 16) + 4 * 8 * EFFORT_PER_LOOK;
+        assert!(problem.machine.bytes() <= most, "{}", problem.machine.bytes());
+    }
+}

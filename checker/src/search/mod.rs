@@ -1,0 +1,27 @@
+//! Engines that decide one subhistory, whatever the model.
+
+mod budget;
+mod compile;
+mod decide;
+mod dfs;
+mod fast_path;
+mod numbering;
+pub(crate) mod precheck;
+mod problem;
+mod unique_values;
+
+pub(crate) use budget::{Budget, Exhausted, Meter, available};
+pub(crate) use compile::Compile;
+pub(crate) use compile::catalogue::Catalogue;
+pub(crate) use decide::{Finding, MOMENTS_PER_MOVE, Room, explanation, is_illegal, search_one};
+pub(crate) use dfs::pruning::PLENTY;
+pub(crate) use dfs::refute::refute;
+pub(crate) use problem::{CallId, ClassId, Machine, Moment, Need, Problem, Shape};
+#[cfg(test)]
+pub(crate) use {
+    decide::at_a_glance,
+    dfs::order::order,
+    dfs::{Answer, search, search_in_breadth, search_in_depth},
+    problem::Blocks,
+    unique_values::decide,
+};

@@ -1,0 +1,346 @@
+//! Accounts between which money moves: every read of all of them must add up to the same, and show in each account what
+//! the transfers can have left there.
+//!
+//! Operations are Jepsen's: `transfer` of `{"from", "to", "amount"}`, and `read` of all accounts, a map from
+//! account to balance. A read may also be a `txn` of `[["r", account, balance], ...]`.
+
+mod flows;
+
+use std::collections::BTreeMap;
+
+use crate::history::{Flaw, History, HistoryError, OpId, Operation, Outcome, Value, by_name};
+use crate::transactions::analysis::{Frame, TransactionAnalysis};
+use crate::transactions::budget::Pace;
+use crate::transactions::finding::{Finding, Findings};
+use crate::verdict::{AnomalyKind, TransactionOptions};
+use flows::Flows;
+
+/// What a yes is worth.
+const BY_BALANCES: &str = "a bank is judged by what its balances add up to, and by what the transfers can have left in each \
+                           account; no order of all transactions is looked for (list-append is for that)";
+/// So many transfers are shown beside balances that contradict each other.
+const LAST: usize = 3;
+
+/// Checks the reads of a bank.
+///
+/// # Errors
+/// [`HistoryError::Malformed`] if an operation is no read and no transfer.
+pub fn bank(history: &History, options: &TransactionOptions) -> Result<TransactionAnalysis, HistoryError> {
+    paced(history, options, &mut options.pace())
+}
+
+pub(in crate::transactions) fn paced(
+    history: &History,
+    options: &TransactionOptions,
+    pace: &mut Pace,
+) -> Result<TransactionAnalysis, HistoryError> {
+    let bank = &options.bank;
+    let mut findings = Findings::default();
+    let told = history
+        .header()
+        .other
+        .get("total-amount")
+        .and_then(serde_json::Value::as_i64);
+    let untouched = Untouched::of(history, options);
+    let mut total = bank.total.or(told).map(|total| (i128::from(total), None));
+    let mut accounts: Option<(Vec<Value>, OpId)> = None;
+    let flows = Flows::of(history);
+    let mut origins = Origins::default();
+    for operation in history.operations() {
+        let Some(mut balances) = seen(history, operation)? else {
+            continue;
+        };
+        untouched.fill(operation, &mut balances);
+        if !pace.goes_on(1 + balances.len()) {
+            break;
+        }
+        let id = operation.id();
+        let names: Vec<Value> = balances.iter().map(|(account, _)| account.clone()).collect();
+        let (known, first) = accounts.get_or_insert_with(|| (names.clone(), id));
+        if *known != names {
+            findings.add(AnomalyKind::UnexpectedKey, || {
+                let sentence = format!(
+                    "T{} read the accounts {}, T{} read {}",
+                    first.0,
+                    Value::List(known.clone()),
+                    id.0,
+                    Value::List(names.clone()),
+                );
+                Finding::new(None, sentence, vec![*first, id])
+            });
+        }
+        if let Some((account, _)) = balances.iter().find(|(_, balance)| balance.is_none()) {
+            findings.add(AnomalyKind::NilBalance, || {
+                let (sentence, named) = match untouched.touched.get(account) {
+                    Some((_, by)) => (
+                        format!(
+                            "T{} read no balance of account {account}, although T{} had moved money from there or to there",
+                            id.0, by.0
+                        ),
+                        vec![*by, id],
+                    ),
+                    None => (
+                        format!("T{} read no balance of account {account}", id.0),
+                        vec![id],
+                    ),
+                };
+                Finding::new(Some(account.clone()), sentence, named)
+            });
+            continue;
+        }
+        let sum: i128 = balances
+            .iter()
+            .filter_map(|(_, balance)| *balance)
+            .map(i128::from)
+            .sum();
+        let (expected, from) = *total.get_or_insert((sum, Some(id)));
+        if sum != expected {
+            findings.add(AnomalyKind::WrongTotal, || {
+                let (says, named) = match from {
+                    Some(first) => (format!("T{} read {expected}", first.0), vec![first, id]),
+                    None => (format!("there are {expected}"), vec![id]),
+                };
+                let sentence = format!("T{} read accounts that add up to {sum}, but {says}", id.0);
+                Finding::new(None, sentence, named)
+            });
+        }
+        let negative = balances
+            .iter()
+            .find(|(_, balance)| balance.is_some_and(|balance| balance < 0));
+        if let Some((account, Some(balance))) = negative
+            && !bank.allow_negative_balances
+        {
+            findings.add(AnomalyKind::NegativeValue, || {
+                let sentence = format!("T{} read a balance of {balance} in account {account}", id.0);
+                Finding::new(Some(account.clone()), sentence, vec![id])
+            });
+        }
+        for (account, balance) in &balances {
+            if let (Some(flows), Some(balance)) = (&flows, *balance) {
+                origins.hold(
+                    flows,
+                    account,
+                    Seen {
+                        read: operation,
+                        balance,
+                    },
+                    !bank.allow_negative_balances,
+                    &mut findings,
+                );
+            }
+        }
+    }
+    let mut frame = Frame::without_graph(history, "bank", options, pace);
+    frame.notes = vec![BY_BALANCES.to_owned()];
+    let said = |id: OpId| match history.operation(id) {
+        transfer if transfer.f() == "transfer" => format!("transfer {}", transfer.input()),
+        read => format!("read {}", read.output()),
+    };
+    Ok(TransactionAnalysis::new(frame, findings, said))
+}
+
+/// What each account can have held at first, by the reads so far: the least and the most, and who says so.
+#[derive(Default)]
+struct Origins<'a> {
+    accounts: BTreeMap<Value, [(i128, Seen<'a>); 2]>,
+}
+
+/// The balance of one account in one read.
+#[derive(Clone, Copy)]
+struct Seen<'a> {
+    read: Operation<'a>,
+    balance: i64,
+}
+
+impl<'a> Origins<'a> {
+    /// Holds a balance against those that were read before, and against the nothing that an account holds at least.
+    fn hold(
+        &mut self,
+        flows: &Flows,
+        account: &Value,
+        seen: Seen<'a>,
+        never_below: bool,
+        findings: &mut Findings,
+    ) {
+        let (least, most) = flows.gained(account, seen.read);
+        let now = [most, least].map(|gained| i128::from(seen.balance) - gained);
+        // One that is below 0 itself is told as that.
+        if never_below && now[1] < 0 && seen.balance >= 0 {
+            findings.add(AnomalyKind::StaleRead, || {
+                let read = seen.read.id();
+                let sentence = format!(
+                    "T{} read a balance of {} in account {account}, but the transfers had brought at least {least} there, and \
+                     no account begins below 0",
+                    read.0, seen.balance
+                );
+                let mut named = vec![read];
+                named.extend(flows.last(account, seen.read, LAST));
+                Finding::new(Some(account.clone()), sentence, named)
+            });
+            return;
+        }
+        let Some(known) = self.accounts.get_mut(account) else {
+            self.accounts
+                .insert(account.clone(), now.map(|origin| (origin, seen)));
+            return;
+        };
+        let other = match (now[0] > known[1].0, now[1] < known[0].0) {
+            (true, _) => known[1].1,
+            (_, true) => known[0].1,
+            _ => {
+                if now[0] > known[0].0 {
+                    known[0] = (now[0], seen);
+                }
+                if now[1] < known[1].0 {
+                    known[1] = (now[1], seen);
+                }
+                return;
+            }
+        };
+        findings.add(AnomalyKind::StaleRead, || {
+            contradiction(flows, account, other, seen)
+        });
+    }
+}
+
+/// That one balance cannot have become the other by the transfers.
+fn contradiction(flows: &Flows, account: &Value, before: Seen<'_>, after: Seen<'_>) -> Finding {
+    let (then, now) = (
+        flows.gained(account, before.read),
+        flows.gained(account, after.read),
+    );
+    let balance = i128::from(before.balance);
+    let (least, most) = (balance + now.0 - then.1, balance + now.1 - then.0);
+    let left = match least == most {
+        true => format!("{least}"),
+        false => format!("between {least} and {most}"),
+    };
+    let (one, two) = (before.read.id(), after.read.id());
+    let sentence = format!(
+        "T{} read a balance of {} in account {account}, but T{} read {balance}, and from there the transfers lead to {left}",
+        two.0, after.balance, one.0,
+    );
+    let mut named = vec![one, two];
+    named.extend(flows.last(account, after.read, LAST));
+    Finding::new(Some(account.clone()), sentence, named)
+}
+
+/// What accounts hold that are not there yet, where the header's `untouched-balance` says so: until money was moved.
+struct Untouched {
+    balance: Option<i64>,
+    /// By account, when the first transfer had completed, and which.
+    touched: BTreeMap<Value, (u32, OpId)>,
+}
+
+impl Untouched {
+    /// Where no model that was asked for keeps to time, whoever read them may have come before all transfers.
+    fn of(history: &History, options: &TransactionOptions) -> Untouched {
+        let told = history.header().other.get("untouched-balance");
+        let mut untouched = Untouched {
+            balance: told.and_then(serde_json::Value::as_i64),
+            touched: BTreeMap::new(),
+        };
+        if untouched.balance.is_none() || !options.forbids(AnomalyKind::StaleRead) {
+            return untouched;
+        }
+        for operation in history.operations() {
+            if operation.f() != "transfer" || operation.outcome() != Outcome::Ok {
+                continue;
+            }
+            let done = (operation.record().completed, operation.id());
+            let input = operation.input();
+            let ends = input.as_map().unwrap_or_default().iter();
+            for (_, account) in ends.filter(|(field, _)| matches!(field.as_str(), Some("from" | "to"))) {
+                let first = untouched.touched.entry(by_name(account.clone())).or_insert(done);
+                *first = done.min(*first);
+            }
+        }
+        untouched
+    }
+
+    /// Puts that in the place of balances that are missing and may be.
+    fn fill(&self, read: Operation<'_>, balances: &mut [Balance]) {
+        let Some(untouched) = self.balance else { return };
+        for (account, balance) in balances.iter_mut().filter(|(_, balance)| balance.is_none()) {
+            let touched = self.touched.get(account);
+            if touched.is_none_or(|&(done, _)| done >= read.record().invoked) {
+                *balance = Some(untouched);
+            }
+        }
+    }
+}
+
+/// Refuses what [`bank`] refuses.
+pub(in crate::transactions) fn validate(history: &History) -> Result<(), HistoryError> {
+    history
+        .operations()
+        .try_for_each(|operation| seen(history, operation).map(|_| ()))
+}
+
+/// What an operation saw, if it is a read that was answered.
+fn seen(history: &History, operation: Operation<'_>) -> Result<Option<Vec<Balance>>, HistoryError> {
+    let read = match operation.f() {
+        "read" => true,
+        "transfer" => false,
+        "txn" => is_read(operation),
+        other => {
+            return Err(HistoryError::Malformed {
+                place: history.place(operation),
+                flaw: Flaw::UnknownFunction {
+                    f: other.to_owned(),
+                    model: "bank".to_owned(),
+                    known: "read, transfer, txn".to_owned(),
+                },
+            });
+        }
+    };
+    match read && operation.outcome() == Outcome::Ok {
+        true => balances(history, operation).map(Some),
+        false => Ok(None),
+    }
+}
+
+/// Whether a transaction only reads.
+fn is_read(operation: Operation<'_>) -> bool {
+    let input = operation.input();
+    let steps = input.as_list().unwrap_or_default();
+    steps.iter().all(|step| {
+        let f = step.as_list().and_then(<[Value]>::first);
+        f.and_then(Value::as_str) == Some("r")
+    })
+}
+
+/// An account with its balance, if that was told.
+type Balance = (Value, Option<i64>);
+
+/// What a read saw, sorted by account.
+fn balances(history: &History, operation: Operation<'_>) -> Result<Vec<Balance>, HistoryError> {
+    let output = operation.output();
+    let wrong = || HistoryError::Malformed {
+        place: history.place(operation),
+        flaw: Flaw::WrongValue {
+            f: operation.f().to_owned(),
+            wanted: "whole balances by account, such as {\"0\": 10, \"1\": 0}",
+            found: output.to_string(),
+        },
+    };
+    let balance = |value: &Value| match value {
+        Value::Nil => Ok(None),
+        other => other.as_int().map(Some).ok_or_else(wrong),
+    };
+    let mut balances = Vec::new();
+    if let Some(entries) = output.as_map() {
+        for (account, value) in entries {
+            balances.push((by_name(account.clone()), balance(value)?));
+        }
+    } else {
+        for step in output.as_list().ok_or_else(wrong)? {
+            match step.as_list() {
+                Some([_, account, value]) => balances.push((by_name(account.clone()), balance(value)?)),
+                _ => return Err(wrong()),
+            }
+        }
+    }
+    balances.sort();
+    Ok(balances)
+}

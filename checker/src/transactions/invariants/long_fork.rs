@@ -1,0 +1,311 @@
+//! Long fork: two reads that saw two writes in opposite orders.
+//!
+//! Every key is written once, by a transaction of its own, and groups of keys are read together. The keys that
+//! a read saw written must be among those of every other read of the group, or the other way round: writes come
+//! one after the other. Parallel snapshot isolation lets each read have an order of its own (Sovran et al.,
+//! "Transactional storage for geo-replicated systems", SOSP 2011); snapshot isolation and everything stronger
+//! does not. Models that keep to time, or to the order of a process, do not let a write that was seen be missed again.
+
+use std::collections::BTreeMap;
+
+use super::passed::{Passed, Seen};
+use crate::history::{Flaw, Form, History, HistoryError, OpId, Operation, Outcome, Value};
+use crate::transactions::analysis::{Frame, TransactionAnalysis};
+use crate::transactions::budget::{Bounds, Pace};
+use crate::transactions::finding::{Finding, Findings};
+use crate::verdict::{AnomalyKind, TransactionOptions};
+
+/// What is known to have been written to keys, and who says so: whoever wrote it, or else the first who saw it.
+type Written = BTreeMap<Value, (Value, OpId)>;
+
+/// One read of a group: which of its keys were written.
+struct Read {
+    by: OpId,
+    written: Vec<bool>,
+}
+
+/// Checks reads of groups of keys, `[["r", key, null], ...]`, among writes of single keys, `[["w", key, value]]`.
+///
+/// Groups are told by their reads: reads of the same keys are of one group, however large. The writes need not
+/// be in the history.
+///
+/// # Errors
+/// [`HistoryError::Malformed`] if an operation holds nothing of the kind, or a key is written twice.
+pub fn long_fork(
+    history: &History,
+    options: &TransactionOptions,
+) -> Result<TransactionAnalysis, HistoryError> {
+    paced(history, options, &mut options.pace())
+}
+
+pub(in crate::transactions) fn paced(
+    history: &History,
+    options: &TransactionOptions,
+    pace: &mut Pace,
+) -> Result<TransactionAnalysis, HistoryError> {
+    let mut findings = Findings::default();
+    let written = writes(history, pace)?;
+    let mut groups = groups(history, written, &mut findings, pace)?;
+    for (keys, reads) in &mut groups {
+        // They are sorted by how much they saw, and each is compared with the one before it.
+        if !pace.goes_on(reads.len().saturating_mul(2 * keys.len())) {
+            break;
+        }
+        check_group(keys, reads, &mut findings);
+    }
+    let seen: usize = groups.iter().map(|(keys, reads)| keys.len() * reads.len()).sum();
+    if pace.goes_on(4 * seen) {
+        in_time(history, &groups, &mut findings);
+    }
+    let mut reads = groups.values().flatten().peekable();
+    let saw_nothing = reads.peek().is_some() && reads.all(|read| !read.written.contains(&true));
+    let frame = Frame {
+        doubt: saw_nothing.then(|| "no read saw a write".to_owned()),
+        ..Frame::without_graph(history, "long-fork", options, pace)
+    };
+    let said = |id: OpId| {
+        let operation = history.operation(id);
+        // An answer that never came says what was asked.
+        let said = Some(operation.output()).filter(|said| !said.is_nil());
+        format!("{}", said.unwrap_or_else(|| operation.input()))
+    };
+    Ok(TransactionAnalysis::new(frame, findings, said))
+}
+
+/// Refuses what [`long_fork`] refuses.
+pub(in crate::transactions) fn validate(history: &History) -> Result<(), HistoryError> {
+    let pace = &mut Pace::new(Bounds::default());
+    let written = writes(history, pace)?;
+    groups(history, written, &mut Findings::default(), pace).map(|_| ())
+}
+
+/// What was asked to be written.
+fn writes(history: &History, pace: &mut Pace) -> Result<Written, HistoryError> {
+    let mut written = Written::new();
+    for operation in history.operations() {
+        let input = operation.input();
+        let steps = input.as_list().unwrap_or_default();
+        if !pace.goes_on(1 + steps.len()) {
+            break;
+        }
+        for step in steps {
+            let Some([f, key, value]) = step.as_list() else {
+                continue;
+            };
+            if f.as_str() != Some("w") {
+                continue;
+            }
+            let first = written.entry(key.clone());
+            let (before, by) = first.or_insert_with(|| (value.clone(), operation.id()));
+            if before != value {
+                let flaw = Flaw::Field(format!(
+                    "key {key} is {value} here but {before} in {}: every key is written once in such histories",
+                    history.place(history.operation(*by)),
+                ));
+                return Err(history.malformed(operation.id(), flaw));
+            }
+            // Who tries again writes the same, and may succeed then.
+            if history.operation(*by).outcome() == Outcome::Fail {
+                *by = operation.id();
+            }
+        }
+    }
+    Ok(written)
+}
+
+/// The reads of each group of keys; what they saw that was not written is a finding.
+fn groups(
+    history: &History,
+    mut written: Written,
+    findings: &mut Findings,
+    pace: &mut Pace,
+) -> Result<BTreeMap<Vec<Value>, Vec<Read>>, HistoryError> {
+    let mut groups: BTreeMap<Vec<Value>, Vec<Read>> = BTreeMap::new();
+    // Some histories of other tools hold the reads alone.
+    let has_writes = history.form() == Form::Ordeal && !written.is_empty();
+    for operation in history.operations() {
+        let happened = operation.outcome() == Outcome::Ok;
+        let said = match happened && !operation.output().is_nil() {
+            true => operation.output(),
+            false => operation.input(),
+        };
+        let wrong = || {
+            let flaw = Flaw::WrongValue {
+                f: operation.f().to_owned(),
+                wanted: "either reads such as [[\"r\", 1, null], [\"r\", 2, null]] or one write, [[\"w\", 1, 1]]",
+                found: said.to_string(),
+            };
+            history.malformed(operation.id(), flaw)
+        };
+        let mut reads: Vec<(Value, Value)> = Vec::new();
+        let steps = said.as_list().ok_or_else(wrong)?;
+        if !pace.goes_on(1 + steps.len()) {
+            break;
+        }
+        for step in steps {
+            let (f, key, value) = match step.as_list() {
+                Some([f, key]) => (f, key, &Value::Nil),
+                Some([f, key, value]) => (f, key, value),
+                _ => return Err(wrong()),
+            };
+            match f.as_str() {
+                Some("r") => reads.push((key.clone(), value.clone())),
+                Some("w") if steps.len() == 1 && !value.is_nil() => {}
+                _ => return Err(wrong()),
+            }
+            if !happened || value.is_nil() || f.as_str() != Some("r") {
+                continue;
+            }
+            let known = written.contains_key(key);
+            let first = written.entry(key.clone());
+            let (other, by) = first.or_insert_with(|| (value.clone(), operation.id()));
+            if !known && has_writes {
+                findings.add(AnomalyKind::GarbageRead, || {
+                    let sentence = format!(
+                        "T{} saw key {key} at {value}, which nobody wrote",
+                        operation.id().0
+                    );
+                    Finding::new(Some(key.clone()), sentence, vec![operation.id()])
+                });
+            } else if other != value {
+                findings.add(AnomalyKind::GarbageRead, || {
+                    let sentence = format!(
+                        "T{} saw key {key} at {value}, but it was written once, and is {other} in T{}",
+                        operation.id().0,
+                        by.0
+                    );
+                    Finding::new(Some(key.clone()), sentence, vec![*by, operation.id()])
+                });
+            } else if history.operation(*by).outcome() == Outcome::Fail {
+                findings.add(AnomalyKind::G1a, || {
+                    let sentence = format!(
+                        "T{} saw key {key} at {value}, which T{} wrote and which failed",
+                        operation.id().0,
+                        by.0
+                    );
+                    Finding::new(Some(key.clone()), sentence, vec![*by, operation.id()])
+                });
+            } else if operation.record().completed < history.operation(*by).record().invoked {
+                findings.add(AnomalyKind::RevisionOrder, || {
+                    let sentence = format!(
+                        "T{} saw key {key} at {value} before T{}, which writes it, was invoked",
+                        operation.id().0,
+                        by.0
+                    );
+                    Finding::new(Some(key.clone()), sentence, vec![operation.id(), *by])
+                });
+            }
+        }
+        if happened && !reads.is_empty() {
+            reads.sort();
+            if reads.windows(2).any(|pair| pair[0].0 == pair[1].0) {
+                return Err(wrong());
+            }
+            let written = reads.iter().map(|(_, value)| !value.is_nil()).collect();
+            let keys = reads.into_iter().map(|(key, _)| key).collect();
+            groups.entry(keys).or_default().push(Read {
+                by: operation.id(),
+                written,
+            });
+        }
+    }
+    Ok(groups)
+}
+
+/// The key that an operation writes, if it does.
+fn written_key(operation: Operation<'_>) -> Option<Value> {
+    let input = operation.input();
+    match input.as_list()?.first()?.as_list()? {
+        [f, key, _] if f.as_str() == Some("w") => Some(key.clone()),
+        _ => None,
+    }
+}
+
+/// A write that had completed, or that somebody had seen, is seen by whoever begins after that.
+fn in_time(history: &History, groups: &BTreeMap<Vec<Value>, Vec<Read>>, findings: &mut Findings) {
+    let mut asked: BTreeMap<Value, u32> = BTreeMap::new();
+    for operation in history
+        .operations()
+        .filter(|operation| operation.outcome() != Outcome::Fail)
+    {
+        if let Some(key) = written_key(operation) {
+            asked.entry(key).or_insert(operation.record().invoked);
+        }
+    }
+    let mut all: Vec<Seen> = Vec::new();
+    for (keys, reads) in groups {
+        for read in reads {
+            let saw = || keys.iter().zip(&read.written);
+            let operation = history.operation(read.by);
+            // It came after whatever it shows had been asked for, and so after all that had ended by then.
+            let shown = saw().filter_map(|(key, &written)| asked.get(key).copied().filter(|_| written));
+            let from = shown
+                .filter(|&at| at < operation.record().completed)
+                .max()
+                .unwrap_or(0);
+            all.extend(saw().map(|(key, &written)| {
+                Seen::new(operation, key.clone(), i64::from(written), false).not_before(from)
+            }));
+        }
+    }
+    for operation in history
+        .operations()
+        .filter(|operation| operation.outcome() == Outcome::Ok)
+    {
+        if let Some(key) = written_key(operation) {
+            all.push(Seen::new(operation, key, 1, false).telling());
+        }
+    }
+    let mut tell = |kind, whose: &str, earlier: &Seen, later: &Seen, key: &Value| {
+        findings.add(kind, || {
+            let sentence = format!(
+                "T{}{whose} saw key {key} not written yet, but T{}, which had completed before that, had written it or \
+                 seen it written",
+                later.by.0, earlier.by.0,
+            );
+            Finding::new(Some(key.clone()), sentence, vec![earlier.by, later.by])
+        });
+    };
+    Passed::check(&all, |earlier, later| {
+        tell(AnomalyKind::StaleRead, "", earlier, later, &later.key);
+    });
+    let own: Vec<Seen> = all.iter().map(Seen::of_process).collect();
+    Passed::check(&own, |earlier, later| {
+        let key = later.key.as_list().map_or(&Value::Nil, |both| &both[1]);
+        tell(
+            AnomalyKind::NonMonotonic,
+            " of the same process",
+            earlier,
+            later,
+            key,
+        );
+    });
+}
+
+/// Sorted by how much they saw, every read must have seen all that the one before it saw.
+fn check_group(keys: &[Value], reads: &mut [Read], findings: &mut Findings) {
+    reads.sort_by_key(|read| (read.written.iter().filter(|&&written| written).count(), read.by));
+    let mut most: Option<&Read> = None;
+    for read in reads.iter() {
+        if let Some(less) = most {
+            let only = |one: &Read, other: &Read| {
+                let mut pairs = one.written.iter().zip(&other.written);
+                pairs.position(|(&one, &other)| one && !other)
+            };
+            if let Some(missed) = only(less, read) {
+                let seen = only(read, less).expect("it saw as much, and missed something");
+                findings.add(AnomalyKind::LongFork, || {
+                    let (first, second) = (&keys[missed], &keys[seen]);
+                    let sentence = format!(
+                        "T{one} saw key {first} written and key {second} not yet, T{two} saw key {second} written and key {first} not yet",
+                        one = less.by.0,
+                        two = read.by.0,
+                    );
+                    Finding::new(Some(first.clone()), sentence, vec![less.by, read.by])
+                });
+                continue;
+            }
+        }
+        most = Some(read);
+    }
+}

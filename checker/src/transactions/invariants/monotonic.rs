@@ -1,0 +1,493 @@
+//! Numbers that only grow: what was seen of them is never unseen.
+//!
+//! Operations are `inc` of a key, which adds one and returns what it made, and `read` of a key, or of several
+//! together where no key is named: a map from key to number. A key that nobody has incremented reads 0 or nil. An
+//! ok `inc` may say in `rev` at which revision of the store it was made.
+//!
+//! What must hold:
+//! - every number is made once, and no read shows more than increments had been asked for;
+//! - whoever begins after another has completed sees at least as much of every key: a process never sees a number
+//!   go backwards, nor does anybody after it;
+//! - of two reads of several keys one saw as much as the other of every key: both are states of one store;
+//! - revisions grow with the numbers of a key, and a read that shows what was made at a revision shows whatever
+//!   was made before it.
+//!
+//! The last two are those of Jepsen's tests `monotonic`, where timestamps stand for revisions. These are the violations
+//! that two or three operations show; where there is none, all together must have one order ([`cycle`]).
+
+mod cycle;
+
+use std::collections::BTreeMap;
+
+use super::passed::{Passed, Seen};
+use crate::history::{Flaw, History, HistoryError, OpId, Operation, Outcome, Value, by_name};
+use crate::transactions::analysis::{Frame, TransactionAnalysis};
+use crate::transactions::budget::{Bounds, Pace};
+use crate::transactions::finding::{Finding, Findings};
+use crate::verdict::{AnomalyKind, TransactionOptions};
+
+/// Checks numbers that only grow.
+///
+/// # Errors
+/// [`HistoryError::Malformed`] if an operation is neither `inc` nor `read`, or a read without a key returned no map.
+pub fn monotonic(
+    history: &History,
+    options: &TransactionOptions,
+) -> Result<TransactionAnalysis, HistoryError> {
+    paced(history, options, &mut options.pace())
+}
+
+pub(in crate::transactions) fn paced(
+    history: &History,
+    options: &TransactionOptions,
+    pace: &mut Pace,
+) -> Result<TransactionAnalysis, HistoryError> {
+    let mut findings = Findings::default();
+    let numbers = Numbers::of(history, pace)?;
+    let passes: [&dyn Fn(&mut Findings); 6] = [
+        &|findings| numbers.garbage(findings),
+        &|findings| numbers.made_once(findings),
+        &|findings| numbers.asked_for(findings),
+        &|findings| numbers.time(findings),
+        &|findings| numbers.comparable(findings),
+        &|findings| numbers.revisions(findings),
+    ];
+    // Who does not know all increments can tell nothing from numbers. A pass goes through everything that was seen,
+    // and has it sorted.
+    let all = passes.into_iter().all(|pass| {
+        let goes_on = pace.goes_on(2 * numbers.seen);
+        if goes_on {
+            pass(&mut findings);
+        }
+        goes_on
+    });
+    if all
+        && !findings.kinds().into_iter().any(|kind| options.forbids(kind))
+        && let Some(promise) = cycle::Promise::of(options)
+        && pace.goes_on(2 * numbers.seen)
+        && pace.holds(numbers.seen as u64 * cycle::BYTES_EACH)
+        && let Some((kind, finding)) = cycle::find(&numbers, promise)
+    {
+        findings.add(kind, || finding);
+    }
+    let frame = Frame {
+        doubt: all.then(|| numbers.doubt()).flatten(),
+        ..Frame::without_graph(history, "monotonic", options, pace)
+    };
+    let said = |id: OpId| {
+        let operation = history.operation(id);
+        format!("{} {}", operation.f(), operation.output())
+    };
+    Ok(TransactionAnalysis::new(frame, findings, said))
+}
+
+/// Refuses what [`monotonic`] refuses.
+pub(in crate::transactions) fn validate(history: &History) -> Result<(), HistoryError> {
+    Numbers::of(history, &mut Pace::new(Bounds::default())).map(|_| ())
+}
+
+/// An increment that may have happened.
+struct Increment {
+    by: OpId,
+    /// Its place in the order of the history.
+    invoked: u32,
+    /// What it made and at which revision, where that is known.
+    made: Option<(i64, Option<i64>)>,
+}
+
+/// A read that was answered.
+struct Read {
+    by: OpId,
+    /// By key, in their order.
+    saw: Vec<(Value, i64)>,
+}
+
+struct Numbers<'a> {
+    history: &'a History,
+    increments: BTreeMap<Value, Vec<Increment>>,
+    reads: Vec<Read>,
+    /// What was seen that is no number: by whom, of which key.
+    garbage: Vec<(OpId, Value, Value)>,
+    /// How many numbers were seen.
+    seen: usize,
+}
+
+impl<'a> Numbers<'a> {
+    fn of(history: &'a History, pace: &mut Pace) -> Result<Self, HistoryError> {
+        let mut numbers = Numbers {
+            history,
+            increments: BTreeMap::new(),
+            reads: Vec::new(),
+            garbage: Vec::new(),
+            seen: 0,
+        };
+        for operation in history.operations() {
+            let seen = numbers.reads.last().map_or(1, |read| read.saw.len());
+            numbers.seen += seen;
+            if !pace.goes_on(1 + seen) {
+                break;
+            }
+            let happened = operation.outcome() == Outcome::Ok;
+            match operation.f() {
+                "inc" if operation.outcome() != Outcome::Fail => {
+                    let key = by_name(operation.key().unwrap_or_default());
+                    let made = match happened {
+                        true => numbers.number(operation, &key, &operation.output()),
+                        false => None,
+                    };
+                    let made = made.map(|number| (number, operation.told_rev()));
+                    numbers.increments.entry(key).or_default().push(Increment {
+                        by: operation.id(),
+                        invoked: operation.record().invoked,
+                        made,
+                    });
+                }
+                "inc" => {}
+                "read" if happened => {
+                    let output = operation.output();
+                    let told = match (operation.key(), output.as_map()) {
+                        (Some(key), _) => vec![(key, output)],
+                        (None, Some(entries)) => entries.to_vec(),
+                        (None, None) => return Err(wrong(history, operation, &output)),
+                    };
+                    let told = told.into_iter().map(|(key, value)| (by_name(key), value));
+                    let saw = told
+                        .filter_map(|(key, value)| {
+                            let number = numbers.number(operation, &key, &value)?;
+                            Some((key, number))
+                        })
+                        .collect();
+                    numbers.reads.push(Read {
+                        by: operation.id(),
+                        saw,
+                    });
+                }
+                "read" => {}
+                other => {
+                    let flaw = Flaw::UnknownFunction {
+                        f: other.to_owned(),
+                        model: "monotonic".to_owned(),
+                        known: "inc, read".to_owned(),
+                    };
+                    return Err(history.malformed(operation.id(), flaw));
+                }
+            }
+        }
+        Ok(numbers)
+    }
+
+    /// The number that an operation was told of a key; none, and a note, where it was none.
+    fn number(&mut self, operation: Operation<'_>, key: &Value, told: &Value) -> Option<i64> {
+        let number = match told {
+            Value::Nil => Some(0),
+            told => told.as_int(),
+        };
+        if number.is_none() {
+            self.garbage.push((operation.id(), key.clone(), told.clone()));
+        }
+        number
+    }
+
+    fn garbage(&self, findings: &mut Findings) {
+        for (by, key, value) in &self.garbage {
+            findings.add(AnomalyKind::GarbageRead, || {
+                let sentence = format!("T{} saw key {key} at {value}, which is no number", by.0);
+                Finding::new(Some(key.clone()), sentence, vec![*by])
+            });
+        }
+    }
+
+    /// The increments whose result is known: key, number, revision, and who.
+    fn made(&self) -> impl Iterator<Item = (&Value, i64, Option<i64>, OpId)> {
+        self.increments.iter().flat_map(|(key, increments)| {
+            increments
+                .iter()
+                .filter_map(move |one| one.made.map(|(number, rev)| (key, number, rev, one.by)))
+        })
+    }
+
+    fn made_once(&self, findings: &mut Findings) {
+        let mut first: BTreeMap<(&Value, i64), OpId> = BTreeMap::new();
+        for (key, number, _, by) in self.made() {
+            let other = *first.entry((key, number)).or_insert(by);
+            if other != by {
+                findings.add(AnomalyKind::LostUpdate, || {
+                    let sentence = format!("T{} and T{} both made key {key} {number}", other.0, by.0);
+                    Finding::new(Some(key.clone()), sentence, vec![other, by])
+                });
+            }
+        }
+    }
+
+    /// When increments were asked for, by key; sorted.
+    fn asked(&self) -> BTreeMap<&Value, Vec<u32>> {
+        let times = |increments: &Vec<Increment>| {
+            let mut times: Vec<u32> = increments.iter().map(|one| one.invoked).collect();
+            times.sort_unstable();
+            times
+        };
+        let by_key = self.increments.iter();
+        by_key.map(|(key, increments)| (key, times(increments))).collect()
+    }
+
+    /// By key what increments are known to have made, and when those were asked for of which nobody knows; sorted.
+    fn makers(&self) -> BTreeMap<&Value, (Vec<i64>, Vec<u32>)> {
+        (self.increments.iter())
+            .map(|(key, increments)| {
+                let mut known: Vec<i64> = increments.iter().filter_map(|one| Some(one.made?.0)).collect();
+                let unknown = increments.iter().filter(|one| one.made.is_none());
+                let mut unknown: Vec<u32> = unknown.map(|one| one.invoked).collect();
+                known.sort_unstable();
+                unknown.sort_unstable();
+                (key, (known, unknown))
+            })
+            .collect()
+    }
+
+    fn asked_for(&self, findings: &mut Findings) {
+        let asked = self.asked();
+        let made = self.made().map(|(key, number, _, by)| (key, number, by, 1));
+        let read = self
+            .reads
+            .iter()
+            .flat_map(|read| read.saw.iter().map(|(key, number)| (key, *number, read.by, 0)));
+        let makers = self.makers();
+        for (key, number, by, least) in made.chain(read) {
+            let end = self.history.operation(by).record().completed;
+            let begun = |times: &Vec<u32>| times.partition_point(|at| *at < end);
+            let (begun_by_then, ever) = asked.get(key).map_or((0, 0), |times| (begun(times), times.len()));
+            // Whoever made a greater number made none of those up to this one.
+            let (possible, ever_possible) = makers.get(key).map_or((0, 0), |(known, unknown)| {
+                let known = known.partition_point(|made| *made <= number);
+                (known + begun(unknown), known + unknown.len())
+            });
+            if number >= least && number as usize <= begun_by_then.min(possible) {
+                continue;
+            }
+            // Who keeps no time may yet have an order in which it was asked for before.
+            let kind = match number >= least && number as usize <= ever.min(ever_possible) {
+                true => AnomalyKind::RevisionOrder,
+                false => AnomalyKind::GarbageRead,
+            };
+            findings.add(kind, || {
+                let why = match number {
+                    _ if number < least && least == 0 => "numbers begin with 0".to_owned(),
+                    _ if number < least => "an increment makes 1 at the least".to_owned(),
+                    _ if number as usize > begun_by_then => {
+                        format!("only {begun_by_then} increments had been asked for by then")
+                    }
+                    _ => format!(
+                        "at most {possible} of the increments can have brought it there: the others made more of it"
+                    ),
+                };
+                let sentence = format!("T{} saw key {key} at {number}, but {why}", by.0);
+                Finding::new(Some(key.clone()), sentence, vec![by])
+            });
+        }
+    }
+
+    fn time(&self, findings: &mut Findings) {
+        let seen = |by: OpId, key: &Value, number, writes| {
+            Seen::new(self.history.operation(by), key.clone(), number, writes)
+        };
+        let mut all: Vec<Seen> = self
+            .made()
+            .map(|(key, number, _, by)| seen(by, key, number, true))
+            .collect();
+        let asked = self.asked();
+        for read in &self.reads {
+            // It came after whatever it shows had been asked for, and so after all that had ended by then.
+            let completed = self.history.operation(read.by).record().completed;
+            let nth = |(key, number): &(Value, i64)| {
+                let at = usize::try_from(number.checked_sub(1)?).ok()?;
+                // What was asked for only later shows that the number is wrong, not when it was read.
+                asked.get(key)?.get(at).copied().filter(|&at| at < completed)
+            };
+            let from = read.saw.iter().filter_map(nth).max().unwrap_or(0);
+            let saw = read.saw.iter();
+            all.extend(saw.map(|(key, number)| seen(read.by, key, *number, false).not_before(from)));
+        }
+        let mut tell = |kind, who: &str, earlier: &Seen, later: &Seen, key: &Value| {
+            findings.add(kind, || {
+                let sentence = format!(
+                    "T{} {who} key {key} at {}, but T{}, which had completed before that, had it at {}",
+                    later.by.0, later.at, earlier.by.0, earlier.at,
+                );
+                Finding::new(Some(key.clone()), sentence, vec![earlier.by, later.by])
+            });
+        };
+        Passed::check(&all, |earlier, later| {
+            let did = if later.writes { "made" } else { "saw" };
+            tell(AnomalyKind::StaleRead, did, earlier, later, &later.key);
+        });
+        // What a process has seen itself, whatever others know.
+        let own: Vec<Seen> = all.iter().map(Seen::of_process).collect();
+        Passed::check(&own, |earlier, later| {
+            let key = later.key.as_list().map_or(&Value::Nil, |both| &both[1]);
+            let did = match later.writes {
+                true => "of the same process made",
+                false => "of the same process saw",
+            };
+            tell(AnomalyKind::NonMonotonic, did, earlier, later, key);
+        });
+    }
+
+    /// Reads of the same keys are states of one store: in the order of their sums each is as far as the last.
+    fn comparable(&self, findings: &mut Findings) {
+        let mut groups: BTreeMap<Vec<&Value>, Vec<&Read>> = BTreeMap::new();
+        for read in &self.reads {
+            let keys = read.saw.iter().map(|(key, _)| key).collect();
+            groups.entry(keys).or_default().push(read);
+        }
+        for reads in groups.values_mut() {
+            let sum = |read: &Read| {
+                read.saw
+                    .iter()
+                    .map(|(_, number)| i128::from(*number))
+                    .sum::<i128>()
+            };
+            reads.sort_by_key(|read| (sum(read), read.by));
+            for pair in reads.windows(2) {
+                let [one, two] = pair else { continue };
+                let back = (one.saw.iter().zip(&two.saw)).find(|((_, less), (_, more))| less > more);
+                let on = (one.saw.iter().zip(&two.saw)).find(|((_, less), (_, more))| less < more);
+                if let (Some(((back, high), (_, low))), Some(((on, few), (_, many)))) = (back, on) {
+                    findings.add(AnomalyKind::LongFork, || {
+                        let sentence = format!(
+                            "T{} saw key {back} at {high} and key {on} at {few}, T{} saw key {back} at {low} and key {on} at {many}",
+                            one.by.0, two.by.0
+                        );
+                        Finding::new(Some(back.clone()), sentence, vec![one.by, two.by])
+                    });
+                }
+            }
+        }
+    }
+
+    /// By key the numbers whose revision is told, with that and with who made them; sorted.
+    fn with_revisions(&self) -> BTreeMap<&Value, Vec<(i64, i64, OpId)>> {
+        let mut by_key: BTreeMap<&Value, Vec<(i64, i64, OpId)>> = BTreeMap::new();
+        for (key, number, rev, by) in self.made() {
+            if let Some(rev) = rev {
+                by_key.entry(key).or_default().push((number, rev, by));
+            }
+        }
+        by_key.values_mut().for_each(|made| made.sort_unstable());
+        by_key
+    }
+
+    fn revisions(&self, findings: &mut Findings) {
+        let by_key = self.with_revisions();
+        for (key, made) in &by_key {
+            for pair in made.windows(2) {
+                let [(less, early, one), (more, late, two)] = pair else {
+                    continue;
+                };
+                // One number made twice is told as that.
+                if less < more && early >= late {
+                    findings.add(AnomalyKind::RevisionOrder, || {
+                        let sentence = format!(
+                            "T{} made key {key} {less} at revision {early}, T{} made it {more} at revision {late}",
+                            one.0, two.0
+                        );
+                        Finding::new(Some((*key).clone()), sentence, vec![*one, *two])
+                    });
+                    // Nothing can be looked up in what is out of order.
+                    return;
+                }
+            }
+        }
+        if !are_of_the_store(&by_key) {
+            return;
+        }
+        // Those of the whole store grow with time, whatever key they are of.
+        let made = by_key
+            .iter()
+            .flat_map(|(key, made)| made.iter().map(move |made| (*key, made)));
+        let mut in_time: Vec<Seen> = made
+            .map(|(key, &(_, rev, by))| {
+                Seen::new(self.history.operation(by), Value::Nil, rev, true).named(key)
+            })
+            .collect();
+        // The newest that a read shows, and who made it.
+        let newest = |read: &Read| {
+            let made = |(key, number): &(Value, i64)| {
+                let of_key = by_key.get(key)?;
+                let at = of_key.binary_search_by_key(number, |(number, ..)| *number).ok()?;
+                Some((of_key[at].1, of_key[at].2))
+            };
+            read.saw.iter().filter_map(made).max()
+        };
+        let shown: BTreeMap<OpId, (i64, OpId)> = (self.reads.iter())
+            .filter_map(|read| Some((read.by, newest(read)?)))
+            .collect();
+        in_time.extend(
+            shown.iter().map(|(&by, &(rev, _))| {
+                Seen::new(self.history.operation(by), Value::Nil, rev, false).telling()
+            }),
+        );
+        Passed::check(&in_time, |earlier, later| {
+            findings.add(AnomalyKind::RevisionOrder, || {
+                let maker = shown.get(&earlier.by).map(|(_, by)| *by);
+                let shows = maker.map_or_else(String::new, |by| format!("saw what T{} made ", by.0));
+                let sentence = format!(
+                    "T{} was made at revision {}, but T{}, which had completed before it was invoked, {shows}at revision {}",
+                    later.by.0, later.at, earlier.by.0, earlier.at,
+                );
+                let named = maker.into_iter().chain([earlier.by, later.by]).collect();
+                Finding::new(Some(later.name.clone()), sentence, named)
+            });
+        });
+        for read in self.reads.iter().filter(|read| read.saw.len() > 1) {
+            let Some(&(newest, newest_by)) = shown.get(&read.by) else {
+                continue;
+            };
+            for (key, number) in &read.saw {
+                let of_key = by_key.get(key).map_or(&[][..], Vec::as_slice);
+                let before = of_key.partition_point(|(_, rev, _)| *rev <= newest);
+                let Some((owed, rev, by)) = of_key[..before].last().filter(|(owed, ..)| owed > number) else {
+                    continue;
+                };
+                findings.add(AnomalyKind::RevisionOrder, || {
+                    let sentence = format!(
+                        "T{} saw what T{} made at revision {newest}, but key {key} at {number}, although T{} had made it \
+                         {owed} at revision {rev}",
+                        read.by.0, newest_by.0, by.0
+                    );
+                    Finding::new(Some(key.clone()), sentence, vec![newest_by, *by, read.by])
+                });
+            }
+        }
+    }
+
+    /// Why the history is no evidence; none where it is.
+    fn doubt(&self) -> Option<String> {
+        if self.made().next().is_none() {
+            return Some("no increment was acknowledged".to_owned());
+        }
+        let saw_some = |read: &Read| read.saw.iter().any(|(_, number)| *number > 0);
+        (!self.reads.iter().any(saw_some)).then(|| "no read saw an increment".to_owned())
+    }
+}
+
+/// Whether revisions, by key with the number and who made it, are of the whole store. Those that are as far from the
+/// numbers of each key all the time may be those of keys, each counting for itself; and where one comes twice, several
+/// parts of the store may count. Such say nothing of other keys.
+fn are_of_the_store(by_key: &BTreeMap<&Value, Vec<(i64, i64, OpId)>>) -> bool {
+    let mut all: Vec<i64> = by_key.values().flatten().map(|&(_, rev, _)| rev).collect();
+    all.sort_unstable();
+    let once = all.windows(2).all(|pair| pair[0] != pair[1]);
+    let apart = |&(number, rev, _): &(i64, i64, OpId)| rev.wrapping_sub(number);
+    let in_step =
+        |made: &Vec<(i64, i64, OpId)>| made.windows(2).all(|pair| apart(&pair[0]) == apart(&pair[1]));
+    once && !by_key.values().all(in_step)
+}
+
+fn wrong(history: &History, operation: Operation<'_>, found: &Value) -> HistoryError {
+    let flaw = Flaw::WrongValue {
+        f: operation.f().to_owned(),
+        wanted: "of a read without a key a map of numbers, such as {\"k0\": 3}",
+        found: found.to_string(),
+    };
+    history.malformed(operation.id(), flaw)
+}

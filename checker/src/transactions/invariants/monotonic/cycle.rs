@@ -1,0 +1,202 @@
+//! One order for all: the numbers of each key, processes, time and revisions each order some operations, and must agree
+//! as far as the consistency models care for them.
+//!
+//! Nothing is left to choose. A number says which increment it was, and those that nobody is known to have made are best
+//! given to the increments of unknown outcome as these were invoked. So there is an order unless there is a cycle
+//! (Gibbons & Korach, "Testing Shared Memories", 1997, section 4).
+//!
+//! Snapshot isolation allows no more than serializability here: only reads miss what comes after them, and they write
+//! nothing, so no cycle has two anti-dependencies in a row (Cerone & Gotsman 2018).
+
+use std::collections::BTreeMap;
+
+use petgraph::algo::{astar, kosaraju_scc};
+use petgraph::graph::{DiGraph, NodeIndex};
+use petgraph::visit::EdgeRef;
+
+use super::{Numbers, are_of_the_store};
+use crate::history::{OpId, ProcessId, Value};
+use crate::transactions::finding::Finding;
+use crate::verdict::{AnomalyKind, Evidence, TransactionOptions};
+
+/// About how much memory it takes for each number that was seen.
+pub(super) const BYTES_EACH: u64 = 600;
+
+/// The order that the consistency models promise.
+#[derive(Clone, Copy)]
+pub(super) struct Promise {
+    respects: Evidence,
+    /// What it is called that there is none.
+    broken: fn(Evidence) -> AnomalyKind,
+}
+
+impl Promise {
+    /// The one that respects most; none where the models do without one order of all.
+    pub(super) fn of(options: &TransactionOptions) -> Option<Self> {
+        let names: [fn(Evidence) -> AnomalyKind; 2] =
+            [AnomalyKind::NoSerialOrder, AnomalyKind::NoSnapshotOrder];
+        [Evidence::Realtime, Evidence::Process, Evidence::Data]
+            .into_iter()
+            .flat_map(|respects| names.map(|broken| Self { respects, broken }))
+            .find(|promise| options.forbids((promise.broken)(promise.respects)))
+    }
+}
+
+/// What operations are ordered by.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Scale<'n> {
+    Time,
+    Key(&'n Value),
+    /// Time does not tell it where several turn around within one instant.
+    Process(ProcessId),
+    Revisions,
+}
+
+impl Scale<'_> {
+    fn evidence(self) -> Evidence {
+        match self {
+            Self::Key(_) => Evidence::Data,
+            Self::Process(_) => Evidence::Process,
+            Self::Time | Self::Revisions => Evidence::Realtime,
+        }
+    }
+}
+
+/// An operation on a scale: it comes before those that begin above its end.
+#[derive(Clone, Copy)]
+struct Extent {
+    begin: i64,
+    end: i64,
+}
+
+type Scales<'n> = BTreeMap<Scale<'n>, BTreeMap<OpId, Extent>>;
+
+/// A few operations each of which comes before the next, and the last before the first, if there are such.
+///
+/// The other passes must have found nothing forbidden: every number was made once, by somebody who was asked to.
+pub(super) fn find(numbers: &Numbers<'_>, promise: Promise) -> Option<(AnomalyKind, Finding)> {
+    let mut scales = scales(numbers);
+    scales.retain(|scale, _| scale.evidence() <= promise.respects);
+    let graph = graph(numbers.history.len(), &scales);
+    let knots = kosaraju_scc(&graph).into_iter().filter(|knot| knot.len() > 1);
+    let first = knots.flatten().min()?;
+    // Only operations count: the way past the fewest of them.
+    let (_, mut way) = astar(
+        &graph,
+        first,
+        |node| graph.contains_edge(node, first),
+        |edge| u32::from(graph[edge.target()].is_none()),
+        |_| 0,
+    )
+    .expect("it is on a cycle");
+    way.push(first);
+    let (mut named, mut steps, mut evidence) = (Vec::new(), Vec::new(), Evidence::Data);
+    let mut earlier = OpId(first.index() as u32);
+    for pair in way.windows(2) {
+        if let (Some(scale), None) = (graph[pair[0]], graph[pair[1]]) {
+            let later = OpId(pair[1].index() as u32);
+            steps.push(say(
+                numbers,
+                scale,
+                [earlier, later].map(|op| (op, scales[&scale][&op])),
+            ));
+            evidence = evidence.max(scale.evidence());
+            named.push(std::mem::replace(&mut earlier, later));
+        }
+    }
+    let sentence = format!(
+        "each of these comes before the next, in a circle: {}",
+        steps.join("; ")
+    );
+    Some(((promise.broken)(evidence), Finding::new(None, sentence, named)))
+}
+
+/// On the scale of its key, who saw a number stands at twice that, and who made it just below.
+fn scales<'n>(numbers: &'n Numbers<'_>) -> Scales<'n> {
+    let mut scales = Scales::new();
+    let point = |at| Extent { begin: at, end: at };
+    let makers = numbers.makers();
+    let made = numbers
+        .made()
+        .map(|(key, number, _, by)| (by, key, number, 2 * number - 1));
+    let seen = numbers.reads.iter().flat_map(|read| {
+        read.saw
+            .iter()
+            .map(|(key, number)| (read.by, key, *number, 2 * number))
+    });
+    for (by, key, number, at) in made.chain(seen) {
+        scales.entry(Scale::Key(key)).or_default().insert(by, point(at));
+        let operation = numbers.history.operation(by);
+        let own = scales.entry(Scale::Process(operation.process())).or_default();
+        own.insert(by, point(by.0.into()));
+        let time = scales
+            .entry(Scale::Time)
+            .or_default()
+            .entry(by)
+            .or_insert(Extent {
+                begin: operation.record().invoked.into(),
+                end: operation.record().completed.into(),
+            });
+        let last_unknown = makers.get(key).and_then(|(known, unknown)| {
+            let missing = number as usize - known.partition_point(|&made| made <= number);
+            unknown[..missing].last()
+        });
+        time.begin = time.begin.max(last_unknown.map_or(0, |&invoked| invoked.into()));
+    }
+    let by_key = numbers.with_revisions();
+    if are_of_the_store(&by_key) {
+        let made = by_key.values().flatten().map(|&(_, rev, by)| (by, point(rev)));
+        scales.insert(Scale::Revisions, made.collect());
+    }
+    scales
+}
+
+/// The operations by their ids, then for each scale a chain with a node for every end: three edges an extent, where
+/// there would be one for each pair.
+fn graph<'n>(operations: usize, scales: &Scales<'n>) -> DiGraph<Option<Scale<'n>>, ()> {
+    let mut graph = DiGraph::new();
+    let nodes: Vec<NodeIndex> = (0..operations).map(|_| graph.add_node(None)).collect();
+    for (&scale, extents) in scales {
+        let marks = extents
+            .iter()
+            .flat_map(|(op, extent)| [(extent.begin, false, op), (extent.end, true, op)]);
+        let mut marks: Vec<_> = marks.collect();
+        marks.sort_unstable();
+        let mut last = graph.add_node(Some(scale));
+        for (_, ends, op) in marks {
+            let op = nodes[op.0 as usize];
+            if ends {
+                let next = graph.add_node(Some(scale));
+                graph.extend_with_edges([(last, next), (op, next)]);
+                last = next;
+            } else {
+                graph.add_edge(last, op, ());
+            }
+        }
+    }
+    graph
+}
+
+fn say(numbers: &Numbers<'_>, scale: Scale<'_>, pair: [(OpId, Extent); 2]) -> String {
+    let [
+        (OpId(one), Extent { end, .. }),
+        (later @ OpId(other), Extent { begin, .. }),
+    ] = pair;
+    match scale {
+        Scale::Time if end < numbers.history.operation(later).record().invoked.into() => {
+            format!("T{one} had completed when T{other} began")
+        }
+        Scale::Time => {
+            format!("T{one} had completed before the increments that T{other} shows had all been asked for")
+        }
+        Scale::Process(ProcessId(process)) => format!("process {process} did T{one} and then T{other}"),
+        Scale::Revisions => format!("T{one} was made at revision {end} and T{other} at {begin}"),
+        Scale::Key(key) => {
+            let did = |at: i64| match at % 2 {
+                0 => format!("saw key {key} at {}", at / 2),
+                _ => format!("made key {key} {}", at / 2 + 1),
+            };
+            format!("T{one} {} and T{other} {}", did(end), did(begin))
+        }
+    }
+}

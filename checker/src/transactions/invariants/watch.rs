@@ -1,0 +1,668 @@
+//! Watches: streams of changes, each told with the revision at which it was made.
+//!
+//! Operations are `set`, `cas` and `get` of single keys, and `watch` of `{"from": revision}`, which returns
+//! `[[revision, key, value], ...]`: every change after `from`, up to the revision of the last one told. Every
+//! written value is unique for its key, so that a change says which write it tells. An ok write says in `rev` at
+//! which revision it was made.
+//!
+//! What must hold, the order of revisions being the order of all writes:
+//! - **order**: the revisions of a watch grow, and all lie above the one that it went on from;
+//! - **no duplicate**: a write is told at one revision, and once to whoever watches;
+//! - **no gap**: a watch tells every change between where it went on and where it ended that any other watch, or
+//!   the answer to the write itself, puts there. A watch that was cut off and goes on from its last revision,
+//!   through whichever node, is just the next watch;
+//! - **agreement**: everybody tells one value for a key at a revision; no change is told that nobody asked for,
+//!   or that failed; a cas follows the change whose value it expected, with none of its key in between;
+//! - **time**: what completed before a write was invoked has a lower revision, and a read sees nothing older than
+//!   any write, read or watch that completed before it began.
+//!
+//! These are the violations that two or three operations show. Where there is none, each key is judged as a register
+//! ([`registers`]), and what revisions imply is followed through all keys, and through writes whose revision nobody told
+//! ([`floors`]). With the order of writes known, that is linearizability (Gibbons & Korach, "Testing Shared Memories",
+//! 1997, section 4). Where the revision of a write is not told, or a failed cas does not say what it found, it takes a
+//! search for one order that satisfies both ([`placing`]); where that has too many to try, the verdict is unknown.
+//!
+//! How soon a change is told is no question of safety: a watch that lags is cut off by its client, and tells less.
+//! But a history in which nobody watched most of what was acknowledged is no evidence, and unknown.
+
+mod floors;
+mod placing;
+mod registers;
+
+use std::collections::BTreeMap;
+
+use rustc_hash::FxHashMap;
+
+use super::passed::{Passed, Seen};
+use crate::history::{Flaw, History, HistoryError, OpId, Operation, Outcome, Value};
+use crate::model::Function;
+use crate::transactions::analysis::{Frame, TransactionAnalysis};
+use crate::transactions::budget::{Bounds, Pace};
+use crate::transactions::finding::{Finding, Findings};
+use crate::verdict::{AnomalyKind, Evidence, TransactionOptions};
+use placing::Order;
+
+/// What a read saw that nobody has written yet: older than every revision.
+const NOTHING: i64 = i64::MIN;
+/// What a read saw that a cas wrote where there was nothing, if nobody tells its revision: older than all others.
+const FIRST: i64 = i64::MIN + 1;
+
+/// Checks watches among writes and reads of single keys.
+///
+/// # Errors
+/// [`HistoryError::Malformed`] if an operation is none of these, a cas asks for a revision, or a value is written to a
+/// key twice.
+pub fn watch(history: &History, options: &TransactionOptions) -> Result<TransactionAnalysis, HistoryError> {
+    paced(history, options, &mut options.pace())
+}
+
+pub(in crate::transactions) fn paced(
+    history: &History,
+    options: &TransactionOptions,
+    pace: &mut Pace,
+) -> Result<TransactionAnalysis, HistoryError> {
+    let mut findings = Findings::default();
+    let mut case = Case {
+        history,
+        writes: writes(history, pace)?,
+        watches: watches(history, pace)?,
+        changes: BTreeMap::new(),
+        revisions: FxHashMap::default(),
+    };
+    // Who does not know all writes can tell nothing from watches.
+    let all = pace.stopped().is_none()
+        && case.gather(&mut findings, pace)
+        && case.streams(&mut findings, pace)
+        && case.exchanges(&mut findings, pace)
+        && case.time(&mut findings, pace)
+        && case.orders(options, &mut findings, pace);
+    let mut doubt = all.then(|| case.doubt()).flatten();
+    let unordered = AnomalyKind::NoSerialOrder(Evidence::Realtime);
+    if all && findings.is_empty() && options.forbids(unordered) {
+        match placing::order(&case, pace) {
+            Order::None => findings.add(unordered, || placing::explain(&case, pace.bounds())),
+            Order::Undecided if pace.stopped().is_none() => {
+                let why = "the writes whose revision nobody tells have more orders than are tried: record `rev` with each";
+                doubt.get_or_insert_with(|| why.to_owned());
+            }
+            Order::Found | Order::Undecided => {}
+        }
+    }
+    let frame = Frame {
+        doubt,
+        ..Frame::without_graph(history, "watch", options, pace)
+    };
+    let said = |id: OpId| say(history.operation(id));
+    Ok(TransactionAnalysis::new(frame, findings, said))
+}
+
+/// Refuses what [`watch`] refuses.
+pub(in crate::transactions) fn validate(history: &History) -> Result<(), HistoryError> {
+    let mut pace = Pace::new(Bounds::default());
+    writes(history, &mut pace)?;
+    watches(history, &mut pace).map(|_| ())
+}
+
+/// An operation for people; what a watch told may be long.
+fn say(operation: Operation<'_>) -> String {
+    match (operation.f(), operation.output().as_list()) {
+        ("watch", Some(told)) => format!("watch {}: {} changes", operation.input(), told.len()),
+        (f, _) => format!("{f} {}", operation.output()),
+    }
+}
+
+/// One change as somebody tells it.
+type Change = (i64, Value, Value);
+
+/// A watch that was answered.
+struct Watch {
+    by: OpId,
+    from: i64,
+    told: Vec<Change>,
+}
+
+impl Watch {
+    /// The revision up to which it told everything.
+    fn until(&self) -> i64 {
+        self.told
+            .iter()
+            .map(|(rev, ..)| *rev)
+            .max()
+            .unwrap_or(self.from)
+            .max(self.from)
+    }
+}
+
+/// A change by its key and value.
+type Written = (Value, Value);
+
+struct Case<'a> {
+    history: &'a History,
+    /// Who wrote which value to which key.
+    writes: FxHashMap<Written, OpId>,
+    watches: Vec<Watch>,
+    /// What is known to have been written at which revision of which key, and who says so.
+    changes: BTreeMap<(i64, Value), (Value, OpId)>,
+    /// At which revision a value was written to its key, and who says so.
+    revisions: FxHashMap<Written, (i64, OpId)>,
+}
+
+fn function(history: &History, operation: Operation<'_>) -> Result<Option<Function>, HistoryError> {
+    match (operation.f(), Function::named(operation.f())) {
+        ("watch", _) => Ok(None),
+        (_, Some(function @ (Function::Get | Function::Set | Function::Cas))) => Ok(Some(function)),
+        (other, _) => {
+            let flaw = Flaw::UnknownFunction {
+                f: other.to_owned(),
+                model: "watch".to_owned(),
+                known: "watch, get, set, cas".to_owned(),
+            };
+            Err(history.malformed(operation.id(), flaw))
+        }
+    }
+}
+
+fn wrong(history: &History, operation: Operation<'_>, wanted: &'static str, found: &Value) -> HistoryError {
+    let flaw = Flaw::WrongValue {
+        f: operation.f().to_owned(),
+        wanted,
+        found: found.to_string(),
+    };
+    history.malformed(operation.id(), flaw)
+}
+
+/// Who wrote what.
+fn writes(history: &History, pace: &mut Pace) -> Result<FxHashMap<Written, OpId>, HistoryError> {
+    let mut writes = FxHashMap::default();
+    for operation in history.operations() {
+        if !pace.goes_on(1) {
+            break;
+        }
+        let input = operation.input();
+        let value = match function(history, operation)? {
+            Some(Function::Set) => input.clone(),
+            Some(Function::Cas) if operation.asked_rev().is_some() => {
+                let flaw = "a cas that asks for a revision is not judged among watches: have it compare values, or leave \
+                            the watches out and give the model kv";
+                return Err(history.malformed(operation.id(), Flaw::Field(flaw.to_owned())));
+            }
+            Some(Function::Cas) => match input.as_list() {
+                Some([_, new]) => new.clone(),
+                _ => {
+                    let wanted = "a list of two, the expected value and the new one";
+                    return Err(wrong(history, operation, wanted, &input));
+                }
+            },
+            _ => continue,
+        };
+        if value.is_nil() {
+            let wanted = "a value to write: null is what a key holds before anybody wrote to it";
+            return Err(wrong(history, operation, wanted, &input));
+        }
+        let key = operation.key().unwrap_or_default();
+        let id = operation.id();
+        if let Some(first) = writes.insert((key.clone(), value.clone()), id) {
+            let first = history.place(history.operation(first));
+            let flaw = Flaw::Field(format!(
+                "{value} is written to key {key} a second time (first in {first}): a change must say which write it tells"
+            ));
+            return Err(history.malformed(id, flaw));
+        }
+    }
+    Ok(writes)
+}
+
+/// The watches that were answered.
+fn watches(history: &History, pace: &mut Pace) -> Result<Vec<Watch>, HistoryError> {
+    let mut watches = Vec::new();
+    let answered = |operation: &Operation<'_>| operation.f() == "watch" && operation.outcome() == Outcome::Ok;
+    for operation in history.operations().filter(answered) {
+        let (input, output) = (operation.input(), operation.output());
+        let from = || {
+            let fields = input.as_map()?;
+            let (_, from) = fields.iter().find(|(name, _)| name.as_str() == Some("from"))?;
+            from.as_int()
+        };
+        let change = |told: &Value| match told.as_list() {
+            Some([rev, key, value]) => Some((rev.as_int()?, key.clone(), value.clone())),
+            _ => None,
+        };
+        let Some(from) = from() else {
+            return Err(wrong(
+                history,
+                operation,
+                "the revision to go on from, such as {\"from\": 7}",
+                &input,
+            ));
+        };
+        let told: Option<Vec<Change>> = output
+            .as_list()
+            .and_then(|told| told.iter().map(change).collect());
+        let Some(told) = told else {
+            let wanted = "changes, such as [[8, \"k1\", 3]]: revision, key and value of each";
+            return Err(wrong(history, operation, wanted, &output));
+        };
+        if !pace.goes_on(1 + told.len()) {
+            break;
+        }
+        watches.push(Watch {
+            by: operation.id(),
+            from,
+            told,
+        });
+    }
+    Ok(watches)
+}
+
+impl Case<'_> {
+    /// Everything that anybody says about what was written when, and where two contradict each other. As every pass,
+    /// says whether there was time for all of it.
+    fn gather(&mut self, findings: &mut Findings, pace: &mut Pace) -> bool {
+        let mut told: Vec<(Change, OpId)> = Vec::new();
+        for (written, &by) in &self.writes {
+            let operation = self.history.operation(by);
+            if let (Outcome::Ok, Some(rev)) = (operation.outcome(), operation.told_rev()) {
+                told.push(((rev, written.0.clone(), written.1.clone()), by));
+            }
+        }
+        // The order of a map of hashes is nobody's business.
+        told.sort();
+        for watch in &self.watches {
+            if !pace.goes_on(watch.told.len()) {
+                return false;
+            }
+            told.extend(watch.told.iter().map(|change| (change.clone(), watch.by)));
+        }
+        for ((rev, key, value), by) in told {
+            if !pace.goes_on(1) {
+                return false;
+            }
+            let first = self
+                .changes
+                .entry((rev, key.clone()))
+                .or_insert_with(|| (value.clone(), by));
+            if first.0 != value {
+                let (other, teller) = first.clone();
+                findings.add(AnomalyKind::WatchDisagreement, || {
+                    let sentence = format!(
+                        "T{} tells that key {key} became {value} at revision {rev}, T{} that it became {other}",
+                        by.0, teller.0
+                    );
+                    Finding::new(Some(key.clone()), sentence, vec![teller, by])
+                });
+                continue;
+            }
+            let known = self.revisions.entry((key.clone(), value.clone()));
+            let (other, teller) = *known.or_insert((rev, by));
+            if other != rev {
+                findings.add(AnomalyKind::WatchDuplicate, || {
+                    let earlier = (other, key.clone(), value.clone());
+                    let mut own = self.watches.iter().filter(|watch| watch.by == by);
+                    // One that tells both needs nobody else to be wrong.
+                    let (also, tellers) = match own.any(|watch| watch.told.contains(&earlier)) {
+                        true => ("and".to_owned(), vec![by]),
+                        false => (format!("T{} that it did so", teller.0), vec![teller, by]),
+                    };
+                    let sentence = format!(
+                        "T{} tells that key {key} became {value} at revision {rev}, {also} at revision {other}; it was \
+                         written once",
+                        by.0
+                    );
+                    Finding::new(Some(key.clone()), sentence, tellers)
+                });
+            }
+        }
+        true
+    }
+
+    /// Each watch by itself, and against all that is known to have been written.
+    fn streams(&self, findings: &mut Findings, pace: &mut Pace) -> bool {
+        for watch in &self.watches {
+            if !pace.goes_on(1 + 2 * watch.told.len()) || !self.sequence(watch, findings, pace) {
+                return false;
+            }
+            self.causes(watch, findings);
+            let mut told: Vec<(i64, &Value)> = watch.told.iter().map(|(rev, key, _)| (*rev, key)).collect();
+            told.sort_unstable();
+            let range = (watch.from.saturating_add(1), Value::Nil)..;
+            let until = watch.until();
+            let owed = self
+                .changes
+                .range(range)
+                .take_while(|((rev, _), _)| *rev <= until);
+            for ((rev, key), (value, teller)) in owed {
+                if !pace.goes_on(1) {
+                    return false;
+                }
+                if told.binary_search(&(*rev, key)).is_err() {
+                    findings.add(AnomalyKind::WatchGap, || {
+                        let sentence = format!(
+                            "T{} went on from revision {} and told changes up to {until}, but not that key {key} became \
+                             {value} at revision {rev}, as T{} tells",
+                            watch.by.0, watch.from, teller.0
+                        );
+                        Finding::new(Some(key.clone()), sentence, vec![*teller, watch.by])
+                    });
+                }
+            }
+        }
+        true
+    }
+
+    /// The revisions of a watch grow.
+    fn sequence(&self, watch: &Watch, findings: &mut Findings, pace: &mut Pace) -> bool {
+        let by = watch.by;
+        let mut last = watch.from;
+        for (place, (rev, key, value)) in watch.told.iter().enumerate() {
+            let earlier = watch.told[..place].iter().rev();
+            let mut looked_at = 1;
+            let again = earlier
+                .take_while(|(earlier, ..)| earlier >= rev)
+                .inspect(|_| looked_at += 1)
+                .any(|(earlier, other, _)| earlier == rev && other == key);
+            if !pace.goes_on(looked_at) {
+                return false;
+            }
+            let what = |why: String| {
+                let sentence = format!(
+                    "T{} told that key {key} became {value} at revision {rev} {why}",
+                    by.0
+                );
+                Finding::new(Some(key.clone()), sentence, vec![by])
+            };
+            if again {
+                findings.add(AnomalyKind::WatchDuplicate, || what("twice".to_owned()));
+            } else if *rev <= watch.from {
+                findings.add(AnomalyKind::WatchDuplicate, || {
+                    what(format!("although it went on from revision {}", watch.from))
+                });
+            } else if *rev < last {
+                findings.add(AnomalyKind::WatchOrder, || {
+                    what(format!("after one at revision {last}"))
+                });
+            }
+            last = last.max(*rev);
+        }
+        true
+    }
+
+    /// Every change was asked for, and a cas found what it expected.
+    fn causes(&self, watch: &Watch, findings: &mut Findings) {
+        let told = self.history.operation(watch.by);
+        let mut before: FxHashMap<&Value, &Value> = FxHashMap::default();
+        for (rev, key, value) in &watch.told {
+            let cause = self.writes.get(&(key.clone(), value.clone()));
+            let write = cause.map(|by| self.history.operation(*by));
+            let garbage = baseless(told, write);
+            let involved = || cause.into_iter().copied().chain([watch.by]).collect();
+            if let Some((kind, why)) = garbage {
+                findings.add(kind, || {
+                    let sentence = format!(
+                        "T{} told that key {key} became {value} at revision {rev}, {why}",
+                        watch.by.0
+                    );
+                    Finding::new(Some(key.clone()), sentence, involved())
+                });
+            }
+            let cas = write.filter(|write| Function::named(write.f()) == Some(Function::Cas));
+            let expected = cas.and_then(|cas| Some(cas.input().as_list()?.first()?.clone()));
+            if let (Some(expected), Some(found)) = (expected, before.insert(key, value))
+                && expected != *found
+            {
+                findings.add(AnomalyKind::WatchDisagreement, || {
+                    let sentence = format!(
+                        "T{} told that a cas of key {key} from {expected} to {value} came right after {found} at revision {rev}",
+                        watch.by.0
+                    );
+                    Finding::new(Some(key.clone()), sentence, involved())
+                });
+            }
+        }
+    }
+
+    /// Every cas found what it expected: by the revisions that anybody tells, no other change of its key came in between.
+    fn exchanges(&self, findings: &mut Findings, pace: &mut Pace) -> bool {
+        let mut by_key: FxHashMap<&Value, Vec<(i64, &Value, OpId)>> = FxHashMap::default();
+        if !pace.goes_on(self.changes.len()) {
+            return false;
+        }
+        for ((rev, key), (value, teller)) in &self.changes {
+            by_key.entry(key).or_default().push((*rev, value, *teller));
+        }
+        for operation in self.history.operations() {
+            if !pace.goes_on(1) {
+                return false;
+            }
+            let is_cas = Function::named(operation.f()) == Some(Function::Cas);
+            let (key, input) = (operation.key().unwrap_or_default(), operation.input());
+            let Some([expected, new]) = input
+                .as_list()
+                .filter(|_| is_cas && operation.outcome() != Outcome::Fail)
+            else {
+                continue;
+            };
+            let known = |value: &Value| self.revisions.get(&(key.clone(), value.clone())).copied();
+            let found = match expected {
+                Value::Nil => Some((NOTHING, operation.id())),
+                expected => known(expected),
+            };
+            let (Some((rev, teller)), Some((found, also))) = (known(new), found) else {
+                continue;
+            };
+            let of_key = by_key.get(&key).map_or(&[][..], Vec::as_slice);
+            let before = of_key[..of_key.partition_point(|(other, ..)| *other < rev)].last();
+            // What it expected came later, or was replaced before.
+            let replaced = before.filter(|(other, ..)| *other > found);
+            if found < rev && replaced.is_none() {
+                continue;
+            }
+            findings.add(AnomalyKind::WatchDisagreement, || {
+                let what = format!(
+                    "T{} found {expected} in key {key} and made it {new} at revision {rev}, but",
+                    operation.id().0
+                );
+                let (why, by) = match replaced {
+                    Some((at, value, by)) => {
+                        (format!("T{} tells that it had become {value} at {at}", by.0), *by)
+                    }
+                    None => (
+                        format!("T{} tells that it became {expected} only at {found}", also.0),
+                        also,
+                    ),
+                };
+                let mut involved = vec![operation.id(), teller, also, by];
+                involved.sort_unstable();
+                involved.dedup();
+                Finding::new(Some(key.clone()), format!("{what} {why}"), involved)
+            });
+        }
+        true
+    }
+
+    /// Time and revisions agree.
+    fn time(&self, findings: &mut Findings, pace: &mut Pace) -> bool {
+        let mut seen = Vec::new();
+        let revision = |key: &Value, value: &Value| match value {
+            Value::Nil => Some(NOTHING),
+            value => self
+                .revisions
+                .get(&(key.clone(), value.clone()))
+                .map(|(rev, _)| *rev),
+        };
+        for operation in self.history.operations() {
+            // What is gathered here is gone through, and sorted, twice.
+            if !pace.goes_on(4) {
+                return false;
+            }
+            let key = operation.key().unwrap_or_default();
+            let input = operation.input();
+            let (saw, written) = match (Function::named(operation.f()), operation.outcome()) {
+                (Some(Function::Get), Outcome::Ok) => (Some(operation.output()), None),
+                (Some(Function::Cas), Outcome::Fail) if operation.error() == Some("mismatch") => {
+                    (operation.current(), None)
+                }
+                (Some(Function::Set), Outcome::Ok | Outcome::Info) => (None, Some(input.clone())),
+                (Some(Function::Cas), Outcome::Ok | Outcome::Info) => {
+                    (None, input.as_list().and_then(<[Value]>::last).cloned())
+                }
+                _ => (None, None),
+            };
+            let replaced = match (Function::named(operation.f()), operation.outcome()) {
+                (Some(Function::Cas), Outcome::Ok) => input.as_list().and_then(<[Value]>::first),
+                _ => None,
+            };
+            if let Some(saw) = saw.as_ref().or(replaced) {
+                self.read(operation, &key, saw, findings);
+            }
+            let writes = written.is_some();
+            let first = saw.as_ref().filter(|saw| self.is_first(&key, saw)).map(|_| FIRST);
+            let at = saw.or(written).and_then(|value| revision(&key, &value));
+            if let Some(at) = at.or(first) {
+                seen.push(Seen::new(operation, key, at, writes));
+            }
+        }
+        for watch in &self.watches {
+            if !pace.goes_on(1 + watch.told.len()) {
+                return false;
+            }
+            let mut last: BTreeMap<&Value, i64> = BTreeMap::new();
+            for (rev, key, _) in &watch.told {
+                let at = last.entry(key).or_insert(*rev);
+                *at = (*at).max(*rev);
+            }
+            // That a change is told late is no fault, but what was told has happened.
+            let told = last.into_iter().map(|(key, rev)| {
+                Seen::new(self.history.operation(watch.by), key.clone(), rev, false).telling()
+            });
+            seen.extend(told);
+        }
+        Passed::check(&seen, |earlier, later| {
+            let (kind, what) = match later.writes {
+                true => (AnomalyKind::RevisionOrder, "was made"),
+                false => (AnomalyKind::StaleRead, "saw what was made"),
+            };
+            findings.add(kind, || {
+                let told = |at: i64| match at {
+                    NOTHING => "before anything was written".to_owned(),
+                    FIRST => "before all other writes, by a cas from null".to_owned(),
+                    rev => format!("at revision {rev}"),
+                };
+                let sentence = format!(
+                    "T{} of key {} {what} {}, but T{}, which had completed before it was invoked, shows what was made {}",
+                    later.by.0,
+                    later.key,
+                    told(later.at),
+                    earlier.by.0,
+                    told(earlier.at),
+                );
+                Finding::new(Some(later.key.clone()), sentence, vec![earlier.by, later.by])
+            });
+        });
+        // Revisions are of the whole store: writes of different keys are in one order too, and none comes before what
+        // anybody had seen.
+        let of_all = |mut seen: Seen| {
+            seen.key = Value::Nil;
+            if seen.writes { seen } else { seen.telling() }
+        };
+        let all: Vec<Seen> = seen.into_iter().map(of_all).collect();
+        Passed::check(&all, |earlier, later| {
+            findings.add(AnomalyKind::RevisionOrder, || {
+                let shows = if earlier.writes { "" } else { "shows what was made " };
+                let sentence = format!(
+                    "T{} was made at revision {}, but T{}, which had completed before it was invoked, {shows}at revision {}",
+                    later.by.0, later.at, earlier.by.0, earlier.at,
+                );
+                Finding::new(None, sentence, vec![earlier.by, later.by])
+            });
+        });
+        true
+    }
+
+    /// Whether a value was written by a cas that found nothing: nothing of its key is older, since nothing is deleted.
+    fn is_first(&self, key: &Value, value: &Value) -> bool {
+        let write = self.writes.get(&(key.clone(), value.clone()));
+        let input = write.map(|by| self.history.operation(*by).input());
+        let pair = input.as_ref().and_then(|input| input.as_list());
+        matches!(pair, Some([Value::Nil, new]) if new == value)
+    }
+
+    /// What was read was written, by somebody who had begun and did not fail.
+    fn read(&self, operation: Operation<'_>, key: &Value, saw: &Value, findings: &mut Findings) {
+        if saw.is_nil() {
+            return;
+        }
+        let cause = self.writes.get(&(key.clone(), saw.clone()));
+        let write = cause.map(|by| self.history.operation(*by));
+        let Some((kind, why)) = baseless(operation, write) else {
+            return;
+        };
+        findings.add(kind, || {
+            let involved = cause.into_iter().copied().chain([operation.id()]).collect();
+            let sentence = format!("T{} read {saw} of key {key}, {why}", operation.id().0);
+            Finding::new(Some(key.clone()), sentence, involved)
+        });
+    }
+
+    /// Searches for what only an order of the operations shows, unless the verdict stands; says whether it came to its end.
+    fn orders(&self, options: &TransactionOptions, findings: &mut Findings, pace: &mut Pace) -> bool {
+        if findings.kinds().into_iter().any(|kind| options.forbids(kind)) {
+            return true;
+        }
+        // Floors build on revisions that agree with each other; registers know nothing of revisions.
+        let agree = findings.is_empty();
+        registers::check(self.history, options, findings, pace)
+            && (!agree || floors::check(self, findings, pace))
+    }
+
+    /// Why the history is no evidence that watches work; none where it is.
+    fn doubt(&self) -> Option<String> {
+        let told: usize = self.watches.iter().map(|watch| watch.told.len()).sum();
+        if told == 0 {
+            return Some("no watch told a single change".to_owned());
+        }
+        let mut spans: Vec<(i64, i64)> = self.watches.iter().map(|w| (w.from, w.until())).collect();
+        spans.sort_unstable();
+        let acknowledged: Vec<Operation<'_>> = self
+            .writes
+            .values()
+            .map(|by| self.history.operation(*by))
+            .filter(|write| write.outcome() == Outcome::Ok)
+            .collect();
+        let mut revisions: Vec<i64> = acknowledged.iter().filter_map(|write| write.told_rev()).collect();
+        if revisions.is_empty() {
+            return Some("no write said at which revision it was made".to_owned());
+        }
+        revisions.sort_unstable();
+        // Up to where everything is covered, by the spans that begin below a revision.
+        let (mut covered, mut spans, mut until) = (0, spans.into_iter().peekable(), i64::MIN);
+        for rev in &revisions {
+            while let Some((_, end)) = spans.next_if(|(from, _)| from < rev) {
+                until = until.max(end);
+            }
+            covered += usize::from(*rev <= until);
+        }
+        (covered * 2 < acknowledged.len()).then(|| {
+            format!(
+                "of {} acknowledged writes only {covered} were made while somebody watched",
+                acknowledged.len()
+            )
+        })
+    }
+}
+
+/// Why the value that an operation showed cannot have been there by then, if it was this one that wrote it.
+fn baseless(shown_by: Operation<'_>, write: Option<Operation<'_>>) -> Option<(AnomalyKind, String)> {
+    let garbage = |why| Some((AnomalyKind::GarbageRead, why));
+    match write {
+        None => garbage("which nobody wrote".to_owned()),
+        Some(write) if write.outcome() == Outcome::Fail => {
+            garbage(format!("but T{}, which writes it, failed", write.id().0))
+        }
+        // Who keeps no time may yet have an order in which it was written before.
+        Some(write) if shown_by.record().completed < write.record().invoked => Some((
+            AnomalyKind::RevisionOrder,
+            format!("before T{}, which writes it, was invoked", write.id().0),
+        )),
+        Some(_) => None,
+    }
+}

@@ -1,0 +1,60 @@
+//! Whatever watches tell, the gets, sets and cas of each key are those of a register: the engines judge that.
+
+use std::time::Instant;
+
+use crate::explain::{EXPLAINING, explain};
+use crate::history::{History, Moments, Subhistories};
+use crate::model::Registers;
+use crate::search::{Budget, is_illegal};
+use crate::transactions::budget::Pace;
+use crate::transactions::finding::{Finding, Findings};
+use crate::verdict::{AnomalyKind, Evidence, Explain, TransactionOptions};
+
+/// Finds the keys that are not linearizable; says whether there was time and room for all.
+pub(super) fn check(
+    history: &History,
+    options: &TransactionOptions,
+    findings: &mut Findings,
+    pace: &mut Pace,
+) -> bool {
+    // Of single operations on one key, snapshots that keep to time explain no more than an order does.
+    let kind = match options.forbids(AnomalyKind::NoSerialOrder(Evidence::Realtime)) {
+        true => AnomalyKind::NoSerialOrder(Evidence::Realtime),
+        false => AnomalyKind::NoSnapshotOrder(Evidence::Realtime),
+    };
+    let bounds = pace.bounds();
+    let left = bounds
+        .deadline
+        .map(|deadline| deadline.saturating_duration_since(Instant::now()));
+    let (budget, domain) = (Budget::new(left, bounds.memory), Registers::watched());
+    let keys = Subhistories::by_key(history);
+    for at in 0..keys.len() {
+        let packed = keys
+            .moments(history, at)
+            .only(|operation| operation.f() != "watch");
+        let moments = Moments::all(history, &packed);
+        let illegal = is_illegal(history, &domain, &moments, &mut budget.meter());
+        match illegal {
+            Some(false) => {}
+            Some(true) => findings.add(kind, || {
+                let first = moments
+                    .completed()
+                    .next()
+                    .expect("without a completion everything is legal");
+                let budget = budget.at_most(EXPLAINING);
+                let found = explain(history, &domain, &moments, first, Explain::Minimal, &budget);
+                let core = found.operations.iter().filter(|operation| !operation.weakened);
+                Finding::new(
+                    found.key,
+                    found.sentence,
+                    core.map(|operation| operation.id).collect(),
+                )
+            }),
+            None => pace.stop(),
+        }
+        if !pace.goes_on(packed.len()) {
+            return false;
+        }
+    }
+    true
+}

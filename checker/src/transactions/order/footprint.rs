@@ -1,0 +1,161 @@
+//! What a transaction must find and what it leaves, as versions of registers: all that an order of them has to get right.
+//!
+//! A list is the register that holds its last element. An append that some read shows must find the element before it;
+//! one that none shows is a blind write, and so can only come after those.
+
+use super::Seeker;
+use crate::history::OpId;
+use crate::transactions::met::Met;
+use crate::transactions::node::{Elements, Node};
+use crate::transactions::transaction::{Form, Step, Transactions, WriteId};
+
+/// The version of a key of which nothing was written yet. Others go by the numbers of their writes.
+pub(super) const INITIAL: u32 = u32::MAX;
+/// One that no transaction wrote.
+const OUTSIDE: u32 = u32::MAX - 1;
+
+/// Keys with their versions, of one transaction.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Footprint {
+    pub(super) finds: Vec<(u32, u32)>,
+    pub(super) leaves: Vec<(u32, u32)>,
+    /// Whether it read what nobody wrote, or what contradicts its own earlier steps: that says nothing of the others.
+    pub(super) passed_over: bool,
+}
+
+impl Footprint {
+    /// Those of some of the transactions, each with its number.
+    pub(super) fn of_all(seeker: Seeker<'_, '_>, among: &[bool]) -> Vec<(usize, Footprint)> {
+        let ids = seeker.transactions.ids().filter(|id| among[id.0 as usize]);
+        let mut met = Met::of_keys(seeker.transactions.keys.len());
+        match seeker.transactions.form {
+            Form::RwRegister => ids
+                .map(|id| (id.0 as usize, on_registers(seeker, id, &mut met)))
+                .collect(),
+            Form::ListAppend => {
+                let lists = Projection::of(seeker.transactions, among);
+                ids.map(|id| (id.0 as usize, lists.footprint(id, &mut met)))
+                    .collect()
+            }
+        }
+    }
+}
+
+/// By key, the longest list that one of some transactions read, and who did.
+pub(super) fn longest_reads<'a>(
+    transactions: &Transactions<'a>,
+    among: &[bool],
+) -> Vec<Option<(OpId, Elements<'a>)>> {
+    let mut longest: Vec<Option<(OpId, Elements<'a>)>> = vec![None; transactions.keys.len()];
+    for id in transactions.ids().filter(|id| among[id.0 as usize]) {
+        for step in transactions.steps(id) {
+            if let Step::Read { key, seen } = *step
+                && let Some(elements) = seen.elements()
+                && longest[key as usize].is_none_or(|(_, known)| known.len() < elements.len())
+            {
+                longest[key as usize] = Some((id, elements));
+            }
+        }
+    }
+    longest
+}
+
+fn on_registers(seeker: Seeker<'_, '_>, id: OpId, met: &mut Met) -> Footprint {
+    let transactions = seeker.transactions;
+    let mut footprint = Footprint::default();
+    let mut versions: Vec<(u32, u32)> = Vec::new();
+    met.begin();
+    for &step in transactions.steps(id) {
+        let key = transactions.key_of(step);
+        let (place, new) = met.meet(key);
+        match step {
+            Step::Write(write) if new => versions.push((key, write.0)),
+            Step::Write(write) => versions[place].1 = write.0,
+            Step::Read { seen, .. } => {
+                let version = match transactions.writer(key, seen) {
+                    Some(WriteId(write)) => write,
+                    None if seen == Node::Plain(seeker.init) => INITIAL,
+                    None => OUTSIDE,
+                };
+                footprint.passed_over |= version == OUTSIDE || !new && versions[place].1 != version;
+                if new {
+                    versions.push((key, version));
+                    footprint
+                        .finds
+                        .extend((version != OUTSIDE).then_some((key, version)));
+                }
+            }
+        }
+    }
+    versions.retain(|version| version.1 != OUTSIDE && !footprint.finds.contains(version));
+    Footprint {
+        leaves: versions,
+        ..footprint
+    }
+}
+
+/// Lists as some of the transactions read them, without the elements of all others. An order that explains the whole
+/// history explains that too, so a few transactions can show that there is none.
+///
+/// Invariant: the history has none of the anomalies that snapshot isolation forbids; reads agree on one order.
+struct Projection<'p, 'a> {
+    transactions: &'p Transactions<'a>,
+    among: &'p [bool],
+    /// For each write that a read shows, the version before it.
+    before: Vec<Option<u32>>,
+}
+
+impl<'p, 'a> Projection<'p, 'a> {
+    fn of(transactions: &'p Transactions<'a>, among: &'p [bool]) -> Self {
+        let before = vec![None; transactions.writes.len()];
+        let mut projection = Projection {
+            transactions,
+            among,
+            before,
+        };
+        for (key, longest) in (0..).zip(longest_reads(transactions, among)) {
+            let Some((_, elements)) = longest else { continue };
+            let mut last = INITIAL;
+            for element in elements.iter() {
+                if let Some(WriteId(write)) = projection.write(key, element) {
+                    projection.before[write as usize] = Some(std::mem::replace(&mut last, write));
+                }
+            }
+        }
+        projection
+    }
+
+    /// The write of an element, if it is of one of these transactions.
+    fn write(&self, key: u32, element: Node<'_>) -> Option<WriteId> {
+        let write = self.transactions.writer(key, element)?;
+        self.among[self.transactions.write(write).by.0 as usize].then_some(write)
+    }
+
+    fn footprint(&self, id: OpId, met: &mut Met) -> Footprint {
+        let mut footprint = Footprint::default();
+        met.begin();
+        for &step in self.transactions.steps(id) {
+            let key = self.transactions.key_of(step);
+            let found = match step {
+                Step::Write(write) => {
+                    let is_last = !self.transactions.write(write).replaced;
+                    footprint.leaves.extend(is_last.then_some((key, write.0)));
+                    self.before[write.0 as usize]
+                }
+                Step::Read { seen, .. } => {
+                    let elements = seen.elements().unwrap_or(Elements::NONE);
+                    let last = (0..elements.len())
+                        .rev()
+                        .find_map(|at| self.write(key, elements.get(at)?));
+                    Some(last.map_or(INITIAL, |write| write.0))
+                }
+            };
+            // Later steps find what the first one left.
+            let (_, new) = met.meet(key);
+            footprint
+                .finds
+                .extend(found.filter(|_| new).map(|version| (key, version)));
+        }
+        footprint
+    }
+}

@@ -1,0 +1,359 @@
+//! An order of the transactions that explains every read: the proof of a yes.
+//!
+//! Of lists the dependency graph is complete, and any topological order of it will do. Of registers it is not:
+//! writes that nobody relates must be put somewhere ([`arrangement`]). A transaction may come next if
+//! the graph lets it, it reads what is there, and nobody is still to read what it overwrites; to take whoever may come is
+//! mostly enough. Where it is not, most writes can be put in one way only, and of the others any will do
+//! ([`polygraph`]). Where that comes to nothing they are tried, depth first; whoever only reads comes as
+//! soon as it can. Where nothing is left to try, no order explains the history, whatever its graph says (view
+//! serializability, Papadimitriou 1979), and a few transactions of which that is so are the proof. Since the
+//! question is NP-complete the search is bounded: given up, it says nothing.
+//!
+//! Where snapshots are enough, the snapshots and commits of the transactions are put in order in the same way.
+//! Of lists, only appends that nobody read leave a choice then ([`overlaps`]).
+
+mod arrangement;
+mod footprint;
+mod overlaps;
+mod polygraph;
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::time::Instant;
+
+use petgraph::graph::NodeIndex;
+use petgraph::visit::EdgeRef;
+use serde::{Serialize, Serializer};
+
+use super::graph::{Dependencies, Link};
+use super::node::{Elements, Node};
+use super::transaction::{Form, Step, Transactions};
+use crate::history::{OpId, Outcome, Value};
+use crate::verdict::{AnomalyKind, Evidence, Relation, Shape};
+use arrangement::{Arrangement, Parts, Tried};
+use footprint::longest_reads;
+use overlaps::Entangled;
+
+/// An order of transactions that explains what they read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct TransactionOrder {
+    /// Whether nothing comes after what began when it had ended: of one process, or of all.
+    #[serde(serialize_with = "respected")]
+    pub respects: Evidence,
+    /// Whether each transaction is there twice: when it takes the snapshot that it reads, and when it commits. Otherwise
+    /// they come one after the other.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub snapshots: bool,
+    /// All that happened, and of unknown outcome those of which something was seen.
+    pub order: Vec<OpId>,
+}
+
+impl TransactionOrder {
+    /// Whether there can be no such anomaly where there is this order.
+    pub(super) fn excludes(&self, kind: AnomalyKind) -> bool {
+        match kind {
+            AnomalyKind::Cycle(shape, evidence) => {
+                evidence <= self.respects && !(self.snapshots && shape == Shape::G2Item)
+            }
+            _ => false,
+        }
+    }
+}
+
+fn respected<S: Serializer>(evidence: &Evidence, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(evidence.respected())
+}
+
+/// What became of a search for an order.
+pub(super) enum Sought {
+    /// It explains every read.
+    Found(TransactionOrder),
+    /// There is none that respects so much; these transactions alone show it.
+    Impossible(Evidence, Vec<OpId>),
+    /// There may be one.
+    Open,
+    /// It cannot be told: some transaction contradicts itself, or read what none of the history wrote.
+    Unclear,
+}
+
+/// What is looked at.
+#[derive(Clone, Copy)]
+pub(super) struct Seeker<'s, 'a> {
+    pub(super) transactions: &'s Transactions<'a>,
+    pub(super) graph: &'s Dependencies,
+    pub(super) happened: &'s [bool],
+    pub(super) init: &'s Value,
+    pub(super) deadline: Option<Instant>,
+    /// Whether an order of snapshots and commits is enough.
+    pub(super) snapshots: bool,
+}
+
+/// Beyond this many transactions an impossible order is not made small enough to be told.
+const MOST_TOLD: usize = 64;
+impl Seeker<'_, '_> {
+    /// Looks for an order that contradicts none of the dependencies that rest on such evidence.
+    ///
+    /// Whether there certainly is none is looked into only if that is asked for.
+    pub(super) fn seek(self, respects: Evidence, asked: bool) -> Sought {
+        let permitted = |link: &Link| {
+            link.grounds.evidence <= respects && !(self.snapshots && link.grounds.least > Shape::GNonadjacent)
+        };
+        let all: Vec<bool> = self.happened.to_vec();
+        let found = match self.transactions.form {
+            Form::ListAppend if self.snapshots && asked => match overlaps::separate(self, permitted) {
+                Ok(order) => Tried::Found(order),
+                Err(Entangled::Always(these)) => return self.impossible(self.with_readers(&these), respects),
+                Err(Entangled::Perhaps) => Tried::Open,
+            },
+            Form::ListAppend => self.topological(permitted).map_or(Tried::Open, Tried::Found),
+            Form::RwRegister if self.topological(permitted).is_none() => Tried::Open,
+            Form::RwRegister => self.arrange(&all, permitted),
+        };
+        match found {
+            Tried::Found(order) if self.explains(&order) => Sought::Found(TransactionOrder {
+                respects,
+                snapshots: self.snapshots,
+                order,
+            }),
+            Tried::Nothing if asked => self.impossible(all, respects),
+            Tried::Found(_) | Tried::Open | Tried::Nothing => Sought::Open,
+            Tried::Unclear => Sought::Unclear,
+        }
+    }
+
+    /// What an order is looked for of.
+    fn parts(self) -> Parts {
+        Parts {
+            transactions: self.graph.transactions,
+            apart: self.snapshots,
+        }
+    }
+
+    /// The transactions so that all edges lead forwards, those invoked first as early as that allows.
+    fn topological(self, permitted: impl Fn(&Link) -> bool) -> Option<Vec<OpId>> {
+        let (graph, parts) = (&self.graph.graph, self.parts());
+        let mut waits = vec![0u32; parts.of_all(graph.node_count())];
+        for edge in graph.edge_references().filter(|edge| permitted(edge.weight())) {
+            waits[parts.to(edge.target().index(), edge.weight().relation)] += 1;
+        }
+        if parts.apart {
+            (0..parts.transactions).for_each(|snapshot| waits[parts.commit(snapshot)] += 1);
+        }
+        let place = |part: usize| {
+            let transaction = self.transactions.list.get(parts.vertex(part));
+            match transaction {
+                // A snapshot comes just before its commit, unless something is in the way.
+                Some(transaction) if !parts.apart => (transaction.invoked, part),
+                Some(transaction) => (transaction.completed, part),
+                // Relays stand for nothing and come at once.
+                None => (0, part),
+            }
+        };
+        let free = (0..waits.len()).filter(|&at| waits[at] == 0);
+        let mut next: BinaryHeap<Reverse<(u32, usize)>> = free.map(|at| Reverse(place(at))).collect();
+        let (mut order, mut met) = (Vec::with_capacity(parts.of_transactions()), 0);
+        while let Some(Reverse((_, part))) = next.pop() {
+            met += 1;
+            let vertex = parts.vertex(part);
+            if self.happened.get(vertex) == Some(&true) {
+                order.push(OpId(vertex as u32));
+            }
+            let mut pass = |to: usize| {
+                waits[to] -= 1;
+                if waits[to] == 0 {
+                    next.push(Reverse(place(to)));
+                }
+            };
+            if parts.apart && part < parts.transactions {
+                pass(parts.commit(part));
+            }
+            for edge in graph.edges(NodeIndex::new(vertex)) {
+                let link = edge.weight();
+                if permitted(link) && parts.from(vertex, link.relation) == part {
+                    pass(parts.to(edge.target().index(), link.relation));
+                }
+            }
+        }
+        (met == waits.len()).then_some(order)
+    }
+
+    /// Tries the orders of some of the transactions.
+    fn arrange(self, among: &[bool], permitted: impl Fn(&Link) -> bool) -> Tried {
+        Arrangement::new(self, among, permitted).arrange(self.deadline)
+    }
+
+    /// A few of the transactions that no order explains, by what they read and the order of processes or of time
+    /// alone.
+    fn impossible(self, all: Vec<bool>, respects: Evidence) -> Sought {
+        let none = |among: &[bool]| self.has_none(among, respects);
+        let mut core = all;
+        if !none(&core) {
+            return Sought::Open;
+        }
+        let mut size = core.iter().filter(|&&there| there).count();
+        let mut step = size.div_ceil(2);
+        while step > 0 {
+            let there: Vec<usize> = (0..core.len()).filter(|&at| core[at]).collect();
+            for part in there.chunks(step) {
+                if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                    return Sought::Open;
+                }
+                let mut less = core.clone();
+                for &at in part {
+                    less[at] = false;
+                }
+                if self.transactions.form == Form::RwRegister {
+                    self.add_writers(&mut less);
+                }
+                let now = less.iter().filter(|&&there| there).count();
+                if now < size && none(&less) {
+                    (core, size) = (less, now);
+                }
+            }
+            step /= 2;
+        }
+        match size <= MOST_TOLD {
+            true => {
+                // It may not even take that much.
+                let least = Evidence::ALL
+                    .into_iter()
+                    .find(|&least| self.has_none(&core, least));
+                let there = (0..core.len()).filter(|&at| core[at]);
+                let core = there.map(|at| OpId(at as u32)).collect();
+                Sought::Impossible(least.unwrap_or(respects), core)
+            }
+            false => Sought::Open,
+        }
+    }
+
+    /// Whether no order of these explains what they read, by the order of processes or of time alone.
+    fn has_none(self, among: &[bool], respects: Evidence) -> bool {
+        let in_order = |link: &Link| {
+            link.grounds.evidence <= respects
+                && matches!(link.relation, Relation::Process | Relation::Realtime)
+        };
+        matches!(self.arrange(among, in_order), Tried::Nothing)
+    }
+
+    /// Some transactions on lists, and for each key that they append to whoever read most of it: that shows their order.
+    fn with_readers(self, these: &[OpId]) -> Vec<bool> {
+        let longest = longest_reads(self.transactions, self.happened);
+        let mut among = vec![false; self.happened.len()];
+        for &id in these {
+            among[id.0 as usize] = true;
+            for &step in self.transactions.steps(id) {
+                if let (Step::Write(_), Some((reader, _))) =
+                    (step, longest[self.transactions.key_of(step) as usize])
+                {
+                    among[reader.0 as usize] = true;
+                }
+            }
+        }
+        among
+    }
+
+    /// Whoever is there needs those who wrote what it read.
+    fn add_writers(self, among: &mut [bool]) {
+        let mut stack: Vec<usize> = (0..among.len()).filter(|&at| among[at]).collect();
+        while let Some(at) = stack.pop() {
+            for step in self.transactions.steps(OpId(at as u32)) {
+                let Step::Read { key, seen } = *step else { continue };
+                let Some(write) = self.transactions.writer(key, seen) else {
+                    continue;
+                };
+                let by = self.transactions.write(write).by.0 as usize;
+                if !std::mem::replace(&mut among[by], true) {
+                    stack.push(by);
+                }
+            }
+        }
+    }
+
+    /// Runs the transactions in this order.
+    fn explains(self, order: &[OpId]) -> bool {
+        let keys = self.transactions.keys.len();
+        let mut run = Run {
+            seeker: self,
+            there: vec![Vec::new(); keys],
+            changed: vec![0; keys],
+        };
+        let mut begun: Vec<Option<usize>> = vec![None; self.transactions.list.len()];
+        for (place, &id) in order.iter().enumerate() {
+            let now = place + 1;
+            let goes_on = match self.snapshots {
+                false => run.finds(id) && run.commits(id, now, now),
+                true => match begun[id.0 as usize].replace(now) {
+                    None => run.finds(id),
+                    Some(since) => run.commits(id, since, now),
+                },
+            };
+            if !goes_on {
+                return false;
+            }
+        }
+        let is_ok = |&id: &OpId| self.transactions.outcome(id) == Outcome::Ok;
+        let ok = self.transactions.ids().filter(is_ok).count();
+        order.iter().filter(|id| is_ok(id)).count() == ok * if self.snapshots { 2 } else { 1 }
+    }
+}
+
+/// What is there while transactions are run.
+struct Run<'s, 'a> {
+    seeker: Seeker<'s, 'a>,
+    /// By key the elements of its list, or the one value of its register.
+    there: Vec<Vec<Node<'a>>>,
+    /// By key the place in the order at which it was changed last, from 1 on.
+    changed: Vec<usize>,
+}
+
+impl Run<'_, '_> {
+    /// Whether a transaction reads what is there, with what it writes itself.
+    fn finds(&self, id: OpId) -> bool {
+        let transactions = self.seeker.transactions;
+        let lists = transactions.form == Form::ListAppend;
+        let mut own: Vec<(u32, Node<'_>)> = Vec::new();
+        transactions.steps(id).iter().all(|step| match *step {
+            Step::Write(write) => {
+                let write = transactions.write(write);
+                own.push((write.key, write.value));
+                true
+            }
+            Step::Read { key, seen } => {
+                let own = own.iter().filter(|(of, _)| *of == key).map(|(_, value)| *value);
+                let there = &self.there[key as usize];
+                if lists {
+                    let elements = seen.elements().unwrap_or(Elements::NONE);
+                    let mut now = there.iter().copied().chain(own);
+                    return elements
+                        .iter()
+                        .all(|element| now.next().is_some_and(|there| element == there))
+                        && now.next().is_none();
+                }
+                let mut own = own;
+                seen == own
+                    .next_back()
+                    .or(there.last().copied())
+                    .unwrap_or(Node::Plain(self.seeker.init))
+            }
+        })
+    }
+
+    /// Makes what a transaction wrote be there, unless somebody changed it since.
+    fn commits(&mut self, id: OpId, since: usize, now: usize) -> bool {
+        let transactions = self.seeker.transactions;
+        for step in transactions.steps(id) {
+            let Step::Write(write) = *step else { continue };
+            let write = transactions.write(write);
+            let key = write.key as usize;
+            if (since + 1..now).contains(&self.changed[key]) {
+                return false;
+            }
+            self.changed[key] = now;
+            if transactions.form == Form::RwRegister {
+                self.there[key].clear();
+            }
+            self.there[key].push(write.value);
+        }
+        true
+    }
+}

@@ -1,0 +1,210 @@
+//! Snapshots and commits of transactions on lists, in an order in which no two that append to one key overlap.
+//!
+//! The dependency graph says everything but the order of appends that nobody read. Its strongly connected components can
+//! run one after the other, so only within each is there anything to choose, and they are small however long the history.
+//! A component is sorted by its edges; where two appenders overlap in that order, one must commit before the other takes
+//! its snapshot, and both ways are tried, depth first.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::time::Instant;
+
+use petgraph::algo::kosaraju_scc;
+use petgraph::graph::NodeIndex;
+use petgraph::visit::{EdgeFiltered, EdgeRef};
+use rustc_hash::FxHashMap;
+
+use super::Seeker;
+use super::arrangement::Parts;
+use crate::history::OpId;
+use crate::transactions::graph::Link;
+use crate::transactions::transaction::Step;
+
+/// Why there is no order.
+pub(super) enum Entangled {
+    /// These transactions overlap whichever way they are put.
+    Always(Vec<OpId>),
+    /// The search was given up.
+    Perhaps,
+}
+
+/// How many parts may be sorted for one component, in all tries together: some seconds.
+const EFFORT: usize = 1 << 26;
+
+/// Every transaction that happened twice, for its snapshot and its commit.
+pub(super) fn separate(
+    seeker: Seeker<'_, '_>,
+    permitted: impl Fn(&Link) -> bool,
+) -> Result<Vec<OpId>, Entangled> {
+    let graph = EdgeFiltered::from_fn(&seeker.graph.graph, |edge| permitted(edge.weight()));
+    let (mut order, mut given_up) = (Vec::new(), false);
+    for vertices in kosaraju_scc(&graph).into_iter().rev() {
+        match Component::new(seeker, vertices, &permitted).separate() {
+            Ok(more) => order.extend(more.into_iter().filter(|id| seeker.happened[id.0 as usize])),
+            Err(Entangled::Perhaps) => given_up = true,
+            Err(always) => return Err(always),
+        }
+    }
+    if given_up {
+        Err(Entangled::Perhaps)
+    } else {
+        Ok(order)
+    }
+}
+
+/// A strongly connected component, with parts numbered by themselves.
+struct Component<'s, 'a> {
+    seeker: Seeker<'s, 'a>,
+    transactions: Vec<OpId>,
+    parts: Parts,
+    /// For each part where its edges lead; those that were chosen come last.
+    leads: Vec<Vec<usize>>,
+}
+
+/// One transaction was put before another.
+struct Choice {
+    first: usize,
+    second: usize,
+    /// Whether the other way has been tried.
+    is_last: bool,
+}
+
+impl<'s, 'a> Component<'s, 'a> {
+    fn new(seeker: Seeker<'s, 'a>, mut vertices: Vec<NodeIndex>, permitted: impl Fn(&Link) -> bool) -> Self {
+        // Transactions come before relays, here as in the whole graph.
+        vertices.sort_unstable();
+        let count = vertices.partition_point(|vertex| vertex.index() < seeker.graph.transactions);
+        let parts = Parts {
+            transactions: count,
+            apart: true,
+        };
+        let mut leads = vec![Vec::new(); parts.of_all(vertices.len())];
+        for (from, &vertex) in vertices.iter().enumerate() {
+            if from < count {
+                leads[from].push(parts.commit(from));
+            }
+            for edge in seeker
+                .graph
+                .graph
+                .edges(vertex)
+                .filter(|edge| permitted(edge.weight()))
+            {
+                if let Ok(to) = vertices.binary_search(&edge.target()) {
+                    let relation = edge.weight().relation;
+                    leads[parts.from(from, relation)].push(parts.to(to, relation));
+                }
+            }
+        }
+        let transactions = vertices[..count]
+            .iter()
+            .map(|vertex| OpId(vertex.index() as u32))
+            .collect();
+        Component {
+            seeker,
+            transactions,
+            parts,
+            leads,
+        }
+    }
+
+    fn separate(mut self) -> Result<Vec<OpId>, Entangled> {
+        let mut choices: Vec<Choice> = Vec::new();
+        for _ in 0..EFFORT.div_ceil(self.leads.len()) {
+            let choice = match self.sorted() {
+                Some(order) => match self.overlap(&order) {
+                    Some(choice) => choice,
+                    None => return Ok(order.into_iter().map(|part| self.id(part)).collect()),
+                },
+                None => match self.take_back(&mut choices) {
+                    Some(other_way) => other_way,
+                    None => return Err(Entangled::Always(self.transactions)),
+                },
+            };
+            self.leads[self.parts.commit(choice.first)].push(choice.second);
+            choices.push(choice);
+            if self
+                .seeker
+                .deadline
+                .is_some_and(|deadline| Instant::now() >= deadline)
+            {
+                break;
+            }
+        }
+        Err(Entangled::Perhaps)
+    }
+
+    /// Undoes choices up to the latest that has another way, and gives that.
+    fn take_back(&mut self, choices: &mut Vec<Choice>) -> Option<Choice> {
+        loop {
+            let Choice {
+                first,
+                second,
+                is_last,
+            } = choices.pop()?;
+            self.leads[self.parts.commit(first)].pop();
+            if !is_last {
+                return Some(Choice {
+                    first: second,
+                    second: first,
+                    is_last: true,
+                });
+            }
+        }
+    }
+
+    fn id(&self, part: usize) -> OpId {
+        self.transactions[self.parts.vertex(part)]
+    }
+
+    /// When the transaction of a part completed; nothing of a relay.
+    fn completed(&self, part: usize) -> Option<u32> {
+        let id = self.transactions.get(self.parts.vertex(part))?;
+        Some(self.seeker.transactions.list[id.0 as usize].completed)
+    }
+
+    /// Snapshots and commits so that all edges lead forwards, otherwise as they completed. Nothing if there is a cycle.
+    fn sorted(&self) -> Option<Vec<usize>> {
+        let mut waits = vec![0u32; self.leads.len()];
+        self.leads.iter().flatten().for_each(|&to| waits[to] += 1);
+        let turn = |part| Reverse((self.completed(part), part));
+        let mut free: BinaryHeap<_> = (0..waits.len())
+            .filter(|&part| waits[part] == 0)
+            .map(turn)
+            .collect();
+        let mut order = Vec::with_capacity(self.parts.of_transactions());
+        while let Some(Reverse((completed, part))) = free.pop() {
+            order.extend(completed.map(|_| part));
+            for &to in &self.leads[part] {
+                waits[to] -= 1;
+                free.extend((waits[to] == 0).then(|| turn(to)));
+            }
+        }
+        (order.len() == self.parts.of_transactions()).then_some(order)
+    }
+
+    /// The first two appenders to one key that overlap in an order, put as they completed.
+    fn overlap(&self, order: &[usize]) -> Option<Choice> {
+        let transactions = self.seeker.transactions;
+        let mut appending: FxHashMap<u32, usize> = FxHashMap::default();
+        for &part in order {
+            let writes = transactions
+                .steps(self.id(part))
+                .iter()
+                .filter(|step| matches!(step, Step::Write(_)));
+            for key in writes.map(|&step| transactions.key_of(step)) {
+                if part >= self.parts.transactions {
+                    appending.remove(&key);
+                } else if let Some(other) = appending.insert(key, part).filter(|&other| other != part) {
+                    let in_turn = self.completed(other) <= self.completed(part);
+                    let (first, second) = if in_turn { (other, part) } else { (part, other) };
+                    return Some(Choice {
+                        first,
+                        second,
+                        is_last: false,
+                    });
+                }
+            }
+        }
+        None
+    }
+}
