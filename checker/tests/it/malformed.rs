@@ -224,11 +224,11 @@ fn lines_that_are_no_events() {
     );
     refused(
         &(HEADER.to_owned() + "nonsense\n"),
-        "h:2: 'n' at column 1 where '{' should be",
+        "h:2: invalid JSON at column 2: expected ident",
     );
     refused(
         &(HEADER.to_owned() + "{\"process\":-1}\n"),
-        "h:2: \"process\": a process must be a whole number from 0 on, not -1",
+        "h:2: \"process\": must be a non-negative integer, not -1",
     );
     refused(
         &(HEADER.to_owned() + "{\"type\":\"maybe\"}\n"),
@@ -254,12 +254,52 @@ fn lines_that_are_no_events() {
     refused("[1]\n", "h:1:2: '1' where a map should be: an event is a map");
 }
 
+/// A killed run can stop after any byte of its last line.
+#[test]
+fn a_truncated_last_line_is_ignored() {
+    let last = r#"{"process":0,"type":"invoke","f":"set","value":[-1.5e+3,-0,1234567890123456789012,"\u00e4\ud83d\ude00ä",true,{"a":null}]}"#;
+    for end in 1..=last.len() {
+        let text = [HEADER.as_bytes(), &last.as_bytes()[..end]].concat();
+        let history = History::read(&text, None, &ReadOptions::default());
+        let operations = history
+            .map(|history| history.len())
+            .map_err(|error| error.to_string());
+        assert_eq!(
+            operations,
+            Ok(usize::from(end == last.len())),
+            "after {end} bytes"
+        );
+    }
+    refused(
+        &format!("{HEADER}{{\"process\":0,}}"),
+        "h:2: invalid JSON at column 14: trailing comma",
+    );
+}
+
+#[test]
+fn integers_keep_their_digits() {
+    use checker::history::{Real, Value};
+    let huge = "9".repeat(400);
+    for digits in [
+        "18446744073709551615",
+        "18446744073709551617",
+        "-9223372036854775809",
+        &huge,
+    ] {
+        let nested = Value::map([("a".into(), Value::List(vec![Value::Big(digits.into())]))]);
+        assert_eq!(Value::from_json(&format!("{{\"a\": [ {digits} ]}}")), Ok(nested));
+    }
+    assert_eq!(Value::from_json("-0"), Ok(Value::Int(0)));
+    assert_eq!(Value::from_json("1e19"), Ok(Value::Float(Real(1e19))));
+    assert_eq!(Value::from_json("0.0"), Ok(Value::Float(Real(0.0))));
+}
+
 #[test]
 fn deep_values_do_not_overflow_the_stack() {
     let deep = "[".repeat(100_000);
     refused(
         &format!("{HEADER}{{\"value\":{deep}"),
-        "h:2: \"value\": values nested more than 128 deep",
+        "h:2: values nested more than 128 deep",
     );
     refused(
         &format!("{{:value {deep}"),

@@ -339,7 +339,6 @@ mod tests {
     use super::*;
     use crate::history::{Event, Pool, Process, ProcessId, Value};
     use crate::read::jsonl::fields::Fields;
-    use crate::read::jsonl::json::Scanner;
 
     fn value(cells: &Cells, bytes: &[u8], cell: Cell) -> Option<Value> {
         match cell {
@@ -366,7 +365,7 @@ mod tests {
         };
         assert_eq!(end, line.len());
         let shown = String::from_utf8_lossy(line);
-        let long = Fields::read(&mut Scanner::new(line));
+        let long = Fields::read(line);
         let long = long.unwrap_or_else(|flaw| panic!("{shown}: only the short way accepts it: {flaw}"));
         let name = |id: Option<NameId>| id.map(|id| cells.name(id).to_owned());
         let value = |cell| value(&cells, line, cell);

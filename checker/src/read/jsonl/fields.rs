@@ -1,8 +1,12 @@
-//! The long way through a line: all of JSON, and what is wrong with it.
+//! The general parser for a line: it accepts all of JSON and reports errors.
 
 use std::borrow::Cow;
+use std::fmt;
 
-use super::json::Scanner;
+use serde::Deserialize;
+use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, Visitor};
+
+use super::json::{self, ValueReader};
 use crate::history::{Event, EventKind, Flaw, Name, Nanos, Process, ProcessId, Value, writes};
 
 /// The fields of a line as they are met.
@@ -25,55 +29,44 @@ pub(super) struct Fields {
 
 impl Fields {
     /// Reads a line to its end.
-    pub(super) fn read(scanner: &mut Scanner<'_>) -> Result<Fields, String> {
-        let mut fields = Fields::default();
-        scanner.expect(b'{')?;
-        let mut more = !scanner.ends(b'}');
-        while more {
-            let name = scanner.string()?;
-            scanner.expect(b':')?;
-            fields
-                .field(&name, scanner)
-                .map_err(|flaw| format!("{name:?}: {flaw}"))?;
-            more = scanner.more(b'}')?;
-        }
-        scanner.finish()?;
-        Ok(fields)
+    pub(super) fn read(line: &[u8]) -> Result<Fields, Flaw> {
+        json::parse(line, FieldsReader).map_err(|error| Flaw::Syntax(json::message(&error)))
     }
 
-    fn field(&mut self, name: &str, scanner: &mut Scanner<'_>) -> Result<(), String> {
-        let null = scanner.peek() == Some(b'n');
-        let text = |scanner: &mut Scanner<'_>| scanner.string().map(Cow::into_owned);
-        match name {
-            "index" => self.index = Some(scanner.unsigned("an index")?),
-            "time" => self.time = Some(scanner.unsigned("a time in ns")?),
-            "process" => self.process = Some(process(scanner)?),
-            "type" => {
-                let word = scanner.string()?;
+    /// Whether a line is the beginning of an event, as a killed run leaves it.
+    pub(super) fn is_truncated(line: &[u8]) -> bool {
+        let ends_early = |line: &[u8]| json::parse(line, FieldsReader).is_err_and(|error| error.is_eof());
+        // A number that stops after its sign or point is reported as invalid; one more digit completes it.
+        line.trim_ascii_start().starts_with(b"{") && (ends_early(line) || ends_early(&[line, b"0"].concat()))
+    }
+
+    fn set(&mut self, name: &str, value: Value) -> Result<(), String> {
+        match (name, value) {
+            ("key" | "error" | "rev" | "node" | "intended", Value::Nil) => {}
+            ("index", index) => self.index = Some(unsigned(index)?),
+            ("time", time) => self.time = Some(unsigned(time)?),
+            ("intended", time) => self.intended = Some(unsigned(time)?),
+            ("process", Value::Str(name)) if &*name == "nemesis" => self.process = Some(Process::Nemesis),
+            ("process", Value::Str(name)) => {
+                return Err(format!("must be a number or \"nemesis\", not {name:?}"));
+            }
+            ("process", id) => self.process = Some(Process::Client(ProcessId(unsigned(id)?))),
+            ("type", Value::Str(word)) => {
                 let kind = EventKind::from_word(&word);
-                self.kind = Some(kind.ok_or_else(|| format!("{word:?} is none of invoke, ok, fail, info"))?);
+                self.kind =
+                    Some(kind.ok_or_else(|| format!("{word:?} is not one of invoke, ok, fail, info"))?);
             }
-            "f" => self.f = Some(text(scanner)?),
-            "key" if null => skip(scanner)?,
-            "key" => self.key = Some(scanner.value(0)?),
-            "value" => self.value = Some(scanner.value(0)?),
-            "error" if null => skip(scanner)?,
-            "error" if scanner.peek() == Some(b'"') => self.error = Some(text(scanner)?),
-            "error" => self.error = Some(scanner.value(0)?.to_json().to_string()),
-            "current" => self.current = Some(scanner.value(0)?),
-            "rev" if null => skip(scanner)?,
-            "rev" => match scanner.value(0)? {
-                Value::Int(rev) => self.rev = Some(rev),
-                other => return Err(format!("a revision must be a whole number, not {other}")),
-            },
-            "node" if null => skip(scanner)?,
-            "node" => self.node = Some(text(scanner)?),
-            "intended" if null => skip(scanner)?,
-            "intended" => self.intended = Some(scanner.unsigned("a time in ns")?),
-            _ => {
-                let value = scanner.value(0)?;
-                self.other.insert(name.to_owned(), value.to_json());
-            }
+            ("f", Value::Str(f)) => self.f = Some(f.into()),
+            ("node", Value::Str(node)) => self.node = Some(node.into()),
+            ("type" | "f" | "node", other) => return Err(format!("must be a string, not {other}")),
+            ("key", key) => self.key = Some(key),
+            ("value", value) => self.value = Some(value),
+            ("current", current) => self.current = Some(current),
+            ("error", Value::Str(error)) => self.error = Some(error.into()),
+            ("error", other) => self.error = Some(other.to_json().to_string()),
+            ("rev", Value::Int(rev)) => self.rev = Some(rev),
+            ("rev", other) => return Err(format!("must be an integer, not {other}")),
+            (_, value) => drop(self.other.insert(name.to_owned(), value.to_json())),
         }
         Ok(())
     }
@@ -122,23 +115,41 @@ pub(super) fn missing(what: &str) -> Flaw {
     Flaw::Field(format!("the event has no {what:?}"))
 }
 
-fn skip(scanner: &mut Scanner<'_>) -> Result<(), String> {
-    match scanner.value(0)? {
-        Value::Nil => Ok(()),
-        other => Err(format!("unexpected {other}")),
+fn unsigned(value: Value) -> Result<u64, String> {
+    match value {
+        Value::Int(number) if number >= 0 => Ok(number as u64),
+        Value::Big(digits) => digits.parse().map_err(|_| format!("{digits} is out of range")),
+        other => Err(format!("must be a non-negative integer, not {other}")),
     }
 }
 
-fn process(scanner: &mut Scanner<'_>) -> Result<Process, String> {
-    if scanner.peek() == Some(b'"') {
-        let name = scanner.string()?;
-        return if name == "nemesis" {
-            Ok(Process::Nemesis)
-        } else {
-            Err(format!("a process is a number or \"nemesis\", not {name:?}"))
-        };
+struct FieldsReader(ValueReader);
+
+/// Borrowed unless it has escapes.
+#[derive(Deserialize)]
+struct FieldName<'a>(#[serde(borrow)] Cow<'a, str>);
+
+impl<'de> DeserializeSeed<'de> for FieldsReader {
+    type Value = Fields;
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<Fields, D::Error> {
+        json.deserialize_map(self)
     }
-    scanner
-        .unsigned("a process")
-        .map(|id| Process::Client(ProcessId(id)))
+}
+
+impl<'de> Visitor<'de> for FieldsReader {
+    type Value = Fields;
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("an event as a JSON object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields, A::Error> {
+        let mut fields = Fields::default();
+        while let Some(FieldName(name)) = map.next_key()? {
+            let set = fields.set(&name, map.next_value_seed(self.0)?);
+            set.map_err(|problem| de::Error::custom(format!("{name:?}: {problem}")))?;
+        }
+        Ok(fields)
+    }
 }

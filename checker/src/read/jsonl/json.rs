@@ -1,227 +1,143 @@
-//! A scanner for one line of JSON.
+//! JSON values through `serde_json`, with integers of any size kept exactly.
+//!
+//! `serde_json` rounds integers beyond 64 bits to floats, which would make different values equal. A first pass
+//! gives up at any number that may have been rounded; a second, slower one then reads every number from its text.
 
-use std::borrow::Cow;
+use std::fmt;
 
+use serde::Deserialize;
+use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
 use crate::history::{Real, Value};
 
-/// Reads JSON from the front of some bytes. Errors are texts for people.
-#[derive(Debug)]
-pub(super) struct Scanner<'a> {
-    bytes: &'a [u8],
-    at: usize,
-}
-
-/// Deeper values are refused rather than overflowing the stack.
+/// Deeper values are rejected rather than overflowing the stack.
 const DEEPEST: usize = 128;
 
 impl Value {
-    /// Reads a value from its JSON, and whole numbers digit by digit, however many they have.
+    /// Parses a value from JSON. Integers keep all their digits.
     ///
     /// # Errors
-    /// What is wrong with the text.
+    /// A message that says what is wrong with the text.
     pub fn from_json(text: &str) -> Result<Value, String> {
-        let mut scanner = Scanner::new(text.as_bytes());
-        let value = scanner.value(0)?;
-        scanner.finish()?;
-        Ok(value)
+        parse(text.as_bytes(), |reader| reader).map_err(|error| message(&error))
     }
 }
 
-impl<'a> Scanner<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Scanner<'a> {
-        Scanner { bytes, at: 0 }
-    }
+/// Parses all of `bytes` with the seed that `seed` builds around a reader of values.
+pub(super) fn parse<'de, S: DeserializeSeed<'de>>(
+    bytes: &'de [u8],
+    seed: impl Fn(ValueReader) -> S,
+) -> serde_json::Result<S::Value> {
+    let pass = |exact| {
+        let mut json = serde_json::Deserializer::from_slice(bytes);
+        let parsed = seed(ValueReader { exact, depth: 0 }).deserialize(&mut json)?;
+        json.end().map(|()| parsed)
+    };
+    pass(false).or_else(|first| match pass(true) {
+        // The second pass skips to the end of a value before it looks at its depth.
+        Err(second) if second.is_eof() && first.to_string().starts_with("recursion") => Err(too_deep()),
+        second => second,
+    })
+}
 
-    /// Whether reading has come to the end: what was wrong was that there was no more.
-    pub(super) fn at_end(&self) -> bool {
-        self.at >= self.bytes.len()
+/// An error's text without `serde_json`'s line number, which is always 1 here.
+pub(super) fn message(error: &serde_json::Error) -> String {
+    match error.is_data() {
+        true => without_position(error),
+        false => format!(
+            "invalid JSON at column {}: {}",
+            error.column(),
+            without_position(error)
+        ),
     }
+}
 
-    /// The next byte that is no white space, still to be read.
-    pub(super) fn peek(&mut self) -> Option<u8> {
-        while let Some(byte) = self.bytes.get(self.at) {
-            if !matches!(byte, b' ' | b'\t' | b'\r' | b'\n') {
-                return Some(*byte);
-            }
-            self.at += 1;
+fn without_position(error: &serde_json::Error) -> String {
+    let position = format!(" at line {} column {}", error.line(), error.column());
+    error.to_string().trim_end_matches(&position).to_owned()
+}
+
+fn too_deep<E: de::Error>() -> E {
+    E::custom(format!("values nested more than {DEEPEST} deep"))
+}
+
+/// Reads one [`Value`].
+#[derive(Clone, Copy)]
+pub(super) struct ValueReader {
+    /// Whether numbers are read from their text.
+    exact: bool,
+    depth: usize,
+}
+
+impl<'de> DeserializeSeed<'de> for ValueReader {
+    type Value = Value;
+
+    fn deserialize<D: Deserializer<'de>>(mut self, json: D) -> Result<Value, D::Error> {
+        if self.depth > DEEPEST {
+            return Err(too_deep());
         }
-        None
-    }
-
-    pub(super) fn expect(&mut self, wanted: u8) -> Result<(), String> {
-        match self.peek() {
-            Some(byte) if byte == wanted => {
-                self.at += 1;
-                Ok(())
-            }
-            found => Err(self.unexpected(found, &format!("'{}'", wanted as char))),
+        self.depth += 1;
+        if !self.exact {
+            return json.deserialize_any(self);
         }
-    }
-
-    /// Whether another element follows in an object or list; reads the comma or the end.
-    pub(super) fn more(&mut self, end: u8) -> Result<bool, String> {
-        match self.peek() {
-            Some(b',') => {
-                self.at += 1;
-                Ok(true)
-            }
-            Some(byte) if byte == end => {
-                self.at += 1;
-                Ok(false)
-            }
-            found => Err(self.unexpected(found, &format!("',' or '{}'", end as char))),
+        let text = <&RawValue>::deserialize(json)?.get();
+        if text.bytes().all(|byte| byte == b'-' || byte.is_ascii_digit()) {
+            return Ok(text.parse().map_or_else(|_| Value::Big(text.into()), Value::Int));
         }
+        let value = serde_json::Deserializer::from_str(text).deserialize_any(self);
+        value.map_err(|error| de::Error::custom(without_position(&error)))
+    }
+}
+
+impl<'de> Visitor<'de> for ValueReader {
+    type Value = Value;
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("a JSON value")
     }
 
-    /// Whether the container ends before its first element.
-    pub(super) fn ends(&mut self, end: u8) -> bool {
-        let ends = self.peek() == Some(end);
-        self.at += usize::from(ends);
-        ends
+    fn visit_unit<E>(self) -> Result<Value, E> {
+        Ok(Value::Nil)
     }
 
-    /// Nothing may follow.
-    pub(super) fn finish(&mut self) -> Result<(), String> {
-        match self.peek() {
-            None => Ok(()),
-            found => Err(self.unexpected(found, "the end of the line")),
-        }
+    fn visit_bool<E>(self, truth: bool) -> Result<Value, E> {
+        Ok(truth.into())
     }
 
-    pub(super) fn string(&mut self) -> Result<Cow<'a, str>, String> {
-        self.expect(b'"')?;
-        let start = self.at;
-        let plain = self.bytes[start..]
-            .iter()
-            .position(|&byte| byte == b'"' || byte == b'\\' || byte < 0x20);
-        let Some(length) = plain else {
-            self.at = self.bytes.len();
-            return Err("a string without its end".to_owned());
-        };
-        let end = start + length;
-        if self.bytes[end] == b'"' {
-            self.at = end + 1;
-            let text = std::str::from_utf8(&self.bytes[start..end]).map_err(|_| "not UTF-8".to_owned())?;
-            return Ok(Cow::Borrowed(text));
-        }
-        self.string_with_escapes(start).map(Cow::Owned)
+    fn visit_i64<E>(self, number: i64) -> Result<Value, E> {
+        Ok(number.into())
     }
 
-    /// Leaves the rules of escapes to serde_json: they are rare here.
-    fn string_with_escapes(&mut self, start: usize) -> Result<String, String> {
-        let mut end = start;
-        loop {
-            match self.bytes.get(end) {
-                None => {
-                    self.at = self.bytes.len();
-                    return Err("a string without its end".to_owned());
-                }
-                Some(b'"') => break,
-                Some(b'\\') => end += 2,
-                Some(_) => end += 1,
-            }
-        }
-        let quoted = &self.bytes[start - 1..=end];
-        self.at = end + 1;
-        serde_json::from_slice(quoted).map_err(|error| format!("a string: {error}"))
+    fn visit_u64<E>(self, number: u64) -> Result<Value, E> {
+        Ok(number.into())
     }
 
-    /// A number that cannot be negative, as indexes and times are.
-    pub(super) fn unsigned(&mut self, what: &str) -> Result<u64, String> {
-        match self.value(0)? {
-            Value::Int(number) if number >= 0 => Ok(number as u64),
-            Value::Big(digits) => digits
-                .parse()
-                .map_err(|_| format!("{what} is too large: {digits}")),
-            other => Err(format!("{what} must be a whole number from 0 on, not {other}")),
+    fn visit_f64<E: de::Error>(self, number: f64) -> Result<Value, E> {
+        // `-0` and integers beyond 64 bits arrive as floats.
+        match !self.exact && number.fract() == 0.0 && (number == 0.0 || number.abs() >= i64::MAX as f64) {
+            true => Err(E::custom("the number may have been rounded")),
+            false => Ok(Value::Float(Real(number))),
         }
     }
 
-    pub(super) fn value(&mut self, depth: usize) -> Result<Value, String> {
-        if depth > DEEPEST {
-            return Err(format!("values nested more than {DEEPEST} deep"));
-        }
-        match self.peek() {
-            Some(b'"') => Ok(Value::Str(self.string()?.into())),
-            Some(b'[') => {
-                self.at += 1;
-                let mut elements = Vec::new();
-                let mut more = !self.ends(b']');
-                while more {
-                    elements.push(self.value(depth + 1)?);
-                    more = self.more(b']')?;
-                }
-                Ok(Value::List(elements))
-            }
-            Some(b'{') => {
-                self.at += 1;
-                let mut entries = Vec::new();
-                let mut more = !self.ends(b'}');
-                while more {
-                    let key = Value::Str(self.string()?.into());
-                    self.expect(b':')?;
-                    entries.push((key, self.value(depth + 1)?));
-                    more = self.more(b'}')?;
-                }
-                Ok(Value::map(entries))
-            }
-            Some(b't') => self.literal("true", Value::Bool(true)),
-            Some(b'f') => self.literal("false", Value::Bool(false)),
-            Some(b'n') => self.literal("null", Value::Nil),
-            Some(b'-' | b'0'..=b'9') => self.number(),
-            found => Err(self.unexpected(found, "a value")),
-        }
+    fn visit_str<E>(self, text: &str) -> Result<Value, E> {
+        Ok(text.into())
     }
 
-    fn literal(&mut self, word: &str, value: Value) -> Result<Value, String> {
-        let rest = &self.bytes[self.at..];
-        if rest.starts_with(word.as_bytes()) {
-            self.at += word.len();
-            return Ok(value);
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Value, A::Error> {
+        let mut elements = Vec::new();
+        while let Some(element) = list.next_element_seed(self)? {
+            elements.push(element);
         }
-        if word.as_bytes().starts_with(rest) {
-            self.at = self.bytes.len();
-        }
-        Err(self.unexpected(rest.first().copied(), word))
+        Ok(Value::List(elements))
     }
 
-    fn number(&mut self) -> Result<Value, String> {
-        let rest = &self.bytes[self.at..];
-        let length = rest
-            .iter()
-            .take_while(|byte| matches!(byte, b'-' | b'+' | b'.' | b'e' | b'E' | b'0'..=b'9'))
-            .count();
-        let digits = std::str::from_utf8(&rest[..length]).expect("ASCII");
-        // Before it is understood: what ends in the middle of a number has come to its end.
-        self.at += length;
-        let wrong = |_| format!("{digits} is not a number");
-        if digits.bytes().all(|byte| byte == b'-' || byte.is_ascii_digit()) {
-            // Looked at as text: a number would have to fit somewhere.
-            serde_json::from_str::<&RawValue>(digits).map_err(wrong)?;
-            return Ok(digits
-                .parse()
-                .map_or_else(|_| Value::Big(digits.into()), Value::Int));
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
+        let mut entries = Vec::new();
+        while let Some(key) = map.next_key::<String>()? {
+            entries.push((key.into(), map.next_value_seed(self)?));
         }
-        let json: serde_json::Number = serde_json::from_str(digits).map_err(wrong)?;
-        Ok(Value::Float(Real(json.as_f64().unwrap_or(f64::NAN))))
-    }
-
-    fn unexpected(&self, found: Option<u8>, wanted: &str) -> String {
-        match found {
-            None => format!("the line ends where {wanted} should be"),
-            Some(byte) if byte.is_ascii_graphic() => {
-                format!(
-                    "'{}' at column {} where {wanted} should be",
-                    byte as char,
-                    self.at + 1
-                )
-            }
-            Some(byte) => format!(
-                "byte {byte:#04x} at column {} where {wanted} should be",
-                self.at + 1
-            ),
-        }
+        Ok(Value::map(entries))
     }
 }

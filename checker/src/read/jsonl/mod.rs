@@ -18,12 +18,11 @@ use rayon::prelude::*;
 use super::source::Source;
 use crate::history::{
     Builder, Event, FORM_VERSION, Flaw, Form, Header, History, HistoryError, Nanos, Pool, ProcessId,
-    RawEvent, Word,
+    RawEvent, Value, Word,
 };
 use blocks::{Block, Blocks};
 use fast::{Cell, PlainLine};
 use fields::Fields;
-use json::Scanner;
 use parsed::{Parsed, Said};
 
 /// Reads a whole text. A last line that was cut off in the middle, as a killed run leaves it, is left out.
@@ -362,7 +361,7 @@ pub(super) fn header_of(line: &[u8]) -> Result<Option<Header>, Flaw> {
     header.other.remove("ordeal");
     if header.init.is_some() {
         // Once more, digit by digit: serde_json rounds whole numbers beyond 64 bits.
-        let fields = Scanner::new(line).value(0).map_err(Flaw::Syntax)?;
+        let fields = Value::from_json(&String::from_utf8_lossy(line)).map_err(Flaw::Syntax)?;
         let mut fields = fields.as_map().unwrap_or_default().iter();
         let told = fields.find(|(name, _)| name.as_str() == Some("init"));
         header.init = told.map(|(_, init)| init.clone());
@@ -372,7 +371,7 @@ pub(super) fn header_of(line: &[u8]) -> Result<Option<Header>, Flaw> {
 
 /// The event of the `number`th line, with this index if it says none.
 pub(crate) fn event_of(line: &[u8], number: u64, index: u64, clock: &mut Clock) -> Result<Event, Flaw> {
-    let fields = Fields::read(&mut Scanner::new(line)).map_err(Flaw::Syntax)?;
+    let fields = Fields::read(line)?;
     let time = clock.time(fields.time, number)?;
     let index = fields.index.unwrap_or(index);
     fields.into_event_at(index, time)
@@ -384,9 +383,7 @@ impl Event {
     /// # Errors
     /// What is wrong with the line.
     pub fn from_line(line: &[u8]) -> Result<Event, Flaw> {
-        Fields::read(&mut Scanner::new(line))
-            .map_err(Flaw::Syntax)?
-            .into_event()
+        Fields::read(line)?.into_event()
     }
 }
 

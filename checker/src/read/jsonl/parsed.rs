@@ -3,7 +3,6 @@
 use super::blocks::Block;
 use super::fast::{Cells, PlainLine};
 use super::fields::Fields;
-use super::json::Scanner;
 use crate::history::Flaw;
 
 /// What a line says.
@@ -75,12 +74,11 @@ impl Parsed {
         if bytes.iter().all(u8::is_ascii_whitespace) {
             return end;
         }
-        let mut scanner = Scanner::new(bytes);
-        match Fields::read(&mut scanner) {
+        match Fields::read(bytes) {
             Ok(fields) => self.lines.push((number, Said::Odd(Box::new(fields)))),
             // A last line that was cut off in the middle, as a killed run leaves it, is left out.
-            Err(_) if ended.is_none() && scanner.at_end() => {}
-            Err(flaw) => self.flaw = Some((number, Flaw::Syntax(flaw))),
+            Err(_) if ended.is_none() && Fields::is_truncated(bytes) => {}
+            Err(flaw) => self.flaw = Some((number, flaw)),
         }
         end
     }
