@@ -29,10 +29,10 @@ pub(crate) struct Cut {
     #[arg(long, value_name = "FORM")]
     to_form: Option<Form>,
     /// Keep what happened from this second on.
-    #[arg(long, value_name = "SECONDS", value_parser = limits::seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = limits::duration)]
     from: Option<Duration>,
     /// Keep what happened up to this second.
-    #[arg(long, value_name = "SECONDS", value_parser = limits::seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = limits::duration)]
     to: Option<Duration>,
     /// Keep this key, as JSON; what is no JSON is text. May be given several times.
     #[arg(long, value_name = "KEY", value_parser = input::value, allow_hyphen_values = true)]

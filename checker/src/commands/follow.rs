@@ -29,7 +29,7 @@ pub(crate) struct Follow {
     #[command(flatten)]
     rules: Rules,
     /// The history has ended when nothing was added for so many seconds; standard input ends by itself.
-    #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = limits::seconds)]
+    #[arg(long, value_name = "DURATION", default_value = "10", value_parser = limits::duration)]
     idle: Duration,
     #[command(flatten)]
     limits: Limits,

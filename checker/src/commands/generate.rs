@@ -7,6 +7,7 @@ use checker::generate::{Bug, Mix, Simulation, Values};
 use checker::history::Writer;
 use clap::{Args, ValueEnum};
 
+use super::limits::duration;
 use super::output::{Output, failed};
 use super::{BAD_INPUT, complain};
 
@@ -38,7 +39,7 @@ pub(crate) struct Generate {
     #[arg(long, default_value_t = 0.0, value_parser = rest)]
     rest: f64,
     /// Times are multiples of so many nanoseconds.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, default_value_t = 1, value_parser = nanoseconds)]
     clock: u64,
     /// What is wrong with the store.
     #[arg(long, value_enum, default_value_t = Wrong::None)]
@@ -65,6 +66,18 @@ enum Wrong {
     LostUpdates,
     /// A cas compares first and writes later.
     SplitCas,
+}
+
+/// A bare number is in nanoseconds.
+fn nanoseconds(text: &str) -> Result<u64, String> {
+    let nanos = match text.parse::<f64>() {
+        Ok(_) => text.parse().ok(),
+        Err(_) => duration(text)
+            .ok()
+            .and_then(|time| time.as_nanos().try_into().ok()),
+    };
+    let nanos = nanos.filter(|&nanos| nanos > 0);
+    nanos.ok_or_else(|| "expected a positive number of nanoseconds, or a duration such as 1ms".to_owned())
 }
 
 fn share(text: &str) -> Result<f64, String> {

@@ -10,7 +10,7 @@ use clap::Args;
 #[derive(Debug, Args)]
 pub(crate) struct Limits {
     /// Give up after so many seconds.
-    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) time_limit: Option<Duration>,
     /// Give up when the search holds so many bytes (512M, 2G).
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
@@ -50,15 +50,16 @@ pub(crate) fn in_order(history: &History, options: &CheckOptions) -> Result<Anal
     sequential(history, &limited)
 }
 
-/// Seconds, as in `10` or `0.5`.
-pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
-    let wanted = || "a number of seconds, such as 10 or 0.5".to_owned();
-    let seconds: f64 = text
-        .strip_suffix('s')
-        .unwrap_or(text)
-        .parse()
-        .map_err(|_| wanted())?;
-    Duration::try_from_secs_f64(seconds).map_err(|_| wanted())
+/// A duration: `30` (seconds), `1.5s`, `500ms`, `1m30s`.
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+    let duration = match text.strip_suffix('s').unwrap_or(text).parse() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
+        // `humantime` would read `1 30s` as 130 seconds.
+        Err(_) => humantime::parse_duration(text)
+            .ok()
+            .filter(|_| !text.contains(' ')),
+    };
+    duration.ok_or_else(|| "expected a duration such as 30 (seconds), 30s, 500ms or 1m30s".to_owned())
 }
 
 /// Bytes, as in `512M`, `2G` or `1000000`.
@@ -79,4 +80,30 @@ pub(crate) fn bytes(text: &str) -> Result<u64, String> {
     };
     let number: u64 = digits.parse().map_err(|_| wanted())?;
     number.checked_mul(unit).ok_or_else(wanted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations() {
+        let seconds = [
+            ("30", 30.0),
+            ("30s", 30.0),
+            ("1.5s", 1.5),
+            (".5", 0.5),
+            ("1e3", 1000.0),
+            ("0", 0.0),
+        ];
+        for (text, seconds) in seconds
+            .into_iter()
+            .chain([("500ms", 0.5), ("1m30s", 90.0), ("2m", 120.0)])
+        {
+            assert_eq!(duration(text), Ok(Duration::from_secs_f64(seconds)), "{text}");
+        }
+        for text in ["", "s", "-1", "inf", "nan", "soon", "1 30s", "1m30"] {
+            assert!(duration(text).is_err(), "{text}");
+        }
+    }
 }

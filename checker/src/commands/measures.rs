@@ -8,6 +8,7 @@ use checker::{Duplicate, Element, ModelName, Quantiles, SetFull, StaleBound, Val
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
+use super::limits::duration;
 use super::output::json_line;
 
 /// What a history is asked.
@@ -66,12 +67,14 @@ impl Bounds {
     }
 }
 
+/// A bare number is in milliseconds.
 fn milliseconds(text: &str) -> Result<f64, String> {
     let number = text
         .parse()
         .ok()
-        .filter(|number: &f64| number.is_finite() && *number >= 0.0);
-    number.ok_or_else(|| "a number of milliseconds, such as 100 or 2.5".to_owned())
+        .or_else(|| Some(duration(text).ok()?.as_nanos() as f64 / 1e6));
+    let number = number.filter(|number: &f64| number.is_finite() && *number >= 0.0);
+    number.ok_or_else(|| "expected a number of milliseconds, or a duration such as 2s".to_owned())
 }
 
 /// How a measurement is printed.

@@ -27,7 +27,7 @@ pub(crate) struct Bench {
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     repeat: u32,
     /// Give up a case after so many seconds.
-    #[arg(long, default_value = "10", value_parser = limits::seconds)]
+    #[arg(long, value_name = "DURATION", default_value = "10", value_parser = limits::duration)]
     time_limit: Duration,
     /// Give up a case that holds so many bytes.
     #[arg(long, default_value = "1G", value_parser = limits::bytes)]
