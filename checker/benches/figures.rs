@@ -1,4 +1,4 @@
-//! The histories of the documentation's table, from a loaded history to a verdict.
+//! Benchmarks of the documented histories, from a loaded history to a verdict.
 
 use std::time::Duration;
 

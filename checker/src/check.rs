@@ -1,4 +1,4 @@
-//! Judges a whole history: picks the model, splits by key, searches, and proves what it found.
+//! The entry point of a check: picks the model, splits by key, searches, and merges the verdicts.
 
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::atomic::{AtomicUsize, Ordering};

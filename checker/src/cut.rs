@@ -1,4 +1,4 @@
-//! Parts of a history that are histories themselves, and never accuse the innocent.
+//! Extracts part of a history without introducing a violation.
 //!
 //! A part of a legal history is legal only if what was cut away is still allowed to have had its effects. So
 //! nothing that may have changed the state is removed but *weakened*: its outcome becomes unknown (`info`), so

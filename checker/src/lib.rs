@@ -1,10 +1,9 @@
-//! Decides from a recorded history whether a store was linearizable, and proves it.
+//! Checks recorded histories for linearizability and transactional anomalies, and proves the verdict.
 //!
-//! A history says what clients asked, when, and what came back when. It is linearizable (Herlihy & Wing 1990) if
-//! every operation can be thought to take effect at one moment between its invocation and its completion, so
-//! that a simple sequential [`model::Model`] gives all the results. The verdict comes with what proves it: an
-//! order of the operations, replayed by code that shares nothing with the search but the model; or a few
-//! operations that contradict each other, with a sentence about them.
+//! A history records each operation's invocation and completion. It is linearizable (Herlihy & Wing 1990) if every
+//! operation can be placed at one instant between the two, so that a sequential [`model::Model`] gives all the
+//! results. A valid verdict comes with a linearization, replayed by code that shares only the model with the
+//! search. An invalid one comes with a minimal counterexample and an explanation.
 //!
 //! ```
 //! use checker::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
@@ -24,20 +23,20 @@
 //! };
 //! assert_eq!(
 //!     found.sentence,
-//!     "process 3 read nil from 0.002 s to 0.003 s, but process 1 wrote 5 from 0.000 s to 0.001 s, before that \
-//!      began, and nothing wrote nil after it (nil was the initial value); nobody ever saw 5"
+//!     "process 3 read nil from 0.002 s to 0.003 s, but process 1 wrote 5 from 0.000 s to 0.001 s, before the former \
+//!      began, and nothing wrote nil after it (nil was the initial value); no client ever saw 5"
 //! );
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! A model of one's own is a state and a step:
+//! A custom model is an initial state and a step function:
 //!
 //! ```
 //! use checker::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
 //! use checker::model::{Invocation, Model, Observed};
 //! use checker::{CheckOptions, Verdict, check_model};
 //!
-//! /// Remembers the largest number that it was ever told.
+//! /// Remembers the largest number written.
 //! struct Maximum;
 //!
 //! impl Model for Maximum {
@@ -49,8 +48,8 @@
 //!
 //!     fn step(&self, largest: &i64, operation: &Invocation) -> Option<i64> {
 //!         match (&*operation.f, &operation.result) {
-//!             ("tell", _) => Some(*largest.max(&operation.input.as_int()?)),
-//!             ("ask", Observed::Ok(answer, _)) => (answer.as_int() == Some(*largest)).then_some(*largest),
+//!             ("write", _) => Some(*largest.max(&operation.input.as_int()?)),
+//!             ("read", Observed::Ok(answer, _)) => (answer.as_int() == Some(*largest)).then_some(*largest),
 //!             _ => Some(*largest),
 //!         }
 //!     }
@@ -60,26 +59,26 @@
 //!     Event::new(index, Nanos(index), ProcessId(0), kind, f, Value::Int(value))
 //! };
 //! let history = History::from_events(Header::default(), vec![
-//!     event(0, EventKind::Invoke, "tell", 7),
-//!     event(1, EventKind::Ok, "tell", 7),
-//!     event(2, EventKind::Invoke, "ask", 0),
-//!     event(3, EventKind::Ok, "ask", 3),
+//!     event(0, EventKind::Invoke, "write", 7),
+//!     event(1, EventKind::Ok, "write", 7),
+//!     event(2, EventKind::Invoke, "read", 0),
+//!     event(3, EventKind::Ok, "read", 3),
 //! ])?;
 //! let verdict = check_model(&history, Maximum, &CheckOptions::default())?.verdict;
 //! assert!(matches!(verdict, Verdict::Illegal(_)));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! What holds throughout:
-//! - Raw events become a [`history::History`] only by pairing and validation; nobody checks again.
-//! - A verdict is never partial: what runs out is [`Verdict::Unknown`], and that is never success.
-//! - Every order that is reported was replayed. Every core that is called minimal was shown to be.
-//! - Of several violations the same one is reported whatever the threads do.
+//! Guarantees:
+//! - A [`history::History`] is always paired and validated.
+//! - A check that reaches a limit returns [`Verdict::Unknown`], which never counts as success.
+//! - Every reported linearization has been replayed, and every counterexample marked minimal was shown to be.
+//! - When there are several violations, the one reported does not depend on thread scheduling.
 //!
-//! What this crate does not know, on purpose: sockets, clocks, stores, and how a history came about.
+//! The crate has no network code and does not depend on how a history was recorded.
 //!
-//! Sources: Wing & Gong 1993 and Lowe 2017 (searching just in time), Gibbons & Korach 1997 (values written once),
-//! Horn & Kroening 2015 (one key at a time), Junker 2004 (small cores).
+//! Sources: Wing & Gong 1993 and Lowe 2017 (just-in-time linearization), Gibbons & Korach 1997 (unique values),
+//! Horn & Kroening 2015 (partitioning by key), Junker 2004 (minimal counterexamples).
 
 mod check;
 mod compat;

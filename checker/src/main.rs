@@ -1,4 +1,4 @@
-//! The command `checker`: see `checker --help`.
+//! The `checker` program.
 
 mod commands;
 
@@ -8,9 +8,10 @@ use std::process::ExitCode;
 use clap::Parser;
 use clap::error::ErrorKind;
 
-/// Decides from recorded histories whether a store was linearizable, and proves it.
+/// Checks recorded histories for linearizability and transactional anomalies, and proves the verdict.
 ///
-/// Exit codes: 0 legal, 1 illegal, 2 unknown (a limit ran out), 254 bad arguments or input, 255 internal failure.
+/// Exit codes: 0 valid, 1 invalid, 2 unknown (a limit was reached), 254 bad arguments or input, 255
+/// internal error.
 #[derive(Debug, Parser)]
 #[command(name = "checker", version)]
 struct Arguments {
@@ -37,7 +38,7 @@ fn main() -> ExitCode {
     };
     let code = panic::catch_unwind(AssertUnwindSafe(|| commands::run(arguments.command)));
     ExitCode::from(code.unwrap_or_else(|_| {
-        commands::complain("the checker itself failed (above); please report it");
+        commands::complain("internal error (see above); please report it");
         commands::INTERNAL
     }))
 }

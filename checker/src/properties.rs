@@ -1,4 +1,4 @@
-//! Random small histories, judged by every engine and by the oracle that tries every order.
+//! Property tests: every search is compared with brute force on small random histories.
 
 mod growing;
 mod late;

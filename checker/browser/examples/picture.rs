@@ -11,7 +11,7 @@ use browser::Browser;
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [page, picture, width, height] = arguments.as_slice() else {
-        eprintln!("picture: wanted are a page, a file to write, width and height in pixels");
+        eprintln!("picture: expected a page, an output file, and width and height in pixels");
         std::process::exit(254);
     };
     let (Ok(width), Ok(height)) = (width.parse(), height.parse()) else {

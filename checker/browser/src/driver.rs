@@ -1,4 +1,4 @@
-//! The process between a test and its browser.
+//! Starts and stops the WebDriver process.
 
 use std::env;
 use std::io::{BufRead, BufReader};

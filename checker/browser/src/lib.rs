@@ -1,4 +1,4 @@
-//! Does a page of ours work where people read it?
+//! Opens HTML pages in Chromium, for tests.
 //!
 //! One Chromium, started headless and driven through WebDriver (Debian's `chromium-driver`), with real keys and a
 //! real pointer, and with the page's own policy in force: scripts that a test runs stand outside it. For tests

@@ -1,4 +1,4 @@
-//! A session with a driver, in the words of WebDriver (<https://www.w3.org/TR/webdriver2/>): JSON over HTTP.
+//! A minimal WebDriver client (<https://www.w3.org/TR/webdriver2/>).
 //!
 //! Half a dozen commands are all that is needed, so they are said here, over the HTTP client that the workspace
 //! has. The crates that say them all were tried, and cost more than they spare. With `fantoccini` 0.22.1 this crate

@@ -1,4 +1,4 @@
-//! What must hold of any bytes that claim to be a history.
+//! Properties that the readers must have on any input.
 
 use checker::convert::{Explicit, Target};
 use checker::history::{Event, Header, History, Operation, Writer};

@@ -1,4 +1,4 @@
-//! What becomes of a verdict when the model fails, and histories that an engine once judged wrongly.
+//! Tests of failing models, and regression histories.
 
 use super::*;
 use crate::history::EventKind::{self, Invoke, Ok};
@@ -28,8 +28,8 @@ fn a_key_on_which_the_model_fails_is_unknown() {
     };
     assert_eq!(
         limit.to_string(),
-        "the model failed: thirteen is too much (at add 13), key a: 0 of 1 completed operations explained; the \
-         model must be mended"
+        "the model failed: thirteen is too much (at add 13), key a: 0 of 1 completed operations \
+         linearized; fix the model"
     );
 }
 
@@ -42,8 +42,8 @@ fn a_violation_of_another_key_is_worse_than_a_model_that_fails_and_is_one_if_it_
     };
     assert_eq!(
         found.sentence,
-        "no order explains the operations on key b; the model failed when that was to be explained: words fail me \
-         (asked to describe a state)"
+        "no order explains the operations on key b; the model failed while the explanation was built: \
+         words fail me (in Model::describe)"
     );
     assert_eq!(analysis.illegal_keys, [Value::from("b")]);
 }

@@ -1,4 +1,4 @@
-//! `checker check`: judges histories.
+//! The `checker check` command.
 
 use std::io::{self, Write};
 use std::panic;
@@ -22,12 +22,12 @@ use super::{BAD_INPUT, INTERNAL, complain, explain};
 pub(crate) struct Check {
     #[command(flatten)]
     unsaid: Unsaid,
-    /// What to ask of the history.
+    /// The property to check.
     #[arg(
         long,
         value_enum,
         default_value_t,
-        value_name = "QUESTION",
+        value_name = "PROPERTY",
         visible_alias = "consistency",
         conflicts_with = "Flags"
     )]
@@ -38,29 +38,29 @@ pub(crate) struct Check {
     limits: Limits,
     #[command(flatten)]
     reading: Reading,
-    /// Judge every key instead of stopping at the first violation, and name each that has one.
+    /// Check every key instead of stopping at the first violation, and list the invalid keys.
     #[arg(long)]
     all: bool,
-    /// Print each analysis with its proof as one line of JSON.
+    /// Print each result, with its proof, as one line of JSON.
     #[arg(long)]
     json: bool,
-    /// Also write each analysis with its proof to a file, one line of JSON a history, as --json prints it. The file is
-    /// put in place when it is complete.
+    /// Also write the results to this file, as --json prints them. The file appears only once it is complete.
     #[arg(long, short, value_name = "RESULTS")]
     output: Option<PathBuf>,
     /// Print only the verdicts, no explanations.
     #[arg(long, short)]
     quiet: bool,
-    /// Judge while reading, JSON Lines only. Of registers only what can still matter is held, for histories larger than
-    /// memory: a yes about a long one comes without an order, and a no is explained from the latest moment before it at
-    /// which the value was certain. --memory-limit says how much may be held (256M). Other models are held whole, and end
-    /// as unknown beyond it.
+    /// Check while reading, for JSON Lines histories larger than memory.
+    ///
+    /// For register models, operations that can no longer matter are dropped. A long valid history gets no
+    /// witness; a counterexample starts at the last point where the key's value was known. Other models keep
+    /// the whole history, and the verdict is unknown if it exceeds --memory-limit (default 256M).
     #[arg(long, conflicts_with_all = ["all", "independent", "cas_fail", "checker", "Flags"])]
     stream: bool,
     #[command(flatten)]
     transactions: Flags,
-    /// The histories: JSON Lines, EDN, key-value logs or jepsen.log, plain or packed (gzip, zstd), told apart by
-    /// their content; - is standard input.
+    /// Histories in JSON Lines, EDN, key-value log or jepsen.log format, optionally compressed (gzip, zstd).
+    /// The format is detected from the content; - is standard input.
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
 }
@@ -128,7 +128,7 @@ impl Check {
             }
             Err(_) => {
                 complain(format_args!(
-                    "{}: the checker itself failed (above); please report it",
+                    "{}: internal error (see above); please report it",
                     file.display()
                 ));
                 INTERNAL
@@ -140,27 +140,29 @@ impl Check {
     fn fit(&self) -> Result<(), String> {
         self.bounds.fit(self.checker)?;
         if self.files.iter().filter(|file| file.as_os_str() == "-").count() > 1 {
-            return Err("standard input holds one history: give - once".to_owned());
+            return Err("standard input (-) can be given only once".to_owned());
         }
         if self.all && self.checker == Question::Sequential {
-            return Err("--all judges key by key, and --checker sequential all keys together".to_owned());
+            return Err(
+                "--all cannot be used with --checker sequential, which checks all keys together".to_owned(),
+            );
         }
         let told = self.unsaid.rules.init.is_some() || self.unsaid.cas_fail.is_some();
         if told && self.checker == Question::SetFull {
-            return Err("--init and --cas-fail play no part in --checker set-full".to_owned());
+            return Err("--init and --cas-fail do not apply to --checker set-full".to_owned());
         }
         let Some((name, models)) = self.checker.measures() else {
             return Ok(());
         };
         if self.limits.are_given() {
             return Err(format!(
-                "--time-limit, --memory-limit and --threads play no part in --checker {name}: it goes through a history \
-                 once"
+                "--time-limit, --memory-limit and --threads do not apply to --checker {name}, which makes \
+                 a single pass"
             ));
         }
         match self.unsaid.rules.model {
             Some(model) if !models.contains(&model) => Err(format!(
-                "--checker {name} is for model {}, not for {model}",
+                "--checker {name} applies to model {}, not to {model}",
                 models[0]
             )),
             _ => Ok(()),
@@ -207,7 +209,7 @@ impl Check {
             self.unsaid.rules.model.is_none() && history.header().model.is_none() && !history.is_empty();
         if guessed && judged.is_illegal() && !self.quiet {
             explain(format_args!(
-                "{}: judged as {model}, which its operations suggest; --model says otherwise",
+                "{}: checked as {model}, inferred from its operations; use --model to override",
                 file.display()
             ));
         }
@@ -226,7 +228,7 @@ impl Check {
             Asked::Sequential if self.all => {
                 return Err(about(
                     history,
-                    "--all judges key by key, and -c sequential all keys together",
+                    "--all cannot be used with -c sequential, which checks all keys together",
                 ));
             }
             Asked::Sequential => in_order(history, options).map(Judged::Operations),
@@ -264,7 +266,7 @@ impl Check {
         if !self.quiet {
             if analysis.init_guessed {
                 explain(format_args!(
-                    "{}: taken to begin with {}; --init says otherwise",
+                    "{}: assumed the initial value {}; use --init to override",
                     file.display(),
                     analysis.init
                 ));

@@ -1,4 +1,4 @@
-//! `checker convert`: a history in another form.
+//! The `checker convert` command.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -12,22 +12,22 @@ use super::{BAD_INPUT, INTERNAL, complain};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  checker convert run/history.jsonl history.edn          by the name of the output
-  checker convert jepsen.log.gz history.jsonl            packed input is unpacked
+  checker convert run/history.jsonl history.edn          format from the output's extension
+  checker convert jepsen.log.gz history.jsonl            compressed input is detected
   checker convert --to edn-lines history.jsonl | less    to standard output
   checker convert --keys-in-values run.jsonl run.edn     for jepsen.independent: values are [key value]
-  checker convert --to kv-log history.jsonl kv.txt       for Porcupine: texts, get, put and append only")]
+  checker convert --to kv-log history.jsonl kv.txt       for Porcupine: strings, get, put and append only")]
 pub(crate) struct Convert {
     #[command(flatten)]
     input: Input,
-    /// Where to write; - or nothing is standard output. A file is put in place when it is complete.
+    /// Output file. Default: standard output (-). The file appears only once it is complete.
     #[arg(value_name = "OUTPUT")]
     output: Option<PathBuf>,
-    /// The form to write; otherwise the name of the output says (.jsonl, .edn).
-    #[arg(long, value_name = "FORM")]
+    /// Output format. Default: from the output's extension (.jsonl, .edn).
+    #[arg(long, value_name = "FORMAT")]
     to: Option<Form>,
-    /// In EDN, write each value as a pair [key value], as jepsen.independent has it, instead of a :key beside it.
-    /// Other readers than this one must be told (here --independent says it of other histories).
+    /// In EDN, write each value as a [key value] pair, as jepsen.independent does, instead of adding a :key
+    /// field. This checker detects that from the header; other tools must be configured for it.
     #[arg(long)]
     keys_in_values: bool,
 }
@@ -35,13 +35,13 @@ pub(crate) struct Convert {
 /// The forms as the command line names them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Form {
-    /// Our own: JSON Lines.
+    /// Ordeal's JSON Lines format.
     Jsonl,
     /// A vector of maps, as Jepsen writes it.
     Edn,
-    /// One map a line, as Knossos and Elle read it too.
+    /// One map per line, which Knossos and Elle also read.
     EdnLines,
-    /// One map a line with just process, type, f, key and value, as Porcupine reads it.
+    /// One map per line with only process, type, f, key and value, as Porcupine reads it.
     KvLog,
 }
 
@@ -70,7 +70,7 @@ impl Convert {
         let output = self.output.clone().unwrap_or_else(|| "-".into());
         let Some(form) = self.to.or_else(|| Form::of(&output)) else {
             complain(format_args!(
-                "{}: the name does not say which form to write: name it with --to jsonl, edn, edn-lines or kv-log",
+                "{}: cannot tell the format from the file name; use --to jsonl, edn, edn-lines or kv-log",
                 output.display()
             ));
             return BAD_INPUT;

@@ -1,4 +1,4 @@
-//! `checker cut`: a part of a history that is a history itself.
+//! The `checker cut` command.
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -14,39 +14,39 @@ use super::{BAD_INPUT, complain, limits};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  checker cut --to 30 history.jsonl first.jsonl           the first 30 seconds; what was open becomes info
-  checker cut --from 12.1 --to 12.5 history.jsonl -       around a violation; writes from before stay as info
+  checker cut --to 30 history.jsonl first.jsonl           the first 30 seconds; open operations become info
+  checker cut --from 12.1 --to 12.5 history.jsonl -       around a violation; earlier writes stay as info
   checker cut --key k17 history.jsonl k17.edn             one key, as EDN
-  checker cut --process 3 --process 4 history.jsonl -     what these saw; the writes of others stay as info
-  checker cut --index 1000..2000 history.jsonl -          by the index of the events")]
+  checker cut --process 3 --process 4 history.jsonl -     two processes; other writes stay as info
+  checker cut --index 1000..2000 history.jsonl -          by event index")]
 pub(crate) struct Cut {
     #[command(flatten)]
     input: Input,
-    /// Where to write; - or nothing is standard output. A file is put in place when it is complete.
+    /// Output file. Default: standard output (-). The file appears only once it is complete.
     #[arg(value_name = "OUTPUT")]
     output: Option<PathBuf>,
-    /// The form to write; otherwise the name of the output says (.jsonl, .edn), otherwise JSON Lines.
-    #[arg(long, value_name = "FORM")]
+    /// Output format. Default: from the output's extension (.jsonl, .edn), or else JSON Lines.
+    #[arg(long, value_name = "FORMAT")]
     to_form: Option<Form>,
-    /// Keep what happened from this second on.
+    /// Keep events from this time in the history on (12.1, 500ms, 1m30s).
     #[arg(long, value_name = "DURATION", value_parser = limits::duration)]
     from: Option<Duration>,
-    /// Keep what happened up to this second.
+    /// Keep events up to this time in the history.
     #[arg(long, value_name = "DURATION", value_parser = limits::duration)]
     to: Option<Duration>,
-    /// Keep this key, as JSON; what is no JSON is text. May be given several times.
+    /// Keep this key, given as JSON or as a plain string. May be repeated.
     #[arg(long, value_name = "KEY", value_parser = input::value, allow_hyphen_values = true)]
     key: Vec<Value>,
-    /// Keep this process. May be given several times.
+    /// Keep this process. May be repeated.
     #[arg(long, value_name = "PROCESS")]
     process: Vec<u64>,
-    /// Keep the events with these indexes, both included.
+    /// Keep the events in this index range, inclusive.
     #[arg(long, value_name = "FIRST..LAST", value_parser = range)]
     index: Option<RangeInclusive<u64>>,
 }
 
 fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
-    let wanted = || "two indexes with two dots between them, such as 1000..2000".to_owned();
+    let wanted = || "expected an index range such as 1000..2000".to_owned();
     let (first, last) = text.split_once("..").ok_or_else(wanted)?;
     let number = |digits: &str, otherwise| {
         if digits.is_empty() {
@@ -84,7 +84,7 @@ impl Cut {
         let keyed = history.operations().any(|operation| operation.key().is_some());
         if !self.key.is_empty() && !keyed {
             return Err(format!(
-                "{}: its operations have no keys",
+                "{}: --key does not apply: the operations have no keys",
                 self.input.file.display()
             ));
         }
@@ -114,7 +114,7 @@ impl Cut {
             .map_err(|error| format!("{}: {error}", self.input.file.display()))?;
         if part.kept == 0 {
             return Err(format!(
-                "{}: nothing would be left of its {} operations",
+                "{}: the selection contains none of its {} operations",
                 self.input.file.display(),
                 history.len()
             ));
@@ -123,7 +123,7 @@ impl Cut {
         let code = write(part.history, form, &output);
         if code == 0 {
             complain(format_args!(
-                "{} of {} operations kept, {} more as of unknown outcome, {} removed",
+                "{} of {} operations kept, {} more kept as indeterminate, {} removed",
                 part.kept,
                 history.len(),
                 part.weakened,

@@ -1,4 +1,4 @@
-//! `checker explain`: tells a person what is wrong.
+//! The `checker explain` command.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use super::{BAD_INPUT, complain};
 pub(crate) struct Explain {
     #[command(flatten)]
     judged: Judged,
-    /// Where to write; - is standard output. A file is put in place when it is complete.
+    /// Output file, or - for standard output. The file appears only once it is complete.
     #[arg(long, short, value_name = "FILE", default_value = "-")]
     output: PathBuf,
 }
@@ -42,11 +42,11 @@ impl Explain {
 fn told(history: &History, analysis: &Analysis) -> String {
     match &analysis.verdict {
         Verdict::Linearizable(witness) if witness.orders.is_empty() && analysis.operations > 0 => format!(
-            "legal: nothing in {} operations contradicts what was asked for (model {})\n",
+            "valid: no anomaly in {} operations violates the requested consistency (model {})\n",
             analysis.operations, analysis.model
         ),
         Verdict::Linearizable(_) => format!(
-            "legal: an order explains {} (model {}, initially {})\n",
+            "valid: a linearization covers {} (model {}, initially {})\n",
             match analysis.operations {
                 1 => "the one operation".to_owned(),
                 count => format!("all {count} operations"),
@@ -62,7 +62,7 @@ fn told(history: &History, analysis: &Analysis) -> String {
 fn violation(history: &History, analysis: &Analysis, found: &Counterexample) -> String {
     let mut text = String::new();
     let anomaly = serde_json::to_value(found.anomaly).unwrap_or_default();
-    let anomaly = anomaly.as_str().unwrap_or("illegal").to_owned();
+    let anomaly = anomaly.as_str().unwrap_or("invalid").to_owned();
     let key = found
         .key
         .as_ref()
@@ -76,41 +76,41 @@ fn violation(history: &History, analysis: &Analysis, found: &Counterexample) -> 
     let asked = analysis.question;
     text.push_str(&table(history, found, asked));
     let weakened = match asked {
-        Asked::Sequential => "may have happened or not",
-        _ => "may happen at any time",
+        Asked::Sequential => "may or may not have taken effect",
+        _ => "may take effect at any time",
     };
     let _ = writeln!(
         text,
-        "\nIn the order of the history (|--| from invocation to completion; |--> {weakened}):\n"
+        "\nTimeline (|--| from invocation to completion; |--> {weakened}):\n"
     );
     text.push_str(&timeline(history, found));
     if !found.cycle.is_empty() {
         let _ = writeln!(
             text,
-            "\nEach of these must come before the next, and the last before the first:\n"
+            "\nDependency cycle (each operation must precede the next, and the last the first):\n"
         );
         for edge in &found.cycle {
             let _ = writeln!(text, "  #{} before #{}: {}", edge.from.0, edge.to.0, edge.because);
         }
     }
     if !found.stuck.is_empty() {
-        let _ = writeln!(text, "\nWhere nothing could go on:\n");
+        let _ = writeln!(text, "\nWhy no operation can be linearized next:\n");
         for reason in &found.stuck {
             let _ = writeln!(text, "  {reason}");
         }
     }
     match found.faults.is_empty() {
-        true => text.push_str("\nThe history tells of no fault before that.\n"),
+        true => text.push_str("\nThe history records no fault before the violation.\n"),
         false => {
-            let _ = writeln!(text, "\nFaults at that time, or the last before it:\n");
+            let _ = writeln!(text, "\nFaults active at that time, or else the most recent:\n");
             for fault in &found.faults {
                 let _ = writeln!(text, "  {fault}");
             }
         }
     }
     let minimal = match found.minimal {
-        true => "Without any one of them an order explains the rest.",
-        false => "Whether all of them are needed was not decided.",
+        true => "This counterexample is minimal: it needs every one of these operations.",
+        false => "This counterexample may not be minimal.",
     };
     let _ = writeln!(text, "\n{minimal}{}", left_out(found, asked));
     text
@@ -120,34 +120,34 @@ fn violation(history: &History, analysis: &Analysis, found: &Counterexample) -> 
 fn left_out(found: &Counterexample, asked: Asked) -> String {
     let looked = match found.dropped {
         0 => None,
-        1 => Some("one that only looked".to_owned()),
-        more => Some(format!("{more} that only looked")),
+        1 => Some("one read".to_owned()),
+        more => Some(format!("{more} reads")),
     };
     let free = match (found.weakened, asked) {
         (0, _) => None,
         (1, Asked::Sequential) => {
-            Some("one that may have happened in its process's order, or never".to_owned())
+            Some("one write (the violation holds whether or not it took effect)".to_owned())
         }
-        (1, _) => Some("one that may as well have happened at any other time, or never".to_owned()),
+        (1, _) => Some("one write (the violation holds whenever it took effect, if ever)".to_owned()),
         (more, Asked::Sequential) => Some(format!(
-            "{more} that may have happened in their processes' order, or never"
+            "{more} writes (the violation holds whether or not they took effect)"
         )),
         (more, _) => Some(format!(
-            "{more} that may as well have happened at any other time, or never"
+            "{more} writes (the violation holds whenever they took effect, if ever)"
         )),
     };
     match (looked, free) {
         (None, None) => String::new(),
         (looked, free) => {
             let both: Vec<String> = looked.into_iter().chain(free).collect();
-            format!(" Not needed: {}.", both.join("; "))
+            format!(" Omitted: {}.", both.join("; "))
         }
     }
 }
 
 /// The operations, one a line.
 fn table(history: &History, found: &Counterexample, asked: Asked) -> String {
-    let mut rows = vec![["#", "line", "process", "node", "did", "from", "to", ""].map(str::to_owned)];
+    let mut rows = vec![["#", "line", "process", "node", "operation", "from", "to", ""].map(str::to_owned)];
     rows.extend(
         found
             .operations
@@ -189,9 +189,9 @@ fn row(history: &History, operation: &CoreOperation, asked: Asked) -> [String; 8
     let note = match (operation.weakened, operation.outcome) {
         (false, _) => "",
         (true, Outcome::Ok | Outcome::Fail) if asked == Asked::Sequential => {
-            "at its place in its process's order, or never: its outcome plays no part"
+            "treated as indeterminate, in process order"
         }
-        (true, _) => "at any time: its outcome plays no part",
+        (true, _) => "treated as indeterminate",
     };
     [
         operation.id.0.to_string(),

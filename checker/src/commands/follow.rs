@@ -1,4 +1,4 @@
-//! `checker follow`: judges a history while it is written.
+//! The `checker follow` command.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
@@ -28,12 +28,13 @@ use super::{BAD_INPUT, INTERNAL, complain, explain, limits};
 pub(crate) struct Follow {
     #[command(flatten)]
     rules: Rules,
-    /// The history has ended when nothing was added for so many seconds; standard input ends by itself.
+    /// Treat the history as complete once the file has not grown for this long. Does not apply to standard
+    /// input.
     #[arg(long, value_name = "DURATION", default_value = "10", value_parser = limits::duration)]
     idle: Duration,
     #[command(flatten)]
     limits: Limits,
-    /// Print the analysis with its proof as one line of JSON.
+    /// Print the result, with its proof, as one line of JSON.
     #[arg(long)]
     json: bool,
     /// Print only the verdict, no explanation.
@@ -95,7 +96,7 @@ impl Follow {
         let end = self.read(&mut lines, &mut judge, &interrupt)?;
         let monitor = match judge.monitor {
             Some(monitor) => monitor,
-            None if end == End::Over => return Err(format!("{}: there is nothing in it", self.name())),
+            None if end == End::Over => return Err(format!("{}: the history is empty", self.name())),
             None => self.monitor(&Header::default())?,
         };
         if let Some(noticed) = monitor.noticed() {
@@ -145,7 +146,7 @@ impl Follow {
                 continue;
             }
             if line.len() as u64 >= LONGEST_LINE {
-                let problem = "the line is longer than 64 MiB: an event is one line, and none is so long";
+                let problem = "the line exceeds the limit of 64 MiB; write one event per line";
                 return Err(judge.at(problem));
             }
             if read > 0 {
@@ -189,17 +190,14 @@ impl Follow {
                 match self.transactions.asked(model).map_err(about)? {
                     Asked::Linearizable => {}
                     Asked::Sequential => {
-                        let problem =
-                            "sequential consistency is a question to complete histories: checker check";
+                        let problem = "sequential consistency needs a complete history; use `checker check`";
                         return Err(about(problem.to_owned()));
                     }
                     Asked::Transactions(asked) => options.transactions = asked,
                 }
             }
             None if self.rules.init.is_some() || self.transactions.are_given() => {
-                return Err(about(
-                    "the history names no model: name it with --model".to_owned(),
-                ));
+                return Err(about("the history names no model; use --model".to_owned()));
             }
             None => {}
         }
@@ -277,9 +275,7 @@ impl Judge<'_> {
     fn header(&self, line: &[u8]) -> Result<Option<Header>, String> {
         let mut marks = line.iter().filter(|byte| !byte.is_ascii_whitespace());
         if !matches!((marks.next(), marks.next()), (Some(b'{'), Some(b'"' | b'}'))) {
-            return Err(
-                self.at("only JSON Lines can be followed, as they are written; checker check reads the rest")
-            );
+            return Err(self.at("only JSON Lines can be followed; use `checker check` for other formats"));
         }
         Header::from_line(line).map_err(|flaw| self.at(flaw))
     }
@@ -301,7 +297,7 @@ fn explained(monitor: Monitor, noticed: Analysis, interrupt: &Interrupt) -> Resu
         // Nobody waits any more after Ctrl-C.
         let _ = sender.send(monitor.finish().map_err(|problem| problem.to_string()));
     });
-    explaining.map_err(|error| format!("no thread can be started: {error}"))?;
+    explaining.map_err(|error| format!("cannot start a thread: {error}"))?;
     loop {
         match answer.recv_timeout(PAUSE) {
             Ok(analysis) => return analysis,

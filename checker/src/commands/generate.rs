@@ -1,4 +1,4 @@
-//! `checker generate`: the history of a simulated store, as long as one likes.
+//! The `checker generate` command.
 
 use std::io;
 use std::path::PathBuf;
@@ -17,40 +17,40 @@ use super::{BAD_INPUT, complain};
   checker generate --operations 100000000 --keys 1000 --processes 50 | checker check --stream -
   checker generate --bug stale-reads --share 0.05 --seed 7 history.jsonl")]
 pub(crate) struct Generate {
-    /// How many operations are invoked.
+    /// Number of operations.
     #[arg(long, default_value_t = 1000)]
     operations: u64,
-    /// How many processes run at once, up to 100000: each is held in memory.
+    /// Number of concurrent processes, up to 100000.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     processes: u64,
-    /// How many keys there are, up to 1000000: the value of each is held in memory. With one, operations carry no key.
+    /// Number of keys, up to 1000000. With one key, operations have no key field.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     keys: u64,
-    /// Write one of so many values; without it, every value is written once.
+    /// Draw written values from this many distinct ones. Default: every write has a unique value.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     values: Option<u64>,
-    /// How often each function is called, relative to the others.
+    /// Relative weight of each function.
     #[arg(long, value_name = "F=N,...", default_value = "get=1,set=1,cas=1", value_parser = mix)]
     mix: Mix,
-    /// The share of operations whose outcome nobody learns.
+    /// Fraction of operations that are indeterminate (info).
     #[arg(long, default_value_t = 0.0, value_parser = share)]
     unknown: f64,
-    /// How long processes rest between operations, in times of what an operation takes.
+    /// Pause between a process's operations, as a multiple of an operation's duration.
     #[arg(long, default_value_t = 0.0, value_parser = rest)]
     rest: f64,
-    /// Times are multiples of so many nanoseconds.
+    /// Clock resolution: timestamps are multiples of this. A bare number is in nanoseconds.
     #[arg(long, default_value_t = 1, value_parser = nanoseconds)]
     clock: u64,
-    /// What is wrong with the store.
+    /// A bug to plant in the simulated system.
     #[arg(long, value_enum, default_value_t = Wrong::None)]
     bug: Wrong,
-    /// How often the bug shows, from 0 to 1; 0.05 if nothing is said.
+    /// How often the bug occurs, from 0 to 1. Default: 0.05.
     #[arg(long, value_parser = share)]
     share: Option<f64>,
-    /// Decides everything that is left to chance.
+    /// Random seed.
     #[arg(long, default_value_t = 0)]
     seed: u64,
-    /// Where to write; - or nothing is standard output.
+    /// Output file, or - for standard output.
     #[arg(value_name = "OUTPUT", default_value = "-")]
     output: PathBuf,
 }
@@ -58,13 +58,13 @@ pub(crate) struct Generate {
 /// Bugs as the command line names them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Wrong {
-    /// Nothing.
+    /// No bug.
     None,
     /// Reads return an older value.
     StaleReads,
     /// Writes are acknowledged and lost.
     LostUpdates,
-    /// A cas compares first and writes later.
+    /// A cas is not atomic: it compares first and writes later.
     SplitCas,
 }
 
@@ -84,13 +84,13 @@ fn share(text: &str) -> Result<f64, String> {
     let share: Option<f64> = text.parse().ok();
     share
         .filter(|share| (0.0..=1.0).contains(share))
-        .ok_or_else(|| "a share from 0 to 1".to_owned())
+        .ok_or_else(|| "expected a fraction from 0 to 1".to_owned())
 }
 
 fn rest(text: &str) -> Result<f64, String> {
     let rest: Option<f64> = text.parse().ok();
     rest.filter(|rest| (0.0..=1000.0).contains(rest))
-        .ok_or_else(|| "a number from 0 to 1000".to_owned())
+        .ok_or_else(|| "expected a number from 0 to 1000".to_owned())
 }
 
 fn mix(text: &str) -> Result<Mix, String> {
@@ -99,7 +99,7 @@ fn mix(text: &str) -> Result<Mix, String> {
         let (f, weight) = part.split_once('=').unwrap_or((part, "1"));
         let weight: u16 = weight
             .parse()
-            .map_err(|_| format!("{weight:?} is no whole number from 0 to {}", u16::MAX))?;
+            .map_err(|_| format!("{weight:?} is not an integer from 0 to {}", u16::MAX))?;
         let weight = u32::from(weight);
         match f {
             "get" => mix.get = weight,
@@ -107,11 +107,11 @@ fn mix(text: &str) -> Result<Mix, String> {
             "cas" => mix.cas = weight,
             "append" => mix.append = weight,
             "delete" => mix.delete = weight,
-            _ => return Err(format!("{f:?} is none of get, set, cas, append, delete")),
+            _ => return Err(format!("{f:?} is not one of get, set, cas, append, delete")),
         }
     }
     if mix.get + mix.set + mix.cas + mix.append + mix.delete == 0 {
-        return Err("nothing is called at all".to_owned());
+        return Err("at least one weight must be above 0".to_owned());
     }
     Ok(mix)
 }
@@ -138,10 +138,10 @@ impl Generate {
             delete,
         } = self.mix;
         match self.bug {
-            Wrong::None if self.share.is_some() => Err("--share is that of a bug: name one with --bug"),
+            Wrong::None if self.share.is_some() => Err("--share requires --bug"),
             Wrong::StaleReads if get == 0 => Err("--bug stale-reads needs get in --mix"),
             Wrong::LostUpdates if set + cas + append + delete == 0 => {
-                Err("--bug lost-updates needs something that writes in --mix")
+                Err("--bug lost-updates needs a writing function in --mix")
             }
             Wrong::SplitCas if cas == 0 => Err("--bug split-cas needs cas in --mix"),
             _ => Ok(()),

@@ -1,4 +1,4 @@
-//! Which history a command reads, and what it must be told about it.
+//! Command-line arguments that select a history and say how to read it.
 //!
 //! Every command that judges takes the same options, from the structures here. An option that plays no part in what is
 //! asked is refused: whoever gave it believes that it does.
@@ -17,7 +17,7 @@ use super::transactions::{Asked, Flags};
 /// How histories of other forms than ours are read.
 #[derive(Debug, Args)]
 pub(crate) struct Reading {
-    /// In EDN histories and jepsen.log, values are pairs of a key and a value, as jepsen.independent writes them.
+    /// Read values in EDN and jepsen.log histories as [key value] pairs, as jepsen.independent writes them.
     #[arg(long)]
     independent: bool,
 }
@@ -33,7 +33,7 @@ impl Reading {
         if self.independent && history.form() == Form::Ordeal {
             return Err(about(
                 &history,
-                "--independent is for EDN and jepsen.log: in JSON Lines a key has a field of its own, \"key\"",
+                "--independent applies only to EDN and jepsen.log; JSON Lines has a \"key\" field",
             ));
         }
         Ok(history)
@@ -43,10 +43,11 @@ impl Reading {
 /// By what a history is judged.
 #[derive(Debug, Args)]
 pub(crate) struct Rules {
-    /// The model to judge by; otherwise the one that the history names or suggests.
+    /// The model to check against. Default: the one in the history's header, or else inferred from its
+    /// operations.
     #[arg(long, value_name = "MODEL")]
     pub(crate) model: Option<ModelName>,
-    /// The value of every key before the run, as JSON; what is no JSON is text.
+    /// The initial value of every key, as JSON. Anything that is not valid JSON is taken as a string.
     #[arg(long, value_name = "VALUE", value_parser = value, allow_hyphen_values = true)]
     pub(crate) init: Option<Value>,
 }
@@ -56,7 +57,7 @@ impl Rules {
     pub(crate) fn fit(&self, model: ModelName) -> Result<(), String> {
         let begins = !model.is_transactional() || model == ModelName::RwRegister;
         match self.init {
-            Some(_) if !begins => Err(format!("--init plays no part in model {model}: leave it out")),
+            Some(_) if !begins => Err(format!("--init does not apply to model {model}; remove it")),
             _ => Ok(()),
         }
     }
@@ -67,8 +68,8 @@ impl Rules {
 pub(crate) struct Unsaid {
     #[command(flatten)]
     pub(crate) rules: Rules,
-    /// What a failed cas of an imported history says that names no error: that it found another value, or nothing. The
-    /// default is mismatch for jepsen.log and noop for EDN.
+    /// How to read a failed cas without an error field in an imported history: `mismatch` (it saw another
+    /// value) or `noop` (it shows nothing). Default: mismatch for jepsen.log, noop for EDN.
     #[arg(long, value_name = "mismatch|noop", value_parser = cas_fail)]
     pub(crate) cas_fail: Option<CasFail>,
 }
@@ -96,10 +97,10 @@ impl Unsaid {
         );
         let problem = match self.cas_fail {
             None => return Ok(()),
-            Some(_) if !registers => format!("--cas-fail plays no part in model {model}: leave it out"),
+            Some(_) if !registers => format!("--cas-fail does not apply to model {model}; remove it"),
             Some(_) if history.form() == Form::Ordeal => {
-                "--cas-fail is for imported histories: in JSON Lines a failed cas says itself, by \"error\":\"mismatch\", \
-                 that it found another value"
+                "--cas-fail applies only to imported histories; in JSON Lines, \"error\":\"mismatch\" \
+                 marks a cas that saw another value"
                     .to_owned()
             }
             Some(_) => return Ok(()),
@@ -115,7 +116,7 @@ pub(crate) struct Input {
     unsaid: Unsaid,
     #[command(flatten)]
     reading: Reading,
-    /// The history, in any form, plain or packed (gzip, zstd); - is standard input.
+    /// The history, in any supported format, optionally compressed (gzip, zstd); - is standard input.
     #[arg(value_name = "HISTORY")]
     pub(crate) file: PathBuf,
 }
@@ -207,7 +208,7 @@ fn cas_fail(word: &str) -> Result<CasFail, String> {
     match word {
         "mismatch" => Ok(CasFail::Mismatch),
         "noop" => Ok(CasFail::Noop),
-        _ => Err("either mismatch or noop".to_owned()),
+        _ => Err("expected mismatch or noop".to_owned()),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Limits as people write them.
+//! Command-line arguments for time, memory and thread limits.
 
 use std::time::Duration;
 
@@ -6,16 +6,16 @@ use checker::history::History;
 use checker::{Analysis, CheckError, CheckOptions, sequential};
 use clap::Args;
 
-/// How far a search may go, and on how many threads; a limit that ends it makes the verdict unknown.
+/// Limits of a search. Reaching one makes the verdict unknown.
 #[derive(Debug, Args)]
 pub(crate) struct Limits {
-    /// Give up after so many seconds.
+    /// Stop with the verdict unknown after this long (30, 30s, 500ms, 1m30s).
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) time_limit: Option<Duration>,
-    /// Give up when the search holds so many bytes (512M, 2G).
+    /// Stop with the verdict unknown when the search uses this much memory (512M, 2G).
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     pub(crate) memory_limit: Option<u64>,
-    /// How many threads to use; otherwise as many as there are processors.
+    /// Number of threads. Default: one per CPU.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) threads: Option<u16>,
 }
@@ -64,7 +64,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
 
 /// Bytes, as in `512M`, `2G` or `1000000`.
 pub(crate) fn bytes(text: &str) -> Result<u64, String> {
-    let wanted = || "a number of bytes, such as 512M, 2G or 1000000".to_owned();
+    let wanted = || "expected a size such as 512M, 2G or 1000000".to_owned();
     let upper = text.trim_end_matches(['B', 'b', 'i']).to_ascii_uppercase();
     let (digits, unit) = match upper.strip_suffix(['K', 'M', 'G', 'T']) {
         None => (&*upper, 1),

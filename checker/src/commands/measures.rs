@@ -1,4 +1,4 @@
-//! What `checker check --checker set-full` and `stale-bound` print.
+//! Arguments and output of `checker check --checker set-full` and `stale-bound`.
 
 use std::fmt::{Display, Write as _};
 use std::io::{self, Write};
@@ -14,14 +14,14 @@ use super::output::json_line;
 /// What a history is asked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Question {
-    /// Is there an order that keeps to time?
+    /// Linearizability: some order of the operations respects real time.
     #[default]
     Linearizable,
-    /// Is there one order of all keys that keeps to each process's own?
+    /// Sequential consistency: some order of all operations, across keys, respects process order.
     Sequential,
-    /// What became of every element of a set?
+    /// Jepsen's set-full: which elements of a set were lost, stale or duplicated.
     SetFull,
-    /// How stale were the reads?
+    /// How stale reads were, in time and in versions.
     StaleBound,
 }
 
@@ -42,14 +42,14 @@ impl Question {
 /// What makes a measured history illegal.
 #[derive(Debug, Args)]
 pub(crate) struct Bounds {
-    /// With set-full: an element that is missed after it was known makes the history illegal, even if it is there
-    /// later.
+    /// With set-full: the history is invalid if a read misses a known element, even if it appears later.
     #[arg(long)]
     pub(crate) no_stale: bool,
-    /// With stale-bound: a read that is staler than so many milliseconds makes the history illegal.
+    /// With stale-bound: the history is invalid if a read is staler than this. A bare number is in
+    /// milliseconds.
     #[arg(long, value_name = "MS", value_parser = milliseconds)]
     pub(crate) stale_ms: Option<f64>,
-    /// With stale-bound: a read that is more than so many versions behind makes the history illegal.
+    /// With stale-bound: the history is invalid if a read is more than this many versions behind.
     #[arg(long, value_name = "N")]
     pub(crate) stale_versions: Option<u64>,
 }
@@ -58,10 +58,10 @@ impl Bounds {
     /// Refuses a bound of another question than the one that is asked.
     pub(crate) fn fit(&self, question: Question) -> Result<(), String> {
         if self.no_stale && question != Question::SetFull {
-            return Err("--no-stale goes with --checker set-full".to_owned());
+            return Err("--no-stale requires --checker set-full".to_owned());
         }
         if (self.stale_ms.is_some() || self.stale_versions.is_some()) && question != Question::StaleBound {
-            return Err("--stale-ms and --stale-versions go with --checker stale-bound".to_owned());
+            return Err("--stale-ms and --stale-versions require --checker stale-bound".to_owned());
         }
         Ok(())
     }
@@ -129,7 +129,7 @@ impl Measured for SetFull {
         let rows = [
             ("attempts", self.attempt_count),
             ("acknowledged", self.acknowledged_count),
-            ("ok (there for good)", self.stable_count),
+            ("ok (stable)", self.stable_count),
             ("lost", self.lost_count),
             ("never read", self.never_read_count),
             ("stale", self.stale_count),
@@ -141,7 +141,7 @@ impl Measured for SetFull {
             let _ = writeln!(text, "  {name:<22}{count:>10}");
         }
         heads(&mut text);
-        row(&mut text, "ms until there", self.stable_latencies.as_ref(), 3);
+        row(&mut text, "ms until stable", self.stable_latencies.as_ref(), 3);
         row(&mut text, "ms until lost", self.lost_latencies.as_ref(), 3);
         row(
             &mut text,
@@ -191,9 +191,9 @@ impl Measured for StaleBound {
         let rows = [
             ("reads", self.reads, String::new()),
             ("stale", self.stale, share(self.stale)),
-            ("of nothing written", self.phantoms, share(self.phantoms)),
-            ("of the future", self.early, share(self.early)),
-            ("of one of many writes", self.ambiguous, share(self.ambiguous)),
+            ("value never written", self.phantoms, share(self.phantoms)),
+            ("value written later", self.early, share(self.early)),
+            ("ambiguous write", self.ambiguous, share(self.ambiguous)),
         ];
         for (name, count, share) in rows {
             let _ = writeln!(text, "  {name:<22}{count:>10}{share}");
@@ -218,7 +218,7 @@ impl Measured for StaleBound {
         for read in self.impossible.iter().take(MOST_LISTED) {
             let _ = writeln!(
                 text,
-                "  event {} {}: nobody had asked to write that by then",
+                "  event {} {}: no write of that value had been invoked yet",
                 read.index, read.said
             );
         }

@@ -1,4 +1,4 @@
-//! `checker minimize`: the smallest history that shows the same violation.
+//! The `checker minimize` command.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use super::{BAD_INPUT, complain, explain};
 pub(crate) struct Minimize {
     #[command(flatten)]
     judged: Judged,
-    /// Where to write, in JSON Lines; - is standard output. A file is put in place when it is complete.
+    /// Output file (JSON Lines), or - for standard output. The file appears only once it is complete.
     #[arg(long, short, value_name = "FILE", default_value = "-")]
     output: PathBuf,
 }
@@ -40,14 +40,14 @@ impl Minimize {
             return Ok(analysis.verdict.exit_code());
         }
         let (header, events) = minimize(&history, &self.judged.options(&history)?, &analysis)
-            .ok_or_else(|| format!("{file}: legal, so there is nothing to show"))?;
+            .ok_or_else(|| format!("{file}: the history is valid, so there is nothing to minimize"))?;
         // What is written must show a violation by itself, to whoever knows nothing of where it came from.
         let small =
             History::from_events(header.clone(), events.clone()).map_err(|error| error.to_string())?;
         let judged = self.judged.judge_again(&small)?;
         if !matches!(judged.verdict, Verdict::Illegal(_)) {
             return Err(format!(
-                "{file}: the violation does not show without the rest of the history"
+                "{file}: cannot minimize: the violation does not reproduce without the rest of the history"
             ));
         }
         if let Err(error) = self.write(&header, &events) {

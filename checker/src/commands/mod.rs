@@ -1,4 +1,4 @@
-//! What the command line offers, one file per command.
+//! The subcommands, one file each.
 
 mod bench;
 mod check;
@@ -29,55 +29,59 @@ pub(crate) const INTERNAL: u8 = 255;
 /// The commands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Judge histories: one line a file, `legal`, `illegal` or `unknown`, a tab, and the path.
+    /// Check histories.
+    ///
+    /// Prints one line per file: `legal` (valid), `illegal` (invalid) or `unknown`, a tab, and the path.
+    /// Explanations go to standard error.
     Check(check::Check),
-    /// Judge a history while it is written, and stop at the first violation.
+    /// Check a history while it is being written, and stop at the first violation.
     ///
-    /// Ends with the first violation, when nothing more comes, or by Ctrl-C. Of registers only what can still matter is held.
+    /// Also stops when the file stops growing, or on Ctrl-C. For register models, operations that can no longer
+    /// matter are dropped from memory.
     Follow(follow::Follow),
-    /// Draw a history and what was found about it as an HTML page.
+    /// Render a history and its verdict as an interactive HTML page.
     Render(render::Render),
-    /// Write a history in another form.
+    /// Convert a history to another format.
     ///
-    /// What a form leaves unsaid is made explicit (initial value, what a failed cas means), so that the verdict stays
-    /// the same. Times of imported forms are for display only; in JSON Lines, where times decide, they are moved up
-    /// where they do not grow. In EDN get and set of registers are called read and write.
+    /// Whatever the input format leaves implicit (the initial value, the meaning of a failed cas) is made
+    /// explicit, so the verdict stays the same. Timestamps order events in JSON Lines but not in imported
+    /// formats, so they are raised where they do not increase. In EDN, a register's get and set become read and
+    /// write.
     Convert(convert::Convert),
-    /// Count what is in a history.
+    /// Print statistics about a history.
     ///
     /// Operations by function and outcome, keys, processes, concurrency, duration, rate, latencies and faults.
     Stats(stats::Stats),
-    /// Cut a part out of a history that is a history itself.
+    /// Extract part of a history by time, key, process or index.
     ///
-    /// A part of a legal history is legal: what was cut away and may have had an effect stays as an operation of
-    /// unknown outcome (info, error "cut"), which may have happened at any time, or never. Every violation in the part
-    /// is one of the whole; a violation that needs what was cut away is not in the part.
+    /// Any part of a valid history is valid: a removed operation that may have had an effect is kept as
+    /// indeterminate (type info, error "cut"). So every violation in the part is a violation of the whole, but
+    /// a violation that depends on removed operations disappears.
     Cut(cut::Cut),
-    /// Write the history of a simulated store.
+    /// Generate the history of a simulated system.
     ///
-    /// Events are written as they come about, so that memory does not grow with their number. One seed decides
-    /// everything.
+    /// The output is streamed, so memory does not grow with its length. The same seed gives the same history.
     Generate(generate::Generate),
-    /// Tell a person what is wrong: the operations, a drawing, the contradiction, the faults.
+    /// Explain a violation: its operations, a timeline, the dependency cycle and the active faults.
     ///
-    /// Exit codes: 0 legal, 1 illegal, 2 unknown (a limit ran out), 254 bad arguments or input.
+    /// Exit codes: 0 valid, 1 invalid, 2 unknown (a limit was reached), 254 bad arguments or input.
     Explain(explain::Explain),
     /// Write the smallest history that shows the same violation.
     ///
-    /// Exit codes: 0 written, 2 unknown (a limit ran out), 254 bad arguments or input, or nothing is illegal.
+    /// Exit codes: 0 written, 2 unknown (a limit was reached), 254 bad arguments, bad input or a valid history.
     Minimize(minimize::Minimize),
-    /// Check again, without the engines, what a check has found.
+    /// Verify a check's results against the history, independently of the search.
     ///
-    /// Results say which question they answer, and are held to it; --consistency-models insists on one. What else the check
-    /// was told (--model, --init, --cas-fail, ...) must be told again.
+    /// Verifies the consistency model recorded in the results. Use --consistency-models to require a specific
+    /// one. Repeat any other options given to the check (--model, --init, --cas-fail, ...).
     ///
-    /// Exit codes: 0 the proof holds, 1 it is wrong, 2 it cannot be told, 254 bad arguments or input.
+    /// Exit codes: 0 the proof holds, 1 it is wrong, 2 undecided, 254 bad arguments or input.
     VerifyProof(verify_proof::VerifyProof),
-    /// Measure the checker on histories of simulated stores.
+    /// Benchmark the checker on generated histories.
     Bench(bench::Bench),
     /// Print a completion script for a shell.
     Completion {
-        /// Which shell.
+        /// The shell to generate the script for.
         shell: clap_complete::Shell,
     },
 }

@@ -1,4 +1,4 @@
-//! Where a command writes: a file that is there whole or not at all, or standard output.
+//! Output to standard output, or atomically to a file.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, ErrorKind, Write};
@@ -166,7 +166,7 @@ pub(crate) fn spare(history: &Path, output: &Path) -> Result<(), String> {
     let piped = [history, output].iter().any(|path| path.as_os_str() == "-");
     match place(history) {
         Some(there) if !piped && place(output).as_ref() == Some(&there) => Err(format!(
-            "{}: that is the history itself: name another file to write to",
+            "{}: this would overwrite the history; choose another output file",
             output.display()
         )),
         _ => Ok(()),
@@ -213,7 +213,7 @@ pub(crate) fn failed(output: &Path, error: &io::Error) -> u8 {
     } else {
         output.display().to_string()
     };
-    complain(format_args!("{name}: {error}; nothing was put there"));
+    complain(format_args!("{name}: {error}; nothing was written"));
     match error.kind() {
         // No place to write to was named: that is no failure of the machine.
         ErrorKind::NotFound

@@ -1,4 +1,4 @@
-//! `checker render`: draws a history and what was found about it as a page.
+//! The `checker render` command.
 
 use std::fs;
 use std::io::Write;
@@ -15,14 +15,14 @@ use super::{BAD_INPUT, complain, explain};
 pub(crate) struct Render {
     #[command(flatten)]
     judged: Judged,
-    /// Where the page goes; `-` is the standard output.
+    /// Output file, or - for standard output.
     #[arg(long, short, value_name = "PAGE", default_value = "history.html")]
     output: PathBuf,
-    /// What was found: a line of `checker check --json`, or the results.json of a run. Without it the history is
-    /// judged first.
+    /// Results to show: a line of `checker check --json`, or a run's results.json. Default: check the history
+    /// first.
     #[arg(long, value_name = "RESULTS", conflicts_with_all = JUDGING)]
     results: Option<PathBuf>,
-    /// Draw the history alone, without judging it.
+    /// Render the history without checking it.
     #[arg(long, conflicts_with = "results", conflicts_with_all = JUDGING)]
     unjudged: bool,
 }
@@ -48,7 +48,7 @@ impl Render {
             Ok(()) if self.output.as_os_str() == "-" => 0,
             Ok(()) => {
                 explain(format_args!(
-                    "{}: drawn in {}",
+                    "{}: rendered to {}",
                     self.judged.input.file.display(),
                     self.output.display()
                 ));

@@ -1,4 +1,4 @@
-//! `checker stats`: what is in a history?
+//! The `checker stats` command.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -18,13 +18,13 @@ use super::{BAD_INPUT, complain};
 pub(crate) struct Stats {
     #[command(flatten)]
     reading: Reading,
-    /// The history, in any form, plain or packed (gzip, zstd); - is standard input.
+    /// The history, in any supported format, optionally compressed (gzip, zstd); - is standard input.
     #[arg(value_name = "HISTORY")]
     file: PathBuf,
-    /// Print one line of JSON instead, latencies in nanoseconds.
+    /// Print one line of JSON instead, with latencies in nanoseconds.
     #[arg(long)]
     json: bool,
-    /// Where to write; - is standard output. A file is put in place when it is complete.
+    /// Output file, or - for standard output. The file appears only once it is complete.
     #[arg(long, short, value_name = "FILE", default_value = "-")]
     output: PathBuf,
 }
@@ -55,7 +55,7 @@ fn table(stats: &Counted) -> Result<String, std::fmt::Error> {
     writeln!(out, "operations   {} (model {model})", stats.operations)?;
     writeln!(
         out,
-        "unknown      {} ({} never came back)",
+        "unknown      {} ({} never completed)",
         stats.unknown, stats.unanswered
     )?;
     writeln!(out, "keys         {}", stats.keys)?;
@@ -66,7 +66,7 @@ fn table(stats: &Counted) -> Result<String, std::fmt::Error> {
     let display = if stats.times_are_exact {
         ""
     } else {
-        " (times of this form are for display only)"
+        " (timestamps in this format are for display only)"
     };
     writeln!(out, "duration     {:.3} s{display}", stats.seconds)?;
     if let Some(rate) = stats.rate {

@@ -1,4 +1,4 @@
-//! What `checker check` takes and tells of transactions.
+//! Arguments and output of `checker check` for transactional models.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -15,25 +15,26 @@ use super::output::json_line;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Transactions (list-append, rw-register, long-fork, bank, watch, monotonic)")]
 pub(crate) struct Flags {
-    /// What the history is to satisfy, by Elle's names: read-committed, snapshot-isolation, serializable, ...;
-    /// strict-serializable if nothing is said. Of other models than those of transactions linearizable (the default)
-    /// or, of a history that is whole, sequential.
+    /// Comma-separated consistency models to check, by Elle's names: read-committed, snapshot-isolation,
+    /// serializable, ... Default: strict-serializable. Non-transactional models take linearizable (the default)
+    /// or, on a complete history, sequential.
     #[arg(long, short = 'c', value_name = "MODELS", value_delimiter = ',')]
     consistency_models: Vec<Promise>,
-    /// Assume that each register alone is sequentially consistent.
+    /// Assume that each key on its own is sequentially consistent.
     #[arg(long)]
     sequential_keys: bool,
-    /// Assume that each register alone is linearizable.
+    /// Assume that each key on its own is linearizable.
     #[arg(long)]
     linearizable_keys: bool,
-    /// What a register value is that no transaction wrote: garbage, or from a writer outside the history. The
-    /// default is garbage for JSON Lines and outside for imported histories, which may be excerpts.
+    /// How to treat a read of a register value that no transaction wrote: `garbage` (an anomaly) or `outside`
+    /// (written outside the history). Default: garbage for JSON Lines, outside for imported histories, which
+    /// may be excerpts.
     #[arg(long, value_name = "garbage|outside", value_parser = unwritten)]
     unwritten: Option<Unwritten>,
-    /// The sum of all accounts of a bank; otherwise what the first read adds up to.
+    /// The bank's expected total. Default: the header's total-amount, or else the first read's total.
     #[arg(long, value_name = "AMOUNT")]
     total_amount: Option<i64>,
-    /// Accounts of a bank may fall below zero.
+    /// Allow bank accounts to fall below zero.
     #[arg(long)]
     allow_negative_balances: bool,
 }
@@ -42,7 +43,7 @@ fn unwritten(word: &str) -> Result<Unwritten, String> {
     match word {
         "garbage" => Ok(Unwritten::Garbage),
         "outside" => Ok(Unwritten::Outside),
-        _ => Err("either garbage or outside".to_owned()),
+        _ => Err("expected garbage or outside".to_owned()),
     }
 }
 
@@ -91,12 +92,13 @@ impl Flags {
         let registers = self.sequential_keys || self.linearizable_keys || self.unwritten.is_some();
         if registers && model != ModelName::RwRegister {
             return Err(format!(
-                "--sequential-keys, --linearizable-keys and --unwritten are for model rw-register, not for {model}"
+                "--sequential-keys, --linearizable-keys and --unwritten apply to model rw-register, not to \
+                 {model}"
             ));
         }
         if (self.total_amount.is_some() || self.allow_negative_balances) && model != ModelName::Bank {
             return Err(format!(
-                "--total-amount and --allow-negative-balances are for model bank, not for {model}"
+                "--total-amount and --allow-negative-balances apply to model bank, not to {model}"
             ));
         }
         if model.is_transactional() {
@@ -121,7 +123,8 @@ impl Flags {
                 Promise::Sequential | Promise::Transactions(ConsistencyModel::StrongSessionSerializable) => {}
                 Promise::Transactions(other) => {
                     return Err(format!(
-                        "{other} is asked of transactions, and model {model} has none: ask for linearizable or sequential"
+                        "{other} applies to transactions, and model {model} has none; use linearizable or \
+                         sequential"
                     ));
                 }
             }
@@ -195,7 +198,7 @@ pub(crate) fn tell(file: &Path, analysis: &TransactionAnalysis, json: bool, quie
         });
         lines.push(format!("found {}", counts.collect::<Vec<_>>().join(", ")));
         let names: Vec<String> = analysis.not.iter().map(ToString::to_string).collect();
-        lines.push(format!("so not {}", names.join(", not ")));
+        lines.push(format!("therefore not {}", names.join(", not ")));
     }
     for line in lines {
         // Nothing can be done if nobody listens.

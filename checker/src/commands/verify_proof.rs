@@ -1,4 +1,4 @@
-//! `checker verify-proof`: checks again what a check has found.
+//! The `checker verify-proof` command.
 
 use std::fs;
 use std::io::{self, Write};
@@ -14,8 +14,8 @@ use super::{BAD_INPUT, INTERNAL, complain, explain};
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyProof {
-    /// What a check found: the output of `checker check --json`, or a run's `results.json`; - is
-    /// standard input. Of results of several histories, those that name this one's file.
+    /// The output of `checker check --json`, or a run's `results.json`; - is standard input. If it covers
+    /// several histories, the results that name HISTORY are used.
     #[arg(value_name = "RESULTS")]
     results: PathBuf,
     #[command(flatten)]
@@ -47,7 +47,7 @@ impl VerifyProof {
             .iter()
             .all(|file| file.as_os_str() == "-")
         {
-            return Err("standard input holds either the results or the history: give - once".to_owned());
+            return Err("the results and the history cannot both come from standard input".to_owned());
         }
         let text = if self.results.as_os_str() == "-" {
             io::read_to_string(io::stdin())
@@ -77,7 +77,9 @@ impl VerifyProof {
             Proof::Holds { question, .. } if insists && question != wanted => Proof::Wrong(Fault {
                 place: "question".to_owned(),
                 line: None,
-                problem: format!("{question}, but {wanted} was asked for; -c {question} says otherwise"),
+                problem: format!(
+                    "{question}, but {wanted} was requested; use -c {question} to verify these results"
+                ),
             }),
             proof => proof,
         })

@@ -1,4 +1,4 @@
-//! Histories as EDN, for Jepsen, Knossos, Elle and Porcupine.
+//! The EDN writer, for Jepsen, Knossos, Elle and Porcupine.
 
 use std::io::{self, BufWriter, Write};
 
@@ -200,7 +200,7 @@ fn key_value_line(out: &mut impl Write, event: &Event, said: &mut Said) -> Resul
     };
     let unsayable = |what: String| {
         ConvertError::Unsayable(format!(
-            "event {}: a key-value log cannot say {what}",
+            "event {}: a key-value log cannot express {what}",
             event.index
         ))
     };
@@ -212,7 +212,7 @@ fn key_value_line(out: &mut impl Write, event: &Event, said: &mut Said) -> Resul
     };
     if !matches!(event.kind, EventKind::Invoke | EventKind::Ok) {
         return Err(unsayable(format!(
-            "{:?}: every operation succeeds there",
+            "{:?}: it holds only successful operations",
             event.kind.as_str()
         )));
     }
@@ -220,7 +220,7 @@ fn key_value_line(out: &mut impl Write, event: &Event, said: &mut Said) -> Resul
     // What is asked for is told by invocations, what was read by completions.
     if f == "append" && event.kind == EventKind::Invoke && bare(&event.value).is_empty() {
         return Err(unsayable(
-            "that nothing was appended to a missing key: there it is the empty text already".to_owned(),
+            "an empty append to a missing key: its keys start as the empty string".to_owned(),
         ));
     }
     if f != "append" && (f == "get") == (event.kind == EventKind::Ok) {
@@ -257,8 +257,8 @@ impl Said {
         let init = header.init.clone().unwrap_or_default();
         if !bare(&init).is_empty() {
             return Err(ConvertError::Unsayable(format!(
-                "a key-value log cannot say that keys begin with {}: there they begin with the empty text; jsonl and edn \
-                 can",
+                "a key-value log cannot express the initial value {}: its keys start as the empty string; \
+                 use jsonl or edn",
                 init.json_text()
             )));
         }
@@ -283,7 +283,7 @@ impl Said {
     fn value(&mut self, value: &Value) -> Result<(), String> {
         if self.grows && !matches!(value, Value::Str(_) | Value::Nil) {
             return Err(format!(
-                "{} beside what is appended to texts: it is none",
+                "{} in a history with appends: it is not a string",
                 value.json_text()
             ));
         }
@@ -297,7 +297,7 @@ impl Said {
 
 fn both(what: &str, one: &Value, other: &Value) -> String {
     format!(
-        "{what} {} beside {}: both are one text there",
+        "{what} {} as well as {}: both become the same string",
         other.json_text(),
         one.json_text()
     )

@@ -1,4 +1,4 @@
-//! Histories in another form, with the same verdict.
+//! Converts a history to another format without changing its verdict.
 //!
 //! What one form says by being that form (the initial value, what a failed cas means, the order of events whose
 //! times are only for display) another form must be told. So everything goes through our own form, in which all
@@ -115,7 +115,7 @@ impl Explicit {
         for event in clients.filter(|event| event.process != Process::Nemesis) {
             let Some(key) = event.key.take() else {
                 return Err(ConvertError::Unsayable(format!(
-                    "event {}: {} has no key that could go into its value",
+                    "event {}: {} has no key to put into its value",
                     event.index, event.f
                 )));
             };
@@ -133,7 +133,7 @@ impl Explicit {
     pub fn write(self, target: Target, out: impl Write) -> Result<(), ConvertError> {
         let edn = matches!(target, Target::EdnVector | Target::EdnLines);
         if !edn && self.header.other.contains_key(KEYS_IN_VALUES) {
-            let problem = "only EDN has keys in values: elsewhere they have a field of their own";
+            let problem = "only EDN can hold keys in values; the other formats have a key field";
             return Err(ConvertError::Unsayable(problem.to_owned()));
         }
         match target {
@@ -210,8 +210,8 @@ pub(crate) fn without_instants(events: &mut [Event]) -> Result<(), ConvertError>
         }
         if goes_on.len() > 1 {
             return Err(ConvertError::Unsayable(format!(
-                "{} processes complete one operation and invoke the next at the same time ({} ns), which only JSON \
-                 Lines can say",
+                "{} processes complete one operation and invoke the next at the same time ({} ns), which \
+                 only JSON Lines can express",
                 goes_on.len(),
                 time.0
             )));

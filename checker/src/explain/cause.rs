@@ -1,5 +1,4 @@
-//! Which cause a violation points at: what became of the value that was not seen, and whether comparing alone went
-//! wrong.
+//! Classifies a violation: stale read, lost write, diverged replicas or non-atomic cas.
 //!
 //! A core says that something is impossible, not what broke. A read that shows an old value is a stale read where
 //! the new value turns up later, and a lost write where it never does. So whatever was seen *after* the core is

@@ -1,4 +1,4 @@
-//! Says of sets, queues and counters what is wrong, in terms of elements.
+//! Explanations for sets, queues and counters.
 
 use super::Story;
 use super::phrases::{Told, did};
@@ -85,13 +85,13 @@ impl<D: Domain> Teller<'_, '_, D> {
         let sources = self.sources(f, value);
         match sources.first() {
             None => told(
-                format!("{}, but nobody ever {past} {value}", self.did(op)),
+                format!("{}, but no client ever {past} {value}", self.did(op)),
                 Anomaly::PhantomValue,
                 Vec::new(),
             ),
             Some(&first) if self.by_then(&sources, op) == 0 => {
                 let sentence = format!(
-                    "{}, but the first to ask for it was process {}, {}",
+                    "{}, but it was first requested by process {}, {}",
                     self.did(op),
                     self.history.operation(first).process(),
                     self.words.earliest(self.history.operation(first)),
@@ -149,7 +149,7 @@ impl<D: Domain> Teller<'_, '_, D> {
         let others = of("dequeue").filter(|(_, call)| result(call) != Some(&enqueue.input));
         let fits = others.count() + 1 == core.len();
         let sentence = format!(
-            "{}, but {}, before that began, and nobody can have taken {} by then",
+            "{}, but {}, before the former began, and no client can have taken {} by then",
             self.did(*found),
             self.did(*put),
             enqueue.input
@@ -195,7 +195,7 @@ impl<D: Domain> Teller<'_, '_, D> {
         };
         let missed = there.iter().find(|element| !seen.contains(element))?;
         let sentence = format!(
-            "{}, without {missed}, but {}, before that began",
+            "{}, without {missed}, but {}, before the former began",
             self.did(*read),
             self.did(*earlier)
         );
@@ -246,7 +246,10 @@ impl<D: Domain> Teller<'_, '_, D> {
             (_, true) => format!("at least {least}"),
             _ => return None,
         };
-        let sentence = format!("{}, but by then it can have been {bound}{given}", self.did(*read));
+        let sentence = format!(
+            "{}, but by then the count must have been {bound}{given}",
+            self.did(*read)
+        );
         told(sentence, Anomaly::NoOrder, Vec::new())
     }
 }

@@ -1,5 +1,4 @@
-//! Finds a cycle of operations each of which must come before the next: the shortest proof there is that no
-//! order explains them.
+//! Finds a cycle of operations in which each must precede the next.
 //!
 //! Some orders are plain: one operation was over before another began; a value was read that only one operation
 //! wrote. Others follow from those. While a value that is written once is there, everything between its write
@@ -348,7 +347,7 @@ impl<'a> Constraints<'a> {
             ),
             Why::Taken(value) => format!("{one} saw {value}, which {two} replaced and which never came back"),
             Why::Lacks(added) => format!("{one} lacks {added}, which {two} added and nothing can remove"),
-            Why::Less => format!("what {two} saw cannot have grown into what {one} saw"),
+            Why::Less => format!("what {two} saw cannot have been extended to what {one} saw"),
         }
     }
 
@@ -359,7 +358,7 @@ impl<'a> Constraints<'a> {
             return format!("{one} came first and then {two}, in the same process");
         }
         format!(
-            "{} was over{} before {} began{}",
+            "{} completed{} before {} began{}",
             words.name(domain, one),
             words.end(one),
             words.name(domain, two),

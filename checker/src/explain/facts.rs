@@ -1,4 +1,4 @@
-//! What the operations of a subhistory saw and left behind.
+//! The values that each operation of a subhistory read and wrote.
 
 use crate::history::{History, Moments, NEVER, OpId, Operation, Outcome, Value};
 use crate::model::{Domain, Effect, Invocation, Observed};
@@ -124,20 +124,20 @@ impl<'a> Facts<'a> {
         let shown = value.to_string();
         let made = self.all.iter().filter_map(|fact| fact.made.as_ref());
         let kind = |value: &Value| match value {
-            Value::Str(_) => "a text",
-            Value::Nil => "no value",
-            _ => "no text",
+            Value::Str(_) => "a string",
+            Value::Nil => "nil",
+            _ => "not a string",
         };
         let alike = made
             .chain([init])
             .find(|other| other.to_string() == shown && kind(other) != kind(value));
         match alike {
             Some(other) => format!(
-                "that is {}, and the {shown} that there was is {}",
+                "that is {}, whereas the stored {shown} is {}",
                 kind(value),
                 kind(other)
             ),
-            None => format!("nobody ever wrote {shown}; the initial value was {init}"),
+            None => format!("no client ever wrote {shown}; the initial value was {init}"),
         }
     }
 

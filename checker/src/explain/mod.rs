@@ -1,4 +1,4 @@
-//! Makes a violation small and says what is wrong.
+//! Reduces a violation to a minimal counterexample and explains it.
 
 mod cause;
 mod collections;
@@ -39,7 +39,7 @@ pub(crate) fn explain<D: Compile>(
     let told = caught(|| tell(history, domain, moments, stuck, how, budget));
     told.unwrap_or_else(|ModelFailure { message }| {
         let mut told = untold(history, domain, moments);
-        told.sentence += &format!("; the model failed when that was to be explained: {message}");
+        told.sentence += &format!("; the model failed while the explanation was built: {message}");
         told
     })
 }
@@ -333,7 +333,7 @@ fn show<D: Domain>(history: &History, domain: &D, op: OpId, weakened: bool) -> C
 pub(crate) fn said<D: Domain>(domain: &D, operation: Operation<'_>) -> String {
     match domain.call(operation, operation.record().completed != NEVER) {
         Ok(Some(call)) => phrase(&call, operation.key().as_ref()),
-        _ => format!("{} (did nothing)", operation.f()),
+        _ => format!("{} (no effect)", operation.f()),
     }
 }
 
@@ -364,19 +364,19 @@ pub(crate) fn phrase(call: &Invocation, key: Option<&Value>) -> String {
         ("cas", Observed::Mismatch(told), Some(_)) if call.asked_rev.is_some() => {
             let rev = call.asked_rev.unwrap_or_default();
             let told = match told {
-                Some(current) => format!("another, with {current}"),
-                None => "another".to_owned(),
+                Some(current) => format!("a mismatch, with the value {current}"),
+                None => "a mismatch".to_owned(),
             };
-            format!("asked for {of}revision {rev} in a cas and was told that it is at {told}")
+            format!("expected {of}revision {rev} in a cas and got {told}")
         }
         ("cas", Observed::Mismatch(Some(current)), Some((expected, _))) => {
-            format!("expected {is}{expected} in a cas and was told {current}")
+            format!("expected {is}{expected} in a cas and got {current}")
         }
         ("cas", Observed::Mismatch(None), Some((expected, _))) => {
-            format!("expected {is}{expected} in a cas and was told that it is another")
+            format!("expected {is}{expected} in a cas and got a mismatch")
         }
         ("cas", _, Some((expected, new))) => match call.asked_rev {
-            Some(rev) => format!("{maybe}changed {of}to {new} by a cas that asked for revision {rev}"),
+            Some(rev) => format!("{maybe}changed {of}to {new} by a cas that expected revision {rev}"),
             None => format!("{maybe}changed {of}from {expected} to {new} by cas"),
         },
         ("enqueue", ..) => format!("{maybe}enqueued {of}{}", call.input),

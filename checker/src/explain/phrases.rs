@@ -49,7 +49,7 @@ impl<'a> Teller<'a> {
     /// The value was there all the time.
     pub(super) fn shown(&self, what: &str, later: &Fact<'_>) -> String {
         format!(
-            "; {what} was not lost, for {}: the answer was old",
+            "; {what} was not lost, since {}: the response was stale",
             self.did(later)
         )
     }
@@ -62,14 +62,14 @@ impl<'a> Teller<'a> {
     pub(super) fn agree(&self, looked: usize, last: &Fact<'_>) -> String {
         match looked {
             1 => format!("{} as well", self.did(last)),
-            _ => format!("{looked} other answers say the same, at last {}", self.did(last)),
+            _ => format!("{looked} other responses agree; in the last, {}", self.did(last)),
         }
     }
 
     /// Two nodes hold different things for good.
     pub(super) fn apart(&self, one: &Fact<'_>, other: &Fact<'_>) -> String {
         format!(
-            "; when nobody wrote any more, {}, but {}: the nodes hold different values",
+            "; after the last write, {}, but {}: the nodes hold different values",
             self.did(one),
             self.did(other)
         )
@@ -104,7 +104,7 @@ pub(super) fn did(call: &Invocation, operation: Operation<'_>, words: &Words) ->
     let key = operation.key();
     let node = operation
         .node()
-        .map(|node| format!(" through {node}"))
+        .map(|node| format!(" via {node}"))
         .unwrap_or_default();
     let what = phrase(call, key.as_ref());
     format!(

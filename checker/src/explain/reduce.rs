@@ -1,4 +1,4 @@
-//! Finds a minimal core of a violation.
+//! Reduces a violation to a minimal counterexample.
 //!
 //! Illegality does not survive removal: without the write, a read of its value alone is illegal, too. So an
 //! operation that is not in the core is *weakened*: its completion is forgotten, which leaves it free to take

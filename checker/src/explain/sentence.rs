@@ -1,4 +1,4 @@
-//! Says in a sentence what is wrong, for somebody who has not seen the history.
+//! Chooses the explanation for a counterexample, and words those for registers.
 
 use rustc_hash::FxHashMap;
 
@@ -81,7 +81,7 @@ impl<'a> Teller<'a> {
                 continue;
             }
             let once = match makers.first() {
-                None => format!("{value} was the initial value and nobody wrote it again"),
+                None => format!("{value} was the initial value and no client wrote it again"),
                 Some(maker) => format!("{value} was written only once, by {}", self.who(maker)),
             };
             // One after the other, the second may have compared well, with a store that had lost what the first wrote.
@@ -90,7 +90,7 @@ impl<'a> Teller<'a> {
                 true => self.became(second, first, value, Anomaly::LostWrite),
             };
             let sentence = format!(
-                "{} and {} both succeeded on one value: {once}{meaning}",
+                "{} and {} both succeeded on the same value: {once}{meaning}",
                 self.did(first),
                 self.did(second)
             );
@@ -216,7 +216,7 @@ impl<'a> Teller<'a> {
             (None, None) => {
                 // What is appended to grows into values that nobody wrote whole.
                 let why = match self.facts.iter().any(|fact| fact.added.is_some()) {
-                    true => format!("nothing that had been asked for by then makes {value}"),
+                    true => format!("no operations invoked by then can produce {value}"),
                     false => self.facts.never_made(value, &self.init),
                 };
                 let sentence = format!("{what}, but {why}");
@@ -228,7 +228,7 @@ impl<'a> Teller<'a> {
             }
             (Some(maker), _) if maker.operation.record().invoked > victim.operation.record().completed => {
                 let sentence = format!(
-                    "{what}, but the first to ask for {value} to be written was process {}, {}",
+                    "{what}, but the first write of {value} was invoked by process {}, {}",
                     maker.operation.process(),
                     self.words.earliest(maker.operation)
                 );
@@ -250,15 +250,15 @@ impl<'a> Teller<'a> {
         let (sentence, anomaly) = match &refused.found {
             Some(found) if found != value => (
                 format!(
-                    "{what}, but nobody wrote {value}: the cas of process {who} would have and was told {when} that \
-                     {found} was there instead of what it expected"
+                    "{what}, but no client wrote {value}: the cas of process {who} {when} would have, but \
+                     it failed, reporting {found} instead of the expected value"
                 ),
                 Anomaly::Divergence,
             ),
             _ => (
                 format!(
-                    "{what}, but nobody wrote {value}: process {who} had asked for it and was told {when} that it was \
-                     not done"
+                    "{what}, but no client wrote {value}: the write by process {who} {when} was reported \
+                     as failed"
                 ),
                 Anomaly::FailedWriteVisible,
             ),
@@ -289,7 +289,7 @@ impl<'a> Teller<'a> {
         if let Some(lost) = lost.max_by_key(|fact| fact.operation.record().completed) {
             let piece = text(&lost.call.input).unwrap_or_default();
             let sentence = format!(
-                "{}, which lacks {}, but {}, before that began",
+                "{}, which lacks {}, but {}, before the former began",
                 self.did(victim),
                 named(&piece),
                 self.did(lost)
@@ -314,7 +314,7 @@ impl<'a> Teller<'a> {
                     .is_some_and(|before| !seen.starts_with(&before))
             })?;
         let sentence = format!(
-            "{}, but {}, and neither can have grown into the other by appending",
+            "{}, but {}, and neither is a prefix of the other",
             self.did(victim),
             self.did(other)
         );
@@ -327,7 +327,7 @@ impl<'a> Teller<'a> {
         let sentence = match anomaly {
             Anomaly::ReadsGoBackwards => {
                 format!(
-                    "{}, but {}, which is longer, before that began",
+                    "{}, but {}, which is longer, before the former began",
                     self.did(victim),
                     self.did(other)
                 )
@@ -377,11 +377,11 @@ impl<'a> Teller<'a> {
         };
         let (anomaly, meaning) = self.became(victim, blocker, value, otherwise);
         let meaning = match (&blocker.made, seen) {
-            (Some(made), false) if meaning.is_empty() => format!("; nobody ever saw {made}"),
+            (Some(made), false) if meaning.is_empty() => format!("; no client ever saw {made}"),
             _ => meaning,
         };
         let sentence = format!(
-            "{what}, but {other}, before that began, and nothing wrote {value} after it{before}{meaning}"
+            "{what}, but {other}, before the former began, and nothing wrote {value} after it{before}{meaning}"
         );
         Some(Told {
             sentence,
@@ -447,7 +447,7 @@ impl<'a> Teller<'a> {
             Fate::Shown(later) if ours.is_none() => (Anomaly::StaleRead, self.shown(&shown(new), later)),
             Fate::Outrun(later) if ours.is_none() => (
                 Anomaly::StaleRead,
-                format!("; {}: the answer was old", self.did(later)),
+                format!("; {}: the response was stale", self.did(later)),
             ),
             Fate::Shown(_) | Fate::Outrun(_) | Fate::Untold => (otherwise, String::new()),
         }
@@ -497,7 +497,7 @@ impl<'a> Teller<'a> {
         };
         let (anomaly, meaning) = self.became(victim, witness, value, otherwise);
         let sentence = format!(
-            "{}, but {}, before that began, and {value} cannot have come back{given}{meaning}",
+            "{}, but {}, before the former began, and {value} cannot have come back{given}{meaning}",
             self.did(victim),
             self.did(witness)
         );
@@ -517,10 +517,7 @@ impl<'a> Teller<'a> {
         };
         let mut parts: Vec<String> = facts[..told].iter().map(|fact| self.did(fact)).collect();
         if facts.len() > told {
-            parts.push(format!(
-                "{} other operations did what is listed",
-                facts.len() - told
-            ));
+            parts.push(format!("{} other operations ran as listed", facts.len() - told));
         }
         parts.join(", and that ")
     }

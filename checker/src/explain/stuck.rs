@@ -1,4 +1,4 @@
-//! Says why none of the operations that were open could come next, where the search ended.
+//! Explains why no open operation could be linearized next.
 
 use super::words::Words;
 use crate::history::{History, Moments, OpId};

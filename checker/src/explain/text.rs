@@ -1,4 +1,4 @@
-//! Keys that are only appended to: a text says which appends it has seen, how often, in which order.
+//! Explanations for append-only string keys.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -248,7 +248,8 @@ impl<'a> Teller<'a> {
             let told = match (&asked[..], self.facts.refused(&Value::from(piece))) {
                 ([], Some(refused)) => Told {
                     sentence: format!(
-                        "{what}, in which {piece} stands, but process {} was told {} that it had not been appended",
+                        "{what}, which contains {piece}, but the append by process {} {} was reported as \
+                         failed",
                         refused.operation.process(),
                         self.when(refused.operation)
                     ),
@@ -257,14 +258,15 @@ impl<'a> Teller<'a> {
                 },
                 ([], None) => Told {
                     sentence: format!(
-                        "{what}, in which {piece} stands, but nobody had appended {piece} by then"
+                        "{what}, which contains {piece}, but no client had appended {piece} by then"
                     ),
                     anomaly: Anomaly::PhantomValue,
                     concerned: Vec::new(),
                 },
                 (several, _) => Told {
                     sentence: format!(
-                        "{what}, in which {piece} stands {}, but it was appended {}, {}: the write took effect again",
+                        "{what}, which contains {piece} {}, but it was appended {}, {}: the write took \
+                         effect again",
                         times_in_words(times),
                         times_in_words(several.len()),
                         several
@@ -330,7 +332,8 @@ impl<'a> Teller<'a> {
             (Fate::Shown(_) | Fate::Outrun(_) | Fate::Untold, Some(other)) => (
                 Anomaly::Divergence,
                 format!(
-                    "; but {}, where {named} comes before what was read here without it: the nodes went through different changes",
+                    "; but {}, where {named} comes before what was read here without it: the nodes applied \
+                     different writes",
                     self.did(other)
                 ),
             ),
@@ -338,7 +341,7 @@ impl<'a> Teller<'a> {
                 (Anomaly::StaleRead, self.shown(named, later))
             }
             (Fate::Untold, None) if looked_before => (Anomaly::ReadsGoBackwards, String::new()),
-            (Fate::Untold, None) => (Anomaly::LostWrite, format!("; nobody ever saw {named}")),
+            (Fate::Untold, None) => (Anomaly::LostWrite, format!("; no client ever saw {named}")),
         };
         let longer = match fact.added {
             Some(_) => "",
@@ -346,7 +349,7 @@ impl<'a> Teller<'a> {
         };
         Some(Told {
             sentence: format!(
-                "{}, which lacks {named}, but {}{longer} before that began{meaning}",
+                "{}, which lacks {named}, but {}{longer} before the former began{meaning}",
                 self.did(victim),
                 self.did(fact)
             ),
@@ -389,13 +392,13 @@ impl<'a> Teller<'a> {
             }
         };
         let meaning = match meaning.is_empty() {
-            true => ": the nodes went through different changes".to_owned(),
+            true => ": the nodes applied different writes".to_owned(),
             false => meaning,
         };
         Some(Told {
             sentence: format!(
-                "{}, but {}, and neither can have grown into the other by appending: behind the same beginning \
-                 comes {} here and {} there{meaning}",
+                "{}, but {}, and neither is a prefix of the other: their common prefix is followed by {} \
+                 in one and {} in the other{meaning}",
                 self.did(victim),
                 self.did(other),
                 named(&here),

@@ -1,4 +1,4 @@
-//! Draws a few operations for a terminal.
+//! A text timeline of a counterexample.
 
 use crate::history::{History, Outcome};
 use crate::verdict::{CoreOperation, Counterexample};

@@ -1,4 +1,4 @@
-//! Where in a history its violation is.
+//! Locates the window of a history that contains its violation.
 //!
 //! The engine can show of a stretch of moments that nothing explains them whatever came before. What is known of
 //! the operations before that stretch then hardly matters, and the proof costs what the stretch costs.

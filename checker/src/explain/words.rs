@@ -1,4 +1,4 @@
-//! What operations are called when people are told about them.
+//! Names of operations and times in explanations.
 
 use crate::history::{History, NEVER, Operation, Value};
 use crate::model::{Domain, Invocation, Observed};
@@ -88,7 +88,7 @@ fn noun(call: &Invocation) -> String {
             format!("failed cas at revision {}", call.asked_rev.unwrap_or_default())
         }
         ("cas", Observed::Mismatch(Some(current)), Some((expected, _))) => {
-            format!("failed cas of {expected} (told {current})")
+            format!("failed cas of {expected} (got {current})")
         }
         ("cas", Observed::Mismatch(None), Some((expected, _))) => format!("failed cas of {expected}"),
         ("cas", _, Some((expected, new))) => match call.asked_rev {

@@ -1,4 +1,4 @@
-//! The histories that the figures of the documentation are about, so that anyone can repeat them.
+//! The benchmark histories behind the documented performance figures.
 
 use super::{Bug, Mix, Simulation, Values};
 

@@ -1,4 +1,4 @@
-//! Histories of simulated stores, healthy and broken, for tests and benchmarks that anyone can repeat.
+//! Generates seeded histories of simulated correct and buggy systems.
 //!
 //! A few processes do one operation after another; each operation takes effect at one moment between its
 //! invocation and its completion, except where a [`Bug`] has it otherwise. One seed decides everything.

@@ -1,4 +1,4 @@
-//! Pairs events into operations, and refuses what cannot have happened.
+//! Pairs events into operations and rejects malformed histories.
 
 use std::collections::BTreeMap;
 
@@ -447,7 +447,7 @@ impl Builder {
         if self.next_place >= NEVER - 1 {
             return Err(self.malformed(
                 line,
-                Flaw::TooMuch("more than four thousand million events; cut the history"),
+                Flaw::TooMuch("more than four billion events; split the history"),
             ));
         }
         match side {

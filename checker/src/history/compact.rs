@@ -1,4 +1,4 @@
-//! Forgets operations of a history that is still being built, so that memory follows what is held on to.
+//! Drops operations from a history under construction, to bound its memory.
 
 use rustc_hash::FxHashMap;
 

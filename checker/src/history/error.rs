@@ -1,4 +1,4 @@
-//! What is wrong with a history, and on which line.
+//! Errors in a history, with their line numbers.
 
 use std::fmt;
 use std::io;
@@ -61,7 +61,8 @@ pub enum Flaw {
     },
     /// A process asked for a second thing before the first came back.
     #[error(
-        "process {process} invokes {f}, but its {open_f} from line {open_line} has not completed: a process does one thing at a time"
+        "process {process} invokes {f}, but its {open_f} from line {open_line} has not completed: a \
+         process can have only one open operation"
     )]
     TwoOpenInvocations {
         /// The process.
@@ -96,7 +97,7 @@ pub enum Flaw {
         now: u64,
     },
     /// Events are not numbered upwards.
-    #[error("index {now} follows index {before}: indexes must grow")]
+    #[error("index {now} follows index {before}: indexes must increase")]
     IndexBackwards {
         /// The index of the event before.
         before: u64,
@@ -104,10 +105,10 @@ pub enum Flaw {
         now: u64,
     },
     /// Two events have one number.
-    #[error("index {0} is given to two events")]
+    #[error("index {0} is used by two events")]
     IndexTwice(u64),
     /// The model does not know the function.
-    #[error("unknown function {f:?}: model {model} knows {known}")]
+    #[error("unknown function {f:?}: model {model} supports {known}")]
     UnknownFunction {
         /// The function.
         f: String,

@@ -1,4 +1,4 @@
-//! One line of a history: something was asked, or something came back.
+//! An event: one invocation or completion.
 
 use std::borrow::Cow;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! A history taken apart again: the events that it was made of.
+//! Turns a history back into events.
 
 use super::operation::NO_INDEX;
 use super::{Event, EventKind, History, Name, Operation, Outcome, Process};

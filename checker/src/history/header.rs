@@ -1,4 +1,4 @@
-//! The first line of a history: what was run.
+//! The header line of a history.
 
 use serde::{Deserialize, Serialize};
 

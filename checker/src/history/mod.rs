@@ -1,4 +1,4 @@
-//! Histories: what was asked of a store, what came back, and when.
+//! Histories: the operations that clients invoked, their results and their times.
 //!
 //! [`Event`]s are what a recorder writes (with a [`Writer`]) and what a file holds. They become a [`History`]
 //! only through constructors that pair and validate them; whoever holds a `History` need not check again.

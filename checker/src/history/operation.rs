@@ -1,4 +1,4 @@
-//! An invocation and what became of it, as one.
+//! An operation: an invocation paired with its completion.
 
 use serde::Serialize;
 

@@ -1,4 +1,4 @@
-//! Values held once: a million operations must not mean a million allocations.
+//! Interned values, so that operations need no allocations of their own.
 
 use std::hash::{Hash, Hasher};
 

@@ -1,4 +1,4 @@
-//! What writes are told to have written.
+//! Checks that a write's completion does not contradict the value in its invocation.
 //!
 //! The invocation says it, and the `ok` may say whatever the store answered beside: "OK", the new total, the value before.
 //! That decides nothing. Refused is an `ok` after which nobody can know what the store was given.

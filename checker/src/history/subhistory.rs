@@ -1,4 +1,4 @@
-//! The moments of a history, apart for each key.
+//! Splits a history by key into sequences of invocations and completions.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 

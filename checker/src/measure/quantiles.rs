@@ -1,4 +1,4 @@
-//! How numbers are spread, by the nearest-rank method: every quantile is a number that occurred.
+//! Quantiles by the nearest-rank method.
 
 use serde::Serialize;
 

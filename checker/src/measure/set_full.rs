@@ -1,4 +1,4 @@
-//! What became of every element of a set: there for good, lost, late, doubled, or never looked for.
+//! Jepsen's set-full checker: classifies each element as stable, lost, stale, duplicated or never read.
 //!
 //! Linearizability says yes or no; this says how bad. The names and the rules are those of Jepsen's
 //! `checker/set-full`. An element is *known* from the completion of its add, or of the first read that saw it,
@@ -207,7 +207,7 @@ impl Set {
             other => {
                 let flaw = Flaw::WrongValue {
                     f: "read".to_owned(),
-                    wanted: "nothing and returns a list",
+                    wanted: "no argument and returns a list",
                     found: other.to_string(),
                 };
                 return Err(malformed(operation, flaw));

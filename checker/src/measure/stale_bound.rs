@@ -1,4 +1,4 @@
-//! How stale reads were: in time, and in versions.
+//! Measures how stale reads were, in time and in versions.
 //!
 //! A read is judged by the write whose value it returned. That value was certainly replaced when a write that was
 //! invoked after it had taken effect had itself taken effect; from then until the read was invoked it is stale.

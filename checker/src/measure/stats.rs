@@ -1,4 +1,4 @@
-//! What is in a history, counted.
+//! Statistics of a history.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Which transactions show a violation without the rest of their history.
+//! Selects the transactions that reproduce an anomaly on their own.
 //!
 //! Those that a case names are not enough: what they read must have been written by somebody, or they are accused of
 //! reading what nobody wrote; and that one write came before another is known, perhaps, from a read that plays no other

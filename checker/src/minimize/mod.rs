@@ -1,4 +1,4 @@
-//! The smallest history that shows a violation.
+//! Builds the smallest history that shows a violation.
 
 mod excerpt;
 
@@ -59,7 +59,7 @@ pub fn minimize(
             kept.iter().copied().filter(may_stay).collect()
         }
     };
-    let from = history.file().unwrap_or("a history without a file");
+    let from = history.file().unwrap_or("an unnamed history");
     let comment = format!(
         "{} of the {} operations of {from}: {}",
         kept.len(),

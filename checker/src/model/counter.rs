@@ -1,4 +1,4 @@
-//! A number that is added to and read.
+//! The counter model.
 
 use super::{General, Guarded, Invocation, Model, Observed};
 use crate::history::Value;
@@ -15,7 +15,11 @@ impl Counter {
         let init = match init {
             Value::Nil => 0,
             Value::Int(number) => *number,
-            other => return Err(format!("a counter begins with a whole number, not {other}")),
+            other => {
+                return Err(format!(
+                    "a counter's initial value must be an integer, not {other}"
+                ));
+            }
         };
         let functions = &["add", "read"];
         Ok(General {
@@ -31,8 +35,8 @@ impl Counter {
 fn flaw(operation: &Invocation) -> Option<&'static str> {
     match (&*operation.f, &operation.input, &operation.result) {
         ("add", Value::Int(_), _) | ("read", _, Observed::Unknown | Observed::Ok(Value::Int(_), _)) => None,
-        ("read", ..) => Some("nothing and returns a whole number"),
-        _ => Some("a whole number"),
+        ("read", ..) => Some("no argument and returns an integer"),
+        _ => Some("an integer"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Finds the domain of a model by its name.
+//! Maps a model's name to its domain.
 
 use super::{
     Bag, Counter, Fifo, General, Guarded, Lock, Model, MultiRegister, RegisterRules, Registers, Set,

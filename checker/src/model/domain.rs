@@ -1,4 +1,4 @@
-//! What ties a model to histories: how their operations are read, and how they are compiled.
+//! The `Domain` trait, which translates a history's operations for a model, and the domain of registers.
 
 use rustc_hash::FxHashSet;
 

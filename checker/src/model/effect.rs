@@ -1,4 +1,4 @@
-//! What one operation says about values: the ones it saw, missed, left behind or added.
+//! The values that an operation read, failed to match, wrote or added.
 
 use std::str::FromStr;
 

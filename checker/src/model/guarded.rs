@@ -1,4 +1,4 @@
-//! Models with a net below: what a model panics about is the model's failure, and no failure of the checker.
+//! A wrapper that catches a model's panics and reports them as the model's failure.
 //!
 //! The two must be told apart. A model that fails makes the verdict unknown, and says why; a broken invariant of an
 //! engine must never look like that. So a panic is marked where a model is asked, goes up past engines that know
@@ -42,7 +42,7 @@ pub(crate) fn words_of(panicked: &(dyn Any + Send)) -> String {
     }
     let said = panicked.downcast_ref::<String>().cloned();
     let said = said.or_else(|| panicked.downcast_ref::<&str>().map(|said| (*said).to_owned()));
-    said.unwrap_or_else(|| "it said nothing".to_owned())
+    said.unwrap_or_else(|| "no panic message".to_owned())
 }
 
 /// Marks what is panicked with as the model's.
@@ -107,17 +107,11 @@ impl<M: Model> Model for Guarded<M> {
     }
 
     fn size(&self, state: &M::State) -> usize {
-        ask(
-            || self.0.size(state),
-            || "asked for the size of a state".to_owned(),
-        )
+        ask(|| self.0.size(state), || "in Model::size".to_owned())
     }
 
     fn describe(&self, state: &M::State) -> String {
-        ask(
-            || self.0.describe(state),
-            || "asked to describe a state".to_owned(),
-        )
+        ask(|| self.0.describe(state), || "in Model::describe".to_owned())
     }
 }
 
@@ -196,7 +190,7 @@ mod tests {
         let domain = fragile::domain();
         let failed = caught(|| domain.rules().describe(&3));
         let failure = ModelFailure {
-            message: "words fail me (asked to describe a state)".to_owned(),
+            message: "words fail me (in Model::describe)".to_owned(),
         };
         assert_eq!(failed, Err(failure));
         assert_eq!(caught(|| 3), Ok(3));

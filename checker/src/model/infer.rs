@@ -20,9 +20,7 @@ pub enum CheckError {
     #[error("{0}")]
     UnknownModel(String),
     /// No model was named, and the functions of the history belong to none.
-    #[error(
-        "no model was named and the functions of the history ({functions}) suggest none: name one with --model"
-    )]
+    #[error("cannot infer a model from the history's functions ({functions}); use --model")]
     NoModel {
         /// The functions of the history.
         functions: String,
@@ -53,7 +51,8 @@ pub fn model_of(history: &History, options: &CheckOptions) -> Result<ModelName, 
     if let Some(init) = &history.header().init
         && !may_begin_with(model, init)
     {
-        let problem = format!("it begins with nothing, and the header's \"init\" is {init}: leave it out");
+        let problem =
+            format!("this model has no initial value, but the header's \"init\" is {init}; remove it");
         return Err(CheckError::Init { model, problem });
     }
     // A word that is not known must not quietly mean the usual kind.

@@ -1,4 +1,4 @@
-//! A lock that one owner holds at a time.
+//! The lock model.
 
 use super::{General, Guarded, Invocation, Model, Observed};
 use crate::history::Value;

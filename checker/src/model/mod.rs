@@ -1,4 +1,4 @@
-//! Models: what a store would do if it did one thing at a time.
+//! Models: sequential specifications of the system under test.
 
 mod counter;
 mod dispatch;

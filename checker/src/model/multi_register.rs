@@ -1,4 +1,4 @@
-//! Several registers that one operation reads and writes at once, so that the history cannot be split by key.
+//! The multi-register model, whose operations span keys, so that the history cannot be split.
 
 use super::shared::Table;
 use super::{General, Guarded, Invocation, Model, Observed};
@@ -29,7 +29,7 @@ fn flaw(operation: &Invocation) -> Option<&'static str> {
         && let (Some(done), Some(asked)) = (done.as_list(), operation.input.as_list())
         && !is_filled_in(asked, done)
     {
-        return Some("the steps that were asked for, with what was read filled in");
+        return Some("the invoked steps, with the values read filled in");
     }
     let Some(steps) = steps(operation) else {
         // What a read would have read, had it come back, plays no part.

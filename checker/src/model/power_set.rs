@@ -1,4 +1,4 @@
-//! Models that may do one of several things.
+//! Nondeterministic models, checked by the power-set construction.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -57,7 +57,7 @@ impl<N: Nondeterministic> Model for PowerSet<N> {
             bytes += if next.insert(after) { size } else { 0 };
             assert!(
                 bytes <= MOST_BYTES,
-                "everything that the store may hold by then takes more than {} MiB",
+                "the set of possible states exceeds {} MiB",
                 MOST_BYTES >> 20
             );
         }

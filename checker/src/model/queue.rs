@@ -1,4 +1,4 @@
-//! Queues: first in, first out, or in any order.
+//! The FIFO and unordered queue models.
 
 use super::shared::{Elements, Line};
 use super::{General, Guarded, Invocation, Model, Observed};
@@ -50,16 +50,14 @@ fn waiting(init: &Value) -> Result<&[Value], String> {
     match init {
         Value::Nil => Ok(&[]),
         Value::List(elements) if !elements.contains(&Value::Nil) => Ok(elements),
-        other => Err(format!(
-            "a queue begins with a list of what waits in it, not with {other}"
-        )),
+        other => Err(format!("a queue's initial value must be a list, not {other}")),
     }
 }
 
 /// Who dequeues nothing found the queue empty, so nobody can put it there.
 fn flaw(operation: &Invocation) -> Option<&'static str> {
     let is_nothing = operation.f == "enqueue" && operation.input.is_nil();
-    is_nothing.then_some("a value: nothing is what an empty queue returns")
+    is_nothing.then_some("a value other than nil, which stands for an empty queue")
 }
 
 impl Model for Fifo {

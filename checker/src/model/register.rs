@@ -1,5 +1,4 @@
-//! One value that is read, written, compared and set, appended to, and deleted: models `register`,
-//! `cas-register`, and per key `kv`.
+//! The register model, behind `register`, `cas-register` and (per key) `kv`.
 
 use std::borrow::Cow;
 
@@ -72,7 +71,7 @@ pub(crate) fn register_call(
             input = Value::List(vec![Value::Nil, input]);
         }
         Function::Cas if input.as_list().is_none_or(|pair| pair.len() != 2) => {
-            let wanted = "a list of two, the expected value and the new one";
+            let wanted = "a pair [expected, new]";
             return Err(Flaw::WrongValue {
                 f: operation.f().to_owned(),
                 wanted,

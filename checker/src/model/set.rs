@@ -1,4 +1,4 @@
-//! A set that is added to and read.
+//! The grow-only set model.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ impl Set {
             Value::Nil => &[][..],
             other => other
                 .as_list()
-                .ok_or_else(|| format!("a set begins with a list, not with {other}"))?,
+                .ok_or_else(|| format!("a set's initial value must be a list, not {other}"))?,
         };
         let elements: BTreeSet<Value> = elements.iter().cloned().collect();
         let init = Value::List(elements.iter().cloned().collect());
@@ -41,7 +41,7 @@ impl Set {
 fn flaw(operation: &Invocation) -> Option<&'static str> {
     match (&*operation.f, &operation.result) {
         ("read", Observed::Ok(Value::List(_) | Value::Nil, _) | Observed::Unknown) | ("add", _) => None,
-        _ => Some("nothing and returns a list"),
+        _ => Some("no argument and returns a list"),
     }
 }
 

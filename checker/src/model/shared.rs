@@ -1,4 +1,4 @@
-//! Collections whose copies share what they have in common.
+//! Persistent collections for model states.
 //!
 //! A search keeps every state that it meets, and a set that n elements were added to was met in n states. So a copy
 //! takes no more than what is different about it: a few nodes of a tree. Hashes are kept up to date, and two copies are

@@ -1,4 +1,4 @@
-//! The register on words: the same rules, for operations whose values need not be made to be compared.
+//! The register model on interned values, for fast replay.
 
 use super::register::{Function, RegisterRules, is_mismatch};
 use crate::history::{History, Operation, Outcome, Word};

@@ -1,4 +1,4 @@
-//! What operations do to a register, in words of the monitor's pool: no compiling, no allocation.
+//! Register operations on interned values, for the online checker.
 
 use crate::history::{Flaw, History, HistoryError, OpId, Outcome, Pool, Record, Word};
 use crate::model::{FUNCTIONS, Function, RegisterRules, appended, gone_at, is_at, is_mismatch};
@@ -198,7 +198,7 @@ pub(super) fn validate(history: &History, op: OpId, model: &str) -> Result<(), H
         {
             Flaw::WrongValue {
                 f: operation.f().to_owned(),
-                wanted: "a list of two, the expected value and the new one",
+                wanted: "a pair [expected, new]",
                 found: operation.input().to_string(),
             }
         }

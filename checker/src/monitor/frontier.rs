@@ -1,4 +1,4 @@
-//! Every way in which the operations of one key can be explained so far.
+//! The set of configurations that one key can be in so far.
 //!
 //! The set of configurations that just-in-time linearization (Lowe 2017) can be in after the completions that
 //! were seen, without those that others cover: exact, and as small as what is open allows. It is the breadth-first

@@ -1,4 +1,4 @@
-//! One key while its history is being made.
+//! The online checker's state for one key.
 
 use rustc_hash::FxHashSet;
 

@@ -1,4 +1,4 @@
-//! Judges a history while it is being made.
+//! The online checker: checks a history while it is being recorded.
 
 mod action;
 mod frontier;
@@ -329,7 +329,8 @@ fn stream(
         Shape::JsonLines => {}
         Shape::Empty => return Err(nothing(name.as_deref()).into()),
         _ => {
-            let flaw = Flaw::Syntax("only JSON Lines can be streamed; checker convert makes them".to_owned());
+            let flaw =
+                Flaw::Syntax("only JSON Lines can be streamed; use `checker convert` first".to_owned());
             return Err(malformed(name.as_deref(), 1, flaw).into());
         }
     }

@@ -1,4 +1,4 @@
-//! Operations of unknown outcome that may still take effect.
+//! Indeterminate operations that may still take effect.
 //!
 //! All of them have been invoked, and none ever completes. So of those that do the same any is as good as another, and
 //! how many of them took effect is all that tells two explanations apart.

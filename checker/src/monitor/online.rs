@@ -1,4 +1,4 @@
-//! Registers judged while their history is being made, key by key, holding only what can still matter.
+//! Online checking of registers, key by key, in bounded memory.
 
 use super::action::validate;
 use super::lane::Lane;
@@ -359,8 +359,8 @@ impl Online {
         let (lane, history) = (&self.lanes[at], &self.builder.history);
         let stuck = lane.stuck.expect("it is illegal");
         lane.since_anchor(lane.len(), &self.builder, &self.domain, |since, moments| {
-            let illegal =
-                lane.is_certain() && is_illegal(history, since, moments, &mut self.budget.meter()) == Some(true);
+            let illegal = lane.is_certain()
+                && is_illegal(history, since, moments, &mut self.budget.meter()) == Some(true);
             let mut found = if illegal {
                 let budget = self.budget.at_most(EXPLAINING);
                 explain::explain(history, since, moments, stuck, self.options.explain, &budget)
@@ -377,8 +377,8 @@ impl Online {
                 && let Some(time) = lane.anchored_at()
             {
                 found.sentence += &format!(
-                    " (everything up to {time} was explained, with {} as the only value that could be left; that is \
-                     called the initial value here)",
+                    " (the history is linearizable up to {time}, when the value must have been {}; \
+                     \"initial value\" here means that value)",
                     since.rules.init
                 );
             }

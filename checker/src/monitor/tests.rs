@@ -1,4 +1,4 @@
-//! The monitor against the checker, which sees everything at once.
+//! Tests of the online checker against the offline one.
 
 mod instants;
 mod lines;
@@ -300,7 +300,7 @@ fn a_late_violation_is_explained_from_the_window() {
     };
     assert!(found.sentence.contains("read 2=-7"), "{}", found.sentence);
     assert!(
-        found.sentence.contains("called the initial value here"),
+        found.sentence.contains("here means that value"),
         "{}",
         found.sentence
     );

@@ -1,4 +1,4 @@
-//! Models other than registers while their history is being made: it is held whole, and judged again now and then.
+//! Online checking of other models: keeps the whole history and rechecks it periodically.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! What a results file claims.
+//! Parses the claim in a results file.
 
 use std::path::Path;
 
@@ -13,10 +13,12 @@ use crate::verdict::{Asked, ModelName};
 #[derive(Debug, thiserror::Error)]
 pub enum ClaimError {
     /// It is no JSON.
-    #[error("no JSON: {0}")]
+    #[error("invalid JSON: {0}")]
     NoJson(#[from] serde_json::Error),
     /// It holds several results, and which of them are of this history is not told.
-    #[error("results of several histories, of which {found} name {file}: cut out the line that is meant")]
+    #[error(
+        "the file has results for several histories, and {found} of them name {file}; extract the line to verify"
+    )]
     Several {
         /// How many name it.
         found: usize,
@@ -24,7 +26,7 @@ pub enum ClaimError {
         file: String,
     },
     /// Something that results have is missing.
-    #[error("no results of a check: {0}")]
+    #[error("not the results of a check: {0}")]
     NoResults(&'static str),
 }
 
@@ -118,14 +120,14 @@ impl Claim {
         if told != Some(model.as_str()) {
             let told = told.unwrap_or("none");
             let problem = format!(
-                "judged by {told}, but the history is to be judged by {model}; --model {told} says otherwise"
+                "the results use {told}, but the history's model is {model}; use --model {told} to override"
             );
             return Some(Fault::new("model", problem));
         }
         if let Some(question) = self.question
             && (question == Asked::Transactions) != model.is_transactional()
         {
-            let problem = format!("{question} is not what a history of model {model} is asked");
+            let problem = format!("{question} does not apply to model {model}");
             return Some(Fault::new("question", problem));
         }
         let all = history.len() as u64;
@@ -136,7 +138,8 @@ impl Claim {
         };
         if !fits {
             let told = self.operations.as_ref().unwrap_or(&Json::Null);
-            let problem = format!("{told}, but the history has {all}: is it another one?");
+            let problem =
+                format!("{told}, but the history has {all}; the results may belong to another history");
             return Some(Fault::new("operations", problem));
         }
         None
@@ -146,7 +149,8 @@ impl Claim {
     pub(super) fn judged_as(&self, init: &Value, subhistories: usize) -> Result<(), Fault> {
         let told = self.init.as_ref().unwrap_or(&Json::Null);
         if !same(told, &init.to_json()) {
-            let problem = format!("{told}, but the history begins with {init}; --init {told} says otherwise");
+            let problem =
+                format!("{told}, but the history's initial value is {init}; use --init {told} to override");
             return Err(Fault::new("init", problem));
         }
         let told = self.subhistories.as_ref().unwrap_or(&Json::Null);

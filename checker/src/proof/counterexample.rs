@@ -1,4 +1,4 @@
-//! Checks a no: a few operations of the history that nothing explains.
+//! Verifies a counterexample to linearizability.
 
 use std::collections::BTreeSet;
 
@@ -108,15 +108,14 @@ fn examine<D: Domain>(
     match explained(needed, if around { FEW_STEPS } else { STEPS }) {
         Some(false) => {}
         Some(true) => {
-            let problem = "an order explains these operations: they are no counterexample";
+            let problem = "an order explains these operations: they are not a counterexample";
             return Err(Fault::at(history, last, "counterexample.operations", problem));
         }
         None if around => {
-            notes.push("the operations are too many to be searched; the cycle alone proves it".to_owned());
+            notes.push("there are too many operations to search; the cycle alone proves it".to_owned());
         }
         None => {
-            let problem =
-                "the operations of the counterexample are too many to be searched, and there is no cycle";
+            let problem = "the counterexample has too many operations to search, and no cycle";
             return Ok(Proof::Undecided(problem.to_owned()));
         }
     }
@@ -127,8 +126,8 @@ fn examine<D: Domain>(
     Ok(Proof::Holds {
         question: Asked::Linearizable,
         shown: match needed.len() {
-            1 => "illegal: nothing explains the operation".to_owned(),
-            count => format!("illegal: no order explains the {count} operations"),
+            1 => "invalid: the operation's result is impossible".to_owned(),
+            count => format!("invalid: no order explains the {count} operations"),
         },
         notes,
     })
@@ -159,7 +158,7 @@ fn check_keys<D: Domain>(
         let at = numbers.get(&Some(key.to_string())).copied();
         let at = at.ok_or_else(|| fault(number, "the history has no such key"))?;
         if !seen.insert(at) {
-            return Err(fault(number, "it is there twice"));
+            return Err(fault(number, "it is listed twice"));
         }
         if same(key, of_found) {
             continue;
@@ -173,14 +172,14 @@ fn check_keys<D: Domain>(
             Some(Ruling::TooLarge) | None => open += 1,
         }
     }
-    Ok((open > 0).then(|| format!("whether {open} more of the keys are illegal was not decided")))
+    Ok((open > 0).then(|| format!("{open} more of the keys reported as invalid could not be verified")))
 }
 
 /// Looks the operations up in the history and compares every field.
 pub(super) fn listed<D: Domain>(found: &Json, history: &History, domain: &D) -> Result<Listed, Fault> {
     let told = found["operations"]
         .as_array()
-        .ok_or_else(|| Fault::new("counterexample.operations", "is no list"))?;
+        .ok_or_else(|| Fault::new("counterexample.operations", "is not a list"))?;
     let (mut listed, mut seen) = (Listed::default(), FxHashSet::default());
     for (number, said) in told.iter().enumerate() {
         let place = |field: &str| format!("counterexample.operations[{number}].{field}");
@@ -188,7 +187,7 @@ pub(super) fn listed<D: Domain>(found: &Json, history: &History, domain: &D) -> 
         let id = id.filter(|&id| (id as usize) < history.len());
         let op = OpId(id.ok_or_else(|| Fault::new(place("id"), "the history has no such operation"))?);
         if !seen.insert(op) {
-            return Err(Fault::at(history, op, place("id"), "it is there twice"));
+            return Err(Fault::at(history, op, place("id"), "it is listed twice"));
         }
         compare(said, history.operation(op), |field, problem| {
             Fault::at(history, op, place(field), problem)
@@ -199,7 +198,8 @@ pub(super) fn listed<D: Domain>(found: &Json, history: &History, domain: &D) -> 
             Some(false) if counts => listed.needed.push(op),
             Some(false) if history.operation(op).record().completed == NEVER => listed.weakened.push(op),
             Some(false) => {
-                let problem = "it did nothing and saw nothing, so it contradicts nothing";
+                let problem =
+                    "the operation had no effect and observed nothing, so it cannot be part of a violation";
                 return Err(Fault::at(history, op, place("weakened"), problem));
             }
             Some(true) => listed.weakened.push(op),
@@ -207,7 +207,7 @@ pub(super) fn listed<D: Domain>(found: &Json, history: &History, domain: &D) -> 
         }
     }
     if listed.needed.is_empty() {
-        let problem = "are all weakened: nothing is illegal";
+        let problem = "are all weakened, so they show no violation";
         return Err(Fault::new("counterexample.operations", problem));
     }
     Ok(listed)
@@ -222,7 +222,7 @@ fn subhistory(listed: &Listed, history: &History, subhistories: &Subhistories) -
     let at = of(listed.needed[0]).expect("every operation is in a subhistory");
     let mut all = listed.needed.iter().chain(&listed.weakened);
     if let Some(&other) = all.find(|&&op| of(op) != Some(at)) {
-        let problem = "it is of another key than the first";
+        let problem = "its key differs from the first operation's";
         return Err(Fault::at(history, other, "counterexample.operations", problem));
     }
     Ok(at)
@@ -273,8 +273,7 @@ pub(super) fn check_minimal(
             }
         }
     }
-    Ok((open > 0)
-        .then(|| format!("whether all of the operations are needed was not decided for {open} of them")))
+    Ok((open > 0).then(|| format!("minimality could not be verified for {open} of the operations")))
 }
 
 /// Compares what is said of an operation with the history.
@@ -345,7 +344,7 @@ fn check_telling<D: Domain>(
         .collect();
     Ok((!others.is_empty()).then(|| {
         format!(
-            "this is told in other words than the results have ({}), which prove nothing: {}",
+            "the results word this differently ({}), which does not affect the proof; this version says: {}",
             others.join(", "),
             told.sentence
         )

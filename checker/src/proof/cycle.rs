@@ -1,4 +1,4 @@
-//! Checks a cycle of operations, edge by edge, against the history.
+//! Verifies a cycle of operations, edge by edge, against the history.
 //!
 //! The rules are those by which cycles are found, written a second time and without thrift: which operation must
 //! come before which, as a table, round by round, until the table holds a cycle. Every edge that is claimed must
@@ -30,10 +30,10 @@ pub(super) fn check<D: Domain>(
         Json::Null => return Ok(false),
         Json::Array(edges) if edges.is_empty() => return Ok(false),
         Json::Array(edges) => edges,
-        _ => return Err(Fault::new("counterexample.cycle", "is no list")),
+        _ => return Err(Fault::new("counterexample.cycle", "is not a list")),
     };
     if core.len() > MOST {
-        let problem = "is among more operations than anybody could follow";
+        let problem = "involves too many operations to verify";
         return Err(Fault::new("counterexample.cycle", problem));
     }
     let facts = Facts::of(domain, moments, core);
@@ -45,7 +45,7 @@ pub(super) fn check<D: Domain>(
                 .nodes
                 .iter()
                 .position(|node| Some(u64::from(node.op.0)) == op);
-            let problem = "is none of the operations that must have taken effect";
+            let problem = "is not among the operations that must have taken effect";
             node.ok_or_else(|| Fault::new(format!("counterexample.cycle[{number}].{field}"), problem))
         };
         Ok((end("from")?, end("to")?))
@@ -54,13 +54,13 @@ pub(super) fn check<D: Domain>(
     for (number, &(from, to)) in ends.iter().enumerate() {
         let (next, _) = ends[(number + 1) % ends.len()];
         if next != to {
-            let problem = "does not lead to where the next edge begins: this is no cycle";
+            let problem = "does not lead to where the next edge begins, so this is not a cycle";
             return Err(Fault::new(format!("counterexample.cycle[{number}].to"), problem));
         }
         if !table[from][to] {
             let (one, two) = (facts.nodes[from].op, facts.nodes[to].op);
             let problem = format!(
-                "nothing in the history says that operation {} came before operation {}",
+                "nothing in the history implies that operation {} came before operation {}",
                 one.0, two.0
             );
             return Err(Fault::at(

@@ -1,12 +1,12 @@
-//! Checks again what a check has found: a yes by its witness, a no by its counterexample.
+//! Verifies a check's results: a valid verdict by its witness, an invalid one by its counterexample.
 //!
-//! What a report says of a history is a claim. It is taken apart here by code that shares nothing with the engines
-//! but the model in plain words: a witness is replayed; a counterexample's operations are compared with the
-//! history, field by field, weakened as it says, and judged by the plainest search there is ([`crate::reference::search`]);
-//! every edge of its cycle must follow from the history. Its words prove nothing and are not held against it.
-//! Whoever trusts this module, the models and the readers of histories need trust nothing else of this crate.
+//! A witness is replayed. A counterexample's operations are compared with the history field by field, and searched
+//! by [`crate::reference`]; every edge of its cycle must follow from the history. The results record which
+//! consistency model they claim, and are verified against that one.
 //!
-//! Results say themselves which question they answer, and are held to that one: what is shown names it.
+//! The submodules decide, and import nothing from `search` or `explain`. This file only dispatches to them, and
+//! hands them two functions that cannot make a proof hold: one rejects malformed transactions, and the other
+//! rewords a counterexample for a note.
 
 mod claim;
 mod counterexample;
@@ -54,7 +54,7 @@ pub fn verify(results: &str, history: &History, options: &CheckOptions) -> Resul
     let claim = Claim::read(results, history.file())?;
     if let Said::Other(question) = &claim.said {
         let why = format!(
-            "the results answer {question}, of which there is no proof to check; checker check --checker asks again"
+            "results of {question} contain no proof; repeat the check with `checker check --checker`"
         );
         return Ok(Proof::Undecided(why));
     }
@@ -160,20 +160,20 @@ impl Question<'_> {
             (Said::Unknown | Said::Other(_), _) => Proof::Undecided(UNKNOWN.to_owned()),
             (Said::Anomalies(_), _) => Fault::new(
                 "anomalies",
-                "the history holds no transactions, but the results are of some",
+                "the history holds no transactions, but the results are about transactions",
             )
             .into(),
         });
         Ok(proof.unwrap_or_else(|ModelFailure { message }| {
-            Proof::Undecided(format!("the model failed: {message}; the model must be mended"))
+            Proof::Undecided(format!("the model failed: {message}; fix the model"))
         }))
     }
 }
 
-const UNSAID: &str = "the results do not say what was asked: they prove sequential consistency, not linearizability; \
-                      check again, and the results will say";
-const STREAMED: &str = "the history was judged while it was read, and the violation is told from a moment within it, \
-                        which is not checked here: checker check without --stream tells it from the beginning";
+const UNSAID: &str = "the results do not record the consistency model, and prove only sequential consistency, not \
+     linearizability; run `checker check` again to record it";
+const STREAMED: &str = "the results come from a streamed check, whose counterexample starts mid-history and cannot be \
+     verified; run `checker check` without --stream";
 
 #[cfg(test)]
 mod tests {
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn a_model_that_fails_leaves_a_proof_undecided() {
-        let failed = "the model failed: thirteen is too much (at add 13); the model must be mended";
+        let failed = "the model failed: thirteen is too much (at add 13); fix the model";
         let legal = [("a", "add", 13, 13)];
         assert_eq!(
             looked_at(&legal, Explain::Minimal),

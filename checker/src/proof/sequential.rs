@@ -1,4 +1,4 @@
-//! Checks what is said of sequential consistency: a yes by replaying its one order, a no by trying every order.
+//! Verifies a witness or counterexample for sequential consistency.
 //!
 //! The operations of a no must be illegal even if everything else that the processes did happened at its place or not at
 //! all; what got no answer may happen later, too, for no process waits for it. That is searched as plainly as can be, with nothing but the model: how far each process is, and what every key
@@ -28,7 +28,7 @@ pub(super) fn verify_witness<D: Domain>(told: &Json, history: &History, domain: 
     let order = match told["orders"].as_array().map(Vec::as_slice) {
         Some([]) => return Proof::Undecided(witness::UNTOLD.to_owned()),
         Some([whole]) if whole.get("key").is_none() => &whole["order"],
-        _ => return Fault::new("witness.orders", "is not one order of all operations").into(),
+        _ => return Fault::new("witness.orders", "is not a single order of all operations").into(),
     };
     let place = "witness.orders[0].order";
     let replayed = witness::operations(order, place, history).and_then(|order| {
@@ -39,7 +39,8 @@ pub(super) fn verify_witness<D: Domain>(told: &Json, history: &History, domain: 
         Ok(count) => Proof::Holds {
             question: Asked::Sequential,
             shown: format!(
-                "legal: sequentially consistent, by an order of {count} operations that keeps each process's own"
+                "valid: sequentially consistent, by an order of {count} operations that respects process \
+                 order"
             ),
             notes: Vec::new(),
         },
@@ -61,11 +62,11 @@ fn examine<D: Domain>(found: &Json, history: &History, domain: &D) -> Result<Pro
     match explained(&needed) {
         Some(false) => {}
         Some(true) => {
-            let problem = "an order explains these operations: they are no counterexample";
+            let problem = "an order explains these operations: they are not a counterexample";
             return Err(Fault::new("counterexample.operations", problem));
         }
         None => {
-            let problem = "the operations of the counterexample have more orders than are tried here";
+            let problem = "search limit reached: the counterexample has too many possible orders";
             return Ok(Proof::Undecided(problem.to_owned()));
         }
     }
@@ -78,7 +79,8 @@ fn examine<D: Domain>(found: &Json, history: &History, domain: &D) -> Result<Pro
     Ok(Proof::Holds {
         question: Asked::Sequential,
         shown: format!(
-            "illegal: not sequentially consistent, for no order that keeps each process's own explains the {} operations",
+            "invalid: not sequentially consistent, since no order consistent with process order explains \
+             the {} operations",
             needed.len()
         ),
         notes: notes.into_iter().collect(),

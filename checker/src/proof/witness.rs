@@ -1,4 +1,4 @@
-//! Checks a yes: one order per subhistory, replayed through the model.
+//! Verifies a witness by replaying each key's linearization through the model.
 
 use serde_json::Value as Json;
 
@@ -26,8 +26,8 @@ pub(super) fn verify<D: Domain>(
         Ok(explained) => Proof::Holds {
             question: Asked::Linearizable,
             shown: match explained {
-                1 => "legal: one operation explains everything".to_owned(),
-                _ => format!("legal: the orders of {explained} operations explain everything"),
+                1 => "valid: the one operation is linearizable".to_owned(),
+                _ => format!("valid: the linearization of {explained} operations replays correctly"),
             },
             notes: Vec::new(),
         },
@@ -43,7 +43,7 @@ fn orders<D: Domain>(
 ) -> Result<usize, Fault> {
     let orders = witness["orders"]
         .as_array()
-        .ok_or_else(|| Fault::new("witness.orders", "is no list"))?;
+        .ok_or_else(|| Fault::new("witness.orders", "is not a list"))?;
     let numbers = numbers(history, subhistories);
     let mut seen = vec![false; subhistories.len()];
     let mut explained = 0;
@@ -74,7 +74,9 @@ fn orders<D: Domain>(
 
 /// The operations that an order names.
 pub(super) fn operations(order: &Json, place: &str, history: &History) -> Result<Vec<OpId>, Fault> {
-    let order = order.as_array().ok_or_else(|| Fault::new(place, "is no list"))?;
+    let order = order
+        .as_array()
+        .ok_or_else(|| Fault::new(place, "is not a list"))?;
     let operation = |(step, op): (usize, &Json)| {
         let op = op.as_u64().and_then(|op| u32::try_from(op).ok());
         let op = op.filter(|&op| (op as usize) < history.len());

@@ -1,4 +1,4 @@
-//! Histories judged while they grow: whoever is accused on the way is accused at the end, and nobody else.
+//! Property tests: the online and offline checkers agree as a history grows.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

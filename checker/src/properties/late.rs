@@ -1,4 +1,4 @@
-//! The same operations as a slower client would have recorded them: some answers come late, some never.
+//! Delays or drops a history's completions, as a slower client would.
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};

@@ -1,4 +1,4 @@
-//! Random small histories of every model that is searched, judged by the engines and by trying every order.
+//! Property tests of every non-register model against brute force.
 //!
 //! Stores are simulated by the model itself: what an operation returns is whatever the model allows at the moment
 //! at which it takes effect. Broken ones answer from an older state, acknowledge what they forget, or make things

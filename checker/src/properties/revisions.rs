@@ -1,4 +1,4 @@
-//! Stores that number what they write: whoever asks for a revision is told the truth, and nobody is accused.
+//! Property tests: correct systems with revisions give no false positives.
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};

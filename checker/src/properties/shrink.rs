@@ -1,4 +1,4 @@
-//! Makes a history that a test fails on as small as it gets, ready to be put into the corpus.
+//! Shrinks a failing history for the regression corpus.
 
 use std::panic::{self, AssertUnwindSafe};
 

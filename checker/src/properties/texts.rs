@@ -1,4 +1,4 @@
-//! Texts that are only appended to: what shows without a search, against every order.
+//! Property tests of the append-only precheck against brute force.
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};

@@ -1,4 +1,4 @@
-//! Clocks that repeat: many events in one instant, in whatever order they stand in the file.
+//! Property tests of events with equal timestamps.
 
 use rand::rngs::ChaCha8Rng;
 use rand::seq::SliceRandom;

@@ -1,4 +1,4 @@
-//! Exchanges that wait long for their turn, many of them alike: which of them goes first decides whether the others can.
+//! Property tests of many identical, long-running cas operations.
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};

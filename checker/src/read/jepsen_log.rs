@@ -1,4 +1,4 @@
-//! The operations that Jepsen prints in its log: `INFO  jepsen.util - 0 :invoke :read nil`.
+//! The reader of Jepsen's log lines: `INFO  jepsen.util - 0 :invoke :read nil`.
 
 use std::io::{BufRead, BufReader, Read};
 
@@ -57,7 +57,7 @@ pub(super) fn read(from: impl Read, name: Option<String>, tuples: Tuples) -> Res
         if read.map_err(failed)? == 0 {
             if builder.next_index() == 0 {
                 let flaw = Flaw::Syntax(format!(
-                    "this is a log, but none of its lines is an operation of a Jepsen run (logger {LOGGER})"
+                    "this log contains no Jepsen operations (logger {LOGGER})"
                 ));
                 return Err(builder.malformed(number.max(1), flaw));
             }
@@ -67,7 +67,7 @@ pub(super) fn read(from: impl Read, name: Option<String>, tuples: Tuples) -> Res
         let found = logger.find(&line);
         if line.len() as u64 == LONGEST && !line.ends_with(b"\n") {
             if found.is_some() {
-                let flaw = Flaw::TooMuch("the line is longer than 64 MiB: no operation is so long");
+                let flaw = Flaw::TooMuch("the line exceeds the limit of 64 MiB");
                 return Err(builder.malformed(number, flaw));
             }
             lines.skip_until(b'\n').map_err(failed)?;
@@ -76,7 +76,8 @@ pub(super) fn read(from: impl Read, name: Option<String>, tuples: Tuples) -> Res
         let said = std::str::from_utf8(&line[found + LOGGER.len()..]);
         let said = said.map_err(|_| builder.malformed(number, Flaw::Syntax("not UTF-8".to_owned())))?;
         if !said.ends_with('\n') {
-            let flaw = "the last line has no end, so that what it says may be cut off: end it if it is whole, else remove it";
+            let flaw = "the last line has no newline and may be truncated; add one if it is complete, or remove \
+                 the line";
             return Err(builder.malformed(number, Flaw::Syntax(flaw.to_owned())));
         }
         let said = said.trim_end_matches(['\r', '\n']);
@@ -98,7 +99,7 @@ fn push(builder: &mut Builder, said: &str, line: u64, tuples: Tuples) -> Result<
         return Ok(());
     };
     let Some(kind) = EventKind::from_word(kind) else {
-        let flaw = Flaw::Field(format!("type :{kind} is none of :invoke, :ok, :fail, :info"));
+        let flaw = Flaw::Field(format!("type :{kind} is not one of :invoke, :ok, :fail, :info"));
         return Err(builder.malformed(line, flaw));
     };
     if f.is_empty() {

@@ -1,4 +1,4 @@
-//! Reads histories: looks at the content, not at the name, to know which form a file has.
+//! Reads histories, detecting the format from the content.
 
 mod edn;
 mod jepsen_log;
@@ -105,14 +105,14 @@ fn from_source(
         Shape::Other => Err(malformed(
             name.as_deref(),
             1,
-            Flaw::Syntax("neither JSON Lines, EDN nor a jepsen.log".to_owned()),
+            Flaw::Syntax("unknown format; expected JSON Lines, EDN or a jepsen.log".to_owned()),
         )),
     }
 }
 
 /// A download that failed, or a run that never began, must not pass for a history without a flaw.
 pub(crate) fn nothing(name: Option<&str>) -> HistoryError {
-    malformed(name, 1, Flaw::Syntax("there is nothing in it".to_owned()))
+    malformed(name, 1, Flaw::Syntax("the history is empty".to_owned()))
 }
 
 /// Whether a read asks for a key without its value, as those of `jepsen.independent` do; nothing of what is no
@@ -127,7 +127,7 @@ fn is_keyed_read(begins: bool, f: &str, value: &Value) -> Option<bool> {
 fn refuse_unsplit(tuples: Tuples, begins: bool, f: &str, value: &Value) -> Result<(), Flaw> {
     match tuples == Tuples::Values && is_keyed_read(begins, f, value) == Some(true) {
         true => Err(Flaw::Field(
-            "a read asks for a key without its value, so values are pairs of a key and a value: say --independent".to_owned(),
+            "this read's value is a [key value] pair; use --independent".to_owned(),
         )),
         false => Ok(()),
     }

@@ -1,5 +1,4 @@
-//! Where the bytes of a history come from: a file, standard input, memory; plain, or compressed by gzip or zstd,
-//! told apart by their content.
+//! Input from a file, standard input or memory, with gzip and zstd detected and decompressed.
 //!
 //! Nothing is decompressed ahead of its use, so a small file that unpacks to a huge one costs time and not memory.
 
@@ -159,7 +158,7 @@ impl<R: BufRead> Read for Frames<R> {
             if self.decoder.is_finished() {
                 let told = self.decoder.get_checksum_from_data();
                 if told.is_some() && told != self.decoder.get_calculated_checksum() {
-                    return Err(damaged("its checksum differs"));
+                    return Err(damaged("checksum mismatch"));
                 }
                 self.within = false;
             } else {
@@ -173,7 +172,7 @@ impl<R: BufRead> Read for Frames<R> {
 }
 
 fn damaged(what: impl std::fmt::Display) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("damaged zstd: {what}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("corrupt zstd data: {what}"))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Tries every order. For histories of a handful of operations, to check the engines against.
+//! The tests' oracle, which tries every order of a handful of operations.
 
 use crate::history::{Moments, OpId};
 use crate::model::{Domain, Invocation, Model, Observed};

@@ -1,4 +1,4 @@
-//! Checks a linearization. Shares nothing with the engines but the model in plain words.
+//! Replays a linearization through the model. It shares only the model with the search.
 
 use std::cell::{Cell, OnceCell};
 
@@ -12,16 +12,16 @@ use crate::model::{Domain, Model, Observed, Stepped, WordRegister};
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum ReplayError {
     /// The order has an operation twice, or one that does not belong into it.
-    #[error("operation {} is there twice or does not belong there", .0.0)]
+    #[error("operation {} appears twice or does not belong in this order", .0.0)]
     OutOfPlace(OpId),
     /// The order leaves out an operation that completed.
-    #[error("operation {} completed but is not there", .0.0)]
+    #[error("operation {} completed but is missing from the order", .0.0)]
     Missing(OpId),
     /// The order puts an operation before one that had completed when it was invoked.
     #[error("operation {} comes before operation {}, which had completed when it was invoked", .0.0, .1.0)]
     OutOfTime(OpId, OpId),
     /// The model says that an operation cannot have ended so.
-    #[error("operation {} cannot have had its result there", .0.0)]
+    #[error("operation {} cannot return its result at that position", .0.0)]
     Impossible(OpId),
 }
 

@@ -1,4 +1,4 @@
-//! Judges a few operations by the plainest search there is, for proofs.
+//! A plain search over a few operations, for proofs.
 //!
 //! Moment by moment it keeps everything that the store may be: which of the open operations have taken effect,
 //! and the state. When an operation completes, whatever has not let it take effect is dropped; if nothing is
@@ -41,7 +41,7 @@ pub(crate) struct Standstill<S> {
 
 /// What stands for the values that operations of unknown outcome may have written and nobody saw or expected:
 /// which of them it is makes no difference.
-pub(crate) const UNSEEN: &str = "one that nobody here saw";
+pub(crate) const UNSEEN: &str = "one that none of these operations saw";
 
 /// Judges some moments, in at most so many steps of the model.
 pub(crate) fn judge<D: Domain>(domain: &D, moments: &Moments<'_>, steps: u64) -> Ruling<StateOf<D>> {

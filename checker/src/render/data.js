@@ -108,23 +108,23 @@ class Operations {
 
   // Everything known of an operation, as pairs to list.
   details(op) {
-    const words = ['ok', 'failed, did nothing', 'unknown: it may take effect at any time from its invocation on', 'compared, and found another value'];
+    const words = ['ok', 'failed, no effect', 'indeterminate: may take effect at any time after its invocation', 'cas mismatch'];
     const time = this.events ? this.time[op] : this.start[op];
     const lasted = this.events ? this.lasted[op] : this.end[op] - this.start[op];
     const clock = (ns) => `${(ns / 1e9).toFixed(6)} s`;
     const rows = [['process', this.processOf(op)]];
     if (this.key[op]) rows.push(['key', this.keyOf(op)]);
-    if (this.input[op]) rows.push(['asked', this.value(this.input[op])]);
-    if (this.outcome[op] === OK || this.output[op]) rows.push([this.outcome[op] === OK ? 'came back' : 'found', this.output[op] ? this.value(this.output[op]) : 'nil']);
+    if (this.input[op]) rows.push(['input', this.value(this.input[op])]);
+    if (this.outcome[op] === OK || this.output[op]) rows.push([this.outcome[op] === OK ? 'returned' : 'found', this.output[op] ? this.value(this.output[op]) : 'nil']);
     rows.push(['outcome', words[this.outcome[op]]]);
     if (this.error[op]) rows.push(['error', this.meta.errors[this.error[op] - 1]]);
     if (this.node[op]) rows.push(['node', this.meta.nodes[this.node[op] - 1]]);
     rows.push(['invoked', clock(time)]);
     rows.push(['completed', this.returned[op] ? `${clock(time + lasted)}, after ${Operations.span(lasted)}` : 'never']);
-    if (this.place[op]) rows.push(['takes effect', `as number ${this.place[op]} of its order${Number.isNaN(this.point[op]) || this.events ? '' : `, drawn at ${clock(this.point[op])}`}`]);
+    if (this.place[op]) rows.push(['linearized', `at position ${this.place[op]}${Number.isNaN(this.point[op]) || this.events ? '' : `, drawn at ${clock(this.point[op])}`}`]);
     rows.push(['operation', `${op}, events ${this.invoked[op]}${this.completed[op] < 0 ? '' : ` and ${this.completed[op]}`}, line ${this.line[op]}`]);
     const core = this.core.get(op);
-    if (core) rows.push(['violation', core.weakened ? 'concerns the same values, but would not have helped' : 'part of its core']);
+    if (core) rows.push(['violation', core.weakened ? 'related, treated as indeterminate' : 'in the minimal counterexample']);
     return rows;
   }
 

@@ -1,4 +1,4 @@
-//! What a check found, as far as it is drawn: read from what `checker check --json` and `results.json` say.
+//! The results to draw, read from `checker check --json` or `results.json`.
 
 use serde::Deserialize;
 use thiserror::Error;
@@ -10,12 +10,12 @@ use crate::verdict::{Analysis, Validity};
 #[derive(Debug, Error)]
 pub enum RenderError {
     /// The results are not what a check writes.
-    #[error(
-        "{0}: results are what `checker check --json` prints for one history, or the results.json of a run"
-    )]
+    #[error("{0}; expected the output of `checker check --json` for one history, or a run's results.json")]
     Results(String),
     /// The results speak of operations that the history does not have.
-    #[error("the results speak of {told}, the history has {held} operations: they belong to another history")]
+    #[error(
+        "the results refer to {told}, but the history has {held} operations: they belong to another history"
+    )]
     Another {
         /// What they speak of.
         told: String,
@@ -141,7 +141,7 @@ impl Found {
         if valid == Validity::Unknown && found.sentence.is_none() {
             found.sentence = told.unknown.map(|limit| match limit {
                 serde_json::Value::String(text) => text,
-                other => format!("no answer: {other}"),
+                other => format!("no verdict: {other}"),
             });
         }
         found.belongs_to(history, told.operations, told.streamed)?;

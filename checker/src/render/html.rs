@@ -1,4 +1,4 @@
-//! The page itself: what it says without its script, and what the script needs.
+//! The page's HTML and the data for its script.
 
 use std::fmt::{self, Display, Write};
 
@@ -102,8 +102,8 @@ pub(super) fn page(history: &History, found: &Found) -> String {
 
 fn word(valid: Validity) -> &'static str {
     match valid {
-        Validity::True => "legal",
-        Validity::False => "illegal",
+        Validity::True => "valid",
+        Validity::False => "invalid",
         Validity::Unknown => "unknown",
     }
 }
@@ -137,7 +137,7 @@ fn hash_source(text: &str) -> String {
 fn verdict(page: &mut String, history: &History, found: &Found) {
     let (class, said) = match found.valid {
         Some(valid) => (word(valid), word(valid)),
-        None => ("none", "not judged"),
+        None => ("none", "not checked"),
     };
     let anomaly = found.anomaly.as_deref().map(|anomaly| format!(": {anomaly}"));
     let _ = write!(
@@ -175,36 +175,39 @@ const TOOLS: &str = "<div id=\"tools\" hidden>\
     <button id=\"violation\" title=\"the violation (v)\" hidden>violation</button>\
     <button id=\"apart\" title=\"a lane per process, or per worker (l)\">lanes</button>\
     <button id=\"theme\" title=\"light or dark (t)\">theme</button>\
-    <button id=\"keyboard\" title=\"keys (?)\">keys</button></div>\n\
+    <button id=\"keyboard\" title=\"keyboard shortcuts (?)\">help</button></div>\n\
     <main><canvas id=\"map\" height=\"40\" aria-hidden=\"true\"></canvas>\
-    <canvas id=\"drawing\" tabindex=\"0\" role=\"img\" aria-label=\"Operations by process over time; arrow keys move, plus and minus zoom, question mark tells all keys\"></canvas>\
-    <div id=\"tip\" hidden></div><noscript><p>The drawing needs a script, which this page carries.</p></noscript></main>\n\
+    <canvas id=\"drawing\" tabindex=\"0\" role=\"img\" aria-label=\"Operations by process over time; arrow keys move, plus and minus zoom, question mark lists all shortcuts\"></canvas>\
+    <div id=\"tip\" hidden></div><noscript><p>Enable JavaScript to see the timeline.</p></noscript></main>\n\
     <p id=\"said\" aria-live=\"polite\"></p>\n\
-    <ul id=\"legend\" hidden><li><i class=\"ok\"></i>ok<li><i class=\"read\"></i>ok, only read<li><i class=\"mismatch\"></i>compared, found another value\
-    <li><i class=\"fail\"></i>failed<li><i class=\"info\"></i>unknown, may happen later<li><i class=\"point\"></i>takes effect here\
-    <li><i class=\"core\"></i>of the violation<li><i class=\"weak\"></i>would not have helped</ul>\n";
+    <ul id=\"legend\" hidden><li><i class=\"ok\"></i>ok<li><i class=\"read\"></i>ok, read-only<li><i class=\"mismatch\"></i>cas mismatch\
+    <li><i class=\"fail\"></i>failed<li><i class=\"info\"></i>indeterminate, may take effect later<li><i class=\"point\"></i>linearization point\
+    <li><i class=\"core\"></i>in the counterexample<li><i class=\"weak\"></i>related, treated as indeterminate</ul>\n";
 
-const HELP: &str = "<dialog id=\"help\"><h2>Keys and pointer</h2><table><tbody>\
+const HELP: &str = "<dialog id=\"help\"><h2>Keyboard and mouse</h2><table><tbody>\
     <tr><td>wheel, <kbd>+</kbd> <kbd>-</kbd></td><td>zoom in time</td></tr>\
     <tr><td><kbd>shift</kbd> wheel, <kbd>←</kbd> <kbd>→</kbd>, drag</td><td>move in time</td></tr>\
     <tr><td><kbd>alt</kbd> wheel, <kbd>↑</kbd> <kbd>↓</kbd>, drag</td><td>move over lanes</td></tr>\
-    <tr><td><kbd>shift</kbd> drag</td><td>zoom to what is marked</td></tr>\
-    <tr><td><kbd>[</kbd> <kbd>]</kbd></td><td>lower, higher lanes</td></tr>\
+    <tr><td><kbd>shift</kbd> drag</td><td>zoom to the selected range</td></tr>\
+    <tr><td><kbd>[</kbd> <kbd>]</kbd></td><td>shorter, taller lanes</td></tr>\
     <tr><td><kbd>0</kbd>, <kbd>v</kbd></td><td>the whole history, the violation</td></tr>\
     <tr><td><kbd>c</kbd> <kbd>C</kbd></td><td>next, previous operation of the violation</td></tr>\
     <tr><td><kbd>.</kbd> <kbd>,</kbd></td><td>next, previous operation of the lane</td></tr>\
-    <tr><td><kbd>/</kbd>, then <kbd>n</kbd> <kbd>N</kbd></td><td>find; next, previous found</td></tr>\
-    <tr><td><kbd>k</kbd>, <kbd>K</kbd></td><td>only the key of what is selected, or the key to type</td></tr>\
+    <tr><td><kbd>/</kbd>, then <kbd>n</kbd> <kbd>N</kbd></td><td>find; next, previous match</td></tr>\
+    <tr><td><kbd>k</kbd>, <kbd>K</kbd></td><td>filter by the selected operation's key, or type a key</td></tr>\
     <tr><td><kbd>l</kbd></td><td>a lane per process, or per worker</td></tr>\
     <tr><td><kbd>t</kbd></td><td>light or dark</td></tr>\
-    <tr><td><kbd>Esc</kbd></td><td>clear selection, then the key</td></tr></tbody></table></dialog>\n";
+    <tr><td><kbd>Esc</kbd></td><td>clear the selection, then the key filter</td></tr></tbody></table></dialog>\n";
 
 /// The counterexample in words: readable without the script, and a way to the bars with it.
 fn core_table(page: &mut String, history: &History, found: &Found) {
     if found.core.is_empty() && found.stuck.is_empty() {
         return;
     }
-    page.push_str("<section id=\"core\"><h2>The violation</h2>\n<table><thead><tr><th>process<th>did<th>from<th>to<th>event</tr></thead><tbody>\n");
+    page.push_str(
+        "<section id=\"core\"><h2>The violation</h2>\n\
+         <table><thead><tr><th>process<th>operation<th>from<th>to<th>event</tr></thead><tbody>\n",
+    );
     for core in &found.core {
         let operation = history.operation(OpId(core.id));
         let _ = writeln!(
@@ -236,7 +239,7 @@ fn core_table(page: &mut String, history: &History, found: &Found) {
         page.push_str("</ol>\n");
     }
     if !found.stuck.is_empty() {
-        page.push_str("<h3>Why nothing could come next</h3><ul>");
+        page.push_str("<h3>Why no operation can be linearized next</h3><ul>");
         for line in &found.stuck {
             let _ = write!(page, "<li>{}", Escaped(line));
         }

@@ -1,4 +1,4 @@
-//! Which lane each process is drawn in.
+//! Assigns processes to lanes.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

@@ -1,4 +1,4 @@
-//! A history as a page: who did what when, on a drawing that can be walked through in a browser.
+//! Renders a history as an interactive HTML timeline.
 //!
 //! One lane per client and per fault, one bar per operation from its invocation to its completion, the moment at
 //! which a witness lets it take effect, and the operations of a counterexample with the cycle between them. The

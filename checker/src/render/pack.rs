@@ -1,4 +1,4 @@
-//! The operations of a history in few bytes, for the page's script to unpack.
+//! Encodes a history's operations compactly for the page's script.
 //!
 //! One row an operation, in the order of invocations; every number in base 128, low digits first, the high bit
 //! saying that more follow (LEB128), signed ones folded (0, -1, 1, -2, ...):

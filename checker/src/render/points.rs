@@ -1,4 +1,4 @@
-//! When the operations of a witness take effect.
+//! Computes linearization points from a witness.
 
 use super::Axis;
 use crate::history::{History, OpId, Outcome};

@@ -1,4 +1,4 @@
-//! Time and memory, counted down.
+//! Time and memory limits of a search.
 
 use std::fs;
 use std::path::{Path, PathBuf};

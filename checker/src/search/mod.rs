@@ -1,4 +1,4 @@
-//! Engines that decide one subhistory, whatever the model.
+//! The linearizability search for one subhistory, for any model.
 
 mod budget;
 mod compile;

@@ -1,4 +1,4 @@
-//! The polynomial path for registers in which no value is written twice.
+//! The polynomial algorithm for registers in which no value is written twice.
 //!
 //! Then every read says which write it saw, and a successful exchange which one it replaced. A write, the reads
 //! of its value, the exchange of that value, the reads of the new one, and so on, form a *block* that nothing

@@ -1,4 +1,4 @@
-//! Puts the writes of every key in one order.
+//! Searches for an order of each key's writes.
 //!
 //! Mostly nothing else is open: where every value was written once, and the writes of each key are in an order, every read
 //! comes after its own write and before the next. If that closes no circle, any order that keeps to it explains everything.

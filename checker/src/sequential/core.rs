@@ -1,4 +1,4 @@
-//! Makes a violation of sequential consistency small, and says it.
+//! Minimizes and explains a violation of sequential consistency.
 
 use std::fmt::Write;
 
@@ -179,13 +179,13 @@ fn by_process<D: Domain>(history: &History, domain: &D, ops: &[OpId]) -> String 
 
 fn tell<D: Domain>(history: &History, domain: &D, story: &Story) -> Counterexample {
     let mut sentence = format!(
-        "no order that keeps each process's own explains these: {}",
+        "no order consistent with process order explains these operations: {}",
         by_process(history, domain, &story.core)
     );
     if !story.concerned.is_empty() {
         let _ = write!(
             sentence,
-            " (beside: {})",
+            " (related: {})",
             by_process(history, domain, &story.concerned)
         );
     }

@@ -1,4 +1,4 @@
-//! Sequential consistency: is there one order of all operations that keeps each process's own?
+//! The sequential consistency checker: finds one order of all operations that respects process order.
 //!
 //! Lamport's condition (1979) asks less than linearizability: operations of different processes may be put in any
 //! order, whatever the clock says, as long as each process's operations stay in theirs. Unlike linearizability it
@@ -42,7 +42,7 @@ pub fn sequential(history: &History, options: &CheckOptions) -> Result<Analysis,
     let model = model_of(history, options)?;
     if model.is_transactional() {
         return Err(CheckError::NoMeasure(format!(
-            "model {model}: for transactions, ask for --consistency-models strong-session-serializable"
+            "model {model}: for transactions, use --consistency-models strong-session-serializable"
         )));
     }
     let budget = Budget::new(options.time_limit, options.memory_limit);

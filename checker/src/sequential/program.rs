@@ -1,4 +1,4 @@
-//! A history as programs: what each process did, one thing after another.
+//! A history as one sequence of operations per process.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 

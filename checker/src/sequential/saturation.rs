@@ -1,4 +1,4 @@
-//! What every order must keep to, found in polynomial time.
+//! Derives, in polynomial time, constraints that every order must satisfy.
 //!
 //! Where a value was written once, a read says which write came before it, and no other write of that key between the
 //! two. So whatever is known to come before the read and writes the key comes before that write; and whatever is known

@@ -1,4 +1,4 @@
-//! Searches for an order that keeps each process's own.
+//! Searches for an order that respects process order.
 //!
 //! Where it is known who wrote what was seen, the writes of each key are put in order ([`arrange`]), and that decides it.
 //! Otherwise it goes depth first through the positions of all processes:

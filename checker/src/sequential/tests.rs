@@ -1,4 +1,4 @@
-//! Sequential consistency against trying every order, and by scenarios.
+//! Tests of sequential consistency, by scenario and against brute force.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -62,8 +62,8 @@ fn a_process_does_not_go_back() {
     assert!(found.minimal);
     assert_eq!(
         found.sentence,
-        "no order that keeps each process's own explains these: process 1 read x=2, then read x=1 (beside: process 0 \
-         wrote x=1, then wrote x=2)"
+        "no order consistent with process order explains these operations: process 1 read x=2, then read \
+         x=1 (related: process 0 wrote x=1, then wrote x=2)"
     );
 }
 

@@ -1,4 +1,4 @@
-//! What a check of transactions found, for people and for `results.json`.
+//! The result of checking transactions.
 
 use std::time::Duration;
 
@@ -172,7 +172,7 @@ impl TransactionAnalysis {
             .iter()
             .find(|&&kind| bad.is_none() && forbidden(kind))
             .map(|kind| {
-                format!("the search for {kind} was given up: too many ways to go, or too little time (--time-limit)")
+                format!("the search for {kind} was abandoned: it reached the search limit or --time-limit")
             })
             .or(frame.exhausted.filter(|_| bad.is_none()));
         let gave_up = unknown.is_some();

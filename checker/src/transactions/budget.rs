@@ -1,4 +1,4 @@
-//! How far the passes over transactions may go.
+//! Time and memory limits of the transaction checkers.
 //!
 //! Every pass is linear in what it goes through, or nearly so; but histories are as long as anybody likes. So passes
 //! count what they go through, and look at the clock now and then. What a pass had found when it was stopped is as
@@ -248,7 +248,7 @@ mod tests {
                     found.sentence
                 );
                 if let Some(why) = &found.unknown {
-                    assert!(why.contains("gone through: allow more"), "{model}: {why}");
+                    assert!(why.contains("were processed; increase"), "{model}: {why}");
                 }
                 looks += 1;
             }
@@ -266,7 +266,7 @@ mod tests {
             let found = check(&history, model, &late).expect("transactions");
             assert_eq!(found.valid, Validity::Unknown, "{model}");
             let why = found.unknown.unwrap_or_default();
-            assert!(why.starts_with("the 0 s allowed were over"), "{model}: {why}");
+            assert!(why.starts_with("the time limit of 0 s ran out"), "{model}: {why}");
         }
     }
 
@@ -299,8 +299,8 @@ mod tests {
         let why = found.unknown.unwrap_or_default();
         assert_eq!(
             why,
-            "what 2000 operations say takes more than the 4 MB allowed: allow more (--memory-limit), or judge a part \
-             (checker cut)"
+            "checking 2000 operations needs more than the 4 MB allowed; increase --memory-limit, or check \
+             a part (checker cut)"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Says of every edge of a cycle why it is one.
+//! Explains each edge of a dependency cycle.
 
 use super::finding::{Dependency, Finding};
 use super::graph::Grounds;
@@ -80,8 +80,8 @@ pub(super) fn no_order(
 ) -> Finding {
     let how = match respects {
         Evidence::Data => "",
-        Evidence::Process => ", each process doing its own in turn",
-        Evidence::Realtime => ", none after one that began when it had ended",
+        Evidence::Process => ", respecting process order",
+        Evidence::Realtime => ", respecting real-time order",
     };
     let did: Vec<String> = core
         .iter()
@@ -90,12 +90,12 @@ pub(super) fn no_order(
     let (count, did) = (core.len(), did.join("; "));
     let sentence = match snapshots {
         false => format!(
-            "no order of {count} transactions, one after the other{how}, explains what they read, whichever of their \
-             writes came first. {did}"
+            "no serial order of {count} transactions{how} explains what they read, under any order of \
+             their writes. {did}"
         ),
         true => format!(
-            "whichever snapshots {count} transactions had, and in whichever order they committed{how}, they cannot have \
-             read this, if none replaced what it had not seen. {did}"
+            "whichever snapshots {count} transactions had, and in whichever order they committed{how}, \
+             they cannot have read this unless one overwrote a write that it had not seen. {did}"
         ),
     };
     Finding::new(None, sentence, core)

@@ -1,4 +1,4 @@
-//! What was found, counted in full and told in part.
+//! Collects anomalies, counting all of them and keeping a few examples.
 
 use std::collections::BTreeMap;
 

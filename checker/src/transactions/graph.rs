@@ -1,4 +1,4 @@
-//! Who depends on whom, as a petgraph graph.
+//! The dependency graph.
 //!
 //! Its first vertices are the transactions. Relations in which everybody of one set precedes everybody of
 //! another (everyone who read the last version, everyone who replaced it; everyone who had ended, everyone who

@@ -1,4 +1,4 @@
-//! Lists that transactions append to: every read shows the order of all the writes before it.
+//! The list-append checker, in which each read shows the order of the writes before it.
 //!
 //! The longest read of a list is the order of its versions, provided that every other read is a beginning of
 //! it. Appends that no read shows came after everything that was read; their own order is not known and, since
@@ -129,8 +129,8 @@ impl<'t, 'a> Lists<'t, 'a> {
 
     /// What a person should know about how reads were taken.
     pub(super) fn notes(&self) -> Vec<String> {
-        let note = "lost updates are allowed, so appends may wait for their commit: reads are judged and quoted without \
-                    what the reader itself had appended";
+        let note = "lost updates are allowed, so appends may be deferred until commit: reads are checked and \
+             shown without the reader's own appends";
         self.shortened.then(|| note.to_owned()).into_iter().collect()
     }
 
@@ -619,7 +619,7 @@ impl<'a> Lists<'_, 'a> {
         let (first, second) = (self.transactions.write(first), self.transactions.write(second));
         let witness = list.witness.expect("a list with elements was read by somebody");
         let sentence = format!(
-            "T{} appended {} and then {} to key {name}, but they are there the other way round (T{} read {})",
+            "T{} appended {} and then {} to key {name}, but they appear in the opposite order (T{} read {})",
             first.by.0,
             second.value.to_value(),
             first.value.to_value(),
@@ -633,7 +633,8 @@ impl<'a> Lists<'_, 'a> {
         let name = self.transactions.key(key);
         let order = &self.lists[key as usize].order;
         let sentence = format!(
-            "T{} read key {name} = {} and T{} read {}: they differ from place {} on, so neither continues the other",
+            "T{} read key {name} = {} and T{} read {}: they differ at position {}, so neither is a prefix \
+             of the other",
             seen.by.0,
             around(seen.elements, common),
             against.0,
@@ -646,7 +647,7 @@ impl<'a> Lists<'_, 'a> {
     pub(super) fn garbage_read(&self, key: u32, seen: Seen<'a>, value: Node<'_>) -> Finding {
         let name = self.transactions.key(key);
         let sentence = format!(
-            "T{} read key {name} = {} with {}, which nobody appended",
+            "T{} read key {name} = {} with {}, which no client appended",
             seen.by.0,
             whole(seen.elements),
             value.to_value(),

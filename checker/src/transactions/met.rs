@@ -1,4 +1,4 @@
-//! The keys that one transaction has met so far, numbered in that order.
+//! A small index of the keys that one transaction has touched.
 
 /// Kept from one transaction to the next, so that each costs only what it has steps.
 pub(super) struct Met {

@@ -1,4 +1,4 @@
-//! Transactions over several keys, judged by who depends on whom.
+//! Checkers for multi-key transactions, based on Elle's dependency graphs.
 //!
 //! The models of the rest of this crate ask for one order of operations and search for it. For transactions
 //! that search explodes, but the histories can be made to tell more: if every write is of a value of its own,
@@ -26,10 +26,10 @@
 //! assert_eq!(analysis.not[0].to_string(), "repeatable-read");
 //! ```
 //!
-//! How the chapters follow: transactions are taken from the operations (`transaction`), lists and registers
+//! Transactions are taken from the operations (`transaction`), lists and registers
 //! infer versions and dependencies and find what needs no graph (`list_append`, `rw_register`), the graph holds
-//! them with the orders of processes and time (`graph`), cycles are searched in it (`search`) and explained
-//! (`explain`), and anomalies decide which consistency models are ruled out (`anomaly`, `consistency`). Bank
+//! them with the orders of processes and time (`graph`), cycles are searched in it (`cycles`) and explained
+//! (`explain`), and anomalies decide which consistency models are ruled out (the `verdict` layer). Bank
 //! and long-fork histories need no graph; nor do watches and numbers that only grow, which tell their order.
 //!
 //! Rules that hold throughout:
@@ -46,8 +46,8 @@
 //!   (view serializability, Papadimitriou 1979), as it is for snapshot isolation (Biswas & Enea, "On the
 //!   Complexity of Checking Transactional Consistency", OOPSLA 2019). Where every order of such writes closes a
 //!   cycle, but not one and the same, no single one is found. For serializability, snapshot isolation and their
-//!   variants an order of the transactions, or of their snapshots and commits, is looked for then (`serial`, `arrangement`,
-//!   `polygraph`), as far as the search is allowed to go; other models may miss such a history. Writing what was read before (read, then write, in one transaction) orders all versions and
+//!   variants an order of the transactions, or of their snapshots and commits, is looked for then (`order`),
+//!   as far as the search is allowed to go; other models may miss such a history. Writing what was read before (read, then write, in one transaction) orders all versions and
 //!   leaves nothing to miss.
 //! - **Snapshot isolation of lists.** Appends that nobody read come after those that were read, in an order that
 //!   nobody knows. To serializability that order is free, so nothing is lost. To snapshot isolation it is not:
@@ -133,13 +133,13 @@ impl TransactionOptions {
         let count = history.len();
         Some(match pace.stopped()? {
             Stopped::Time => format!(
-                "the {} s allowed were over before {count} operations had been gone through: allow more (--time-limit), \
-                 or judge a part (checker cut)",
+                "the time limit of {} s ran out before {count} operations were processed; increase \
+                 --time-limit, or check a part (checker cut)",
                 self.time_limit.unwrap_or_default().as_secs_f64(),
             ),
             Stopped::Memory => format!(
-                "what {count} operations say takes more than the {} MB allowed: allow more (--memory-limit), or judge a \
-                 part (checker cut)",
+                "checking {count} operations needs more than the {} MB allowed; increase --memory-limit, \
+                 or check a part (checker cut)",
                 self.memory().unwrap_or_default() >> 20,
             ),
         })
@@ -380,8 +380,8 @@ fn seek(
             }
             Sought::Open if asked => {
                 notes.push(
-                    "no anomaly shows, but no order of the transactions that explains every read was found either: \
-                     the search for one was given up"
+                    "no anomaly was found, but the search for an order of the transactions that explains \
+                     every read reached its limit"
                         .to_owned(),
                 );
                 // Of whole transactions on lists the dependencies say all: what no order explains contradicts itself.
@@ -422,8 +422,8 @@ fn exceeded(
     let count = transactions.list.len();
     if let (Some(Stopped::Time), Some(limit)) = (graph.stopped, options.time_limit) {
         return Some(format!(
-            "the {} s allowed were over before the dependencies of {count} transactions were known: allow more \
-             (--time-limit), or judge a part (checker cut)",
+            "the time limit of {} s ran out before the dependencies of {count} transactions were known; \
+             increase --time-limit, or check a part (checker cut)",
             limit.as_secs_f64(),
         ));
     }
@@ -435,8 +435,8 @@ fn exceeded(
     };
     (stopped || needed > limit).then(|| {
         format!(
-            "the dependencies of {count} transactions take {least} {} MB, more than the {} MB allowed: allow more \
-             (--memory-limit), or judge a part (checker cut)",
+            "the dependencies of {count} transactions take {least} {} MB, more than the {} MB allowed; \
+             increase --memory-limit, or check a part (checker cut)",
             needed.div_ceil(1 << 20),
             limit >> 20,
         )

@@ -1,4 +1,4 @@
-//! Looks into values where a history keeps them, without copying them.
+//! Borrowed views of a history's values.
 
 use rustc_hash::FxHashMap;
 

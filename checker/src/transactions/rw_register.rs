@@ -1,4 +1,4 @@
-//! Registers that transactions read and write: of the order of writes only a part can be known.
+//! The rw-register checker, in which the order of writes is only partly known.
 //!
 //! What is certain of one key's versions:
 //! - the initial value comes before all others;
@@ -212,7 +212,7 @@ impl<'t, 'a> Registers<'t, 'a> {
             Source::Unwritten => {
                 findings.add(AnomalyKind::GarbageRead, || {
                     tell(
-                        format!("T{} read key {name} = {}, which nobody wrote", id.0, value()),
+                        format!("T{} read key {name} = {}, which no client wrote", id.0, value()),
                         vec![id],
                     )
                 });
@@ -294,8 +294,8 @@ impl<'t, 'a> Registers<'t, 'a> {
         let name = self.transactions.key(key);
         let (value, init) = (self.value(earlier.last), self.value(later.first));
         let sentence = format!(
-            "the values of key {name} are in no order if {}. {value} before {init}: T{} had it at {value} before T{} read \
-             {init}, which was there at first",
+            "the values of key {name} cannot be ordered if {}. {value} before {init}: T{} had it at \
+             {value} before T{} read {init}, the initial value",
             because.assumption(),
             earlier.by.0,
             later.by.0,
@@ -322,7 +322,7 @@ impl<'t, 'a> Registers<'t, 'a> {
             })
             .collect();
         let sentence = format!(
-            "the values of key {name} are in no order if {}. {}",
+            "the values of key {name} cannot be ordered if {}. {}",
             because.assumption(),
             orders.join("; ")
         );
@@ -475,11 +475,12 @@ impl<'t, 'a> Registers<'t, 'a> {
         match self.outside {
             0 => Vec::new(),
             1 => vec![
-                "1 read of a value that no transaction wrote was taken to be from outside the history"
+                "1 read of a value that no transaction wrote was assumed to come from outside the history"
                     .to_owned(),
             ],
             reads => vec![format!(
-                "{reads} reads of values that no transaction wrote were taken to be from outside the history"
+                "{reads} reads of values that no transaction wrote were assumed to come from outside the \
+                 history"
             )],
         }
     }
@@ -605,7 +606,10 @@ impl Explain for Registers<'_, '_> {
             _ => format!("T{} read key {name} = {}", from.0, self.value(order.before)),
         };
         let text = match order.because {
-            Because::Initial => format!("{first}, before T{} or anybody else wrote it ({value})", to.0),
+            Because::Initial => format!(
+                "{first}, before T{} or any other transaction wrote it ({value})",
+                to.0
+            ),
             Because::ReadThenWritten => {
                 format!("{first}, which T{} read too and replaced by {value}", to.0)
             }

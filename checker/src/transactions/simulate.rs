@@ -1,5 +1,4 @@
-//! Histories of simulated transactional stores, sound and less so, for tests and benchmarks that anyone can
-//! repeat. One seed decides everything.
+//! Generates seeded histories of simulated transactional systems, correct and buggy.
 
 use std::collections::BTreeMap;
 

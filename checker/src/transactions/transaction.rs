@@ -1,4 +1,4 @@
-//! Transactions, taken from the operations of a history.
+//! Parses a history's operations as transactions.
 
 use super::budget::Pace;
 use super::node::{Node, Numbers};
@@ -153,8 +153,8 @@ impl<'a> Transactions<'a> {
         Err(HistoryError::Malformed {
             place: self.history.place(self.history.operation(write.by)),
             flaw: Flaw::Field(format!(
-                "{init} is written to key {}, but it is the initial value: who read it cannot be told; \
-                 let every write to a key have a value of its own",
+                "{init} is written to key {}, but it is the initial value: reads cannot be traced to their \
+                 writes; write unique values to each key",
                 self.key(write.key),
             )),
         })
@@ -201,10 +201,7 @@ impl<'a> Transactions<'a> {
             .elements()
             .ok_or_else(|| wrong("a list of steps such as [[\"r\", 1, null], ...]", list))?;
         if happened && said != record.input && !self.is_filled_in(record.input, said) {
-            return Err(wrong(
-                "the steps that were asked for, with what was read filled in",
-                list,
-            ));
+            return Err(wrong("the invoked steps, with the values read filled in", list));
         }
         let first_step = self.steps.len();
         for step in steps.iter() {
@@ -268,8 +265,8 @@ impl<'a> Transactions<'a> {
             return Err(HistoryError::Malformed {
                 place: self.history.place(operation),
                 flaw: Flaw::Field(format!(
-                    "{} is written to key {} a second time, after {}: who read it cannot be told; \
-                     let every write to a key have a value of its own",
+                    "{} is written to key {} a second time, after {}: reads cannot be traced to their \
+                     writes; write unique values to each key",
                     value.to_value(),
                     self.key(key),
                     self.history.place(before),

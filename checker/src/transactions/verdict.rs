@@ -1,4 +1,4 @@
-//! What was found of transactions, in the terms of the rest of this crate.
+//! Dispatches to a transaction checker, and converts its result to the crate's common verdict.
 
 use super::analysis::{Anomalies, Case, TransactionAnalysis};
 use crate::explain;
@@ -30,7 +30,7 @@ pub fn check(
                 .operations()
                 .next()
                 .map_or_else(Default::default, |first| history.place(first)),
-            flaw: Flaw::Field(format!("{other} is no model of transactions")),
+            flaw: Flaw::Field(format!("{other} is not a transactional model")),
         }),
     }
 }

@@ -1,4 +1,4 @@
-//! In which order the versions of registers came, as far as that is known.
+//! The known order of each register's versions.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! What can be wrong with transactions, by the names that Adya and Elle gave it.
+//! Transaction anomalies and dependency kinds, with Adya's and Elle's names.
 
 use std::fmt;
 
@@ -213,9 +213,9 @@ impl AnomalyKind {
     /// One line for a person who has never read Adya.
     pub fn meaning(self) -> &'static str {
         match self {
-            AnomalyKind::GarbageRead => "a read returned what nobody wrote",
+            AnomalyKind::GarbageRead => "a read returned a value that was never written",
             AnomalyKind::DuplicateElements => "an element is in a list twice",
-            AnomalyKind::CyclicVersions => "the versions of a register come before themselves",
+            AnomalyKind::CyclicVersions => "the version order of a register has a cycle",
             AnomalyKind::IncompatibleOrder => "two reads of a list disagree on its order",
             AnomalyKind::G1a => "aborted read: a transaction read what an aborted one wrote",
             AnomalyKind::G1b => {
@@ -235,15 +235,15 @@ impl AnomalyKind {
                 "a transaction missed what its own process had done or seen before"
             }
             AnomalyKind::Cycle(shape, _) => match shape {
-                Shape::G0 => "dirty write: transactions overwrote each other in a circle",
+                Shape::G0 => "dirty write: transactions overwrote each other in a cycle",
                 Shape::G1c => {
-                    "circular information flow: transactions read and overwrote each other in a circle"
+                    "circular information flow: transactions read and overwrote each other in a cycle"
                 }
                 Shape::GSingle => {
                     "read skew: a transaction saw one part of what another one did and missed another"
                 }
                 Shape::GNonadjacent => "transactions saw states that cannot all be snapshots of one history",
-                Shape::G2Item => "write skew: transactions missed each other's writes in a circle",
+                Shape::G2Item => "write skew: transactions missed each other's writes in a cycle",
             },
             AnomalyKind::NoSerialOrder(_) => "no order of the transactions explains what they read",
             AnomalyKind::NoSnapshotOrder(_) => "no snapshots explain what the transactions read",
@@ -251,13 +251,13 @@ impl AnomalyKind {
             AnomalyKind::WrongTotal => "the accounts do not add up",
             AnomalyKind::NegativeValue => "an account fell below zero",
             AnomalyKind::NilBalance => "an account has no balance",
-            AnomalyKind::UnexpectedKey => "a read showed other accounts than there are",
-            AnomalyKind::WatchGap => "a watch left out a change",
-            AnomalyKind::WatchDuplicate => "a watch told a change twice",
-            AnomalyKind::WatchOrder => "a watch told changes out of order",
+            AnomalyKind::UnexpectedKey => "a read returned the wrong set of accounts",
+            AnomalyKind::WatchGap => "a watch skipped a change",
+            AnomalyKind::WatchDuplicate => "a watch delivered a change twice",
+            AnomalyKind::WatchOrder => "a watch delivered changes out of order",
             AnomalyKind::WatchDisagreement => "a watch contradicts another one, or the write itself",
             AnomalyKind::RevisionOrder => {
-                "the order of revisions contradicts that of time or of what was made"
+                "the order of revisions contradicts real time or the values written"
             }
             AnomalyKind::StaleRead => "a read missed what had completed before it was invoked",
             AnomalyKind::NonMonotonic => "a process saw less than it had seen before",

@@ -1,4 +1,4 @@
-//! Consistency models, and what each of them forbids.
+//! Consistency models, and the anomalies that each forbids.
 
 use std::fmt;
 use std::str::FromStr;
@@ -341,12 +341,14 @@ impl FromStr for ConsistencyModel {
         });
         found.ok_or_else(|| {
             if let Some((single, alike)) = OF_OPERATIONS.iter().find(|(single, _)| is(single)) {
-                return format!("{single} is asked of single operations; of transactions {alike} asks the same");
+                return format!(
+                    "{single} applies to single operations; the equivalent for transactions is {alike}"
+                );
             }
             if let Some(single) = NOT_JUDGED.iter().find(|single| is(single)) {
                 return format!(
-                    "{single} is not judged: what it alone forbids is not looked for. Whatever is sequential, or of \
-                     transactions strong-session-serializable, satisfies it"
+                    "{single} is not supported. Check a stronger model that implies it: sequential, or \
+                     strong-session-serializable for transactions"
                 );
             }
             let known: Vec<&str> = M::ALL.iter().map(|model| model.as_str()).collect();

@@ -1,4 +1,4 @@
-//! What the checker found, with what proves it.
+//! Verdicts with their witnesses and counterexamples, and the options of a check.
 
 mod anomaly;
 mod consistency;
@@ -297,23 +297,21 @@ impl fmt::Display for Limit {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (what, how, stand) = match self {
             Limit::Time { allowed, stand } => (
-                format!("no answer within {} s", allowed.as_secs_f64()),
-                "a larger --time-limit goes on",
+                format!("no verdict within {} s", allowed.as_secs_f64()),
+                "increase --time-limit",
                 stand,
             ),
             Limit::Memory { allowed, stand } => (
-                format!("no answer within {allowed} bytes"),
-                "a larger --memory-limit goes on",
+                format!("no verdict within {allowed} bytes"),
+                "increase --memory-limit",
                 stand,
             ),
-            Limit::ModelPanicked { message, stand } => (
-                format!("the model failed: {message}"),
-                "the model must be mended",
-                stand,
-            ),
+            Limit::ModelPanicked { message, stand } => {
+                (format!("the model failed: {message}"), "fix the model", stand)
+            }
             Limit::NoEvidence { why } => return out.write_str(why),
             Limit::GivenUp { why } => return out.write_str(why),
-            Limit::Stopped => return out.write_str("stopped before there was an answer"),
+            Limit::Stopped => return out.write_str("stopped before a verdict was reached"),
         };
         write!(out, "{what}")?;
         if let Some(key) = &stand.key {
@@ -321,7 +319,7 @@ impl fmt::Display for Limit {
         }
         write!(
             out,
-            ": {} of {} completed operations explained; {how}",
+            ": {} of {} completed operations linearized; {how}",
             stand.explained, stand.of
         )
     }

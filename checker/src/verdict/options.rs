@@ -1,4 +1,4 @@
-//! What a caller may ask of a check.
+//! Options of a check, and the names of the models.
 
 use std::fmt;
 use std::str::FromStr;

@@ -118,7 +118,7 @@ fn an_old_answer_is_a_stale_read_when_the_new_value_turns_up_later() {
         set(6, 7, 6),
         get(8, 9, "n3", json!(6)),
     ];
-    is(&replaced, "stale-read", "the answer was old");
+    is(&replaced, "stale-read", "the response was stale");
     // A node that goes on giving old answers has lost nothing, as others know.
     let slow = [
         set(0, 1, 4),
@@ -140,7 +140,7 @@ fn an_old_answer_is_a_lost_write_when_everybody_agrees_on_it_from_then_on() {
         get(6, 7, "n3", json!(4)),
         get(8, 9, "n1", json!(4)),
     ];
-    is(&lost, "lost-write", "5 is lost: 2 other answers say the same");
+    is(&lost, "lost-write", "5 is lost: 2 other responses agree");
     // Seen before, and gone all the same.
     let seen = [
         set(0, 1, 4),
@@ -196,7 +196,7 @@ fn a_deleted_value_that_stays_is_resurrected() {
 #[test]
 fn two_cas_at_once_on_one_value_are_not_atomic_but_one_after_the_other_the_first_is_lost() {
     let both = [set(0, 1, 1), cas(2, 5, json!(1), 2), cas(3, 6, json!(1), 3)];
-    is(&both, "non-atomic-cas", "both succeeded on one value");
+    is(&both, "non-atomic-cas", "both succeeded on the same value");
     let lost = [
         set(0, 1, 1),
         cas(2, 3, json!(1), 2),
@@ -236,7 +236,7 @@ fn a_value_of_a_write_that_failed_is_told_from_one_that_nobody_asked_for() {
     is(
         &failed,
         "failed-write-visible",
-        "was told from 0.000 s to 0.001 s that it was not done",
+        "from 0.000 s to 0.001 s was reported as failed",
     );
     let refused = [
         set(0, 1, 1),
@@ -246,7 +246,7 @@ fn a_value_of_a_write_that_failed_is_told_from_one_that_nobody_asked_for() {
     is(
         &refused,
         "divergence",
-        "was told from 0.002 s to 0.003 s that 1 was there instead of what it expected",
+        "from 0.002 s to 0.003 s would have, but it failed, reporting 1 instead of the expected value",
     );
     let twice = [
         set(0, 1, 7),
@@ -255,13 +255,13 @@ fn a_value_of_a_write_that_failed_is_told_from_one_that_nobody_asked_for() {
     ];
     is(&twice, "failed-write-visible", "nobody wrote 4");
     let nobody = [set(0, 1, 1), get(2, 3, "n2", json!(4))];
-    is(&nobody, "phantom-value", "nobody ever wrote 4");
+    is(&nobody, "phantom-value", "no client ever wrote 4");
     let text = [
         append(0, 1, "1,"),
         Did(2, 3, "n1", "append", json!("2,"), fail()),
         get(4, 5, "n2", json!("1,2,")),
     ];
-    is(&text, "failed-write-visible", "had not been appended");
+    is(&text, "failed-write-visible", "was reported as failed");
 }
 
 #[test]
@@ -281,7 +281,7 @@ fn a_piece_that_stands_twice_was_applied_twice() {
     is(&unknown, "duplicate", "appended once");
     // A piece within a longer one is none.
     let phantom = [append(0, 1, "1,"), get(2, 3, "n1", json!("1,11,"))];
-    is(&phantom, "phantom-value", "nobody had appended 11,");
+    is(&phantom, "phantom-value", "no client had appended 11,");
 }
 
 #[test]

@@ -39,10 +39,10 @@ fn a_violation_is_explained_in_a_sentence() {
     let illegal = own("stale-read.jsonl");
     let output = checker(&["check", &illegal]);
     let expected = format!(
-        "{illegal}: process 3 read k=4 through n2 from 12.310 s to 12.350 s, but process 1 wrote k=5 through n1 \
-         from 12.150 s to 12.200 s, before that began, and nothing wrote 4 after it (4 had been written by process 0 \
-         from 12.000 s to 12.010 s); 5 was not lost, for process 3 read k=5 through n1 from 12.360 s to 12.380 s: the \
-         answer was old\n"
+        "{illegal}: process 3 read k=4 via n2 from 12.310 s to 12.350 s, but process 1 wrote k=5 via n1 \
+         from 12.150 s to 12.200 s, before the former began, and nothing wrote 4 after it (4 had been written by \
+         process 0 from 12.000 s to 12.010 s); 5 was not lost, since process 3 read k=5 via n1 from 12.360 \
+         s to 12.380 s: the response was stale\n"
     );
     assert_eq!(text(&output.stderr), expected);
 }
@@ -390,7 +390,7 @@ fn a_proof_is_checked_again() {
     let output = checker(&["verify-proof", &results, &illegal]);
     assert_eq!(
         text(&output.stdout),
-        format!("holds\t{results}\tillegal: no order explains the 3 operations\n")
+        format!("holds\t{results}\tinvalid: no order explains the 3 operations\n")
     );
     assert_eq!(output.status.code(), Some(0));
     let forged = text(&told.stdout).replace(
@@ -521,13 +521,10 @@ fn what_breaks_the_order_of_processes_is_told_and_minimized_with_it() {
     assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));
     let output = checker(&["explain", "-c", "sequential", &history]);
     let told = text(&output.stdout);
-    assert!(
-        !told.contains("any time") && !told.contains("any other time"),
-        "{told}"
-    );
+    assert!(!told.contains("any time") && !told.contains("whenever"), "{told}");
     for part in [
-        "at its place in its process's order, or never",
-        "Not needed: 3 that may have happened in their processes' order, or never.",
+        "treated as indeterminate, in process order",
+        "Not needed: 3 writes (the violation holds whether or not they took effect).",
     ] {
         assert!(told.contains(part), "{told}");
     }
@@ -542,7 +539,7 @@ fn a_violation_is_drawn_for_a_terminal() {
         told.contains("  process 3    read k=4") && told.contains("|-"),
         "{told}"
     );
-    assert!(told.contains("Each of these must come before the next"), "{told}");
+    assert!(told.contains("each operation must precede the next"), "{told}");
     assert!(
         told.contains("read 4 by process 3 cannot go next: the value is 5"),
         "{told}"

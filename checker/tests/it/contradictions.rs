@@ -267,36 +267,37 @@ fn sentences_name_the_operations_and_the_element() {
     );
     assert_eq!(
         sentence("queue", &[&dequeued(&one)[..], &enqueued].concat()),
-        "process 2 dequeued 1 from 0.000 s to 1.000 s, but the first to ask for it was process 1, not before 2.000 s"
+        "process 2 dequeued 1 from 0.000 s to 1.000 s, but it was first requested by process 1, not before \
+         2.000 s"
     );
     assert_eq!(
         sentence("queue", &[&enqueued[..], &dequeued(&Value::Int(2))].concat()),
-        "process 2 dequeued 2 from 2.000 s to 3.000 s, but nobody ever enqueued 2"
+        "process 2 dequeued 2 from 2.000 s to 3.000 s, but no client ever enqueued 2"
     );
     assert_eq!(
         sentence("queue", &[&enqueued[..], &dequeued(&Value::Nil)].concat()),
-        "process 2 found the queue empty from 2.000 s to 3.000 s, but process 1 enqueued 1 from 0.000 s to 1.000 s, \
-         before that began, and nobody can have taken 1 by then"
+        "process 2 found the queue empty from 2.000 s to 3.000 s, but process 1 enqueued 1 from 0.000 s to \
+         1.000 s, before the former began, and no client can have taken 1 by then"
     );
     let added = [(1, Invoke, "add", one.clone()), (1, Ok, "add", one.clone())];
     let read = |value: Value| [(2, Invoke, "read", Value::Nil), (2, Ok, "read", value)];
     assert_eq!(
         sentence("set", &[&added[..], &read(list(&[1, 2]))].concat()),
-        "process 2 read [1 2] from 2.000 s to 3.000 s, with 2, but nobody ever added 2"
+        "process 2 read [1 2] from 2.000 s to 3.000 s, with 2, but no client ever added 2"
     );
     assert_eq!(
         sentence("set", &[&added[..], &read(list(&[]))].concat()),
         "process 2 read [] from 2.000 s to 3.000 s, without 1, but process 1 added 1 from 0.000 s to 1.000 s, before \
-         that began"
+         the former began"
     );
     assert_eq!(
         sentence("counter", &[&added[..], &read(Value::Int(2))].concat()),
-        "process 2 read 2 from 2.000 s to 3.000 s, but by then it can have been at most 1"
+        "process 2 read 2 from 2.000 s to 3.000 s, but by then the count must have been at most 1"
     );
     assert_eq!(
         sentence("counter", &[&added[..], &read(Value::Int(0))].concat()),
-        "process 2 read 0 from 2.000 s to 3.000 s, but by then it can have been at least 1, given that process 1 \
-         added 1 from 0.000 s to 1.000 s"
+        "process 2 read 0 from 2.000 s to 3.000 s, but by then the count must have been at least 1, given \
+         that process 1 added 1 from 0.000 s to 1.000 s"
     );
 }
 

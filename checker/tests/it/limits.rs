@@ -92,9 +92,9 @@ fn a_time_limit_ends_every_search_however_much_is_open() {
             panic!("{model}: {verdict:?}");
         };
         let said = limit.to_string();
-        assert!(said.starts_with("no answer within 0.05 s: "), "{said}");
+        assert!(said.starts_with("no verdict within 0.05 s: "), "{said}");
         assert!(
-            said.ends_with(" completed operations explained; a larger --time-limit goes on"),
+            said.ends_with(" completed operations linearized; increase --time-limit"),
             "{said}"
         );
     }
@@ -143,11 +143,11 @@ fn a_memory_limit_ends_every_search_and_names_the_key() {
     };
     let said = limit.to_string();
     assert!(
-        said.starts_with("no answer within 8388608 bytes, key jobs: "),
+        said.starts_with("no verdict within 8388608 bytes, key jobs: "),
         "{said}"
     );
     assert!(
-        said.ends_with(" of 10020 completed operations explained; a larger --memory-limit goes on"),
+        said.ends_with(" of 10020 completed operations linearized; increase --memory-limit"),
         "{said}"
     );
 }
@@ -234,8 +234,8 @@ fn following_ends_in_time() {
         drop(input);
         assert_eq!(output.status.code(), Some(2), "{output:?}");
         let said = String::from_utf8_lossy(&output.stderr);
-        assert!(said.contains("no answer within 0.3 s: "), "{said}");
-        assert!(said.ends_with("a larger --time-limit goes on\n"), "{said}");
+        assert!(said.contains("no verdict within 0.3 s: "), "{said}");
+        assert!(said.ends_with("increase --time-limit\n"), "{said}");
     }
 }
 
@@ -328,10 +328,7 @@ fn a_stream_that_is_held_whole_ends_where_there_is_no_room() {
         let Verdict::Unknown(limit @ Limit::Memory { .. }) = &analysis.verdict else {
             panic!("{:?}", analysis.verdict);
         };
-        assert!(
-            limit.to_string().ends_with("a larger --memory-limit goes on"),
-            "{limit}"
-        );
+        assert!(limit.to_string().ends_with("increase --memory-limit"), "{limit}");
         assert!(analysis.operations < 20_000, "all were held");
     }
 }

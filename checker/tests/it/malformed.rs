@@ -30,7 +30,7 @@ fn line(process: u64, kind: &str, f: &str) -> String {
 #[test]
 fn nothing_at_all() {
     for text in ["", "\n \n", "\u{feff}"] {
-        refused(text, "h:1: there is nothing in it");
+        refused(text, "h:1: the history is empty");
     }
 }
 
@@ -39,7 +39,7 @@ fn nothing_at_all() {
 fn logs_of_others() {
     refused(
         "2026-01-01 12:00:00 ERROR server died\n",
-        "h:1: this is a log, but none of its lines is an operation of a Jepsen run (logger jepsen.util)",
+        "h:1: this log contains no Jepsen operations (logger jepsen.util)",
     );
 }
 
@@ -59,7 +59,8 @@ fn pairs_that_do_not() {
     );
     refused(
         &(HEADER.to_owned() + &line(3, "invoke", "set") + &line(3, "invoke", "get")),
-        "h:3: process 3 invokes get, but its set from line 2 has not completed: a process does one thing at a time",
+        "h:3: process 3 invokes get, but its set from line 2 has not completed: a process can have only \
+         one open operation",
     );
     refused(
         &(HEADER.to_owned() + &line(3, "invoke", "set") + &line(3, "ok", "get")),
@@ -135,7 +136,7 @@ fn a_write_says_what_it_writes() {
         refused(
             &format!("{HEADER}{{\"process\":3,\"type\":\"invoke\",\"f\":\"{f}\",\"key\":\"a\"}}\n"),
             &format!(
-                "h:2: the invocation of \"{f}\" has no \"value\": it must say what is written, null if that is nothing"
+                "h:2: the invocation of \"{f}\" has no \"value\": a write needs one, even if it is null"
             ),
         );
     }
@@ -196,11 +197,11 @@ fn order_that_is_none() {
     );
     refused(
         &(HEADER.to_owned() + &event(2, 9) + &event(1, 9)),
-        "h:3: index 1 follows index 2: indexes must grow",
+        "h:3: index 1 follows index 2: indexes must increase",
     );
     refused(
         &(HEADER.to_owned() + &event(2, 9) + &event(2, 9)),
-        "h:3: index 2 is given to two events",
+        "h:3: index 2 is used by two events",
     );
 }
 
@@ -208,11 +209,12 @@ fn order_that_is_none() {
 fn functions_and_values_that_no_model_knows() {
     refused(
         &(HEADER.to_owned() + &line(1, "invoke", "frobnicate")),
-        "h:2: unknown function \"frobnicate\": model kv knows get (read), set (write, put), cas (compare-and-set), append, delete",
+        "h:2: unknown function \"frobnicate\": model kv supports get (read), set (write, put), cas \
+         (compare-and-set), append, delete",
     );
     refused(
         &(HEADER.to_owned() + &line(1, "invoke", "cas")),
-        "h:2: cas takes a list of two, the expected value and the new one, not 1",
+        "h:2: cas takes a pair [expected, new], not 1",
     );
 }
 
@@ -232,26 +234,29 @@ fn lines_that_are_no_events() {
     );
     refused(
         &(HEADER.to_owned() + "{\"type\":\"maybe\"}\n"),
-        "h:2: \"type\": \"maybe\" is none of invoke, ok, fail, info",
+        "h:2: \"type\": \"maybe\" is not one of invoke, ok, fail, info",
     );
     refused(
         "{\"ordeal\":9}\n",
-        "h:1: form 9 of histories; this checker reads form 1",
+        "h:1: unsupported history format version 9; this checker reads version 1",
     );
-    refused("what is this?\n", "h:1: neither JSON Lines, EDN nor a jepsen.log");
+    refused(
+        "what is this?\n",
+        "h:1: unknown format; expected JSON Lines, EDN or a jepsen.log",
+    );
     refused(
         "[{:process 0 :type :invoke :f :read}\n",
-        "h:2:1: the history is not closed: it seems to be cut off",
+        "h:2:1: the history has no closing bracket; the file may be truncated",
     );
     refused(
         "{:process 0 :type :what :f :read}\n",
-        "h:1:1: type what is none of :invoke, :ok, :fail, :info",
+        "h:1:1: type what is not one of :invoke, :ok, :fail, :info",
     );
     refused(
         "{:process \"0\" :type :invoke :f :read}\n",
-        "h:1:1: a process is a whole number from 0 on, or :nemesis, not \"0\"",
+        "h:1:1: a process must be a non-negative integer or :nemesis, not \"0\"",
     );
-    refused("[1]\n", "h:1:2: '1' where a map should be: an event is a map");
+    refused("[1]\n", "h:1:2: '1' where an event (a map) was expected");
 }
 
 /// A killed run can stop after any byte of its last line.
@@ -325,15 +330,15 @@ fn columns_of_edn() {
         "[{:process 0 :type :invoke :f :read :value}]",
         "h:1:2: a map with a key that has no value",
     );
-    refused("[{:é \"a\nb\" 7 8}]", "h:2:4: 7 is no name of a field");
+    refused("[{:é \"a\nb\" 7 8}]", "h:2:4: 7 is not a field name");
     refused(
         "[{:f \"endless}]",
-        "h:1:16: the string that begins on line 1, column 6, has no end",
+        "h:1:16: the string that begins on line 1, column 6, is not terminated",
     );
-    refused("[{:f [1 2}]", "h:1:10: '}' closes nothing");
+    refused("[{:f [1 2}]", "h:1:10: '}' has no matching opening bracket");
     refused(
         "[{:f (1 2",
-        "h:1:10: what was opened on line 1, column 6, is not closed by ')'",
+        "h:1:10: the bracket opened on line 1, column 6, is not closed by ')'",
     );
     // Where the indexes say another order than the lines, the place is still that of the event.
     let indexed = |index: u64, process: u64, kind: &str| {
@@ -345,7 +350,7 @@ fn columns_of_edn() {
     );
     refused(
         &all(&[indexed(7, 0, "invoke"), indexed(7, 1, "invoke")]),
-        "h:1:58: index 7 is given to two events",
+        "h:1:58: index 7 is used by two events",
     );
     refused(
         &all(&[
@@ -353,7 +358,7 @@ fn columns_of_edn() {
             event(1, "invoke"),
             indexed(0, 2, "invoke"),
         ]),
-        "h:1:105: index 0 is given to two events",
+        "h:1:105: index 0 is used by two events",
     );
 }
 
@@ -382,7 +387,7 @@ fn lines_of_a_log() {
     let endless = (&b"INFO  jepsen.util - 1 :invoke :write "[..]).chain(long());
     assert_eq!(
         operations(before.chain(endless)).expect_err("too long"),
-        "h:2: the line is longer than 64 MiB: no operation is so long"
+        "h:2: the line exceeds the limit of 64 MiB"
     );
     let garbled = &b"INFO  jepsen.util - 0 :ok :write \xff\n"[..];
     assert_eq!(
@@ -397,10 +402,7 @@ fn an_event_of_edn_that_has_no_end_is_refused_before_it_is_held() {
     let endless = (&b"[{:value \""[..]).chain(std::io::repeat(b'x'));
     let error = History::read_from(endless, Some("h".to_owned()), &ReadOptions::default());
     let said = error.expect_err("too long").to_string();
-    assert!(
-        said.ends_with("this event is longer than 64 MiB: none is so long"),
-        "{said}"
-    );
+    assert!(said.ends_with("the event exceeds the limit of 64 MiB"), "{said}");
 }
 
 /// What a model cannot judge must not pass for a violation.
@@ -418,15 +420,15 @@ fn values_that_no_model_can_judge() {
     refuses(
         r#"{"ordeal":1,"model":"queue"}"#,
         r#""f":"enqueue","value":null"#,
-        "h:2: enqueue takes a value: nothing is what an empty queue returns, not nil -> nil",
+        "h:2: enqueue takes a value other than nil, which stands for an empty queue, not nil -> nil",
     );
     refuses(
         r#"{"ordeal":1,"model":"watch"}"#,
         r#""f":"set","key":"x","value":null"#,
-        "h:2: set takes a value to write: null is what a key holds before anybody wrote to it, not nil",
+        "h:2: set takes a value other than null, which stands for an unwritten key, not nil",
     );
     refused(
         r#"{"ordeal":1,"model":"queue","init":5}"#,
-        "model queue: a queue begins with a list of what waits in it, not with 5",
+        "model queue: a queue's initial value must be a list, not 5",
     );
 }

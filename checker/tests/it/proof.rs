@@ -250,7 +250,7 @@ fn what_is_said_of_sequential_consistency_is_proven() {
             panic!("{proof:?}\n{results}")
         };
         assert!(
-            found.starts_with(shown) && found.contains("each process's own"),
+            found.starts_with(shown) && found.contains("process order"),
             "{found}"
         );
         for (what, forged) in forgeries(&results) {
@@ -267,7 +267,7 @@ fn what_is_said_of_sequential_consistency_is_proven() {
         other.as_object_mut().expect("an object").remove("question");
         let proof = verify(&other.to_string(), history, &options).expect("results");
         assert!(
-            matches!(&proof, Proof::Undecided(why) if why.contains("do not say what was asked")),
+            matches!(&proof, Proof::Undecided(why) if why.contains("do not record the consistency model")),
             "{proof:?}"
         );
     }

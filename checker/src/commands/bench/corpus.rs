@@ -1,4 +1,4 @@
-//! Histories that others recorded, measured one by one and added up.
+//! Benchmarks on recorded histories.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter};
@@ -20,7 +20,7 @@ pub(super) fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
     files.retain(|path| path.is_file());
     files.sort_unstable();
     if files.is_empty() {
-        let problem = format!("{}: the folder has no histories", path.display());
+        let problem = format!("{}: the directory contains no histories", path.display());
         return Err(io::Error::other(problem));
     }
     Ok(files)

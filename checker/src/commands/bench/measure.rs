@@ -1,4 +1,4 @@
-//! One history measured: in this process, in one of its own, or by another program.
+//! Times one history: in this process, in a child process, or with another checker.
 
 use std::fs;
 use std::io::{self, BufWriter, Write};
@@ -145,7 +145,7 @@ pub(super) fn streamed_apart(simulation: &Simulation, time: Duration, memory: u6
     }
     if !ended.status.success() {
         return Err(io::Error::other(format!(
-            "{command:?} ended with {}",
+            "{command:?} exited with {}",
             ended.status
         )));
     }
@@ -192,7 +192,7 @@ fn told(command: &mut Command) -> io::Result<Measured> {
     if !ended.status.success() {
         let said = String::from_utf8_lossy(&ended.stderr);
         return Err(io::Error::other(format!(
-            "{command:?} ended with {}: {said}",
+            "{command:?} exited with {}: {said}",
             ended.status
         )));
     }

@@ -1,4 +1,4 @@
-//! `checker bench`: how fast is it here, and how fast is Porcupine?
+//! The `checker bench` command.
 
 mod corpus;
 mod measure;
@@ -20,42 +20,42 @@ use super::{BAD_INPUT, INTERNAL, complain, limits};
 
 #[derive(Debug, Args)]
 pub(crate) struct Bench {
-    /// Only the cases whose name contains this.
+    /// Run only the cases whose name contains this.
     #[arg(value_name = "NAME")]
     only: Option<String>,
-    /// Repeat each case so often and tell the fastest.
+    /// Run each case this many times and report the fastest.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     repeat: u32,
-    /// Give up a case after so many seconds.
+    /// Time limit per case.
     #[arg(long, value_name = "DURATION", default_value = "10", value_parser = limits::duration)]
     time_limit: Duration,
-    /// Give up a case that holds so many bytes.
+    /// Memory limit per case.
     #[arg(long, default_value = "1G", value_parser = limits::bytes)]
     memory_limit: u64,
-    /// Keep each history in this folder, for other checkers.
-    #[arg(long, value_name = "FOLDER")]
+    /// Save each history in this directory, for other checkers.
+    #[arg(long, value_name = "DIR")]
     write: Option<PathBuf>,
-    /// Run this program over the same histories, too: the driver of Porcupine in checker/benches/porcupine, built
-    /// with `go build`.
+    /// Also run Porcupine on the same histories, using this driver (build checker/benches/porcupine with `go
+    /// build`).
     #[arg(long, value_name = "PROGRAM", conflicts_with = "plot")]
     porcupine: Option<PathBuf>,
-    /// Instead, measure recorded histories of any form, of registers with or without keys: a file, or the files of a
-    /// folder added up. May be repeated.
+    /// Benchmark recorded register or key-value histories instead: a file, or the total over a directory. May
+    /// be repeated.
     #[arg(long, value_name = "PATH", conflicts_with_all = ["only", "plot"])]
     corpus: Vec<PathBuf>,
-    /// Instead, plot cost against length, from a thousand operations on, into this SVG.
+    /// Instead of the cases, plot time against history length (from 1000 operations) to this SVG file.
     #[arg(long, value_name = "FILE", conflicts_with = "only")]
     plot: Option<PathBuf>,
-    /// The longest history of the plot: a power of ten.
+    /// The plot's longest history has 10^LONGEST operations.
     #[arg(long, requires = "plot", default_value_t = 7, value_parser = clap::value_parser!(u32).range(3..=8))]
     longest: u32,
-    /// From this power of ten on, the plot judges histories as they stream in, and nothing holds them whole.
+    /// The plot streams histories of 10^STREAM_FROM operations or more instead of loading them.
     #[arg(long, requires = "plot", default_value_t = 7, value_parser = clap::value_parser!(u32).range(3..=9))]
     stream_from: u32,
-    /// Measure this history in this process and print what came of it.
+    /// Benchmark this history in this process and print the result.
     #[arg(long, value_name = "FILE", hide = true)]
     one: Option<PathBuf>,
-    /// Measure the history that comes by standard input, as it comes, and print what came of it.
+    /// Benchmark a history streamed from standard input and print the result.
     #[arg(long, hide = true)]
     streamed: bool,
 }
@@ -86,7 +86,7 @@ impl Bench {
         if self.corpus.is_empty() && !figures().iter().any(|figure| called(figure.name)) {
             let names: Vec<&str> = figures().iter().map(|figure| figure.name).collect();
             return Err(io::Error::other(format!(
-                "no case is called so; there are: {}",
+                "no case matches that name; the cases are: {}",
                 names.join("; ")
             )));
         }
@@ -154,7 +154,8 @@ impl Bench {
                 let measured = fastest(self.repeat, repeat)?;
                 writeln!(
                     io::stdout(),
-                    "{operations:>12} operations: {:>8}, streamed {:>12}, processor {:>12}, {:>6.0} ns an operation, peak {}",
+                    "{operations:>12} operations: {:>8}, streamed {:>12}, CPU {:>12}, {:>6.0} \
+                     ns/operation, peak {}",
                     measured.verdict,
                     millis(measured.wall),
                     millis(measured.processor),
@@ -172,7 +173,7 @@ impl Bench {
             let measured = self.measure(&file)?;
             writeln!(
                 io::stdout(),
-                "{operations:>12} operations: {:>8}, load {:>12}, check {:>12}, {:>6.0} ns an operation, peak {}",
+                "{operations:>12} operations: {:>8}, load {:>12}, check {:>12}, {:>6.0} ns/operation, peak {}",
                 measured.verdict,
                 millis(measured.load),
                 millis(measured.wall),

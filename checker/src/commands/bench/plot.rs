@@ -1,4 +1,4 @@
-//! Cost against length, as a picture.
+//! The plot of time against history length.
 
 use std::io;
 use std::path::Path;
@@ -35,11 +35,9 @@ pub(super) fn draw(into: &Path, points: &[Point]) -> io::Result<()> {
             (!point.streamed).then_some(point.measured.wall)
         }),
         // By the clock it would be the simulated store that was measured, which cannot keep up.
-        (
-            "both, while it streams in: processor",
-            RGBColor(44, 160, 44),
-            |point| point.streamed.then_some(point.measured.processor),
-        ),
+        ("both, streamed: CPU time", RGBColor(44, 160, 44), |point| {
+            point.streamed.then_some(point.measured.processor)
+        }),
     ];
     let costs = || {
         points

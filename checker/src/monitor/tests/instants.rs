@@ -1,4 +1,4 @@
-//! What the monitor says while an instant is not over.
+//! Tests of the online checker on events with equal timestamps.
 
 use std::thread;
 use std::time::{Duration, Instant};

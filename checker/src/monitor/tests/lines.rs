@@ -1,4 +1,4 @@
-//! Lines of a file that is being written, one by one.
+//! Tests of the online checker on a file read line by line.
 
 use crate::check;
 use crate::history::{Header, History};

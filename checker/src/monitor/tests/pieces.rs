@@ -1,4 +1,4 @@
-//! Events that come in pieces: some late, some without an outcome, and not all of them, since a run was killed.
+//! Tests of the online checker on late, indeterminate and missing events.
 
 use std::io::{self, Read};
 

@@ -1,4 +1,6 @@
-//! What the transfers of a bank leave in an account, judged a second time: the history is gone through from moment to
+//! Verifies the range of balances that a bank's transfers allow.
+//!
+//! The history is gone through from moment to
 //! moment, with the least and the most that can be there by then.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Checks one case of an anomaly by what the transactions that it names did.
+//! Verifies one case of an anomaly from the transactions that it names.
 
 use rustc_hash::FxHashMap;
 use serde_json::Value as Json;
@@ -31,7 +31,7 @@ impl<'a> Told<'a> {
     ) -> Result<Told<'a>, Fault> {
         let transactions = case[listed]
             .as_array()
-            .ok_or_else(|| Fault::new(format!("{place}.{listed}"), "is no list"))?;
+            .ok_or_else(|| Fault::new(format!("{place}.{listed}"), "is not a list"))?;
         let mut named = Vec::new();
         for (number, said) in transactions.iter().enumerate() {
             let place = |field: &str| format!("{place}.{listed}[{number}].{field}");
@@ -45,7 +45,7 @@ impl<'a> Told<'a> {
         let cycle = match &case["cycle"] {
             Json::Null => &[],
             Json::Array(edges) => edges.as_slice(),
-            _ => return Err(Fault::new(format!("{place}.cycle"), "is no list")),
+            _ => return Err(Fault::new(format!("{place}.cycle"), "is not a list")),
         };
         Ok(Told {
             place: place.to_owned(),
@@ -101,14 +101,14 @@ pub(super) fn check(told: &Told<'_>, facts: &Facts<'_>) -> Result<(), Fault> {
         AnomalyKind::NonRepeatableRead => any(named, |id| unrepeated(facts, id, key)),
         AnomalyKind::LostUpdate => lost_update(facts, named, key),
         AnomalyKind::CyclicVersions => cyclic_versions(facts, named, key),
-        _ => return Err(told.fault(format!("{} is no anomaly of such a history", told.kind))),
+        _ => return Err(told.fault(format!("{} is not an anomaly of this model", told.kind))),
     };
     match holds {
         true => Ok(()),
         false => {
             let names: Vec<String> = named.iter().map(|id| format!("T{}", id.0)).collect();
             Err(told.fault(format!(
-                "what {} did to key {key} is no {}",
+                "what {} did to key {key} does not show {}",
                 names.join(", "),
                 told.kind
             )))
@@ -130,19 +130,19 @@ fn cycle(told: &Told<'_>, facts: &Facts<'_>) -> Result<(), Fault> {
         let end = |field: &str, edge: &Json| {
             operation(&edge[field], count)
                 .filter(|op| told.named.contains(op))
-                .ok_or_else(|| Fault::new(place(field), "is none of the transactions that the case names"))
+                .ok_or_else(|| Fault::new(place(field), "is not among the transactions that the case names"))
         };
         let (from, to) = (end("from", edge)?, end("to", edge)?);
         let next = end("from", &told.cycle[(number + 1) % told.cycle.len()])?;
         if next != to {
-            let problem = "does not lead to where the next edge begins: this is no cycle";
+            let problem = "does not lead to where the next edge begins, so this is not a cycle";
             return Err(Fault::new(place("to"), problem));
         }
         let relation = relation(&edge["relation"])
-            .ok_or_else(|| Fault::new(place("relation"), "is none of ww, wr, rw, process, realtime"))?;
+            .ok_or_else(|| Fault::new(place("relation"), "is not one of ww, wr, rw, process, realtime"))?;
         let rests = facts.precedes(from, to, relation).ok_or_else(|| {
             let problem = format!(
-                "nothing in the history says so: {} T{} before T{}",
+                "nothing in the history implies this edge: {} T{} before T{}",
                 edge["relation"], from.0, to.0
             );
             Fault::at(
@@ -159,7 +159,7 @@ fn cycle(told: &Told<'_>, facts: &Facts<'_>) -> Result<(), Fault> {
     }
     let is = kind_of(&edges);
     if !is.implies(told.kind) {
-        return Err(told.fault(format!("the cycle is a {is}, no {}", told.kind)));
+        return Err(told.fault(format!("the cycle is a {is}, not a {}", told.kind)));
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Why one transaction precedes another, from the two and the history alone.
+//! Derives a dependency between two transactions from the history alone.
 
 use super::facts::Facts;
 use crate::history::{OpId, Outcome, Value};

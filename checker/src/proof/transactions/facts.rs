@@ -1,4 +1,4 @@
-//! What the operations of a history say as transactions, read a second time and without thrift.
+//! A second, simple reader of transactions, for proofs.
 
 use rustc_hash::FxHashMap;
 
@@ -71,7 +71,7 @@ impl<'a> Facts<'a> {
         for operation in history.operations() {
             let id = operation.id();
             let steps = steps(history, id, lists)
-                .ok_or_else(|| Fault::at(history, id, "history", "this is no transaction of the model"))?;
+                .ok_or_else(|| Fault::at(history, id, "history", "this is not a transaction of the model"))?;
             for (at, step) in steps.iter().enumerate() {
                 if step.writes {
                     facts

@@ -1,4 +1,4 @@
-//! Checks what is said of transactions: anomalies by the transactions that they name, a yes by an order of all.
+//! Verifies results about transactions: anomalies by their cases, a valid verdict by its order.
 //!
 //! Nothing here knows the dependency graph or its search. The history is read a second time into plain values
 //! ([`facts`]); every edge of a cycle is derived from the two transactions that it joins ([`edges`]); whatever needs
@@ -61,7 +61,7 @@ pub(super) fn verify(
         (None, _) => &asked,
     };
     if *told != asked && !matches!(claim.said, Said::Unknown) {
-        let problem = format!("{told}, but {asked} was asked for; --consistency-models says otherwise");
+        let problem = format!("{told}, but {asked} was requested; change --consistency-models to match");
         return Ok(Fault::new("consistency_models", problem).into());
     }
     // What is malformed is bad input, not a wrong proof.
@@ -106,7 +106,7 @@ impl Question<'_> {
                 let name = found["anomaly"].as_str().unwrap_or_default();
                 let kind = self.kind("counterexample.anomaly", name)?;
                 if !self.forbidden(kind) {
-                    let problem = format!("{kind} is allowed by what was asked for");
+                    let problem = format!("{kind} is allowed by the requested consistency models");
                     return Err(Fault::new("counterexample.anomaly", problem));
                 }
                 let told = Told::read(found, kind, "counterexample", "operations", self.history)?;
@@ -128,7 +128,7 @@ impl Question<'_> {
             let place = |field: &str| format!("anomalies[{number}].{field}");
             let kind = self.kind(&place("kind"), entry["kind"].as_str().unwrap_or_default())?;
             if entry["forbidden"] != self.forbidden(kind) {
-                let problem = format!("whether {kind} is allowed by what was asked for is told wrongly");
+                let problem = format!("is wrong about whether the requested consistency models allow {kind}");
                 return Err(Fault::new(place("forbidden"), problem));
             }
             kinds.push(kind);
@@ -158,7 +158,10 @@ impl Question<'_> {
         let worst = kinds.iter().copied().find(|&kind| self.forbidden(kind));
         match (results["valid"].as_bool(), worst) {
             (Some(false), Some(kind)) => Ok(self.illegal(kind, proven)),
-            (Some(false), None) => Err(Fault::new("valid", "is false, but no forbidden anomaly is told")),
+            (Some(false), None) => Err(Fault::new(
+                "valid",
+                "is false, but no forbidden anomaly is listed",
+            )),
             (_, Some(kind)) => Err(Fault::new(
                 "valid",
                 format!("is not false, but there is a {kind}"),
@@ -201,9 +204,12 @@ impl Question<'_> {
                     .and_then(|told| Ok((told, streams.judge_orders()?)))
                 {
                     Ok((_, false)) => {
-                        return Ok(Proof::Undecided("watches and revisions agree, but what they leave open has more orders than are tried".to_owned()));
+                        return Ok(Proof::Undecided(
+                            "watches and revisions agree, but there are too many possible orders to search"
+                                .to_owned(),
+                        ));
                     }
-                    judged => Some((judged.map(|(told, _)| told), "changes told")),
+                    judged => Some((judged.map(|(told, _)| told), "changes reported")),
                 }
             }
             ModelName::Monotonic => Some((Numbers::of(self.history).judge(), "increments and reads")),
@@ -215,7 +221,7 @@ impl Question<'_> {
                 // It is held against the strictest; what was asked for may allow what it finds.
                 Err((_, problem)) if self.model != ModelName::Bank && !self.is_strict() => {
                     return Ok(Proof::Undecided(format!(
-                        "{problem}, which {} may allow: that nothing worse was found is all that the results say",
+                        "{problem}, which {} may allow; the results claim only that nothing worse was found",
                         self.names()
                     )));
                 }
@@ -223,14 +229,14 @@ impl Question<'_> {
             };
             return Ok(Proof::Holds {
                 question: Asked::Transactions,
-                shown: format!("legal: {count} {what}, of which none contradicts what may be read"),
+                shown: format!("valid: {count} {what}, none of which shows an anomaly"),
                 notes: Vec::new(),
             });
         }
         let Some(listed) = witness.and_then(|witness| witness["order"].as_array()) else {
             return Ok(Proof::Undecided(format!(
-                "the results name no order of the transactions: that none of the anomalies that {} forbids was found \
-                 is all that they say",
+                "the results contain no order of the transactions; they claim only that no anomaly \
+                 forbidden by {} was found",
                 self.names(),
             )));
         };
@@ -252,7 +258,7 @@ impl Question<'_> {
             Some(told) => [Evidence::Data, Evidence::Process, Evidence::Realtime]
                 .into_iter()
                 .find(|evidence| Some(evidence.respected()) == told.as_str())
-                .ok_or_else(|| Fault::new("witness.respects", "is none of nothing, process, realtime"))?,
+                .ok_or_else(|| Fault::new("witness.respects", "is not one of nothing, process, realtime"))?,
             None => [Evidence::Data, Evidence::Process]
                 .into_iter()
                 .find(|&evidence| {
@@ -275,11 +281,11 @@ impl Question<'_> {
         ran.map_err(|broken| Fault::at(self.history, broken.by, "witness.order", broken.problem))?;
         let shown = match snapshots {
             true => format!("the snapshots and commits of {} transactions", order.len() / 2),
-            false => format!("{} transactions one after the other", order.len()),
+            false => format!("{} transactions in serial order", order.len()),
         };
         Ok(Proof::Holds {
             question: Asked::Transactions,
-            shown: format!("legal: {shown} explain every read, so {satisfied}"),
+            shown: format!("valid: {shown} explain every read, so {satisfied}"),
             notes: Vec::new(),
         })
     }
@@ -289,7 +295,7 @@ impl Question<'_> {
     }
 
     fn kind(&self, place: &str, name: &str) -> Result<AnomalyKind, Fault> {
-        facts::kind(name).ok_or_else(|| Fault::new(place, "is the name of no anomaly"))
+        facts::kind(name).ok_or_else(|| Fault::new(place, "is not a known anomaly"))
     }
 
     fn forbidden(&self, kind: AnomalyKind) -> bool {
@@ -332,7 +338,7 @@ impl Question<'_> {
         Proof::Holds {
             question: Asked::Transactions,
             shown: format!(
-                "illegal: {kind}, which {by} forbids{more}, by what the transactions read and wrote"
+                "invalid: {kind}, which {by} forbids{more}, confirmed by the transactions' reads and writes"
             ),
             notes: Vec::new(),
         }

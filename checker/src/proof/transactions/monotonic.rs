@@ -1,4 +1,4 @@
-//! Numbers that only grow, judged a second time.
+//! Verifies results of the monotonic model.
 //!
 //! A case is checked by the operations that it names; a yes by going through the history from its first moment to its
 //! last, and by comparing every state that a read shows with the others.
@@ -164,7 +164,7 @@ impl Numbers {
                 .any(|one| named.iter().any(|other| one.by != other.by && holds(one, other)))
         };
         let is_none = || {
-            let problem = format!("what these operations showed is no {}", told.kind);
+            let problem = format!("these operations do not show {}", told.kind);
             Fault::new(told.place.clone(), problem)
         };
         // Who reads writes nothing, and who writes has one key: an order of snapshots and commits would be a serial one.
@@ -245,7 +245,7 @@ impl Numbers {
         self.judge_states()?;
         self.judge_revisions()?;
         match self.without_place(&self.shown.iter().collect::<Vec<_>>(), Evidence::Realtime) {
-            Some(by) => Err((by, "it has no place in one order of all".to_owned())),
+            Some(by) => Err((by, "it fits no total order of the operations".to_owned())),
             None => Ok(self.shown.len()),
         }
     }
@@ -349,7 +349,7 @@ impl Numbers {
                 {
                     return Err((
                         shown.by,
-                        format!("T{} has made key {key} {number} as well", other.0),
+                        format!("T{} also incremented key {key} to {number}", other.0),
                     ));
                 }
             }
@@ -412,7 +412,10 @@ impl Numbers {
             let mut last = None;
             for &(rev, by) in made.values() {
                 if last.is_some_and(|last| last >= rev) {
-                    return Err((by, format!("revisions of key {key} do not grow with it")));
+                    return Err((
+                        by,
+                        format!("the revisions of key {key} do not increase with its value"),
+                    ));
                 }
                 last = Some(rev);
             }

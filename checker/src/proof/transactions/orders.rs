@@ -1,5 +1,4 @@
-//! Tries every order of a few transactions, where the claim is that none explains what they read: of whole ones, or of
-//! their snapshots and commits.
+//! Verifies by brute force that a few transactions have no serial or snapshot order.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -37,7 +36,7 @@ pub(super) fn check(
             };
             if !known && facts.of_id(id).outcome == Outcome::Ok {
                 return Err(fault(format!(
-                    "what T{} read is written by none that is named",
+                    "what T{} read was written by none of the listed transactions",
                     id.0
                 )));
             }
@@ -59,7 +58,7 @@ pub(super) fn check(
         )),
         None => Err(Fault::new(
             told.place.clone(),
-            "these transactions are too many to try every order of them",
+            "there are too many transactions to try every order",
         )),
     }
 }

@@ -1,4 +1,4 @@
-//! Banks and long forks, judged a second time: both are what reads say of each other.
+//! Verifies results of the bank and long-fork models.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -118,7 +118,7 @@ pub(super) fn bank(history: &History, options: &TransactionOptions) -> Result<us
     for (&id, read) in &all {
         let names: Vec<Value> = read.keys().cloned().collect();
         if accounts.get_or_insert_with(|| names.clone()) != &names && forbids(AnomalyKind::UnexpectedKey) {
-            return Err((id, format!("T{} read other accounts", id.0)));
+            return Err((id, format!("T{} read a different set of accounts", id.0)));
         }
         let Some(found) = sum(read) else {
             if forbids(AnomalyKind::NilBalance) {
@@ -186,7 +186,7 @@ pub(super) fn long_fork(history: &History) -> Result<usize, (OpId, String)> {
             if has_writes && !values.contains_key(&key) {
                 return Err((
                     id,
-                    format!("T{} read key {key} at {value}, which nobody wrote", id.0),
+                    format!("T{} read key {key} at {value}, which no client wrote", id.0),
                 ));
             }
             let first = values.entry(key.clone()).or_insert_with(|| value.clone());
@@ -343,7 +343,7 @@ pub(super) fn check(
     options: &TransactionOptions,
 ) -> Result<(), Fault> {
     if !is_of(told.kind, model) {
-        let problem = format!("{} is no anomaly of such a history", told.kind);
+        let problem = format!("{} is not an anomaly of this model", told.kind);
         return Err(Fault::new(told.place.clone(), problem));
     }
     let untouched = Untouched::of(history, options);
@@ -427,7 +427,7 @@ pub(super) fn check(
     match holds {
         true => Ok(()),
         false => {
-            let problem = format!("what these transactions read is no {}", told.kind);
+            let problem = format!("these transactions do not show {}", told.kind);
             Err(Fault::new(told.place.clone(), problem))
         }
     }

@@ -1,4 +1,4 @@
-//! Runs transactions one after the other, as an order says.
+//! Replays transactions in a serial order.
 
 use rustc_hash::FxHashMap;
 
@@ -21,7 +21,7 @@ pub(super) fn run(facts: &Facts<'_>, order: &[OpId], respects: Evidence) -> Resu
     let mut there = vec![false; facts.all.len()];
     for &id in order {
         if std::mem::replace(&mut there[id.0 as usize], true) {
-            return broken(id, format!("T{} is in it twice", id.0));
+            return broken(id, format!("T{} appears twice in the order", id.0));
         }
         if facts.of_id(id).outcome == Outcome::Fail {
             return broken(id, format!("T{} failed", id.0));
@@ -64,7 +64,7 @@ pub(super) fn run(facts: &Facts<'_>, order: &[OpId], respects: Evidence) -> Resu
 
 fn reads(id: OpId, step: &super::facts::Step, there: &Value) -> String {
     format!(
-        "T{} read key {} = {}, but by this order {there} is there",
+        "T{} read key {} = {}, but in this order the value is {there}",
         id.0, step.key, step.value
     )
 }

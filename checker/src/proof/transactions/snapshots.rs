@@ -1,4 +1,4 @@
-//! Runs transactions by their snapshots and commits, as an order says.
+//! Replays transactions in an order of snapshots and commits.
 
 use rustc_hash::FxHashMap;
 
@@ -28,7 +28,7 @@ pub(super) fn run(facts: &Facts<'_>, order: &[OpId], respects: Evidence) -> Resu
         };
         if !right {
             let problem = format!(
-                "T{} is in it {times} times, where a snapshot and a commit are two",
+                "T{} appears {times} times in the order; expected twice (snapshot and commit)",
                 id.0
             );
             return broken(id, problem);

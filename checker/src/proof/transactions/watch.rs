@@ -1,4 +1,4 @@
-//! Watches, judged a second time: everything that anybody tells is listed, and held against everything else.
+//! Verifies results of the watch model.
 //!
 //! A case is checked by the operations that it names, and by who wrote what, of which every written value says; a yes
 //! by going through the history from its first moment to its last, keeping what whoever begins next must see.
@@ -367,7 +367,7 @@ impl<'a> Streams<'a> {
         match holds || self.implies(told) {
             true => Ok(()),
             false => {
-                let problem = format!("what these operations tell is no {}", told.kind);
+                let problem = format!("these operations do not show {}", told.kind);
                 Err(Fault::new(told.place.clone(), problem))
             }
         }
@@ -396,7 +396,7 @@ impl<'a> Streams<'a> {
                 return Err((*by, format!("key {key} has two values at revision {rev}")));
             }
             if self.revisions[&(key.clone(), value.clone())].len() > 1 {
-                return Err((*by, format!("{value} of key {key} is told at two revisions")));
+                return Err((*by, format!("{value} of key {key} is reported at two revisions")));
             }
         }
         self.judge_exchanges(&known)?;
@@ -406,7 +406,7 @@ impl<'a> Streams<'a> {
         }
         self.judge_time()?;
         if let Some(&(op, _)) = self.misplaced(|_| true, Silence::Counts).first() {
-            return Err((op, "it has no place among the revisions".to_owned()));
+            return Err((op, "it fits nowhere in the order of revisions".to_owned()));
         }
         Ok(self.watches.values().map(|watch| watch.told.len()).sum())
     }
@@ -442,10 +442,10 @@ impl<'a> Streams<'a> {
     fn judge_watch(&self, watch: &Watch, known: &BTreeMap<(i64, &Value), &Value>) -> Result<(), String> {
         let told: BTreeSet<(i64, &Value)> = watch.told.iter().map(|(rev, key, _)| (*rev, key)).collect();
         if told.len() < watch.told.len() || told.first().is_some_and(|(rev, _)| *rev <= watch.from) {
-            return Err("it tells a change a second time".to_owned());
+            return Err("it delivers a change twice".to_owned());
         }
         if !watch.told.is_sorted_by_key(|(rev, ..)| *rev) {
-            return Err("what it tells is out of order".to_owned());
+            return Err("it delivers changes out of order".to_owned());
         }
         let owed = known.range((watch.from.saturating_add(1), &Value::Nil)..);
         let missing = owed
@@ -453,11 +453,11 @@ impl<'a> Streams<'a> {
             .take_while(|(rev, _)| *rev <= watch.until())
             .find(|place| !told.contains(*place));
         if let Some((rev, key)) = missing {
-            return Err(format!("it leaves out revision {rev} of key {key}"));
+            return Err(format!("it skips revision {rev} of key {key}"));
         }
         for (_, key, value) in &watch.told {
             if self.is_baseless(key, value, watch.by) {
-                return Err(format!("nobody had written {value} to key {key}"));
+                return Err(format!("no client had written {value} to key {key}"));
             }
         }
         let keys: BTreeSet<&Value> = watch.told.iter().map(|(_, key, _)| key).collect();
@@ -465,7 +465,9 @@ impl<'a> Streams<'a> {
             .into_iter()
             .find(|key| self.is_mistaken(watch, key, |_| true))
         {
-            Some(key) => Err(format!("a cas of key {key} follows what it did not expect")),
+            Some(key) => Err(format!(
+                "a cas of key {key} follows a value other than the one it expected"
+            )),
             None => Ok(()),
         }
     }
@@ -482,7 +484,10 @@ impl<'a> Streams<'a> {
             let value = found(operation);
             let key = operation.key().unwrap_or_default();
             if let Some(value) = value.filter(|value| self.is_baseless(&key, value, operation.id())) {
-                return Err((operation.id(), format!("nobody had written {value} to key {key}")));
+                return Err((
+                    operation.id(),
+                    format!("no client had written {value} to key {key}"),
+                ));
             }
         }
         moments.sort_unstable();
@@ -501,7 +506,7 @@ impl<'a> Streams<'a> {
                 if !sight.late && least.is_some_and(behind) {
                     return Err((
                         by,
-                        format!("it is behind what had completed of key {}", sight.key),
+                        format!("it misses a completed operation on key {}", sight.key),
                     ));
                 }
                 if sight.writes && newest != UNWRITTEN && sight.rev <= newest {

@@ -1,4 +1,4 @@
-//! EDN histories: a vector or list of maps, or one map after another.
+//! The reader of EDN histories: a vector or list of maps, or a sequence of maps.
 //!
 //! Events go to the history one by one as they are read, so that a file takes no more memory than the history of it.
 //! Only where the indexes say that the file is not in order must events wait for the others.
@@ -92,7 +92,7 @@ pub(super) fn read(from: impl Read, name: Option<String>, tuples: Tuples) -> Res
             None if close.is_none() => break,
             None => {
                 return Err(told(
-                    parser.wrong("the history is not closed: it seems to be cut off"),
+                    parser.wrong("the history has no closing bracket; the file may be truncated"),
                 ));
             }
             found if found == close => {
@@ -108,7 +108,7 @@ pub(super) fn read(from: impl Read, name: Option<String>, tuples: Tuples) -> Res
             }
             Some(other) => {
                 return Err(told(
-                    parser.wrong(format!("{other:?} where a map should be: an event is a map")),
+                    parser.wrong(format!("{other:?} where an event (a map) was expected")),
                 ));
             }
         }
@@ -400,7 +400,7 @@ fn event<R: Read>(parser: &mut Parser<R>, opened: Spot, tuples: Tuples) -> Resul
             let found = parser.value(1)?;
             return Err(Stop::Flaw(
                 spot,
-                Flaw::Field(format!("{found} is no name of a field")),
+                Flaw::Field(format!("{found} is not a field name")),
             ));
         };
         let name = Field::named(name);
@@ -494,7 +494,7 @@ fn process(value: Value) -> Result<Process, String> {
         Value::Int(id) if id >= 0 => Ok(Process::Client(ProcessId(id as u64))),
         Value::Str(name) if &*name == "nemesis" => Ok(Process::Nemesis),
         other => Err(format!(
-            "a process is a whole number from 0 on, or :nemesis, not {}",
+            "a process must be a non-negative integer or :nemesis, not {}",
             other.to_json()
         )),
     }
@@ -502,13 +502,13 @@ fn process(value: Value) -> Result<Process, String> {
 
 fn kind(value: &Value) -> Result<EventKind, String> {
     let kind = value.as_str().and_then(EventKind::from_word);
-    kind.ok_or_else(|| format!("type {value} is none of :invoke, :ok, :fail, :info"))
+    kind.ok_or_else(|| format!("type {value} is not one of :invoke, :ok, :fail, :info"))
 }
 
 fn function(value: Value) -> Result<String, String> {
     match value {
         Value::Str(name) if !name.is_empty() => Ok(name.into()),
-        other => Err(format!("a function is a keyword, not {other}")),
+        other => Err(format!("a function must be a keyword, not {other}")),
     }
 }
 
@@ -517,7 +517,7 @@ fn natural(what: &str, value: &Value) -> Result<u64, String> {
         Value::Int(number) => {
             u64::try_from(*number).map_err(|_| format!("{what} cannot be negative: {number}"))
         }
-        other => Err(format!("{what} must be a whole number, not {other}")),
+        other => Err(format!("{what} must be an integer, not {other}")),
     }
 }
 

@@ -1,3 +1,5 @@
+//! A streaming EDN parser.
+//!
 //! Reads EDN values from a stream, holding no more of the text than a piece. Only what histories need: keywords and
 //! symbols become text, sets become sorted lists, tags are looked through.
 
@@ -116,7 +118,7 @@ impl<R: Read> Parser<R> {
         self.held.drain(..self.at);
         (self.at, self.counted) = (0, 0);
         if self.passed - self.began > LONGEST {
-            let flaw = Flaw::TooMuch("this event is longer than 64 MiB: none is so long");
+            let flaw = Flaw::TooMuch("the event exceeds the limit of 64 MiB");
             return Err(Stop::Flaw(self.spot, flaw));
         }
         let more = self.from.by_ref().take(PIECE).read_to_end(&mut self.held)?;
@@ -245,7 +247,7 @@ impl<R: Read> Parser<R> {
             return Err(self.wrong(format!("values nested more than {DEEPEST} deep")));
         }
         match self.peek()? {
-            None => Err(self.wrong("the text ends where a value should be")),
+            None => Err(self.wrong("the input ends where a value was expected")),
             Some('{') => self.map(depth),
             Some('[') => self.until(']', depth).map(Value::List),
             Some('(') => self.until(')', depth).map(Value::List),
@@ -261,7 +263,7 @@ impl<R: Read> Parser<R> {
                     self.token()?;
                     Ok(Value::Str(format!("##{}", self.word).into()))
                 }
-                _ => Err(self.wrong("'#' begins no value")),
+                _ => Err(self.wrong("'#' cannot start a value")),
             },
             Some('"') => self.string().map(|text| Value::Str(text.into())),
             Some('\\') => {
@@ -276,11 +278,13 @@ impl<R: Read> Parser<R> {
                 self.name()?;
                 Ok(Value::from(self.word.as_str()))
             }
-            Some(close @ (']' | '}' | ')')) => Err(self.wrong(format!("{close:?} closes nothing"))),
+            Some(close @ (']' | '}' | ')')) => {
+                Err(self.wrong(format!("{close:?} has no matching opening bracket")))
+            }
             Some(odd) => {
                 self.token()?;
                 if self.word.is_empty() {
-                    return Err(self.wrong(format!("{odd:?} begins no value")));
+                    return Err(self.wrong(format!("{odd:?} cannot start a value")));
                 }
                 Ok(atom(&self.word))
             }
@@ -318,7 +322,7 @@ impl<R: Read> Parser<R> {
             None => {
                 let Spot { line, column } = opened;
                 let what =
-                    format!("what was opened on line {line}, column {column}, is not closed by {close:?}");
+                    format!("the bracket opened on line {line}, column {column}, is not closed by {close:?}");
                 Err(self.wrong(what))
             }
             Some(next) if next == close => {
@@ -372,7 +376,7 @@ impl<R: Read> Parser<R> {
                 None => {
                     let Spot { line, column } = opened;
                     return Err(self.wrong(format!(
-                        "the string that begins on line {line}, column {column}, has no end"
+                        "the string that begins on line {line}, column {column}, is not terminated"
                     )));
                 }
                 Some(b'"') => {
@@ -394,7 +398,7 @@ impl<R: Read> Parser<R> {
 
     fn escape(&mut self) -> Result<char, Stop> {
         let Some(kind) = self.char()? else {
-            return Err(self.wrong("a string without its end"));
+            return Err(self.wrong("an unterminated string"));
         };
         self.at += kind.len_utf8();
         match kind {
@@ -430,7 +434,7 @@ impl<R: Read> Parser<R> {
         for _ in 0..4 {
             let digit = self.byte(0)?.and_then(|byte| char::from(byte).to_digit(16));
             let Some(digit) = digit else {
-                return Err(self.wrong("\\u wants four hexadecimal digits"));
+                return Err(self.wrong("\\u requires four hexadecimal digits"));
             };
             self.at += 1;
             number = number * 16 + digit;

@@ -1,4 +1,4 @@
-//! A text in pieces that end where a line ends, so that each can be understood by itself.
+//! Splits input into blocks of whole lines, to be parsed in parallel.
 
 use std::io::{self, Read};
 

@@ -1,4 +1,4 @@
-//! Numbers and texts of a line of JSON, eight bytes at a time. Whatever is unusual gives nothing.
+//! Scans JSON numbers and strings eight bytes at a time, giving up on anything unusual.
 //!
 //! The methods are inlined by force: a cursor whose address is taken lives in memory instead of registers, and every
 //! field of every line would pay for that.

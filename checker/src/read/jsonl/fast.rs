@@ -1,4 +1,4 @@
-//! The short way through a line: fields and values as recorders write them, without a copy and without a table.
+//! The fast parser for a line, which handles the usual fields and values without copying.
 //!
 //! What is unusual in any way (escapes, maps, fractions, a field twice, an unknown field, an error) is left to
 //! the long way, which knows all of JSON and says what is wrong. The short way accepts nothing that the long way

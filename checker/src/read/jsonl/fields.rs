@@ -85,7 +85,7 @@ impl Fields {
         let f = self.f.ok_or_else(|| missing("f"))?;
         if self.value.is_none() && process != Process::Nemesis && must_say_value(kind, &f) {
             return Err(Flaw::Field(format!(
-                "the invocation of {f:?} has no \"value\": it must say what is written, null if that is nothing"
+                "the invocation of {f:?} has no \"value\": a write needs one, even if it is null"
             )));
         }
         Ok(Event {

@@ -1,4 +1,4 @@
-//! Our own form: a header line, then one event a line.
+//! The reader of Ordeal's JSON Lines format: a header line, then one event per line.
 //!
 //! Lines are understood in parallel, block by block, and put together in their order by one thread; so whatever
 //! is wrong is said of the same line, and in the same words, as if they had been read one by one.
@@ -351,7 +351,7 @@ pub(super) fn header_of(line: &[u8]) -> Result<Option<Header>, Flaw> {
     let version = json["ordeal"].as_u64();
     if version != Some(FORM_VERSION) {
         let flaw = format!(
-            "form {} of histories; this checker reads form {FORM_VERSION}",
+            "unsupported history format version {}; this checker reads version {FORM_VERSION}",
             json["ordeal"]
         );
         return Err(Flaw::Field(flaw));

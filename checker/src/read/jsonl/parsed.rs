@@ -1,4 +1,4 @@
-//! A block of lines understood, as far as that can be done without the lines before it.
+//! A parsed block of lines.
 
 use super::blocks::Block;
 use super::fast::{Cells, PlainLine};
@@ -47,8 +47,7 @@ impl Parsed {
             ..room
         };
         if block.too_long {
-            let flaw =
-                Flaw::TooMuch("the line is longer than 64 MiB: an event is one line, and none is so long");
+            let flaw = Flaw::TooMuch("the line exceeds the limit of 64 MiB; write one event per line");
             parsed.flaw = Some((1, flaw));
             return parsed;
         }

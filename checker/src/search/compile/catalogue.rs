@@ -1,4 +1,4 @@
-//! Things by number, and numbers by thing.
+//! An interner, which numbers distinct values.
 
 use std::hash::{BuildHasher, Hash};
 

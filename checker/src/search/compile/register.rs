@@ -1,4 +1,4 @@
-//! Compiles the operations of a register: values and what is done to them become numbers.
+//! Compiles register operations: values and effects become numbers.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 

@@ -1,4 +1,4 @@
-//! The register compiled: values are numbers, and the engines know what overwrites and what exchanges.
+//! The compiled register model.
 
 mod append_only;
 

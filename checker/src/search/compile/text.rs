@@ -1,4 +1,4 @@
-//! Texts that grow by appending, known by their length and a hash that can be continued.
+//! Append-only strings, identified by their length and a rolling hash.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 

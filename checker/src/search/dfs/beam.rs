@@ -1,4 +1,4 @@
-//! The breadth-first engine: configurations side by side, from completion to completion.
+//! The beam search, which advances a bounded set of configurations from completion to completion.
 //!
 //! Where the depth-first engine took a wrong turn early it tries everything behind it first. Keeping several
 //! configurations side by side gets past that. What survives to the end is an explanation, however many were

@@ -1,4 +1,4 @@
-//! What a search has learnt about the states that are hard to come by.
+//! A learned ranking of configurations by the scarce states that they still need.
 
 use super::mask::Mask;
 use super::memo::Configuration;

@@ -1,4 +1,4 @@
-//! Sets of open operations, as wide as the history needs.
+//! Bit sets of open operations.
 
 use std::fmt::Debug;
 use std::hash::Hash;

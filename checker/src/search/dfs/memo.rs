@@ -1,4 +1,4 @@
-//! Configurations that are known to lead nowhere.
+//! The cache of configurations known to be dead ends.
 
 use std::hash::{Hash, Hasher};
 

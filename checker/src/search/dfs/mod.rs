@@ -1,4 +1,4 @@
-//! The depth-first engine: looks for one order that explains a subhistory.
+//! The depth-first search for a linearization of one subhistory.
 //!
 //! Just in time (Lowe, "Testing for linearizability", 2017): operations are linearized only when the next
 //! completion demands it. A configuration holds what is open, not what has passed, so that memory follows the
@@ -673,10 +673,7 @@ mod tests {
         let _ = search_briefly(&mut problem, &mut unbounded.meter());
         let brief = problem.machine.effort();
         let most = (moves + 2 * MOVES_PER_LOOK) * EFFORT_PER_MOVE;
-        assert!(
-            brief <= most,
-            "a short search went through {brief} words, not {most}"
-        );
+        assert!(brief <= most, "a short search went via {brief} words, not {most}");
         // No time at all, and hardly any memory.
         let mut problem = domain.compile(&history, &moments);
         let none = Budget::new(Some(Duration::ZERO), None);

@@ -1,4 +1,4 @@
-//! What may be linearized next, and what it would be good for.
+//! Generates and ranks the operations that may be linearized next.
 
 use super::mask::Mask;
 use super::memo::Configuration;

@@ -1,4 +1,4 @@
-//! Turns the steps of a search into an order of operations.
+//! Turns the steps of a search into a linearization.
 
 use std::collections::VecDeque;
 

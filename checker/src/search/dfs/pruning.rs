@@ -1,5 +1,4 @@
-//! What a search may still hope for: whether what is open can be met, and how many operations of unknown outcome
-//! are left.
+//! Prunes configurations whose open operations can no longer succeed.
 
 use rustc_hash::FxHashMap;
 

@@ -1,4 +1,4 @@
-//! The proof that nothing explains some moments, whatever came before them, on its own.
+//! Proves that a suffix of a subhistory is not linearizable, whatever preceded it.
 //!
 //! The breadth-first engine uses it to prove a violation where it stands (see `Search::refute`). Once it is known
 //! where that is, asking only this is a small fraction of a whole search.

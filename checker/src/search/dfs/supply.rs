@@ -1,4 +1,4 @@
-//! Which states are still to be had: what makes each, and what waits for it.
+//! Tracks which operations can still produce each state, and which need it.
 //!
 //! An operation that waits for a state which nothing open can make any more, and nothing that is invoked before it
 //! completes, will never be explained. To know that when the last maker is used up, and not when the operation

@@ -1,4 +1,4 @@
-//! Which operations of unknown outcome an explanation has used.
+//! Tracks which indeterminate operations a configuration has used.
 
 use rustc_hash::FxHashMap;
 

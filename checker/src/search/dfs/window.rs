@@ -1,4 +1,4 @@
-//! What is open where a search stands. Moves forwards and backwards over the moments of a problem.
+//! The open operations at the search's position, moved forwards and backwards.
 
 use super::mask::Mask;
 use super::supply::Supply;

@@ -1,4 +1,4 @@
-//! The operations of one subhistory, side by side.
+//! Copies one subhistory's operations together, for cache locality.
 
 use crate::history::{History, Moments, OpId, Operation, Record};
 

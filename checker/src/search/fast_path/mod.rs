@@ -1,4 +1,4 @@
-//! A quick look for an order, before anything is compiled: says yes, or nothing.
+//! The fast path: a bounded search without compilation, which finds a linearization or gives up.
 //!
 //! For registers whose operations all read, write or exchange one of a few values, with few open at once. Such
 //! histories are by far the most, and nearly all of them are legal. The moves are those of the depth-first engine

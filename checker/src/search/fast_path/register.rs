@@ -1,4 +1,4 @@
-//! Tells a [`Glance`] what happened to a register.
+//! Feeds a register's operations to the fast path.
 
 use rustc_hash::FxHashMap;
 

@@ -1,4 +1,4 @@
-//! Violations of sets, queues and counters that show without a search.
+//! Finds violations of sets, queues and counters without a search.
 //!
 //! As [the parent module](super) does for registers: one pass finds a few operations that contradict each other whatever
 //! else happened, where a search would try every subset of what was open. Each rule counts in favour of the history

@@ -1,4 +1,4 @@
-//! Violations that show without a search: two or three operations that contradict each other.
+//! Finds violations without a search: two or three operations that contradict each other.
 //!
 //! One pass over a subhistory finds them, whatever the rest of it holds. They speak of values that were there at
 //! most once, the beginning counted, whoever may have written them: those cannot come back. While such a value is

@@ -1,5 +1,4 @@
-//! Accounts between which money moves: every read of all of them must add up to the same, and show in each account what
-//! the transfers can have left there.
+//! The bank checker: every read must show the same total, and balances that the transfers allow.
 //!
 //! Operations are Jepsen's: `transfer` of `{"from", "to", "amount"}`, and `read` of all accounts, a map from
 //! account to balance. A read may also be a `txn` of `[["r", account, balance], ...]`.
@@ -16,8 +15,8 @@ use crate::verdict::{AnomalyKind, TransactionOptions};
 use flows::Flows;
 
 /// What a yes is worth.
-const BY_BALANCES: &str = "a bank is judged by what its balances add up to, and by what the transfers can have left in each \
-                           account; no order of all transactions is looked for (list-append is for that)";
+const BY_BALANCES: &str = "the bank check verifies the total and each account's possible balance; it does not search for a \
+     serial order (use list-append for that)";
 /// So many transfers are shown beside balances that contradict each other.
 const LAST: usize = 3;
 
@@ -74,7 +73,8 @@ pub(in crate::transactions) fn paced(
                 let (sentence, named) = match untouched.touched.get(account) {
                     Some((_, by)) => (
                         format!(
-                            "T{} read no balance of account {account}, although T{} had moved money from there or to there",
+                            "T{} read no balance of account {account}, although T{} had transferred money \
+                             from or to it",
                             id.0, by.0
                         ),
                         vec![*by, id],
@@ -98,7 +98,7 @@ pub(in crate::transactions) fn paced(
             findings.add(AnomalyKind::WrongTotal, || {
                 let (says, named) = match from {
                     Some(first) => (format!("T{} read {expected}", first.0), vec![first, id]),
-                    None => (format!("there are {expected}"), vec![id]),
+                    None => (format!("the total should be {expected}"), vec![id]),
                 };
                 let sentence = format!("T{} read accounts that add up to {sum}, but {says}", id.0);
                 Finding::new(None, sentence, named)
@@ -320,7 +320,7 @@ fn balances(history: &History, operation: Operation<'_>) -> Result<Vec<Balance>,
         place: history.place(operation),
         flaw: Flaw::WrongValue {
             f: operation.f().to_owned(),
-            wanted: "whole balances by account, such as {\"0\": 10, \"1\": 0}",
+            wanted: "integer balances by account, such as {\"0\": 10, \"1\": 0}",
             found: output.to_string(),
         },
     };

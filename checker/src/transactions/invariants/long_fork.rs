@@ -1,4 +1,4 @@
-//! Long fork: two reads that saw two writes in opposite orders.
+//! The long-fork checker: finds two reads that saw two writes in opposite orders.
 //!
 //! Every key is written once, by a transaction of its own, and groups of keys are read together. The keys that
 //! a read saw written must be among those of every other read of the group, or the other way round: writes come
@@ -99,7 +99,7 @@ fn writes(history: &History, pace: &mut Pace) -> Result<Written, HistoryError> {
             let (before, by) = first.or_insert_with(|| (value.clone(), operation.id()));
             if before != value {
                 let flaw = Flaw::Field(format!(
-                    "key {key} is {value} here but {before} in {}: every key is written once in such histories",
+                    "key {key} is {value} here but {before} in {}: a long-fork history writes each key once",
                     history.place(history.operation(*by)),
                 ));
                 return Err(history.malformed(operation.id(), flaw));
@@ -162,7 +162,7 @@ fn groups(
             if !known && has_writes {
                 findings.add(AnomalyKind::GarbageRead, || {
                     let sentence = format!(
-                        "T{} saw key {key} at {value}, which nobody wrote",
+                        "T{} saw key {key} at {value}, which no client wrote",
                         operation.id().0
                     );
                     Finding::new(Some(key.clone()), sentence, vec![operation.id()])

@@ -1,4 +1,4 @@
-//! Numbers that only grow: what was seen of them is never unseen.
+//! The monotonic checker: counters must never be seen to decrease.
 //!
 //! Operations are `inc` of a key, which adds one and returns what it made, and `read` of a key, or of several
 //! together where no key is named: a map from key to number. A key that nobody has incremented reads 0 or nil. An
@@ -191,7 +191,7 @@ impl<'a> Numbers<'a> {
     fn garbage(&self, findings: &mut Findings) {
         for (by, key, value) in &self.garbage {
             findings.add(AnomalyKind::GarbageRead, || {
-                let sentence = format!("T{} saw key {key} at {value}, which is no number", by.0);
+                let sentence = format!("T{} saw key {key} at {value}, which is not a number", by.0);
                 Finding::new(Some(key.clone()), sentence, vec![*by])
             });
         }
@@ -212,7 +212,10 @@ impl<'a> Numbers<'a> {
             let other = *first.entry((key, number)).or_insert(by);
             if other != by {
                 findings.add(AnomalyKind::LostUpdate, || {
-                    let sentence = format!("T{} and T{} both made key {key} {number}", other.0, by.0);
+                    let sentence = format!(
+                        "T{} and T{} both incremented key {key} to {number}",
+                        other.0, by.0
+                    );
                     Finding::new(Some(key.clone()), sentence, vec![other, by])
                 });
             }
@@ -271,13 +274,14 @@ impl<'a> Numbers<'a> {
             };
             findings.add(kind, || {
                 let why = match number {
-                    _ if number < least && least == 0 => "numbers begin with 0".to_owned(),
-                    _ if number < least => "an increment makes 1 at the least".to_owned(),
+                    _ if number < least && least == 0 => "counters start at 0".to_owned(),
+                    _ if number < least => "an increment returns at least 1".to_owned(),
                     _ if number as usize > begun_by_then => {
-                        format!("only {begun_by_then} increments had been asked for by then")
+                        format!("only {begun_by_then} increments had been invoked by then")
                     }
                     _ => format!(
-                        "at most {possible} of the increments can have brought it there: the others made more of it"
+                        "at most {possible} of the increments can have contributed: the others returned \
+                         higher values"
                     ),
                 };
                 let sentence = format!("T{} saw key {key} at {number}, but {why}", by.0);
@@ -325,7 +329,7 @@ impl<'a> Numbers<'a> {
         Passed::check(&own, |earlier, later| {
             let key = later.key.as_list().map_or(&Value::Nil, |both| &both[1]);
             let did = match later.writes {
-                true => "of the same process made",
+                true => "of the same process set",
                 false => "of the same process saw",
             };
             tell(AnomalyKind::NonMonotonic, did, earlier, later, key);
@@ -387,7 +391,8 @@ impl<'a> Numbers<'a> {
                 if less < more && early >= late {
                     findings.add(AnomalyKind::RevisionOrder, || {
                         let sentence = format!(
-                            "T{} made key {key} {less} at revision {early}, T{} made it {more} at revision {late}",
+                            "T{} set key {key} to {less} at revision {early}, T{} set it to {more} at \
+                             revision {late}",
                             one.0, two.0
                         );
                         Finding::new(Some((*key).clone()), sentence, vec![*one, *two])
@@ -429,9 +434,10 @@ impl<'a> Numbers<'a> {
         Passed::check(&in_time, |earlier, later| {
             findings.add(AnomalyKind::RevisionOrder, || {
                 let maker = shown.get(&earlier.by).map(|(_, by)| *by);
-                let shows = maker.map_or_else(String::new, |by| format!("saw what T{} made ", by.0));
+                let shows = maker.map_or_else(String::new, |by| format!("saw what T{} wrote ", by.0));
                 let sentence = format!(
-                    "T{} was made at revision {}, but T{}, which had completed before it was invoked, {shows}at revision {}",
+                    "T{} took effect at revision {}, but T{}, which had completed before it was invoked, \
+                     {shows}at revision {}",
                     later.by.0, later.at, earlier.by.0, earlier.at,
                 );
                 let named = maker.into_iter().chain([earlier.by, later.by]).collect();
@@ -450,8 +456,8 @@ impl<'a> Numbers<'a> {
                 };
                 findings.add(AnomalyKind::RevisionOrder, || {
                     let sentence = format!(
-                        "T{} saw what T{} made at revision {newest}, but key {key} at {number}, although T{} had made it \
-                         {owed} at revision {rev}",
+                        "T{} saw what T{} wrote at revision {newest}, but key {key} at {number}, although \
+                         T{} had set it to {owed} at revision {rev}",
                         read.by.0, newest_by.0, by.0
                     );
                     Finding::new(Some(key.clone()), sentence, vec![newest_by, *by, read.by])
@@ -486,7 +492,7 @@ fn are_of_the_store(by_key: &BTreeMap<&Value, Vec<(i64, i64, OpId)>>) -> bool {
 fn wrong(history: &History, operation: Operation<'_>, found: &Value) -> HistoryError {
     let flaw = Flaw::WrongValue {
         f: operation.f().to_owned(),
-        wanted: "of a read without a key a map of numbers, such as {\"k0\": 3}",
+        wanted: "a key, or else returns a map of numbers such as {\"k0\": 3}",
         found: found.to_string(),
     };
     history.malformed(operation.id(), flaw)

@@ -1,4 +1,4 @@
-//! What has completed is what later operations must see: the order of time over things that only grow.
+//! Tracks the highest value that completed operations saw, which later operations must reach.
 
 use rustc_hash::FxHashMap;
 

@@ -1,4 +1,4 @@
-//! Watches: streams of changes, each told with the revision at which it was made.
+//! The watch checker: change streams must agree with the writes and their revisions.
 //!
 //! Operations are `set`, `cas` and `get` of single keys, and `watch` of `{"from": revision}`, which returns
 //! `[[revision, key, value], ...]`: every change after `from`, up to the revision of the last one told. Every
@@ -82,7 +82,8 @@ pub(in crate::transactions) fn paced(
         match placing::order(&case, pace) {
             Order::None => findings.add(unordered, || placing::explain(&case, pace.bounds())),
             Order::Undecided if pace.stopped().is_none() => {
-                let why = "the writes whose revision nobody tells have more orders than are tried: record `rev` with each";
+                let why =
+                    "search limit reached: too many writes have no revision. Record `rev` on every write";
                 doubt.get_or_insert_with(|| why.to_owned());
             }
             Order::Found | Order::Undecided => {}
@@ -182,21 +183,21 @@ fn writes(history: &History, pace: &mut Pace) -> Result<FxHashMap<Written, OpId>
         let value = match function(history, operation)? {
             Some(Function::Set) => input.clone(),
             Some(Function::Cas) if operation.asked_rev().is_some() => {
-                let flaw = "a cas that asks for a revision is not judged among watches: have it compare values, or leave \
-                            the watches out and give the model kv";
+                let flaw = "model watch does not support cas by revision; compare values instead, or remove the \
+                     watches and use model kv";
                 return Err(history.malformed(operation.id(), Flaw::Field(flaw.to_owned())));
             }
             Some(Function::Cas) => match input.as_list() {
                 Some([_, new]) => new.clone(),
                 _ => {
-                    let wanted = "a list of two, the expected value and the new one";
+                    let wanted = "a pair [expected, new]";
                     return Err(wrong(history, operation, wanted, &input));
                 }
             },
             _ => continue,
         };
         if value.is_nil() {
-            let wanted = "a value to write: null is what a key holds before anybody wrote to it";
+            let wanted = "a value other than null, which stands for an unwritten key";
             return Err(wrong(history, operation, wanted, &input));
         }
         let key = operation.key().unwrap_or_default();
@@ -204,7 +205,8 @@ fn writes(history: &History, pace: &mut Pace) -> Result<FxHashMap<Written, OpId>
         if let Some(first) = writes.insert((key.clone(), value.clone()), id) {
             let first = history.place(history.operation(first));
             let flaw = Flaw::Field(format!(
-                "{value} is written to key {key} a second time (first in {first}): a change must say which write it tells"
+                "{value} is written to key {key} a second time (first in {first}); values must be unique \
+                 per key, so that each change identifies its write"
             ));
             return Err(history.malformed(id, flaw));
         }
@@ -231,7 +233,7 @@ fn watches(history: &History, pace: &mut Pace) -> Result<Vec<Watch>, HistoryErro
             return Err(wrong(
                 history,
                 operation,
-                "the revision to go on from, such as {\"from\": 7}",
+                "the revision to start after, such as {\"from\": 7}",
                 &input,
             ));
         };
@@ -285,7 +287,8 @@ impl Case<'_> {
                 let (other, teller) = first.clone();
                 findings.add(AnomalyKind::WatchDisagreement, || {
                     let sentence = format!(
-                        "T{} tells that key {key} became {value} at revision {rev}, T{} that it became {other}",
+                        "T{} reports that key {key} became {value} at revision {rev}, T{} that it became \
+                         {other}",
                         by.0, teller.0
                     );
                     Finding::new(Some(key.clone()), sentence, vec![teller, by])
@@ -304,8 +307,8 @@ impl Case<'_> {
                         false => (format!("T{} that it did so", teller.0), vec![teller, by]),
                     };
                     let sentence = format!(
-                        "T{} tells that key {key} became {value} at revision {rev}, {also} at revision {other}; it was \
-                         written once",
+                        "T{} reports that key {key} became {value} at revision {rev}, {also} at revision \
+                         {other}; it was written once",
                         by.0
                     );
                     Finding::new(Some(key.clone()), sentence, tellers)
@@ -337,8 +340,8 @@ impl Case<'_> {
                 if told.binary_search(&(*rev, key)).is_err() {
                     findings.add(AnomalyKind::WatchGap, || {
                         let sentence = format!(
-                            "T{} went on from revision {} and told changes up to {until}, but not that key {key} became \
-                             {value} at revision {rev}, as T{} tells",
+                            "T{} watched from revision {} and reported changes up to {until}, but not that \
+                             key {key} became {value} at revision {rev}, as T{} reports",
                             watch.by.0, watch.from, teller.0
                         );
                         Finding::new(Some(key.clone()), sentence, vec![*teller, watch.by])
@@ -365,7 +368,7 @@ impl Case<'_> {
             }
             let what = |why: String| {
                 let sentence = format!(
-                    "T{} told that key {key} became {value} at revision {rev} {why}",
+                    "T{} reported that key {key} became {value} at revision {rev} {why}",
                     by.0
                 );
                 Finding::new(Some(key.clone()), sentence, vec![by])
@@ -374,7 +377,7 @@ impl Case<'_> {
                 findings.add(AnomalyKind::WatchDuplicate, || what("twice".to_owned()));
             } else if *rev <= watch.from {
                 findings.add(AnomalyKind::WatchDuplicate, || {
-                    what(format!("although it went on from revision {}", watch.from))
+                    what(format!("although it watched from revision {}", watch.from))
                 });
             } else if *rev < last {
                 findings.add(AnomalyKind::WatchOrder, || {
@@ -398,7 +401,7 @@ impl Case<'_> {
             if let Some((kind, why)) = garbage {
                 findings.add(kind, || {
                     let sentence = format!(
-                        "T{} told that key {key} became {value} at revision {rev}, {why}",
+                        "T{} reported that key {key} became {value} at revision {rev}, {why}",
                         watch.by.0
                     );
                     Finding::new(Some(key.clone()), sentence, involved())
@@ -411,7 +414,8 @@ impl Case<'_> {
             {
                 findings.add(AnomalyKind::WatchDisagreement, || {
                     let sentence = format!(
-                        "T{} told that a cas of key {key} from {expected} to {value} came right after {found} at revision {rev}",
+                        "T{} reported that a cas of key {key} from {expected} to {value} came right after \
+                         {found} at revision {rev}",
                         watch.by.0
                     );
                     Finding::new(Some(key.clone()), sentence, involved())
@@ -462,11 +466,12 @@ impl Case<'_> {
                     operation.id().0
                 );
                 let (why, by) = match replaced {
-                    Some((at, value, by)) => {
-                        (format!("T{} tells that it had become {value} at {at}", by.0), *by)
-                    }
+                    Some((at, value, by)) => (
+                        format!("T{} reports that it had become {value} at {at}", by.0),
+                        *by,
+                    ),
                     None => (
-                        format!("T{} tells that it became {expected} only at {found}", also.0),
+                        format!("T{} reports that it became {expected} only at {found}", also.0),
                         also,
                     ),
                 };
@@ -538,8 +543,8 @@ impl Case<'_> {
         }
         Passed::check(&seen, |earlier, later| {
             let (kind, what) = match later.writes {
-                true => (AnomalyKind::RevisionOrder, "was made"),
-                false => (AnomalyKind::StaleRead, "saw what was made"),
+                true => (AnomalyKind::RevisionOrder, "took effect"),
+                false => (AnomalyKind::StaleRead, "saw what was written"),
             };
             findings.add(kind, || {
                 let told = |at: i64| match at {
@@ -548,7 +553,8 @@ impl Case<'_> {
                     rev => format!("at revision {rev}"),
                 };
                 let sentence = format!(
-                    "T{} of key {} {what} {}, but T{}, which had completed before it was invoked, shows what was made {}",
+                    "T{} of key {} {what} {}, but T{}, which had completed before it was invoked, shows \
+                     what was written {}",
                     later.by.0,
                     later.key,
                     told(later.at),
@@ -567,9 +573,14 @@ impl Case<'_> {
         let all: Vec<Seen> = seen.into_iter().map(of_all).collect();
         Passed::check(&all, |earlier, later| {
             findings.add(AnomalyKind::RevisionOrder, || {
-                let shows = if earlier.writes { "" } else { "shows what was made " };
+                let shows = if earlier.writes {
+                    ""
+                } else {
+                    "shows what was written "
+                };
                 let sentence = format!(
-                    "T{} was made at revision {}, but T{}, which had completed before it was invoked, {shows}at revision {}",
+                    "T{} took effect at revision {}, but T{}, which had completed before it was invoked, \
+                     {shows}at revision {}",
                     later.by.0, later.at, earlier.by.0, earlier.at,
                 );
                 Finding::new(None, sentence, vec![earlier.by, later.by])
@@ -618,7 +629,7 @@ impl Case<'_> {
     fn doubt(&self) -> Option<String> {
         let told: usize = self.watches.iter().map(|watch| watch.told.len()).sum();
         if told == 0 {
-            return Some("no watch told a single change".to_owned());
+            return Some("no watch delivered any change".to_owned());
         }
         let mut spans: Vec<(i64, i64)> = self.watches.iter().map(|w| (w.from, w.until())).collect();
         spans.sort_unstable();
@@ -630,7 +641,7 @@ impl Case<'_> {
             .collect();
         let mut revisions: Vec<i64> = acknowledged.iter().filter_map(|write| write.told_rev()).collect();
         if revisions.is_empty() {
-            return Some("no write said at which revision it was made".to_owned());
+            return Some("no write reported its revision".to_owned());
         }
         revisions.sort_unstable();
         // Up to where everything is covered, by the spans that begin below a revision.
@@ -643,7 +654,7 @@ impl Case<'_> {
         }
         (covered * 2 < acknowledged.len()).then(|| {
             format!(
-                "of {} acknowledged writes only {covered} were made while somebody watched",
+                "of {} acknowledged writes only {covered} happened while a watch was active",
                 acknowledged.len()
             )
         })
@@ -654,7 +665,7 @@ impl Case<'_> {
 fn baseless(shown_by: Operation<'_>, write: Option<Operation<'_>>) -> Option<(AnomalyKind, String)> {
     let garbage = |why| Some((AnomalyKind::GarbageRead, why));
     match write {
-        None => garbage("which nobody wrote".to_owned()),
+        None => garbage("which no client wrote".to_owned()),
         Some(write) if write.outcome() == Outcome::Fail => {
             garbage(format!("but T{}, which writes it, failed", write.id().0))
         }

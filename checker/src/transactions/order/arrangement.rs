@@ -1,4 +1,4 @@
-//! Puts transactions in an order in which everybody finds what he read.
+//! Searches for an order of register transactions that explains every read.
 //!
 //! Whole transactions are put one after the other. Where snapshots are asked for, each falls into two parts: when it
 //! takes its snapshot it reads, and when it commits it writes; what it reads and writes in between is its own. Nobody may

@@ -1,4 +1,4 @@
-//! What a transaction must find and what it leaves, as versions of registers: all that an order of them has to get right.
+//! The versions that a transaction reads and writes.
 //!
 //! A list is the register that holds its last element. An append that some read shows must find the element before it;
 //! one that none shows is a blind write, and so can only come after those.

@@ -1,4 +1,4 @@
-//! An order of the transactions that explains every read: the proof of a yes.
+//! Finds the witness of a valid verdict: an order of the transactions that explains every read.
 //!
 //! Of lists the dependency graph is complete, and any topological order of it will do. Of registers it is not:
 //! writes that nobody relates must be put somewhere ([`arrangement`]). A transaction may come next if

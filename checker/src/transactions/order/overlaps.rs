@@ -1,4 +1,4 @@
-//! Snapshots and commits of transactions on lists, in an order in which no two that append to one key overlap.
+//! Orders the snapshots and commits of list transactions so that no two writers of a key overlap.
 //!
 //! The dependency graph says everything but the order of appends that nobody read. Its strongly connected components can
 //! run one after the other, so only within each is there anything to choose, and they are small however long the history.

@@ -1,4 +1,4 @@
-//! Which of two versions of a register came first, where nobody says.
+//! Resolves the unknown order of pairs of register versions.
 //!
 //! Who reads a version comes before whoever wrote a later one (Papadimitriou 1979 calls the two ways to put a pair of
 //! versions a choice of his polygraph). One of the two ways often closes a cycle, and then it was the other; where both

@@ -17,7 +17,7 @@ fn a_line_of_a_hundred_megabytes_is_refused_before_it_is_held() {
     let error = History::read_from(header.chain(value), Some("h".to_owned()), &ReadOptions::default());
     assert_eq!(
         error.expect_err("too long").to_string(),
-        "h:2: the line is longer than 64 MiB: an event is one line, and none is so long"
+        "h:2: the line exceeds the limit of 64 MiB; write one event per line"
     );
 }
 
@@ -114,7 +114,10 @@ fn a_small_file_that_unpacks_to_a_huge_one_takes_no_memory() {
     let whole = [first.finish().expect("memory"), packed].concat();
     let error = History::read(&whole, Some("h".to_owned()), &ReadOptions::default());
     let said = error.expect_err("too long").to_string();
-    assert!(said.starts_with("h:2: the line is longer than 64 MiB"), "{said}");
+    assert!(
+        said.starts_with("h:2: the line exceeds the limit of 64 MiB"),
+        "{said}"
+    );
 }
 
 #[test]

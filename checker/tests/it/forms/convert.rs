@@ -304,8 +304,8 @@ fn a_key_value_log_refuses_what_it_would_say_otherwise() {
         assert_eq!(told(init, &["1", "2"]), Ok(()));
     }
     for (init, values, why) in [
-        ("\"a\"", &[][..], "keys begin with \"a\""),
-        ("0", &[], "keys begin with 0"),
+        ("\"a\"", &[][..], "the initial value \"a\""),
+        ("0", &[], "the initial value 0"),
         ("null", &["1", "\"1\""], "value \"1\" beside 1"),
         ("null", &["\"\""], "value \"\" beside null"),
     ] {

@@ -155,7 +155,10 @@ fn no_command_writes_over_the_history_that_it_reads() {
     ] {
         let run = checker(command);
         assert_eq!(run.status.code(), Some(254), "{command:?}: {run:?}");
-        assert!(text(&run.stderr).contains("the history itself"), "{run:?}");
+        assert!(
+            text(&run.stderr).contains("would overwrite the history"),
+            "{run:?}"
+        );
         assert!(fs::read(&place).expect("there") == history, "{command:?}");
     }
 }
@@ -205,7 +208,7 @@ fn whoever_ends_following_is_told_what_is_known() {
     error.expect("piped").read_to_string(&mut said).expect("text");
     assert_eq!(follow.wait().expect("it ends").code(), Some(2), "{said}");
     assert_eq!(told, format!("unknown\t{}\n", place.display()));
-    assert!(said.contains("stopped before there was an answer"), "{said}");
+    assert!(said.contains("stopped before a verdict was reached"), "{said}");
 }
 
 /// A violation that was noticed is one, whether or not somebody waits until it is explained.

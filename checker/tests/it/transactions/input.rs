@@ -41,7 +41,7 @@ fn what_is_no_transaction_is_refused() {
     refused(lists(r#"[["append", 1, null]]"#), &["other than nil"]);
     refused(
         lists(r#"[["append", 1, 2], ["append", 1, 2]]"#),
-        &["second time", "value of its own"],
+        &["second time", "write unique values"],
     );
     let registers = |text: &str| rw_register(&one("txn", text, text), &options);
     refused(
@@ -61,7 +61,7 @@ fn what_is_no_transaction_is_refused() {
     );
     refused(
         bank(&one("read", "null", r#"{"0": "much"}"#), &options),
-        &["whole balances"],
+        &["integer balances"],
     );
 }
 
@@ -101,12 +101,12 @@ fn every_model_is_known_by_both_names() {
     for (name, instead) in [
         ("linearizable", "strict-serializable"),
         ("sequential", "strong-session-serializable"),
-        ("causal", "not judged"),
-        ("PRAM", "not judged"),
-        ("monotonic-reads", "not judged"),
-        ("monotonic-writes", "not judged"),
-        ("read-your-writes", "not judged"),
-        ("writes-follow-reads", "not judged"),
+        ("causal", "not checked"),
+        ("PRAM", "not checked"),
+        ("monotonic-reads", "not checked"),
+        ("monotonic-writes", "not checked"),
+        ("read-your-writes", "not checked"),
+        ("writes-follow-reads", "not checked"),
     ] {
         let error = name.parse::<ConsistencyModel>().unwrap_err();
         assert!(error.starts_with(name) && error.contains(instead), "{error}");

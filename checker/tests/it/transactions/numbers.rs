@@ -187,7 +187,7 @@ fn numbers_are_illegal_if_no_order_explains_them() {
                 respects == Evidence::Realtime,
             );
             illegal += u64::from(!legal);
-            circles += u64::from(analysis.sentence.is_some_and(|said| said.contains("in a circle")));
+            circles += u64::from(analysis.sentence.is_some_and(|said| said.contains("in a cycle")));
         }
         println!("{respects:?}: {illegal} of {cases} are illegal, {circles} of them only by a cycle");
         assert!(cases < 2000 || circles > 0 && illegal < cases * 3 / 4);
@@ -228,11 +228,11 @@ fn a_cycle_is_told_step_by_step_and_neither_verdict_can_be_forged() {
     };
     let (legal, illegal, options) = (with_revision(9), with_revision(7), TransactionOptions::default());
     let [yes, no] = [&legal, &illegal].map(|history| json!(monotonic(history, &options).expect("numbers")));
-    let steps = "T3 was made at revision 7 and T4 at 8; T4 had completed when T5 began; \
-                 T5 saw key a at 0 and T3 made key a 1";
+    let steps = "T3 took effect at revision 7 and T4 at 8; T4 had completed when T5 began; T5 saw key a at 0 and \
+         T3 set key a to 1";
     assert!(no.to_string().contains(steps), "{no}");
     for (results, history, why) in [
-        (&yes, &illegal, "has no place"),
+        (&yes, &illegal, "fits no total order"),
         (&no, &legal, "is no no-serial-order"),
     ] {
         let proof = proof::proof(results, history, "monotonic", &options);

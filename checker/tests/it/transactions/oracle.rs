@@ -71,7 +71,7 @@ impl Txn {
                     .or_insert_with(|| Value::List(Vec::new()))
                 {
                     Value::List(list) => list.push(value.clone()),
-                    other => panic!("{other} is no list"),
+                    other => panic!("{other} is not a list"),
                 },
                 "w" => {
                     state.insert(key.clone(), value.clone());

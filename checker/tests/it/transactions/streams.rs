@@ -269,15 +269,15 @@ fn every_way_in_which_a_watch_can_be_wrong_is_found() {
 fn a_history_in_which_nobody_watched_is_no_evidence() {
     let unknown = [
         (
-            "no watch told a single change",
+            "no watch delivered any change",
             r#"60..70 watch - {"from":0} -> ok []"#,
         ),
         (
-            "no watch told a single change",
+            "no watch delivered any change",
             r#"60..70 watch - {"from":0} -> fail null"#,
         ),
         (
-            "of 3 acknowledged writes only 1 were made while somebody watched",
+            "of 3 acknowledged writes only 1 happened while a watch was active",
             r#"60..70 watch - {"from":7} -> ok [[8,"a",2]]"#,
         ),
     ];
@@ -287,10 +287,7 @@ fn a_history_in_which_nobody_watched_is_no_evidence() {
     let silent = r#"
         0..10 set a 1 -> ok 1
         60..70 watch - {"from":0} -> ok [[5,"a",1]]"#;
-    assert_eq!(
-        verdict("watch", silent),
-        "no write said at which revision it was made"
-    );
+    assert_eq!(verdict("watch", silent), "no write reported its revision");
 }
 
 /// Who saw it saw the second try.
@@ -363,7 +360,7 @@ fn revisions_that_are_not_of_the_whole_store_accuse_nobody() {
 fn what_is_no_watch_is_refused() {
     for (line, words) in [
         (r#"0..1 watch - {"from":0} -> ok 7"#, "revision, key and value"),
-        (r#"0..1 watch - 3 -> ok []"#, "revision to go on from"),
+        (r#"0..1 watch - 3 -> ok []"#, "revision to start after"),
         ("0..1 append a 3 -> ok 3", "known"),
         (
             "0..1 set a 3 -> ok 3 rev 1\n2..3 set a 3 -> ok 3 rev 2",

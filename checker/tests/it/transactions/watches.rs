@@ -237,7 +237,7 @@ fn a_cas_by_revision_is_refused_and_not_misread() {
 "#;
     let history = History::read(text, None, &Default::default()).expect("a history");
     let refused = watch(&history, &TransactionOptions::default()).expect_err("refused");
-    assert!(refused.to_string().contains("asks for a revision"), "{refused}");
+    assert!(refused.to_string().contains("cas by revision"), "{refused}");
 }
 
 /// The read is looked at before the cas is known to follow revision 9.
@@ -285,7 +285,7 @@ fn a_write_without_a_revision_needs_one_place_for_all_keys() {
     );
     no["anomalies"][0]["cases"][0]["transactions"][5]["input"] = json!({ "from": 25 });
     for (results, history, why) in [
-        (&yes, &illegal, "have a place"),
+        (&yes, &illegal, "fit into the order"),
         (&no, &legal, "is no no-serial-order"),
     ] {
         let proof = proof::proof(results, history, "watch", &options);

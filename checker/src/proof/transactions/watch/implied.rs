@@ -1,4 +1,4 @@
-//! What follows from many operations together: which revisions had been made before each, and whether keys are registers.
+//! Derives which revisions preceded each operation, and checks each key as a register.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -104,7 +104,7 @@ impl Streams<'_> {
         }
         match unplaced.map(|op| (op, self.has_order(|_| true))) {
             Some((op, Some(false))) => {
-                let problem = "it and the others of which no revision is told do not all have a place among the revisions";
+                let problem = "it and the other operations without a revision cannot all fit into the order of revisions";
                 Err((op, problem.to_owned()))
             }
             Some((_, None)) => Ok(false),

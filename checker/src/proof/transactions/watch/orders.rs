@@ -1,4 +1,4 @@
-//! Whether some operations have one order that keeps to time, to revisions and to what each found: by trying them.
+//! Searches by brute force for an order that respects real time, revisions and results.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

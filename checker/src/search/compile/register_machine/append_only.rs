@@ -1,4 +1,4 @@
-//! Texts that are only appended to and read: the reads say in which order things were appended.
+//! Decides append-only string keys from the order that their reads show.
 //!
 //! A text that only grows is, at every read, a beginning of what it is later. So all reads are beginnings of the
 //! longest, and that one says what was appended, piece after piece. Where only one operation can have appended the

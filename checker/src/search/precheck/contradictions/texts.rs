@@ -1,4 +1,4 @@
-//! Texts that are only appended to.
+//! Finds violations of append-only string keys without a search.
 //!
 //! Whatever is read of such a text begins with what was read before, and ends with a piece that somebody appended. So
 //! these contradict each other, whatever else happened:

@@ -1,3 +1,5 @@
+//! The range of balances that transfers allow in an account.
+//!
 //! What an account can hold, whatever the order of the transfers: those that had completed before a read have moved
 //! their money, those that had not begun when it ended have not, and of all others either may be true.
 

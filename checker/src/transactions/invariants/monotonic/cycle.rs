@@ -1,3 +1,5 @@
+//! Finds a cycle among the operations of a monotonic history.
+//!
 //! One order for all: the numbers of each key, processes, time and revisions each order some operations, and must agree
 //! as far as the consistency models care for them.
 //!
@@ -105,7 +107,7 @@ pub(super) fn find(numbers: &Numbers<'_>, promise: Promise) -> Option<(AnomalyKi
         }
     }
     let sentence = format!(
-        "each of these comes before the next, in a circle: {}",
+        "each of these comes before the next, in a cycle: {}",
         steps.join("; ")
     );
     Some(((promise.broken)(evidence), Finding::new(None, sentence, named)))
@@ -187,14 +189,14 @@ fn say(numbers: &Numbers<'_>, scale: Scale<'_>, pair: [(OpId, Extent); 2]) -> St
             format!("T{one} had completed when T{other} began")
         }
         Scale::Time => {
-            format!("T{one} had completed before the increments that T{other} shows had all been asked for")
+            format!("T{one} had completed before the increments that T{other} shows had all been invoked")
         }
         Scale::Process(ProcessId(process)) => format!("process {process} did T{one} and then T{other}"),
-        Scale::Revisions => format!("T{one} was made at revision {end} and T{other} at {begin}"),
+        Scale::Revisions => format!("T{one} took effect at revision {end} and T{other} at {begin}"),
         Scale::Key(key) => {
             let did = |at: i64| match at % 2 {
                 0 => format!("saw key {key} at {}", at / 2),
-                _ => format!("made key {key} {}", at / 2 + 1),
+                _ => format!("set key {key} to {}", at / 2 + 1),
             };
             format!("T{one} {} and T{other} {}", did(end), did(begin))
         }

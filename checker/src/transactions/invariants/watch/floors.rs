@@ -1,4 +1,4 @@
-//! The floor of an operation: the highest revision that had certainly been made when it took effect.
+//! Computes each operation's floor: the highest revision that certainly preceded it.
 //!
 //! Revisions are of the whole store, so what one key shows binds all others, and a write whose revision nobody told
 //! is still bound by what came before and after it. Four rules raise floors until none does any more:
@@ -373,14 +373,20 @@ impl Floors<'_> {
             Clash::Baseless(op) => return (AnomalyKind::GarbageRead, self.baseless(op)),
             Clash::Late(floor) => {
                 let (rev, teller) = self.told(floor.op).expect("only a told revision can be reached");
-                (AnomalyKind::RevisionOrder, floor, rev, teller, "it was made at")
+                (
+                    AnomalyKind::RevisionOrder,
+                    floor,
+                    rev,
+                    teller,
+                    "it took effect at",
+                )
             }
             Clash::Stale { floor, rev, teller } => {
                 let but = "what it found had been replaced by";
                 (AnomalyKind::StaleRead, self.all[floor.0], rev, teller, but)
             }
             Clash::Back { floor, teller } => {
-                let but = "what it found is the older value, of";
+                let but = "it found the older value from";
                 (AnomalyKind::StaleRead, floor, floor.rev, teller, but)
             }
         };
@@ -468,7 +474,7 @@ impl Floors<'_> {
             key, found, writes, ..
         }) = self.access(op)
         else {
-            return format!("T{} told changes up to revision {rev}", op.0);
+            return format!("T{} reported changes up to revision {rev}", op.0);
         };
         let operation = self.case.history.operation(op);
         let who = match found.as_ref().filter(|_| !writes) {
@@ -476,17 +482,18 @@ impl Floors<'_> {
             None => format!("T{} ({} {} of key {key})", op.0, operation.f(), operation.input()),
         };
         match reason {
-            Reason::Told(teller) => format!("{who} was made at revision {rev}{}", as_told(op, teller)),
+            Reason::Told(teller) => format!("{who} took effect at revision {rev}{}", as_told(op, teller)),
             Reason::After(below) => format!("{who} began after T{} had completed", self.all[below.0].op.0),
             Reason::Found(below) => format!("{who} found what T{} wrote", self.all[below.0].op.0),
             Reason::Outlasted(_, teller) => {
                 format!(
-                    "so {who} came after the change of that key at revision {rev}, which T{} tells",
+                    "so {who} came after the change of that key at revision {rev}, which T{} reports",
                     teller.0
                 )
             }
             Reason::Unwatched(_, Span { from, until, by }) => format!(
-                "T{} watched from revision {from} up to {until} and did not tell T{}, which must then be later",
+                "T{} watched from revision {from} up to {until} and did not report T{}, which must then be \
+                 later",
                 by.0, op.0
             ),
         }
@@ -496,6 +503,6 @@ impl Floors<'_> {
 fn as_told(op: OpId, teller: OpId) -> String {
     match op == teller {
         true => String::new(),
-        false => format!(", as T{} tells", teller.0),
+        false => format!(", as T{} reports", teller.0),
     }
 }

@@ -1,4 +1,4 @@
-//! One order for everything: a place among the revisions for every write whose revision nobody tells.
+//! Searches for a position among the revisions for each write that reported none.
 //!
 //! Registers are judged without revisions, and floors without choosing between orders; what is wrong only for both
 //! together is found here, depth first (Wing & Gong 1993) with a memory of where choices were made (Lowe 2017). There is
@@ -67,7 +67,7 @@ pub(super) fn explain(case: &Case<'_>, bounds: Bounds) -> Finding {
     }
     let each: Vec<String> = core.iter().take(MOST_NAMED).map(|&op| say(case, op)).collect();
     let sentence = format!(
-        "no order of {} fits both when they ran and what they tell: {}",
+        "no order of {} fits both their timing and their results: {}",
         all_of(core.iter().copied()),
         each.join("; ")
     );
@@ -77,7 +77,10 @@ pub(super) fn explain(case: &Case<'_>, bounds: Bounds) -> Finding {
 fn say(case: &Case<'_>, op: OpId) -> String {
     if let Some(watch) = case.watches.iter().find(|watch| watch.by == op) {
         let (from, until) = (watch.from, watch.until());
-        return format!("T{} told every change after revision {from} up to {until}", op.0);
+        return format!(
+            "T{} reported every change after revision {from} up to {until}",
+            op.0
+        );
     }
     let operation = case.history.operation(op);
     let (key, f, input) = (
@@ -90,8 +93,8 @@ fn say(case: &Case<'_>, op: OpId) -> String {
         .iter()
         .find(|(written, _)| case.writes[*written] == op);
     let did = match (Access::of(case, operation), told) {
-        (_, Some((_, (rev, _)))) => format!("was made at revision {rev}"),
-        (Some(Access { writes: true, .. }), _) => "has no revision that anybody tells".to_owned(),
+        (_, Some((_, (rev, _)))) => format!("took effect at revision {rev}"),
+        (Some(Access { writes: true, .. }), _) => "has no known revision".to_owned(),
         (
             Some(Access {
                 found: Some(found), ..

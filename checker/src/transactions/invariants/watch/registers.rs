@@ -1,4 +1,4 @@
-//! Whatever watches tell, the gets, sets and cas of each key are those of a register: the engines judge that.
+//! Checks each key of a watch history as a linearizable register.
 
 use std::time::Instant;
 
