@@ -9,7 +9,7 @@ use clap::Args;
 
 use super::input::Judged;
 use super::output::text_to;
-use super::{BAD_INPUT, complain};
+use super::{BAD_INPUT, complain, printable_lines};
 
 #[derive(Debug, Args)]
 pub(crate) struct Explain {
@@ -29,7 +29,7 @@ impl Explain {
                 return BAD_INPUT;
             }
         };
-        text_to(&self.output, &text, code)
+        text_to(&self.output, &printable_lines(&text), code)
     }
 
     fn judge(&self) -> Result<(History, Analysis), String> {

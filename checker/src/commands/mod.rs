@@ -125,5 +125,22 @@ pub(crate) fn complain(problem: impl std::fmt::Display) {
 /// One line on stderr.
 pub(crate) fn explain(line: impl std::fmt::Display) {
     // Nothing can be done if nobody listens.
-    let _ = writeln!(std::io::stderr(), "{line}");
+    let _ = writeln!(std::io::stderr(), "{}", printable(&line.to_string()));
+}
+
+/// Escapes control characters, so that names from a history cannot send commands to the terminal.
+pub(crate) fn printable(line: &str) -> String {
+    let mut escaped = String::with_capacity(line.len());
+    for character in line.chars() {
+        match character.is_control() {
+            true => escaped.extend(character.escape_debug()),
+            false => escaped.push(character),
+        }
+    }
+    escaped
+}
+
+/// [`printable`] for a text of several lines.
+pub(crate) fn printable_lines(text: &str) -> String {
+    text.split('\n').map(printable).collect::<Vec<_>>().join("\n")
 }

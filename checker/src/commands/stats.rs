@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::input::Reading;
 use super::output::{spare, text_to};
-use super::{BAD_INPUT, complain};
+use super::{BAD_INPUT, complain, printable_lines};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -43,7 +43,7 @@ impl Stats {
         let text = if self.json {
             serde_json::to_string(&stats).expect("counts are JSON") + "\n"
         } else {
-            table(&stats).expect("a text takes everything")
+            printable_lines(&table(&stats).expect("a text takes everything"))
         };
         text_to(&self.output, &text, 0)
     }

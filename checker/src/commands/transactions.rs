@@ -10,6 +10,7 @@ use checker::transactions::{
 use checker::{ModelName, Validity};
 use clap::Args;
 
+use super::explain;
 use super::output::json_line;
 
 #[derive(Debug, Args)]
@@ -201,8 +202,7 @@ pub(crate) fn tell(file: &Path, analysis: &TransactionAnalysis, json: bool, quie
         lines.push(format!("therefore not {}", names.join(", not ")));
     }
     for line in lines {
-        // Nothing can be done if nobody listens.
-        let _ = writeln!(io::stderr(), "{}: {line}", file.display());
+        explain(format_args!("{}: {line}", file.display()));
     }
     Ok(code)
 }

@@ -10,7 +10,7 @@ use clap::Args;
 use super::input::{Input, about};
 use super::output::nobody_reads;
 use super::transactions::{Asked, Flags};
-use super::{BAD_INPUT, INTERNAL, complain, explain};
+use super::{BAD_INPUT, INTERNAL, complain, explain, printable};
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyProof {
@@ -91,7 +91,12 @@ impl VerifyProof {
             Proof::Wrong(fault) => ("wrong", fault.to_string(), [].as_slice()),
             Proof::Undecided(why) => ("undecided", why.clone(), [].as_slice()),
         };
-        let told = writeln!(io::stdout(), "{word}\t{}\t{text}", self.results.display());
+        let told = writeln!(
+            io::stdout(),
+            "{word}\t{}\t{}",
+            self.results.display(),
+            printable(&text)
+        );
         for note in notes {
             explain(format_args!("{}: {note}", self.results.display()));
         }

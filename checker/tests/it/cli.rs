@@ -48,6 +48,20 @@ fn a_violation_is_explained_in_a_sentence() {
 }
 
 #[test]
+fn control_characters_from_a_history_are_escaped() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("history.jsonl");
+    let history = std::fs::read_to_string(own("stale-read.jsonl")).expect("a history");
+    std::fs::write(&file, history.replace("\"n2\"", r#""n\u001b[2J\u009b""#)).expect("written");
+    for command in ["check", "explain"] {
+        let output = checker(&[command, &file.display().to_string()]);
+        let printed = [text(&output.stdout), text(&output.stderr)].concat();
+        assert!(printed.contains(r"via n\u{1b}[2J\u{9b} from"), "{printed:?}");
+        assert!(!printed.contains(['\u{1b}', '\u{9b}']), "{printed:?}");
+    }
+}
+
+#[test]
 fn what_cannot_be_judged_exits_254() {
     for arguments in [
         &["check"][..],
