@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use checker::figures::figures;
+use checker::generate::benchmarks::figures;
 use checker::{CheckOptions, Explain, check};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 

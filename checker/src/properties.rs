@@ -23,8 +23,8 @@ use crate::proof::{Proof, verify};
 use crate::reference::{Ruling, judge, replay, replay_on_values};
 use crate::search::precheck::{self, contradictions};
 use crate::search::{
-    Answer, Blocks, Budget, Compile, Room, at_a_glance, decide, order, refute, search, search_in_breadth,
-    search_in_depth,
+    Answer, Blocks, Budget, Compile, Room, decide, order, refute, search, search_in_breadth, search_in_depth,
+    try_fast_path,
 };
 use crate::verdict::{CasFail, CheckOptions, Verdict};
 use shrink::hold;
@@ -230,7 +230,7 @@ fn agree(history: &History, init: Value, context: &str) -> bool {
             "{context}: {witness:?} is no contradiction"
         );
     }
-    if let Some(order) = at_a_glance(&domain, &moments, &mut Room::default()) {
+    if let Some(order) = try_fast_path(&domain, &moments, &mut Room::default()) {
         assert!(
             legal,
             "{context}: an order is found at a glance that the oracle has not"
@@ -497,7 +497,7 @@ fn engines_agree_with_each_other_on_longer_histories() {
         let subhistories = whole(&history);
         let moments = subhistories.moments(&history, 0);
         let mut problem = domain.compile(&history, &moments);
-        if let Some(order) = at_a_glance(&domain, &moments, &mut room) {
+        if let Some(order) = try_fast_path(&domain, &moments, &mut room) {
             assert_eq!(replay(&domain, &moments, &order), Ok(()), "{context}: {order:?}");
             glances += 1;
         }

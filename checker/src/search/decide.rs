@@ -6,7 +6,7 @@ use super::budget::{Exhausted, Meter};
 use super::compile::Compile;
 use super::dfs::order::order;
 use super::dfs::{self, Answer};
-use super::fast_path::Glance;
+use super::fast_path::FastPath;
 use super::fast_path::locality::{Copies, Near};
 use super::precheck::{self, contradictions};
 use super::problem::{Blocks, CallId, Machine, Moment, Packed, Problem};
@@ -16,24 +16,24 @@ use crate::model::ModelFailure;
 use crate::reference::replay;
 use crate::verdict::Stand;
 
-/// Room for a glance at one subhistory after another.
+/// Buffers of the fast path, reused from one subhistory to the next.
 #[derive(Debug, Default)]
 pub(crate) struct Room {
     copies: Copies,
-    glance: Glance,
+    fast_path: FastPath,
 }
 
 /// A linearization, if the fast path finds one. `None` proves nothing.
-pub(crate) fn at_a_glance<D: Compile>(
+pub(crate) fn try_fast_path<D: Compile>(
     domain: &D,
     moments: &Moments<'_>,
     room: &mut Room,
 ) -> Option<Vec<OpId>> {
     let near = Near::of(moments, &mut room.copies);
-    let order = domain.glance(&near, &mut room.glance)?;
+    let order = domain.fast_path(&near, &mut room.fast_path)?;
     let order: Vec<OpId> = order.into_iter().map(|nth| near.op(nth)).collect();
     let replayed = replay(domain, moments, &order);
-    assert_eq!(replayed, Ok(()), "an order found at a glance must replay");
+    assert_eq!(replayed, Ok(()), "the fast path's order must replay");
     Some(order)
 }
 
@@ -60,7 +60,7 @@ pub(crate) fn search_one<D: Compile>(
         return Finding::Illegal(last.expect("a contradiction has operations"));
     }
     // Most histories are legal and show it at once.
-    if let Some(order) = at_a_glance(domain, moments, room) {
+    if let Some(order) = try_fast_path(domain, moments, room) {
         return Finding::Legal(order);
     }
     let mut problem = domain.compile(history, moments);

@@ -19,7 +19,7 @@ pub(crate) use dfs::refute::refute;
 pub(crate) use problem::{CallId, ClassId, Machine, Moment, Need, Problem, Shape};
 #[cfg(test)]
 pub(crate) use {
-    decide::at_a_glance,
+    decide::try_fast_path,
     dfs::order::order,
     dfs::{Answer, search, search_in_breadth, search_in_depth},
     problem::Blocks,

@@ -253,7 +253,7 @@ fn a_value_of_a_write_that_failed_is_told_from_one_that_nobody_asked_for() {
         Did(2, 3, "n1", "cas", json!([7, 4]), found(json!(4))),
         get(4, 5, "n2", json!(4)),
     ];
-    is(&twice, "failed-write-visible", "nobody wrote 4");
+    is(&twice, "failed-write-visible", "no client wrote 4");
     let nobody = [set(0, 1, 1), get(2, 3, "n2", json!(4))];
     is(&nobody, "phantom-value", "no client ever wrote 4");
     let text = [

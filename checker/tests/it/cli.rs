@@ -538,7 +538,7 @@ fn what_breaks_the_order_of_processes_is_told_and_minimized_with_it() {
     assert!(!told.contains("any time") && !told.contains("whenever"), "{told}");
     for part in [
         "treated as indeterminate, in process order",
-        "Not needed: 3 writes (the violation holds whether or not they took effect).",
+        "Omitted: 3 writes (the violation holds whether or not they took effect).",
     ] {
         assert!(told.contains(part), "{told}");
     }

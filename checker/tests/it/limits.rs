@@ -176,7 +176,7 @@ fn the_command_says_unknown_and_exits_2() {
         );
         assert!(told.starts_with("unknown\t"), "{told}");
         assert_eq!(said.lines().count(), 1, "{said}");
-        assert!(said.contains(&format!("a larger {} goes on", limit[0])), "{said}");
+        assert!(said.contains(&format!("increase {}", limit[0])), "{said}");
     }
 }
 

@@ -242,7 +242,7 @@ fn what_is_said_of_sequential_consistency_is_proven() {
         (3, "get", "y", json!(1)),
         (3, "get", "x", Json::Null),
     ]);
-    for (history, shown) in [(&late, "legal"), (&crossed, "illegal")] {
+    for (history, shown) in [(&late, "valid"), (&crossed, "invalid")] {
         let results = sequentially(history);
         assert_eq!(results["question"], "sequential");
         let proof = verify(&results.to_string(), history, &options).expect("results");

@@ -9,8 +9,8 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use checker::figures::{figures, of_length};
 use checker::generate::Simulation;
+use checker::generate::benchmarks::{figures, of_length};
 use clap::Args;
 
 use self::measure::Measured;

@@ -6,9 +6,9 @@ mod register;
 mod register_machine;
 mod text;
 
-use super::fast_path::Glance;
+use super::fast_path::FastPath;
 use super::fast_path::locality::{Near, Nth};
-use super::fast_path::register::glance_at_register;
+use super::fast_path::register::linearize_register;
 use super::problem::{Machine, Problem};
 use crate::history::{History, Moments};
 use crate::model::{Domain, Registers};
@@ -26,7 +26,7 @@ pub(crate) trait Compile: Domain {
     fn compile<'a>(&'a self, history: &'a History, moments: &Moments<'a>) -> Problem<Self::Compiled<'a>>;
 
     /// A linearization, if the fast path finds one. `None` proves nothing.
-    fn glance(&self, _near: &Near<'_>, _room: &mut Glance) -> Option<Vec<Nth>> {
+    fn fast_path(&self, _near: &Near<'_>, _room: &mut FastPath) -> Option<Vec<Nth>> {
         None
     }
 }
@@ -38,7 +38,7 @@ impl Compile for Registers {
         compile_register(history, &self.rules, moments)
     }
 
-    fn glance(&self, near: &Near<'_>, room: &mut Glance) -> Option<Vec<Nth>> {
-        glance_at_register(&self.rules, near, room)
+    fn fast_path(&self, near: &Near<'_>, room: &mut FastPath) -> Option<Vec<Nth>> {
+        linearize_register(&self.rules, near, room)
     }
 }

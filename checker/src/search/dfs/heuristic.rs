@@ -10,7 +10,7 @@ use crate::search::problem::ClassId;
 /// What was missing where every configuration failed is worth more from then on: those that still have it are kept
 /// rather than others. Decides what is tried first, never what is true.
 #[derive(Debug)]
-pub(crate) struct Lessons {
+pub(crate) struct Heuristic {
     /// How often each state was missing at the present completion.
     blame: Vec<u32>,
     /// How much what leads to each state is worth.
@@ -29,10 +29,10 @@ const DEAREST: u32 = 24;
 /// More ways to a state than this are not worth more.
 const PLENTY: u32 = 4;
 
-impl Lessons {
-    pub(crate) fn new<B: Mask>(supply: Option<&Supply<B>>) -> Lessons {
+impl Heuristic {
+    pub(crate) fn new<B: Mask>(supply: Option<&Supply<B>>) -> Heuristic {
         let states = supply.map_or(0, |supply| supply.values().len());
-        Lessons {
+        Heuristic {
             blame: vec![0; states],
             worth: vec![0; states],
             spared: Vec::new(),

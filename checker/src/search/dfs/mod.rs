@@ -32,7 +32,7 @@ use std::mem;
 
 use super::budget::{Exhausted, MOVES_PER_LOOK, Meter};
 use super::problem::{CallId, ClassId, Machine, Moment, Need, Problem, Shape, StateId};
-use heuristic::Lessons;
+use heuristic::Heuristic;
 use mask::{Mask, Narrow, Wide};
 use memo::{Configuration, Memo};
 use usage::{UsageId, Usages};
@@ -164,7 +164,7 @@ struct Search<'p, M, B> {
     /// What reaching a state is good for, of those that the present moves were held against.
     uses: Vec<(StateId, Option<Rank>)>,
     scratch: Vec<u32>,
-    lessons: Lessons,
+    lessons: Heuristic,
     /// Whether operations of unknown outcome are not counted while there are plenty.
     counts_loosely: bool,
     effort: Effort,
@@ -212,7 +212,7 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
             }
         }
         let window = Window::new(problem, slots, count);
-        let lessons = Lessons::new(window.supply.as_ref());
+        let lessons = Heuristic::new(window.supply.as_ref());
         // Only where states are known beforehand are there finitely many: a queue that unknown operations fill as
         // often as one likes never comes to an end.
         let counts_loosely = window.supply.is_some();

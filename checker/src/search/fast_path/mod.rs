@@ -19,7 +19,7 @@ use locality::Nth;
 
 /// What an operation does to a register of few values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Deed {
+pub(crate) struct RegisterOp {
     kind: Kind,
     /// The value that it is about.
     value: u8,
@@ -47,33 +47,33 @@ const DIFFERS: usize = Kind::Differs as usize;
 const WRITES: usize = Kind::Writes as usize;
 const EXCHANGES: usize = Kind::Exchanges as usize;
 
-impl Deed {
+impl RegisterOp {
     /// The value is this.
-    pub(crate) fn reads(value: u8) -> Deed {
-        Deed::of(Kind::Reads, value)
+    pub(crate) fn reads(value: u8) -> RegisterOp {
+        RegisterOp::of(Kind::Reads, value)
     }
 
     /// The value is another.
-    pub(crate) fn differs(value: u8) -> Deed {
-        Deed::of(Kind::Differs, value)
+    pub(crate) fn differs(value: u8) -> RegisterOp {
+        RegisterOp::of(Kind::Differs, value)
     }
 
     /// The value becomes this.
-    pub(crate) fn writes(value: u8) -> Deed {
-        Deed::of(Kind::Writes, value)
+    pub(crate) fn writes(value: u8) -> RegisterOp {
+        RegisterOp::of(Kind::Writes, value)
     }
 
     /// The first value becomes the second, another one.
-    pub(crate) fn exchanges(value: u8, to: u8) -> Deed {
-        Deed {
+    pub(crate) fn exchanges(value: u8, to: u8) -> RegisterOp {
+        RegisterOp {
             kind: Kind::Exchanges,
             value,
             to,
         }
     }
 
-    fn of(kind: Kind, value: u8) -> Deed {
-        Deed {
+    fn of(kind: Kind, value: u8) -> RegisterOp {
+        RegisterOp {
             kind,
             value,
             to: value,
@@ -99,7 +99,7 @@ const PASSED_AGAIN_EACH: usize = 16;
 
 #[derive(Clone, Copy, Debug)]
 struct Call {
-    deed: Deed,
+    deed: RegisterOp,
     slot: u8,
     /// The moment at which it completes.
     deadline: u32,
@@ -127,7 +127,7 @@ struct Here {
 
 /// A place where several moves were possible.
 #[derive(Clone, Copy, Debug)]
-struct Turning {
+struct ChoicePoint {
     here: Here,
     steps: u32,
     traceless: u32,
@@ -153,12 +153,12 @@ enum Move {
 /// The operations of one subhistory, as they are told, and then what is open where the look stands. Can be used for
 /// one subhistory after another, so that room need not be asked for at each.
 #[derive(Debug)]
-pub(crate) struct Glance {
+pub(crate) struct FastPath {
     calls: Vec<Call>,
     /// The operations that the calls are.
     operations: Vec<Nth>,
     /// Operations of unknown outcome.
-    unknown: Vec<(Deed, Nth)>,
+    unknown: Vec<(RegisterOp, Nth)>,
     moments: Vec<Moment>,
     /// The numbers of calls that have not completed.
     waiting: Numbering,
@@ -177,15 +177,15 @@ pub(crate) struct Glance {
     taken: usize,
     /// Calls that left no trace, with the number of steps before them.
     traceless: Vec<(u32, u32)>,
-    turnings: Vec<Turning>,
+    turnings: Vec<ChoicePoint>,
     dead_ends: Vec<u64>,
     /// Whether any is remembered.
     failed: bool,
 }
 
-impl Default for Glance {
-    fn default() -> Glance {
-        Glance {
+impl Default for FastPath {
+    fn default() -> FastPath {
+        FastPath {
             calls: Vec::new(),
             operations: Vec::new(),
             unknown: Vec::new(),
@@ -206,7 +206,7 @@ impl Default for Glance {
     }
 }
 
-impl Glance {
+impl FastPath {
     /// Forgets everything, and makes room for so many moments.
     pub(crate) fn begin(&mut self, moments: usize) {
         self.calls.clear();
@@ -231,7 +231,7 @@ impl Glance {
 
     /// An operation that must take effect is invoked. Says whether not too many are open.
     #[inline]
-    pub(crate) fn invoked(&mut self, op: OpId, nth: Nth, deed: Deed) -> bool {
+    pub(crate) fn invoked(&mut self, op: OpId, nth: Nth, deed: RegisterOp) -> bool {
         let slot = self.free.trailing_zeros();
         if slot == SLOTS {
             return false;
@@ -246,7 +246,7 @@ impl Glance {
     /// An operation that must take effect is invoked and completes, with nothing in between. Where something else is open
     /// nothing is noted, and the answer is no.
     #[inline]
-    pub(crate) fn alone(&mut self, nth: Nth, deed: Deed) -> bool {
+    pub(crate) fn alone(&mut self, nth: Nth, deed: RegisterOp) -> bool {
         if self.free != u64::MAX {
             return false;
         }
@@ -256,7 +256,7 @@ impl Glance {
     }
 
     #[inline]
-    fn call(&mut self, nth: Nth, deed: Deed, slot: u32, deadline: u32) -> u32 {
+    fn call(&mut self, nth: Nth, deed: RegisterOp, slot: u32, deadline: u32) -> u32 {
         self.calls.push(Call {
             deed,
             slot: slot as u8,
@@ -280,7 +280,7 @@ impl Glance {
     }
 
     /// An operation of unknown outcome is invoked, which writes or exchanges.
-    pub(crate) fn offered(&mut self, nth: Nth, deed: Deed) {
+    pub(crate) fn offered(&mut self, nth: Nth, deed: RegisterOp) {
         if self.unknown.len() < UNKNOWN {
             self.moments.push(OFFERED | self.unknown.len() as u32);
             self.unknown.push((deed, nth));
@@ -368,7 +368,7 @@ impl Glance {
             && let Some(call) = self.calls.get((moment >> 1) as usize)
             && call.deadline as usize == at + 1
         {
-            let Deed { kind, value, to } = call.deed;
+            let RegisterOp { kind, value, to } = call.deed;
             let same = value == here.value;
             if kind != Kind::Writes && same == (kind == Kind::Differs) {
                 break;
@@ -414,7 +414,7 @@ impl Glance {
             if self.turnings.len() >= 2 * TURNINGS {
                 self.turnings.drain(..TURNINGS);
             }
-            self.turnings.push(Turning {
+            self.turnings.push(ChoicePoint {
                 here: *here,
                 steps: self.taken as u32,
                 traceless: self.traceless.len() as u32,
@@ -429,7 +429,7 @@ impl Glance {
     fn choose(&self, here: &Here, demanded: u32, moves: &mut Moves) -> Option<Move> {
         let call = self.calls[demanded as usize];
         let own = 1u64 << call.slot;
-        let Deed { kind, value, .. } = call.deed;
+        let RegisterOp { kind, value, .. } = call.deed;
         if moves.calls & own != 0 && kind == Kind::Writes && value != here.value && self.lets(here, value) {
             moves.calls &= !self.alike(demanded);
             return Some(Move::Slot(u32::from(call.slot)));
@@ -466,7 +466,7 @@ impl Glance {
         let mut best: Option<(bool, u32)> = None;
         let mut known = 0u64;
         for number in bits(moves.unknown) {
-            let Deed { kind, value, to } = self.unknown[number as usize].0;
+            let RegisterOp { kind, value, to } = self.unknown[number as usize].0;
             let possible = kind == Kind::Writes || kind == Kind::Exchanges && value == here.value;
             let to = possible.then_some(to);
             let useful = to.filter(|&to| to != here.value && known >> to & 1 == 0 && self.lets(here, to));
@@ -570,7 +570,7 @@ impl Glance {
     fn turn_back(&mut self, at: u32) -> Option<Here> {
         let mut at = at;
         loop {
-            let Turning {
+            let ChoicePoint {
                 here,
                 steps,
                 traceless,
@@ -656,7 +656,7 @@ fn mark(here: &Here) -> (usize, u64) {
 }
 
 /// Whether a value is what something waits for.
-fn enables(value: u8, deed: Deed) -> bool {
+fn enables(value: u8, deed: RegisterOp) -> bool {
     match deed.kind {
         Kind::Reads | Kind::Exchanges => value == deed.value,
         Kind::Differs => value != deed.value,

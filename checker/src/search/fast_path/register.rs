@@ -3,15 +3,15 @@
 use rustc_hash::FxHashMap;
 
 use super::locality::{Near, Nth};
-use super::{Deed, Glance, VALUES};
+use super::{FastPath, RegisterOp, VALUES};
 use crate::history::{Outcome, Word};
 use crate::model::{Function, RegisterRules, is_mismatch};
 
-/// An order that explains a subhistory, where a [`Glance`] finds one.
-pub(crate) fn glance_at_register(
+/// An order that explains a subhistory, where a [`FastPath`] finds one.
+pub(crate) fn linearize_register(
     rules: &RegisterRules,
     near: &Near<'_>,
-    glance: &mut Glance,
+    fast_path: &mut FastPath,
 ) -> Option<Vec<Nth>> {
     let (history, moments) = (near.history(), near.moments());
     if history.knows("append") {
@@ -24,12 +24,12 @@ pub(crate) fn glance_at_register(
         // Then no operation names it.
         None => values.new_number()?,
     };
-    glance.begin(moments.len());
+    fast_path.begin(moments.len());
     let mut count = 0;
     let mut all = moments.iter_with_next();
     while let Some((op, completes, completes_next)) = all.next() {
         if completes {
-            glance.completed(op);
+            fast_path.completed(op);
             continue;
         }
         let nth = Nth(count);
@@ -52,31 +52,31 @@ pub(crate) fn glance_at_register(
                 match current.filter(|_| failed) {
                     // It cannot have been.
                     Some(current) if current == from => return None,
-                    Some(current) => Deed::reads(values.number(current)?),
-                    None if failed => Deed::differs(values.number(from)?),
-                    None if from == to => Deed::reads(values.number(from)?),
-                    None => Deed::exchanges(values.number(from)?, values.number(to)?),
+                    Some(current) => RegisterOp::reads(values.number(current)?),
+                    None if failed => RegisterOp::differs(values.number(from)?),
+                    None if from == to => RegisterOp::reads(values.number(from)?),
+                    None => RegisterOp::exchanges(values.number(from)?, values.number(to)?),
                 }
             }
             _ if failed => continue,
             Function::Get if !known => continue,
-            Function::Get => Deed::reads(values.number(record.output)?),
-            Function::Set => Deed::writes(values.number(record.input)?),
-            Function::Delete => Deed::writes(values.number(Word::NIL)?),
+            Function::Get => RegisterOp::reads(values.number(record.output)?),
+            Function::Set => RegisterOp::writes(values.number(record.input)?),
+            Function::Delete => RegisterOp::writes(values.number(Word::NIL)?),
             Function::Append => return None,
         };
         if moments.has_ties() && moments.after(op, Some).is_some() {
             return None;
         }
         if !known {
-            glance.offered(nth, deed);
-        } else if completes_next && glance.alone(nth, deed) {
+            fast_path.offered(nth, deed);
+        } else if completes_next && fast_path.alone(nth, deed) {
             all.next();
-        } else if !glance.invoked(op, nth, deed) {
+        } else if !fast_path.invoked(op, nth, deed) {
             return None;
         }
     }
-    glance.look(init)
+    fast_path.look(init)
 }
 
 /// Numbers for values, in the order in which they are met.

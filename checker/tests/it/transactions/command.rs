@@ -27,7 +27,7 @@ fn a_stale_read_is_illegal_where_strictness_was_promised() {
     );
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(said.contains("G-single-realtime: stale read"), "{said}");
-    assert!(said.contains("so not strong-snapshot-isolation"), "{said}");
+    assert!(said.contains("therefore not strong-snapshot-isolation"), "{said}");
     assert!(said.contains("T1 = [r x []]"), "{said}");
     let (output, file) = checker(STALE, &["--consistency-models", "serializable"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
@@ -54,7 +54,7 @@ fn results_go_to_a_file_and_are_proven_from_there() {
     let folder = tempfile::tempdir().unwrap();
     let place = |name: &str| folder.path().join(name).display().to_string();
     let legal = STALE.replace("[[:r :x []]]", "[[:r :x [1]]]");
-    for (history, code, word) in [(STALE, 1, "illegal"), (&*legal, 0, "legal")] {
+    for (history, code, word, shown) in [(STALE, 1, "illegal", "invalid"), (&*legal, 0, "legal", "valid")] {
         let results = place("results.json");
         let (output, file) = checker(history, &["--output", &results]);
         assert_eq!(output.status.code(), Some(code), "{output:?}");
@@ -73,7 +73,10 @@ fn results_go_to_a_file_and_are_proven_from_there() {
             .unwrap();
         assert_eq!(proof.status.code(), Some(0), "{proof:?}");
         let said = String::from_utf8_lossy(&proof.stdout);
-        assert!(said.starts_with(&format!("holds\t{results}\t{word}: ")), "{said}");
+        assert!(
+            said.starts_with(&format!("holds\t{results}\t{shown}: ")),
+            "{said}"
+        );
     }
 }
 

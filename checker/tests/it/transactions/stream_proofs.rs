@@ -78,8 +78,8 @@ fn is_refused_for_what_it_says(proof: &Proof) -> bool {
 fn a_yes_and_a_no_are_proven() {
     for (history, shown) in legal()
         .iter()
-        .map(|history| (history, "legal"))
-        .chain(illegal().iter().map(|history| (history, "illegal")))
+        .map(|history| (history, "valid"))
+        .chain(illegal().iter().map(|history| (history, "invalid")))
     {
         let results = judged(history);
         match proof(&results, history) {
