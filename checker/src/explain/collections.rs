@@ -172,7 +172,7 @@ impl<D: Domain> Teller<'_, '_, D> {
             .unwrap_or_default();
         if core.len() == 1 {
             if let Some(missed) = first.iter().find(|element| !seen.contains(element)) {
-                let sentence = format!("{}, but {missed} was there from the beginning", self.did(*read));
+                let sentence = format!("{}, but {missed} was in the initial value", self.did(*read));
                 return told(sentence, Anomaly::LostWrite, Vec::new());
             }
             let mut unknown = seen.iter().filter(|element| !first.contains(element));

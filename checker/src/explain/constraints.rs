@@ -334,18 +334,21 @@ impl<'a> Constraints<'a> {
             Why::Source(value) => format!("{two} saw {value}, which only {one} wrote"),
             Why::Over(value, path) if path.is_empty() => {
                 format!(
-                    "{one} saw {value}, which was there from the beginning, was never written again, and was gone with {two}"
+                    "{one} saw {value}, which was the initial value, was never written again, and was \
+                     overwritten by {two}"
                 )
             }
             Why::Over(value, path) => format!(
-                "{one} saw {value}, which was there before {two} ({}) and never came back after it",
+                "{one} saw {value}, which was there before {two} ({}) and never reappeared after it",
                 given(path)
             ),
             Why::Under(value, path) => format!(
                 "only {two} wrote {value}, which was still there after {one} ({}), so {one} came before it was written",
                 given(path)
             ),
-            Why::Taken(value) => format!("{one} saw {value}, which {two} replaced and which never came back"),
+            Why::Taken(value) => {
+                format!("{one} saw {value}, which {two} replaced and which never reappeared")
+            }
             Why::Lacks(added) => format!("{one} lacks {added}, which {two} added and nothing can remove"),
             Why::Less => format!("what {two} saw cannot have been extended to what {one} saw"),
         }

@@ -465,7 +465,7 @@ impl<'a> Teller<'a> {
             .filter(|fact| fact.left() == Some(missed))
             .max_by_key(|fact| fact.operation.record().completed)?;
         let sentence = format!(
-            "{}, but {}, and nothing else can have been there since",
+            "{}, but {}, and the value cannot have changed since",
             self.did(victim),
             self.did(maker)
         );
@@ -497,7 +497,7 @@ impl<'a> Teller<'a> {
         };
         let (anomaly, meaning) = self.became(victim, witness, value, otherwise);
         let sentence = format!(
-            "{}, but {}, before the former began, and {value} cannot have come back{given}{meaning}",
+            "{}, but {}, before the former began, and {value} cannot have reappeared{given}{meaning}",
             self.did(victim),
             self.did(witness)
         );

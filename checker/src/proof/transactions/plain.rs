@@ -145,7 +145,7 @@ pub(super) fn bank(history: &History, options: &TransactionOptions) -> Result<us
     {
         Some(account) => {
             let first = all.keys().next().copied().unwrap_or(OpId(0));
-            let problem = format!("the balances of account {account} are not what the transfers left there");
+            let problem = format!("the balances of account {account} do not match the transfers");
             Err((first, problem))
         }
         None => Ok(all.len()),

@@ -169,8 +169,8 @@ impl<'a> Origins<'a> {
             findings.add(AnomalyKind::StaleRead, || {
                 let read = seen.read.id();
                 let sentence = format!(
-                    "T{} read a balance of {} in account {account}, but the transfers had brought at least {least} there, and \
-                     no account begins below 0",
+                    "T{} read a balance of {} in account {account}, but the transfers had brought at least \
+                     {least} there, and no account starts below 0",
                     read.0, seen.balance
                 );
                 let mut named = vec![read];
@@ -217,7 +217,8 @@ fn contradiction(flows: &Flows, account: &Value, before: Seen<'_>, after: Seen<'
     };
     let (one, two) = (before.read.id(), after.read.id());
     let sentence = format!(
-        "T{} read a balance of {} in account {account}, but T{} read {balance}, and from there the transfers lead to {left}",
+        "T{} read a balance of {} in account {account}, but T{} read {balance}, and the transfers in \
+         between lead to {left}",
         two.0, after.balance, one.0,
     );
     let mut named = vec![one, two];

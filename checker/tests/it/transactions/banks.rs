@@ -167,7 +167,8 @@ fn a_lost_transfer_is_shown_with_what_explains_it() {
     let sentence = analysis.sentence.as_deref().unwrap_or_default();
     assert_eq!(
         sentence,
-        "stale-read: T4 read a balance of 8 in account 0, but T0 read 10, and from there the transfers lead to 3"
+        "stale-read: T4 read a balance of 8 in account 0, but T0 read 10, and the transfers in between \
+         lead to 3"
     );
     assert!(
         analysis.not.contains(&ConsistencyModel::StrongSnapshotIsolation),
