@@ -13,6 +13,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use rustc_hash::FxHashSet;
 
+use crate::check::check;
 use crate::generate::{Bug, Mix, Simulation, Values};
 use crate::history::{
     Event, EventKind, Header, History, Moments, NEVER, Nanos, OpId, ProcessId, Subhistories, Value,
@@ -20,7 +21,7 @@ use crate::history::{
 use crate::model::{Domain, Guarded, RegisterRules, Registers};
 use crate::monitor::{Monitor, Status};
 use crate::proof::{Proof, verify};
-use crate::reference::{Ruling, judge, replay, replay_on_values};
+use crate::reference::{Ruling, brute_force, judge, replay, replay_on_values};
 use crate::search::precheck::{self, contradictions};
 use crate::search::{
     Answer, Blocks, Budget, Compile, Room, decide, order, refute, search, search_in_breadth, search_in_depth,
@@ -217,13 +218,13 @@ fn agree(history: &History, init: Value, context: &str) -> bool {
         .unwrap_or_else(|(_, flaw)| panic!("{context}: {flaw}"));
     let subhistories = whole(history);
     let moments = subhistories.moments(history, 0);
-    let legal = oracle::explains(&domain, &moments).expect("small enough for the oracle");
+    let legal = brute_force::explains(&domain, &moments).expect("small enough for the oracle");
     let budget = Budget::new(None, None);
     let mut problem = domain.compile(history, &moments);
     if let Some(witness) = precheck::find(&problem) {
         let witness: FxHashSet<OpId> = witness.into_iter().map(|call| problem.call(call).op).collect();
         let alone = Moments::some(history, moments.packed(), &witness);
-        let explained = oracle::explains(&domain, &alone);
+        let explained = brute_force::explains(&domain, &alone);
         assert_eq!(
             explained,
             Some(false),
@@ -241,7 +242,7 @@ fn agree(history: &History, init: Value, context: &str) -> bool {
     replays_alike(&domain, &moments, moments.invoked().collect(), context);
     if let Some(found) = contradictions::find_any(&domain, &moments) {
         let named: FxHashSet<OpId> = found.operations.iter().copied().collect();
-        let explained = oracle::explains(&domain, &Moments::some(history, moments.packed(), &named));
+        let explained = brute_force::explains(&domain, &Moments::some(history, moments.packed(), &named));
         assert_eq!(explained, Some(false), "{context}: {named:?} is no contradiction");
     }
     match decide(&problem) {
@@ -355,7 +356,7 @@ fn core_is_minimal(
     let prefix = &moments.packed()[..=end];
     let illegal = |known: &[OpId]| {
         let complete: FxHashSet<OpId> = known.iter().copied().collect();
-        oracle::explains(domain, &Moments::some(history, prefix, &complete)) == Some(false)
+        brute_force::explains(domain, &Moments::some(history, prefix, &complete)) == Some(false)
     };
     let core: Vec<OpId> = core
         .iter()

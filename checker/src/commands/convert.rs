@@ -1,6 +1,5 @@
 //! The `checker convert` command.
 
-use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use checker::convert::{ConvertError, Explicit, Target};
@@ -8,7 +7,7 @@ use clap::{Args, ValueEnum};
 
 use super::input::Input;
 use super::output::{Output, failed};
-use super::{BAD_INPUT, INTERNAL, complain};
+use super::{BAD_INPUT, complain};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:

@@ -5,17 +5,19 @@
 //! up.
 
 use rand::rngs::ChaCha8Rng;
+use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::growing::{Noticed, noticed};
 use super::shrink::{Held, hold};
 use super::{cases, each_is_common, first_seed};
+use crate::check::check;
 use crate::history::{Event, EventKind, Header, History, Nanos, OpId, ProcessId, Subhistories, Value};
 use crate::model::{
     Bag, Counter, Fifo, Guarded, Invocation, Lock, Model, MultiRegister, Observed, RegisterRules, Registers,
     Set,
 };
-use crate::reference::replay;
+use crate::reference::{brute_force, replay};
 use crate::search::{Answer, Blocks, Budget, Compile, decide, order, search};
 use crate::verdict::{CasFail, CheckOptions, Explain, Verdict};
 
@@ -162,7 +164,8 @@ fn agree<D: Compile>(domain: &D, history: &History, init: &Value) -> Held<bool> 
     let mut all_legal = true;
     for at in 0..split.len() {
         let moments = split.moments(history, at);
-        let legal = oracle::explains(domain, &moments).ok_or("too many operations for trying every order")?;
+        let legal =
+            brute_force::explains(domain, &moments).ok_or("too many operations for trying every order")?;
         all_legal &= legal;
         let mut problem = domain.compile(history, &moments);
         let replays = |order: &[OpId], who: &str| {

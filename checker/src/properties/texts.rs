@@ -104,14 +104,14 @@ fn contradictions_of_texts_are_what_no_order_explains() {
         let domain = registers(init);
         let subhistories = Subhistories::whole(&history);
         let moments = subhistories.moments(&history, 0);
-        let explained = oracle::explains(&domain, &moments).expect("small enough for the oracle");
+        let explained = brute_force::explains(&domain, &moments).expect("small enough for the oracle");
         (legal, illegal) = (legal + u64::from(explained), illegal + u64::from(!explained));
         let Some(contradiction) = contradictions::find_any(&domain, &moments) else {
             continue;
         };
         found += 1;
         let named: FxHashSet<OpId> = contradiction.operations.iter().copied().collect();
-        let alone = oracle::explains(&domain, &Moments::some(&history, moments.packed(), &named));
+        let alone = brute_force::explains(&domain, &Moments::some(&history, moments.packed(), &named));
         assert_eq!(alone, Some(false), "seed {seed}: {contradiction:?} is none");
     }
     println!("{legal} legal; {found} of {illegal} illegal ones show without a search");

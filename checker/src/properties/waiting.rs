@@ -4,6 +4,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::{PATIENCE, cases, first_seed, registers, whole};
+use crate::check::check;
 use crate::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
 use crate::search::{Answer, Budget, Compile, refute, search, search_in_breadth, search_in_depth};
 use crate::verdict::{CheckOptions, Verdict};

@@ -1,6 +1,7 @@
 //! Dispatches to a transaction checker, and converts its result to the crate's common verdict.
 
 use super::analysis::{Anomalies, Case, TransactionAnalysis};
+use super::{bank, list_append, long_fork, monotonic, rw_register, watch};
 use crate::explain;
 use crate::history::{Flaw, History, HistoryError, NEVER, Operation, Value};
 use crate::verdict::{

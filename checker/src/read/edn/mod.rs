@@ -8,7 +8,6 @@ pub(super) mod parser;
 use std::io::Read;
 
 use rustc_hash::FxHashMap;
-use thiserror::Error;
 
 use super::jsonl::header_of;
 use super::{Tuples, is_keyed_read, refuse_unsplit, unreadable};

@@ -12,7 +12,7 @@ use crate::history::{Flaw, Real, Value};
 
 /// Reads values from the front of a stream and knows where it is.
 #[derive(Debug)]
-pub(super) struct Parser<R> {
+pub(crate) struct Parser<R> {
     from: R,
     /// What was read and not parsed yet, from `at` on.
     held: Vec<u8>,
@@ -31,7 +31,7 @@ pub(super) struct Parser<R> {
 
 /// A place in a text: its line, and its character in that, both from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Spot {
+pub(crate) struct Spot {
     pub(super) line: u64,
     pub(super) column: u64,
 }
@@ -45,7 +45,7 @@ impl Spot {
 
 /// Why reading stopped.
 #[derive(Debug)]
-pub(super) enum Stop {
+pub(crate) enum Stop {
     /// The text is no EDN here.
     Flaw(Spot, Flaw),
     /// No more of it can be read.
@@ -66,7 +66,7 @@ impl From<io::Error> for Stop {
 }
 
 impl<R: Read> Parser<R> {
-    pub(super) fn new(from: R) -> Parser<R> {
+    pub(crate) fn new(from: R) -> Parser<R> {
         Parser {
             from,
             held: Vec::new(),
@@ -180,7 +180,7 @@ impl<R: Read> Parser<R> {
     }
 
     /// The next character that is neither white space, comma, comment nor discarded; still to be read.
-    pub(super) fn peek(&mut self) -> Result<Option<char>, Stop> {
+    pub(crate) fn peek(&mut self) -> Result<Option<char>, Stop> {
         loop {
             let Some(next) = self.char()? else {
                 return Ok(None);
@@ -242,7 +242,7 @@ impl<R: Read> Parser<R> {
         }
     }
 
-    pub(super) fn value(&mut self, depth: usize) -> Result<Value, Stop> {
+    pub(crate) fn value(&mut self, depth: usize) -> Result<Value, Stop> {
         if depth > DEEPEST {
             return Err(self.wrong(format!("values nested more than {DEEPEST} deep")));
         }
