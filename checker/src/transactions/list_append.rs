@@ -579,13 +579,7 @@ impl<'t, 'a> Lists<'t, 'a> {
 
 /// Sentences.
 impl<'a> Lists<'_, 'a> {
-    pub(super) fn internal(
-        &self,
-        id: OpId,
-        key: u32,
-        elements: Elements<'a>,
-        expected: &Expected<'a>,
-    ) -> Finding {
+    fn internal(&self, id: OpId, key: u32, elements: Elements<'a>, expected: &Expected<'a>) -> Finding {
         let name = self.transactions.key(key);
         let own: Vec<String> = expected
             .own
@@ -612,7 +606,7 @@ impl<'a> Lists<'_, 'a> {
     }
 
     /// `first` comes before `second` in the list, but was appended after it.
-    pub(super) fn reversed(&self, key: u32, first: WriteId, second: WriteId) -> Finding {
+    fn reversed(&self, key: u32, first: WriteId, second: WriteId) -> Finding {
         let name = self.transactions.key(key);
         let list = &self.lists[key as usize];
         let place = self.places[second.0 as usize];
@@ -629,7 +623,7 @@ impl<'a> Lists<'_, 'a> {
         Finding::new(Some(name.clone()), sentence, vec![first.by, witness])
     }
 
-    pub(super) fn incompatible(&self, key: u32, seen: Seen<'a>, against: OpId, common: usize) -> Finding {
+    fn incompatible(&self, key: u32, seen: Seen<'a>, against: OpId, common: usize) -> Finding {
         let name = self.transactions.key(key);
         let order = &self.lists[key as usize].order;
         let sentence = format!(
@@ -644,7 +638,7 @@ impl<'a> Lists<'_, 'a> {
         Finding::new(Some(name.clone()), sentence, vec![seen.by, against])
     }
 
-    pub(super) fn garbage_read(&self, key: u32, seen: Seen<'a>, value: Node<'_>) -> Finding {
+    fn garbage_read(&self, key: u32, seen: Seen<'a>, value: Node<'_>) -> Finding {
         let name = self.transactions.key(key);
         let sentence = format!(
             "T{} read key {name} = {} with {}, which no client appended",
@@ -655,7 +649,7 @@ impl<'a> Lists<'_, 'a> {
         Finding::new(Some(name.clone()), sentence, vec![seen.by])
     }
 
-    pub(super) fn aborted_read(&self, key: u32, seen: Seen<'a>, write: WriteId) -> Finding {
+    fn aborted_read(&self, key: u32, seen: Seen<'a>, write: WriteId) -> Finding {
         let name = self.transactions.key(key);
         let write = self.transactions.write(write);
         let sentence = format!(
@@ -668,7 +662,7 @@ impl<'a> Lists<'_, 'a> {
         Finding::new(Some(name.clone()), sentence, vec![write.by, seen.by])
     }
 
-    pub(super) fn intermediate_read(&self, key: u32, seen: Seen<'a>, write: WriteId) -> Finding {
+    fn intermediate_read(&self, key: u32, seen: Seen<'a>, write: WriteId) -> Finding {
         let name = self.transactions.key(key);
         let write = self.transactions.write(write);
         let sentence = format!(
@@ -681,7 +675,7 @@ impl<'a> Lists<'_, 'a> {
         Finding::new(Some(name.clone()), sentence, vec![write.by, seen.by])
     }
 
-    pub(super) fn dirty_update(&self, key: u32, aborted: WriteId, committed: WriteId) -> Finding {
+    fn dirty_update(&self, key: u32, aborted: WriteId, committed: WriteId) -> Finding {
         let name = self.transactions.key(key);
         let list = &self.lists[key as usize];
         let (aborted, place) = (
@@ -706,7 +700,7 @@ impl<'a> Lists<'_, 'a> {
         )
     }
 
-    pub(super) fn future_read(&self, key: u32, seen: Seen<'a>, write: WriteId) -> Finding {
+    fn future_read(&self, key: u32, seen: Seen<'a>, write: WriteId) -> Finding {
         let name = self.transactions.key(key);
         let sentence = format!(
             "T{} read key {name} = {} with {}, which it appended only afterwards",
@@ -784,7 +778,7 @@ impl Explain for Lists<'_, '_> {
 }
 
 impl List<'_> {
-    pub(super) fn shown(&self, place: usize) -> String {
+    fn shown(&self, place: usize) -> String {
         window(
             self.order.iter().map(|element| element.value),
             self.order.len(),
@@ -799,11 +793,11 @@ const SHOWN_WHOLE: usize = 12;
 const AROUND: usize = 3;
 
 /// A list for a sentence; of a long one its end, which says which version it is.
-pub(super) fn whole(elements: Elements<'_>) -> String {
+fn whole(elements: Elements<'_>) -> String {
     around(elements, elements.len().saturating_sub(1))
 }
 
-pub(super) fn around(elements: Elements<'_>, place: usize) -> String {
+fn around(elements: Elements<'_>, place: usize) -> String {
     window(elements.iter(), elements.len(), place)
 }
 
