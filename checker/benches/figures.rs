@@ -1,8 +1,8 @@
-//! The histories of the documentation's table, from a loaded history to a verdict.
+//! Benchmarks of the documented histories, from a loaded history to a verdict.
 
 use std::time::Duration;
 
-use checker::figures::figures;
+use checker::generate::benchmarks::figures;
 use checker::{CheckOptions, Explain, check};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 

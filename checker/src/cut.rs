@@ -1,4 +1,4 @@
-//! Parts of a history that are histories themselves, and never accuse the innocent.
+//! Extracts part of a history without introducing a violation.
 //!
 //! A part of a legal history is legal only if what was cut away is still allowed to have had its effects. So
 //! nothing that may have changed the state is removed but *weakened*: its outcome becomes unknown (`info`), so
@@ -19,13 +19,12 @@ use std::ops::RangeInclusive;
 use rustc_hash::FxHashMap;
 use thiserror::Error;
 
-use crate::check::{CheckError, model_of};
 use crate::convert::Explicit;
 use crate::history::{
     Event, EventKind, History, HistoryError, NEVER, Nanos, OpId, Operation, Outcome, Process, Value,
 };
-use crate::model::Function;
-use crate::options::{CheckOptions, ModelName};
+use crate::model::{CheckError, Function, model_of};
+use crate::verdict::{CheckOptions, ModelName};
 
 /// What to keep; what is not said is kept whole.
 #[derive(Clone, Debug, Default)]

@@ -1,4 +1,4 @@
-//! Limits as people write them.
+//! Command-line arguments for time, memory and thread limits.
 
 use std::time::Duration;
 
@@ -6,16 +6,16 @@ use checker::history::History;
 use checker::{Analysis, CheckError, CheckOptions, sequential};
 use clap::Args;
 
-/// How far a search may go, and on how many threads; a limit that ends it makes the verdict unknown.
+/// Limits of a search. Reaching one makes the verdict unknown.
 #[derive(Debug, Args)]
 pub(crate) struct Limits {
-    /// Give up after so many seconds.
-    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    /// Stop with the verdict unknown after this long (30, 30s, 500ms, 1m30s).
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(crate) time_limit: Option<Duration>,
-    /// Give up when the search holds so many bytes (512M, 2G).
+    /// Stop with the verdict unknown when the search uses this much memory (512M, 2G).
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     pub(crate) memory_limit: Option<u64>,
-    /// How many threads to use; otherwise as many as there are processors.
+    /// Number of threads. Default: one per CPU.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) threads: Option<u16>,
 }
@@ -50,20 +50,21 @@ pub(crate) fn in_order(history: &History, options: &CheckOptions) -> Result<Anal
     sequential(history, &limited)
 }
 
-/// Seconds, as in `10` or `0.5`.
-pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
-    let wanted = || "a number of seconds, such as 10 or 0.5".to_owned();
-    let seconds: f64 = text
-        .strip_suffix('s')
-        .unwrap_or(text)
-        .parse()
-        .map_err(|_| wanted())?;
-    Duration::try_from_secs_f64(seconds).map_err(|_| wanted())
+/// A duration: `30` (seconds), `1.5s`, `500ms`, `1m30s`.
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+    let duration = match text.strip_suffix('s').unwrap_or(text).parse() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
+        // `humantime` would read `1 30s` as 130 seconds.
+        Err(_) => humantime::parse_duration(text)
+            .ok()
+            .filter(|_| !text.contains(' ')),
+    };
+    duration.ok_or_else(|| "expected a duration such as 30 (seconds), 30s, 500ms or 1m30s".to_owned())
 }
 
 /// Bytes, as in `512M`, `2G` or `1000000`.
 pub(crate) fn bytes(text: &str) -> Result<u64, String> {
-    let wanted = || "a number of bytes, such as 512M, 2G or 1000000".to_owned();
+    let wanted = || "expected a size such as 512M, 2G or 1000000".to_owned();
     let upper = text.trim_end_matches(['B', 'b', 'i']).to_ascii_uppercase();
     let (digits, unit) = match upper.strip_suffix(['K', 'M', 'G', 'T']) {
         None => (&*upper, 1),
@@ -79,4 +80,30 @@ pub(crate) fn bytes(text: &str) -> Result<u64, String> {
     };
     let number: u64 = digits.parse().map_err(|_| wanted())?;
     number.checked_mul(unit).ok_or_else(wanted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations() {
+        let seconds = [
+            ("30", 30.0),
+            ("30s", 30.0),
+            ("1.5s", 1.5),
+            (".5", 0.5),
+            ("1e3", 1000.0),
+            ("0", 0.0),
+        ];
+        for (text, seconds) in seconds
+            .into_iter()
+            .chain([("500ms", 0.5), ("1m30s", 90.0), ("2m", 120.0)])
+        {
+            assert_eq!(duration(text), Ok(Duration::from_secs_f64(seconds)), "{text}");
+        }
+        for text in ["", "s", "-1", "inf", "nan", "soon", "1 30s", "1m30"] {
+            assert!(duration(text).is_err(), "{text}");
+        }
+    }
 }

@@ -1,13 +1,13 @@
-//! Says of sets, queues and counters what is wrong, in terms of elements.
+//! Explanations for sets, queues and counters.
 
 use super::Story;
-use super::sentence::{Told, did};
+use super::phrases::{Told, did};
 use super::words::Words;
 use crate::history::{History, OpId, Value};
 use crate::model::{Domain, Invocation, Observed};
 use crate::verdict::Anomaly;
 
-/// What a core comes to, where it is one of those that [`crate::contradictions`] finds.
+/// What a core comes to, where it is one of those that [`crate::search::precheck::contradictions`] finds.
 pub(super) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Option<Told> {
     let teller = Teller {
         history,
@@ -85,13 +85,13 @@ impl<D: Domain> Teller<'_, '_, D> {
         let sources = self.sources(f, value);
         match sources.first() {
             None => told(
-                format!("{}, but nobody ever {past} {value}", self.did(op)),
+                format!("{}, but no client ever {past} {value}", self.did(op)),
                 Anomaly::PhantomValue,
                 Vec::new(),
             ),
             Some(&first) if self.by_then(&sources, op) == 0 => {
                 let sentence = format!(
-                    "{}, but the first to ask for it was process {}, {}",
+                    "{}, but it was first requested by process {}, {}",
                     self.did(op),
                     self.history.operation(first).process(),
                     self.words.earliest(self.history.operation(first)),
@@ -149,7 +149,7 @@ impl<D: Domain> Teller<'_, '_, D> {
         let others = of("dequeue").filter(|(_, call)| result(call) != Some(&enqueue.input));
         let fits = others.count() + 1 == core.len();
         let sentence = format!(
-            "{}, but {}, before that began, and nobody can have taken {} by then",
+            "{}, but {}, before the former began, and no client can have taken {} by then",
             self.did(*found),
             self.did(*put),
             enqueue.input
@@ -172,7 +172,7 @@ impl<D: Domain> Teller<'_, '_, D> {
             .unwrap_or_default();
         if core.len() == 1 {
             if let Some(missed) = first.iter().find(|element| !seen.contains(element)) {
-                let sentence = format!("{}, but {missed} was there from the beginning", self.did(*read));
+                let sentence = format!("{}, but {missed} was in the initial value", self.did(*read));
                 return told(sentence, Anomaly::LostWrite, Vec::new());
             }
             let mut unknown = seen.iter().filter(|element| !first.contains(element));
@@ -195,7 +195,7 @@ impl<D: Domain> Teller<'_, '_, D> {
         };
         let missed = there.iter().find(|element| !seen.contains(element))?;
         let sentence = format!(
-            "{}, without {missed}, but {}, before that began",
+            "{}, without {missed}, but {}, before the former began",
             self.did(*read),
             self.did(*earlier)
         );
@@ -246,7 +246,10 @@ impl<D: Domain> Teller<'_, '_, D> {
             (_, true) => format!("at least {least}"),
             _ => return None,
         };
-        let sentence = format!("{}, but by then it can have been {bound}{given}", self.did(*read));
+        let sentence = format!(
+            "{}, but by then the count must have been {bound}{given}",
+            self.did(*read)
+        );
         told(sentence, Anomaly::NoOrder, Vec::new())
     }
 }

@@ -1,5 +1,4 @@
-//! Finds a cycle of operations each of which must come before the next: the shortest proof there is that no
-//! order explains them.
+//! Finds a cycle of operations in which each must precede the next.
 //!
 //! Some orders are plain: one operation was over before another began; a value was read that only one operation
 //! wrote. Others follow from those. While a value that is written once is there, everything between its write
@@ -13,9 +12,8 @@ use petgraph::graph::{DiGraph, NodeIndex};
 use rustc_hash::FxHashMap;
 
 use super::words::Words;
-use crate::history::{History, OpId, Operation, Value};
+use crate::history::{History, Moments, OpId, Operation, Value};
 use crate::model::{Domain, Effect, Model, appended};
-use crate::subhistory::Moments;
 use crate::verdict::CycleEdge;
 
 /// More operations than this are too many for anybody to follow.
@@ -336,20 +334,23 @@ impl<'a> Constraints<'a> {
             Why::Source(value) => format!("{two} saw {value}, which only {one} wrote"),
             Why::Over(value, path) if path.is_empty() => {
                 format!(
-                    "{one} saw {value}, which was there from the beginning, was never written again, and was gone with {two}"
+                    "{one} saw {value}, which was the initial value, was never written again, and was \
+                     overwritten by {two}"
                 )
             }
             Why::Over(value, path) => format!(
-                "{one} saw {value}, which was there before {two} ({}) and never came back after it",
+                "{one} saw {value}, which was there before {two} ({}) and never reappeared after it",
                 given(path)
             ),
             Why::Under(value, path) => format!(
                 "only {two} wrote {value}, which was still there after {one} ({}), so {one} came before it was written",
                 given(path)
             ),
-            Why::Taken(value) => format!("{one} saw {value}, which {two} replaced and which never came back"),
+            Why::Taken(value) => {
+                format!("{one} saw {value}, which {two} replaced and which never reappeared")
+            }
             Why::Lacks(added) => format!("{one} lacks {added}, which {two} added and nothing can remove"),
-            Why::Less => format!("what {two} saw cannot have grown into what {one} saw"),
+            Why::Less => format!("what {two} saw cannot have been extended to what {one} saw"),
         }
     }
 
@@ -360,7 +361,7 @@ impl<'a> Constraints<'a> {
             return format!("{one} came first and then {two}, in the same process");
         }
         format!(
-            "{} was over{} before {} began{}",
+            "{} completed{} before {} began{}",
             words.name(domain, one),
             words.end(one),
             words.name(domain, two),

@@ -1,20 +1,14 @@
-//! Says in a sentence what is wrong, for somebody who has not seen the history.
+//! Chooses the explanation for a counterexample, and words those for registers.
 
 use rustc_hash::FxHashMap;
 
 use super::cause::{Fate, Sight};
-use super::facts::{Fact, Facts, Refusal};
-use super::{Story, Words, collections, phrase};
-use crate::history::{History, NEVER, OpId, Operation, Value};
-use crate::model::{Domain, Invocation};
+use super::facts::{Fact, Refusal};
+use super::phrases::{Teller, Told, named};
+use super::{Story, collections};
+use crate::history::{History, NEVER, OpId, Value};
+use crate::model::Domain;
 use crate::verdict::Anomaly;
-
-/// A sentence, and which operations it concerns besides the core.
-pub(crate) struct Told {
-    pub(crate) sentence: String,
-    pub(crate) anomaly: Anomaly,
-    pub(crate) concerned: Vec<OpId>,
-}
 
 /// Says what is wrong with a core.
 pub(crate) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Told {
@@ -36,38 +30,7 @@ pub(crate) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) 
     told.unwrap_or_else(|| teller.list())
 }
 
-pub(super) struct Teller<'a> {
-    pub(super) core: Vec<Fact<'a>>,
-    /// Everything that was done to the key, in the whole history.
-    pub(super) facts: Facts<'a>,
-    init: Value,
-    /// The operations of the cycle, if there is one.
-    cycle: Vec<OpId>,
-    stuck: OpId,
-    words: Words,
-    /// Whether anything is appended.
-    appends: bool,
-}
-
 impl<'a> Teller<'a> {
-    fn new<D: Domain>(history: &'a History, domain: &D, story: &Story<'_>) -> Teller<'a> {
-        let mut core: Vec<Fact<'a>> = story
-            .core
-            .iter()
-            .filter_map(|&op| Fact::of(history, domain, op))
-            .collect();
-        core.sort_by_key(|fact| fact.operation.record().invoked);
-        Teller {
-            core,
-            facts: Facts::of(history, domain, story.moments),
-            init: domain.init_value(),
-            cycle: story.cycle.iter().map(|edge| edge.from).collect(),
-            stuck: story.stuck,
-            words: Words::of(history),
-            appends: history.knows("append"),
-        }
-    }
-
     /// The observation that cannot be: the first of the core that saw what a write in the core had replaced; else the
     /// last of the core to complete that saw anything.
     fn victim(&self) -> Option<&Fact<'a>> {
@@ -118,7 +81,7 @@ impl<'a> Teller<'a> {
                 continue;
             }
             let once = match makers.first() {
-                None => format!("{value} was the initial value and nobody wrote it again"),
+                None => format!("{value} was the initial value and no client wrote it again"),
                 Some(maker) => format!("{value} was written only once, by {}", self.who(maker)),
             };
             // One after the other, the second may have compared well, with a store that had lost what the first wrote.
@@ -127,7 +90,7 @@ impl<'a> Teller<'a> {
                 true => self.became(second, first, value, Anomaly::LostWrite),
             };
             let sentence = format!(
-                "{} and {} both succeeded on one value: {once}{meaning}",
+                "{} and {} both succeeded on the same value: {once}{meaning}",
                 self.did(first),
                 self.did(second)
             );
@@ -253,7 +216,7 @@ impl<'a> Teller<'a> {
             (None, None) => {
                 // What is appended to grows into values that nobody wrote whole.
                 let why = match self.facts.iter().any(|fact| fact.added.is_some()) {
-                    true => format!("nothing that had been asked for by then makes {value}"),
+                    true => format!("no operations invoked by then can produce {value}"),
                     false => self.facts.never_made(value, &self.init),
                 };
                 let sentence = format!("{what}, but {why}");
@@ -265,7 +228,7 @@ impl<'a> Teller<'a> {
             }
             (Some(maker), _) if maker.operation.record().invoked > victim.operation.record().completed => {
                 let sentence = format!(
-                    "{what}, but the first to ask for {value} to be written was process {}, {}",
+                    "{what}, but the first write of {value} was invoked by process {}, {}",
                     maker.operation.process(),
                     self.words.earliest(maker.operation)
                 );
@@ -287,15 +250,15 @@ impl<'a> Teller<'a> {
         let (sentence, anomaly) = match &refused.found {
             Some(found) if found != value => (
                 format!(
-                    "{what}, but nobody wrote {value}: the cas of process {who} would have and was told {when} that \
-                     {found} was there instead of what it expected"
+                    "{what}, but no client wrote {value}: the cas of process {who} {when} would have, but \
+                     it failed, reporting {found} instead of the expected value"
                 ),
                 Anomaly::Divergence,
             ),
             _ => (
                 format!(
-                    "{what}, but nobody wrote {value}: process {who} had asked for it and was told {when} that it was \
-                     not done"
+                    "{what}, but no client wrote {value}: the write by process {who} {when} was reported \
+                     as failed"
                 ),
                 Anomaly::FailedWriteVisible,
             ),
@@ -326,9 +289,9 @@ impl<'a> Teller<'a> {
         if let Some(lost) = lost.max_by_key(|fact| fact.operation.record().completed) {
             let piece = text(&lost.call.input).unwrap_or_default();
             let sentence = format!(
-                "{}, which lacks {}, but {}, before that began",
+                "{}, which lacks {}, but {}, before the former began",
                 self.did(victim),
-                super::text::named(&piece),
+                named(&piece),
                 self.did(lost)
             );
             return Some(Told {
@@ -351,7 +314,7 @@ impl<'a> Teller<'a> {
                     .is_some_and(|before| !seen.starts_with(&before))
             })?;
         let sentence = format!(
-            "{}, but {}, and neither can have grown into the other by appending",
+            "{}, but {}, and neither is a prefix of the other",
             self.did(victim),
             self.did(other)
         );
@@ -364,7 +327,7 @@ impl<'a> Teller<'a> {
         let sentence = match anomaly {
             Anomaly::ReadsGoBackwards => {
                 format!(
-                    "{}, but {}, which is longer, before that began",
+                    "{}, but {}, which is longer, before the former began",
                     self.did(victim),
                     self.did(other)
                 )
@@ -414,11 +377,11 @@ impl<'a> Teller<'a> {
         };
         let (anomaly, meaning) = self.became(victim, blocker, value, otherwise);
         let meaning = match (&blocker.made, seen) {
-            (Some(made), false) if meaning.is_empty() => format!("; nobody ever saw {made}"),
+            (Some(made), false) if meaning.is_empty() => format!("; no client ever saw {made}"),
             _ => meaning,
         };
         let sentence = format!(
-            "{what}, but {other}, before that began, and nothing wrote {value} after it{before}{meaning}"
+            "{what}, but {other}, before the former began, and nothing wrote {value} after it{before}{meaning}"
         );
         Some(Told {
             sentence,
@@ -484,39 +447,10 @@ impl<'a> Teller<'a> {
             Fate::Shown(later) if ours.is_none() => (Anomaly::StaleRead, self.shown(&shown(new), later)),
             Fate::Outrun(later) if ours.is_none() => (
                 Anomaly::StaleRead,
-                format!("; {}: the answer was old", self.did(later)),
+                format!("; {}: the response was stale", self.did(later)),
             ),
             Fate::Shown(_) | Fate::Outrun(_) | Fate::Untold => (otherwise, String::new()),
         }
-    }
-
-    /// The value was there all the time.
-    pub(super) fn shown(&self, what: &str, later: &Fact<'_>) -> String {
-        format!(
-            "; {what} was not lost, for {}: the answer was old",
-            self.did(later)
-        )
-    }
-
-    /// The value is gone for good.
-    pub(super) fn gone(&self, what: &str, looked: usize, last: &Fact<'_>) -> String {
-        format!("; {what} is lost: {}", self.agree(looked, last))
-    }
-
-    fn agree(&self, looked: usize, last: &Fact<'_>) -> String {
-        match looked {
-            1 => format!("{} as well", self.did(last)),
-            _ => format!("{looked} other answers say the same, at last {}", self.did(last)),
-        }
-    }
-
-    /// Two nodes hold different things for good.
-    pub(super) fn apart(&self, one: &Fact<'_>, other: &Fact<'_>) -> String {
-        format!(
-            "; when nobody wrote any more, {}, but {}: the nodes hold different values",
-            self.did(one),
-            self.did(other)
-        )
     }
 
     /// A cas was told that the value is another, but it can only have been that one.
@@ -531,7 +465,7 @@ impl<'a> Teller<'a> {
             .filter(|fact| fact.left() == Some(missed))
             .max_by_key(|fact| fact.operation.record().completed)?;
         let sentence = format!(
-            "{}, but {}, and nothing else can have been there since",
+            "{}, but {}, and the value cannot have changed since",
             self.did(victim),
             self.did(maker)
         );
@@ -563,7 +497,7 @@ impl<'a> Teller<'a> {
         };
         let (anomaly, meaning) = self.became(victim, witness, value, otherwise);
         let sentence = format!(
-            "{}, but {}, before that began, and {value} cannot have come back{given}{meaning}",
+            "{}, but {}, before the former began, and {value} cannot have reappeared{given}{meaning}",
             self.did(victim),
             self.did(witness)
         );
@@ -583,10 +517,7 @@ impl<'a> Teller<'a> {
         };
         let mut parts: Vec<String> = facts[..told].iter().map(|fact| self.did(fact)).collect();
         if facts.len() > told {
-            parts.push(format!(
-                "{} other operations did what is listed",
-                facts.len() - told
-            ));
+            parts.push(format!("{} other operations ran as listed", facts.len() - told));
         }
         parts.join(", and that ")
     }
@@ -641,45 +572,6 @@ impl<'a> Teller<'a> {
             .take(MAKERS_SHOWN)
             .collect()
     }
-
-    pub(super) fn init(&self) -> &Value {
-        &self.init
-    }
-
-    /// `from 12.100 s to 12.200 s`.
-    pub(super) fn when(&self, operation: Operation<'_>) -> String {
-        self.words.when(operation)
-    }
-
-    /// `process 3 from 12.100 s to 12.200 s`.
-    pub(super) fn who(&self, fact: &Fact<'_>) -> String {
-        format!(
-            "process {} {}",
-            fact.operation.process(),
-            self.words.when(fact.operation)
-        )
-    }
-
-    /// `process 3 read k=4 through n2 from 12.310 s to 12.350 s`.
-    pub(super) fn did(&self, fact: &Fact<'_>) -> String {
-        did(&fact.call, fact.operation, &self.words)
-    }
-}
-
-/// `process 3 read k=4 through n2 from 12.310 s to 12.350 s`.
-pub(super) fn did(call: &Invocation, operation: Operation<'_>, words: &Words) -> String {
-    let key = operation.key();
-    let node = operation
-        .node()
-        .map(|node| format!(" through {node}"))
-        .unwrap_or_default();
-    let what = phrase(call, key.as_ref());
-    format!(
-        "process {} {what}{}{node} {}",
-        operation.process(),
-        words.revision(call),
-        words.when(operation)
-    )
 }
 
 /// Where more operations than this wrote what was seen, no cas is singled out.

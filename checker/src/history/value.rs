@@ -354,6 +354,14 @@ impl Ord for Real {
     }
 }
 
+/// A key as the name that it has where values are told by key: in JSON numbers are texts there.
+pub(crate) fn by_name(key: Value) -> Value {
+    match key {
+        Value::Int(number) => Value::from(number.to_string()),
+        key => key,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,10 +1,10 @@
-//! What one operation says about values: the ones it saw, missed, left behind or added.
+//! The values that an operation read, failed to match, wrote or added.
 
 use std::str::FromStr;
 
 use super::{Invocation, Observed};
 use crate::history::Value;
-use crate::options::ModelName;
+use crate::verdict::ModelName;
 
 /// What an operation says about the value of its subhistory. Constraints between operations follow from it
 /// without any search.

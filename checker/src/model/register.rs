@@ -1,11 +1,10 @@
-//! One value that is read, written, compared and set, appended to, and deleted: models `register`,
-//! `cas-register`, and per key `kv`.
+//! The register model, behind `register`, `cas-register` and (per key) `kv`.
 
 use std::borrow::Cow;
 
 use super::{Invocation, Model, Observed};
 use crate::history::{Flaw, Name, Operation, Outcome, Value};
-use crate::options::CasFail;
+use crate::verdict::CasFail;
 
 /// The register in plain words. Replaying and the oracle use it; the engines use a compiled one
 /// (`register_machine`), and tests compare the two.
@@ -72,7 +71,7 @@ pub(crate) fn register_call(
             input = Value::List(vec![Value::Nil, input]);
         }
         Function::Cas if input.as_list().is_none_or(|pair| pair.len() != 2) => {
-            let wanted = "a list of two, the expected value and the new one";
+            let wanted = "a pair [expected, new]";
             return Err(Flaw::WrongValue {
                 f: operation.f().to_owned(),
                 wanted,

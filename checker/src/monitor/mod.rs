@@ -1,25 +1,21 @@
-//! Judges a history while it is being made.
+//! The online checker: checks a history while it is being recorded.
 
 mod action;
 mod frontier;
 mod lane;
 mod offers;
 mod online;
-#[cfg(test)]
-mod tests;
 mod whole;
 
 use std::io::Read;
 use std::path::Path;
 
+use crate::history::{Builder, Event, Flaw, Form, Header, HistoryError, Nanos, Place, Value};
+use crate::model::{CheckError, model_of};
+use crate::read::{Clock, JsonLines, Shape, Sink, Source, event_of, malformed, name_of, nothing, unreadable};
+use crate::verdict::{Analysis, CheckOptions, Limit, ModelName, Verdict};
 use online::Online;
 use whole::{Unwatched, Whole};
-
-use crate::check::{CheckError, model_of};
-use crate::history::{Builder, Event, Flaw, Form, Header, HistoryError, Nanos, Place, Value};
-use crate::options::{CheckOptions, ModelName};
-use crate::read::{Clock, JsonLines, Shape, Sink, Source, event_of, malformed, name_of, nothing, unreadable};
-use crate::verdict::{Analysis, Limit, Verdict};
 
 /// Takes events as they happen, and notices a violation as soon as the outcomes of what was open are known.
 ///
@@ -333,7 +329,8 @@ fn stream(
         Shape::JsonLines => {}
         Shape::Empty => return Err(nothing(name.as_deref()).into()),
         _ => {
-            let flaw = Flaw::Syntax("only JSON Lines can be streamed; checker convert makes them".to_owned());
+            let flaw =
+                Flaw::Syntax("only JSON Lines can be streamed; use `checker convert` first".to_owned());
             return Err(malformed(name.as_deref(), 1, flaw).into());
         }
     }
@@ -351,3 +348,6 @@ fn stream(
     }
     monitor.finish()
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,19 +1,19 @@
-//! Registers judged while their history is being made, key by key, holding only what can still matter.
+//! Online checking of registers, key by key, in bounded memory.
 
 use super::action::validate;
 use super::lane::Lane;
 use super::or_noticed;
-use crate::check::{CheckError, EXPLAINING, check, choose_init, is_illegal, search_limit};
-use crate::engine::Budget;
-use crate::explain;
+use crate::check::{check, search_limit};
+use crate::explain::{self, EXPLAINING};
 use crate::history::{
-    Builder, Event, EventKind, HistoryError, Nanos, OpId, Pool, Process, RawEvent, Value, Word,
+    Builder, Event, EventKind, HistoryError, Nanos, Numbers, OpId, Pool, Process, RawEvent, Value, Word,
 };
-use crate::model::Registers;
-use crate::options::{CheckOptions, ModelName};
+use crate::model::{CheckError, Registers, choose_init, registers};
 use crate::read::Sink;
-use crate::subhistory::Numbers;
-use crate::verdict::{Analysis, Anomaly, Counterexample, Limit, Prefix, Stand, Verdict, Witness};
+use crate::search::{Budget, is_illegal};
+use crate::verdict::{
+    Analysis, Anomaly, Asked, CheckOptions, Counterexample, Limit, ModelName, Prefix, Stand, Verdict, Witness,
+};
 
 /// All keys of a history, and of its events what they still need.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ const LEAST_FOR_VALUES: usize = 64 << 10;
 impl Online {
     pub(super) fn new(mut builder: Builder, options: &CheckOptions, model: ModelName) -> Online {
         builder.note_order();
-        let domain = crate::check::registers(&builder.history, options, model);
+        let domain = registers(&builder.history, options, model);
         let init = builder
             .history
             .pool
@@ -331,7 +331,7 @@ impl Online {
     fn analysis(&self, verdict: Verdict) -> Analysis {
         Analysis {
             verdict,
-            question: crate::Asked::Linearizable,
+            question: Asked::Linearizable,
             consistency_models: Vec::new(),
             model: self.domain.name.to_owned(),
             init: self.domain.rules.init.clone(),
@@ -359,8 +359,8 @@ impl Online {
         let (lane, history) = (&self.lanes[at], &self.builder.history);
         let stuck = lane.stuck.expect("it is illegal");
         lane.since_anchor(lane.len(), &self.builder, &self.domain, |since, moments| {
-            let illegal =
-                lane.is_certain() && is_illegal(history, since, moments, &mut self.budget.meter()) == Some(true);
+            let illegal = lane.is_certain()
+                && is_illegal(history, since, moments, &mut self.budget.meter()) == Some(true);
             let mut found = if illegal {
                 let budget = self.budget.at_most(EXPLAINING);
                 explain::explain(history, since, moments, stuck, self.options.explain, &budget)
@@ -377,8 +377,8 @@ impl Online {
                 && let Some(time) = lane.anchored_at()
             {
                 found.sentence += &format!(
-                    " (everything up to {time} was explained, with {} as the only value that could be left; that is \
-                     called the initial value here)",
+                    " (the history is linearizable up to {time}, when the value must have been {}; \
+                     \"initial value\" here means that value)",
                     since.rules.init
                 );
             }

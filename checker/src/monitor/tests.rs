@@ -1,4 +1,4 @@
-//! The monitor against the checker, which sees everything at once.
+//! Tests of the online checker against the offline one.
 
 mod instants;
 mod lines;
@@ -9,9 +9,8 @@ use super::*;
 use crate::check::check;
 use crate::generate::{Bug, Mix, Simulation, Values, seeds};
 use crate::history::{EventKind, Nanos, ProcessId, Value};
-use crate::options::Explain;
 use crate::properties::{cases, each_is_common, first_seed};
-use crate::verdict::{Limit, Verdict};
+use crate::verdict::{Explain, Limit, Verdict};
 
 fn word(verdict: &Verdict) -> &'static str {
     match verdict {
@@ -301,7 +300,7 @@ fn a_late_violation_is_explained_from_the_window() {
     };
     assert!(found.sentence.contains("read 2=-7"), "{}", found.sentence);
     assert!(
-        found.sentence.contains("called the initial value here"),
+        found.sentence.contains("here means that value"),
         "{}",
         found.sentence
     );

@@ -1,18 +1,17 @@
-//! Checks a no: a few operations of the history that nothing explains.
+//! Verifies a counterexample to linearizability.
 
 use std::collections::BTreeSet;
 
 use rustc_hash::FxHashSet;
 use serde_json::Value as Json;
 
-use super::claim::same;
-use super::{Fault, Proof, cycle, numbers};
-use crate::explain;
-use crate::history::{History, NEVER, OpId, Operation, Value};
-use crate::judge::{Ruling, judge};
+use super::claim::{numbers, same};
+use super::cycle;
+use super::outcome::{Fault, Proof};
+use crate::history::{History, Moments, NEVER, OpId, Operation, Subhistories, Value};
 use crate::model::{Domain, Observed};
-use crate::subhistory::{Moments, Subhistories};
-use crate::verdict::Asked;
+use crate::reference::{Ruling, judge};
+use crate::verdict::{Asked, Counterexample};
 
 /// Steps of the model that one question to the judge may take.
 const STEPS: u64 = 2_000_000;
@@ -23,6 +22,9 @@ const MOST_JUDGED: usize = 5000;
 
 /// A check that was not asked for operations, or that had forgotten most of them, names none.
 pub(super) const UNTOLD: &str = "the counterexample names no operations, so there is nothing to check";
+
+/// Words a counterexample from its operations and whether they are minimal. Only a note depends on it.
+pub(super) type Describe<'a> = &'a dyn Fn(&Moments<'_>, &[OpId], bool) -> Counterexample;
 
 /// The operations that a counterexample names, looked up in the history.
 #[derive(Default)]
@@ -40,8 +42,9 @@ pub(super) fn verify<D: Domain>(
     history: &History,
     domain: &D,
     subhistories: &Subhistories,
+    describe: Describe<'_>,
 ) -> Proof {
-    let proof = examine(found, history, domain, subhistories).unwrap_or_else(Proof::from);
+    let proof = examine(found, history, domain, subhistories, describe).unwrap_or_else(Proof::from);
     match (
         proof,
         check_keys(illegal_keys, found, history, domain, subhistories),
@@ -76,6 +79,7 @@ fn examine<D: Domain>(
     history: &History,
     domain: &D,
     subhistories: &Subhistories,
+    describe: Describe<'_>,
 ) -> Result<Proof, Fault> {
     if is_untold(found) {
         return Ok(Proof::Undecided(UNTOLD.to_owned()));
@@ -104,27 +108,26 @@ fn examine<D: Domain>(
     match explained(needed, if around { FEW_STEPS } else { STEPS }) {
         Some(false) => {}
         Some(true) => {
-            let problem = "an order explains these operations: they are no counterexample";
+            let problem = "an order explains these operations: they are not a counterexample";
             return Err(Fault::at(history, last, "counterexample.operations", problem));
         }
         None if around => {
-            notes.push("the operations are too many to be searched; the cycle alone proves it".to_owned());
+            notes.push("there are too many operations to search; the cycle alone proves it".to_owned());
         }
         None => {
-            let problem =
-                "the operations of the counterexample are too many to be searched, and there is no cycle";
+            let problem = "the counterexample has too many operations to search, and no cycle";
             return Ok(Proof::Undecided(problem.to_owned()));
         }
     }
     notes.extend(check_minimal(found, history, needed, |less| {
         explained(less, FEW_STEPS)
     })?);
-    notes.extend(check_telling(found, history, domain, &moments, needed)?);
+    notes.extend(check_telling(found, history, domain, &moments, needed, describe)?);
     Ok(Proof::Holds {
         question: Asked::Linearizable,
         shown: match needed.len() {
-            1 => "illegal: nothing explains the operation".to_owned(),
-            count => format!("illegal: no order explains the {count} operations"),
+            1 => "invalid: the operation's result is impossible".to_owned(),
+            count => format!("invalid: no order explains the {count} operations"),
         },
         notes,
     })
@@ -155,7 +158,7 @@ fn check_keys<D: Domain>(
         let at = numbers.get(&Some(key.to_string())).copied();
         let at = at.ok_or_else(|| fault(number, "the history has no such key"))?;
         if !seen.insert(at) {
-            return Err(fault(number, "it is there twice"));
+            return Err(fault(number, "it is listed twice"));
         }
         if same(key, of_found) {
             continue;
@@ -169,14 +172,14 @@ fn check_keys<D: Domain>(
             Some(Ruling::TooLarge) | None => open += 1,
         }
     }
-    Ok((open > 0).then(|| format!("whether {open} more of the keys are illegal was not decided")))
+    Ok((open > 0).then(|| format!("{open} more of the keys reported as invalid could not be verified")))
 }
 
 /// Looks the operations up in the history and compares every field.
 pub(super) fn listed<D: Domain>(found: &Json, history: &History, domain: &D) -> Result<Listed, Fault> {
     let told = found["operations"]
         .as_array()
-        .ok_or_else(|| Fault::new("counterexample.operations", "is no list"))?;
+        .ok_or_else(|| Fault::new("counterexample.operations", "is not a list"))?;
     let (mut listed, mut seen) = (Listed::default(), FxHashSet::default());
     for (number, said) in told.iter().enumerate() {
         let place = |field: &str| format!("counterexample.operations[{number}].{field}");
@@ -184,7 +187,7 @@ pub(super) fn listed<D: Domain>(found: &Json, history: &History, domain: &D) -> 
         let id = id.filter(|&id| (id as usize) < history.len());
         let op = OpId(id.ok_or_else(|| Fault::new(place("id"), "the history has no such operation"))?);
         if !seen.insert(op) {
-            return Err(Fault::at(history, op, place("id"), "it is there twice"));
+            return Err(Fault::at(history, op, place("id"), "it is listed twice"));
         }
         compare(said, history.operation(op), |field, problem| {
             Fault::at(history, op, place(field), problem)
@@ -195,7 +198,8 @@ pub(super) fn listed<D: Domain>(found: &Json, history: &History, domain: &D) -> 
             Some(false) if counts => listed.needed.push(op),
             Some(false) if history.operation(op).record().completed == NEVER => listed.weakened.push(op),
             Some(false) => {
-                let problem = "it did nothing and saw nothing, so it contradicts nothing";
+                let problem =
+                    "the operation had no effect and observed nothing, so it cannot be part of a violation";
                 return Err(Fault::at(history, op, place("weakened"), problem));
             }
             Some(true) => listed.weakened.push(op),
@@ -203,7 +207,7 @@ pub(super) fn listed<D: Domain>(found: &Json, history: &History, domain: &D) -> 
         }
     }
     if listed.needed.is_empty() {
-        let problem = "are all weakened: nothing is illegal";
+        let problem = "are all weakened, so they show no violation";
         return Err(Fault::new("counterexample.operations", problem));
     }
     Ok(listed)
@@ -218,7 +222,7 @@ fn subhistory(listed: &Listed, history: &History, subhistories: &Subhistories) -
     let at = of(listed.needed[0]).expect("every operation is in a subhistory");
     let mut all = listed.needed.iter().chain(&listed.weakened);
     if let Some(&other) = all.find(|&&op| of(op) != Some(at)) {
-        let problem = "it is of another key than the first";
+        let problem = "its key differs from the first operation's";
         return Err(Fault::at(history, other, "counterexample.operations", problem));
     }
     Ok(at)
@@ -269,8 +273,7 @@ pub(super) fn check_minimal(
             }
         }
     }
-    Ok((open > 0)
-        .then(|| format!("whether all of the operations are needed was not decided for {open} of them")))
+    Ok((open > 0).then(|| format!("minimality could not be verified for {open} of the operations")))
 }
 
 /// Compares what is said of an operation with the history.
@@ -323,12 +326,13 @@ fn check_telling<D: Domain>(
     domain: &D,
     moments: &Moments<'_>,
     needed: &[OpId],
+    describe: Describe<'_>,
 ) -> Result<Option<String>, Fault> {
     let key = history.operation(needed[0]).key();
     check_field(found, "key", &key.as_ref().map_or(Json::Null, Value::to_json))?;
     check_field(found, "init", &domain.init_value().to_json())?;
     let minimal = found["minimal"] == true;
-    let told = explain::describe(history, domain, moments, needed, minimal);
+    let told = describe(moments, needed, minimal);
     let truth = serde_json::to_value(&told).expect("a counterexample is JSON");
     // What the results have and this version does not say is another word, too.
     let objects = [&truth, found].into_iter().filter_map(Json::as_object);
@@ -340,7 +344,7 @@ fn check_telling<D: Domain>(
         .collect();
     Ok((!others.is_empty()).then(|| {
         format!(
-            "this is told in other words than the results have ({}), which prove nothing: {}",
+            "the results word this differently ({}), which does not affect the proof; this version says: {}",
             others.join(", "),
             told.sentence
         )

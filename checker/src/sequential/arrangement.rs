@@ -1,4 +1,4 @@
-//! Puts the writes of every key in one order.
+//! Searches for an order of each key's writes.
 //!
 //! Mostly nothing else is open: where every value was written once, and the writes of each key are in an order, every read
 //! comes after its own write and before the next. If that closes no circle, any order that keeps to it explains everything.
@@ -13,10 +13,10 @@
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
 
+use super::program::Answer;
 use super::saturation::{Graph, SOUGHT, Source, Toll};
-use super::search::Answer;
-use crate::engine::{Exhausted, Meter};
 use crate::history::OpId;
+use crate::search::{Exhausted, Meter};
 
 /// Looks for an order of what must have happened, of which so much is required, in which everything that was seen comes
 /// between the write that it shows and the next.

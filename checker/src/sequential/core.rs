@@ -1,18 +1,17 @@
-//! Makes a violation of sequential consistency small, and says it.
+//! Minimizes and explains a violation of sequential consistency.
 
 use std::fmt::Write;
 
 use rustc_hash::FxHashSet;
 
 use super::Question;
-use super::program::{Need, Piece, Program};
-use super::search::{Answer, search};
-use crate::check::{EXPLAINING, MOMENTS_PER_MOVE};
-use crate::explain;
+use super::program::{Answer, Need, Piece, Program};
+use super::search::search;
+use crate::explain::{self, EXPLAINING};
 use crate::history::{History, OpId, Operation, ProcessId, Value};
 use crate::model::Domain;
-use crate::options::Explain;
-use crate::verdict::{Anomaly, CoreOperation, Counterexample, Prefix};
+use crate::search::MOMENTS_PER_MOVE;
+use crate::verdict::{Anomaly, CoreOperation, Counterexample, Explain, Prefix};
 
 /// Searches of one step of the reduction give up after so many moves: weakened operations multiply the ways.
 const PATIENCE: u64 = 200_000;
@@ -180,13 +179,13 @@ fn by_process<D: Domain>(history: &History, domain: &D, ops: &[OpId]) -> String 
 
 fn tell<D: Domain>(history: &History, domain: &D, story: &Story) -> Counterexample {
     let mut sentence = format!(
-        "no order that keeps each process's own explains these: {}",
+        "no order consistent with process order explains these operations: {}",
         by_process(history, domain, &story.core)
     );
     if !story.concerned.is_empty() {
         let _ = write!(
             sentence,
-            " (beside: {})",
+            " (related: {})",
             by_process(history, domain, &story.concerned)
         );
     }

@@ -1,4 +1,4 @@
-//! Sequential consistency against trying every order, and by scenarios.
+//! Tests of sequential consistency, by scenario and against brute force.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -7,9 +7,9 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::Proof;
 use crate::history::{Event, EventKind, Header, NEVER, Nanos, Outcome, Value};
 use crate::model::{General, Guarded, Invocation, Model, Registers, fragile};
+use crate::proof::Proof;
 
 /// Operations as (process, f, key, value): one after another in time.
 fn one_by_one(steps: &[(u64, &'static str, &str, i64)]) -> History {
@@ -62,8 +62,8 @@ fn a_process_does_not_go_back() {
     assert!(found.minimal);
     assert_eq!(
         found.sentence,
-        "no order that keeps each process's own explains these: process 1 read x=2, then read x=1 (beside: process 0 \
-         wrote x=1, then wrote x=2)"
+        "no order consistent with process order explains these operations: process 1 read x=2, then read \
+         x=1 (related: process 0 wrote x=1, then wrote x=2)"
     );
 }
 

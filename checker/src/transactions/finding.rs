@@ -1,11 +1,9 @@
-//! What was found, counted in full and told in part.
+//! Collects anomalies, counting all of them and keeping a few examples.
 
 use std::collections::BTreeMap;
 
 use crate::history::{OpId, Value};
-
-use super::anomaly::{AnomalyKind, Evidence};
-use super::graph::Relation;
+use crate::verdict::{AnomalyKind, Evidence, Relation};
 
 /// One case of one kind of violation.
 #[derive(Clone, Debug)]

@@ -39,12 +39,26 @@ fn a_violation_is_explained_in_a_sentence() {
     let illegal = own("stale-read.jsonl");
     let output = checker(&["check", &illegal]);
     let expected = format!(
-        "{illegal}: process 3 read k=4 through n2 from 12.310 s to 12.350 s, but process 1 wrote k=5 through n1 \
-         from 12.150 s to 12.200 s, before that began, and nothing wrote 4 after it (4 had been written by process 0 \
-         from 12.000 s to 12.010 s); 5 was not lost, for process 3 read k=5 through n1 from 12.360 s to 12.380 s: the \
-         answer was old\n"
+        "{illegal}: process 3 read k=4 via n2 from 12.310 s to 12.350 s, but process 1 wrote k=5 via n1 \
+         from 12.150 s to 12.200 s, before the former began, and nothing wrote 4 after it (4 had been written by \
+         process 0 from 12.000 s to 12.010 s); 5 was not lost, since process 3 read k=5 via n1 from 12.360 \
+         s to 12.380 s: the response was stale\n"
     );
     assert_eq!(text(&output.stderr), expected);
+}
+
+#[test]
+fn control_characters_from_a_history_are_escaped() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("history.jsonl");
+    let history = std::fs::read_to_string(own("stale-read.jsonl")).expect("a history");
+    std::fs::write(&file, history.replace("\"n2\"", r#""n\u001b[2J\u009b""#)).expect("written");
+    for command in ["check", "explain"] {
+        let output = checker(&[command, &file.display().to_string()]);
+        let printed = [text(&output.stdout), text(&output.stderr)].concat();
+        assert!(printed.contains(r"via n\u{1b}[2J\u{9b} from"), "{printed:?}");
+        assert!(!printed.contains(['\u{1b}', '\u{9b}']), "{printed:?}");
+    }
 }
 
 #[test]
@@ -390,7 +404,7 @@ fn a_proof_is_checked_again() {
     let output = checker(&["verify-proof", &results, &illegal]);
     assert_eq!(
         text(&output.stdout),
-        format!("holds\t{results}\tillegal: no order explains the 3 operations\n")
+        format!("holds\t{results}\tinvalid: no order explains the 3 operations\n")
     );
     assert_eq!(output.status.code(), Some(0));
     let forged = text(&told.stdout).replace(
@@ -521,13 +535,10 @@ fn what_breaks_the_order_of_processes_is_told_and_minimized_with_it() {
     assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));
     let output = checker(&["explain", "-c", "sequential", &history]);
     let told = text(&output.stdout);
-    assert!(
-        !told.contains("any time") && !told.contains("any other time"),
-        "{told}"
-    );
+    assert!(!told.contains("any time") && !told.contains("whenever"), "{told}");
     for part in [
-        "at its place in its process's order, or never",
-        "Not needed: 3 that may have happened in their processes' order, or never.",
+        "treated as indeterminate, in process order",
+        "Omitted: 3 writes (the violation holds whether or not they took effect).",
     ] {
         assert!(told.contains(part), "{told}");
     }
@@ -542,7 +553,7 @@ fn a_violation_is_drawn_for_a_terminal() {
         told.contains("  process 3    read k=4") && told.contains("|-"),
         "{told}"
     );
-    assert!(told.contains("Each of these must come before the next"), "{told}");
+    assert!(told.contains("each operation must precede the next"), "{told}");
     assert!(
         told.contains("read 4 by process 3 cannot go next: the value is 5"),
         "{told}"

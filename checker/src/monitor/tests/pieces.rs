@@ -1,4 +1,4 @@
-//! Events that come in pieces: some late, some without an outcome, and not all of them, since a run was killed.
+//! Tests of the online checker on late, indeterminate and missing events.
 
 use std::io::{self, Read};
 
@@ -6,12 +6,13 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::{forgetful, simulation, word};
+use crate::check;
 use crate::generate::seeds;
 use crate::history::{Event, Header, History, Writer};
-use crate::options::Explain;
-use crate::properties::late::late;
-use crate::properties::{cases, each_is_common, first_seed};
-use crate::{CheckOptions, Monitor, ReadOptions, Status, check};
+use crate::monitor::{Monitor, Status};
+use crate::properties::{cases, each_is_common, first_seed, late};
+use crate::read::ReadOptions;
+use crate::verdict::{CheckOptions, Explain};
 
 fn plain() -> CheckOptions {
     CheckOptions {

@@ -1,10 +1,11 @@
-//! What the transfers of a bank leave in an account, judged a second time: the history is gone through from moment to
+//! Verifies the range of balances that a bank's transfers allow.
+//!
+//! The history is gone through from moment to
 //! moment, with the least and the most that can be there by then.
 
 use std::collections::BTreeMap;
 
-use crate::history::{History, OpId, Operation, Outcome, Value};
-use crate::transactions::by_name;
+use crate::history::{History, OpId, Operation, Outcome, Value, by_name};
 
 /// Whether some first balance of an account, not under `lowest`, explains every `balance` of it that a read showed.
 pub(super) fn agree(

@@ -1,11 +1,10 @@
-//! What the operations of a history say as transactions, read a second time and without thrift.
+//! A second, simple reader of transactions, for proofs.
 
 use rustc_hash::FxHashMap;
 
 use crate::history::{History, NEVER, OpId, Outcome, Value};
-use crate::options::ModelName;
-use crate::proof::Fault;
-use crate::transactions::{AnomalyKind, ConsistencyModel, Evidence, TransactionOptions, Unwritten};
+use crate::proof::outcome::Fault;
+use crate::verdict::{AnomalyKind, ConsistencyModel, Evidence, ModelName, TransactionOptions, Unwritten};
 
 /// Every transaction of a history, and who wrote and read what.
 pub(super) struct Facts<'a> {
@@ -72,7 +71,7 @@ impl<'a> Facts<'a> {
         for operation in history.operations() {
             let id = operation.id();
             let steps = steps(history, id, lists)
-                .ok_or_else(|| Fault::at(history, id, "history", "this is no transaction of the model"))?;
+                .ok_or_else(|| Fault::at(history, id, "history", "this is not a transaction of the model"))?;
             for (at, step) in steps.iter().enumerate() {
                 if step.writes {
                     facts

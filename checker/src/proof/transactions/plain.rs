@@ -1,14 +1,12 @@
-//! Banks and long forks, judged a second time: both are what reads say of each other.
+//! Verifies results of the bank and long-fork models.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::history::{Form, History, OpId, Outcome, Value};
-use crate::options::ModelName;
-use crate::proof::Fault;
-use crate::transactions::{AnomalyKind, TransactionOptions, by_name};
-
 use super::balances;
 use super::cases::Told;
+use crate::history::{Form, History, OpId, Outcome, Value, by_name};
+use crate::proof::outcome::Fault;
+use crate::verdict::{AnomalyKind, ModelName, TransactionOptions};
 
 /// What one read showed of each key.
 pub(super) type Read = BTreeMap<Value, Value>;
@@ -120,7 +118,7 @@ pub(super) fn bank(history: &History, options: &TransactionOptions) -> Result<us
     for (&id, read) in &all {
         let names: Vec<Value> = read.keys().cloned().collect();
         if accounts.get_or_insert_with(|| names.clone()) != &names && forbids(AnomalyKind::UnexpectedKey) {
-            return Err((id, format!("T{} read other accounts", id.0)));
+            return Err((id, format!("T{} read a different set of accounts", id.0)));
         }
         let Some(found) = sum(read) else {
             if forbids(AnomalyKind::NilBalance) {
@@ -147,7 +145,7 @@ pub(super) fn bank(history: &History, options: &TransactionOptions) -> Result<us
     {
         Some(account) => {
             let first = all.keys().next().copied().unwrap_or(OpId(0));
-            let problem = format!("the balances of account {account} are not what the transfers left there");
+            let problem = format!("the balances of account {account} do not match the transfers");
             Err((first, problem))
         }
         None => Ok(all.len()),
@@ -188,7 +186,7 @@ pub(super) fn long_fork(history: &History) -> Result<usize, (OpId, String)> {
             if has_writes && !values.contains_key(&key) {
                 return Err((
                     id,
-                    format!("T{} read key {key} at {value}, which nobody wrote", id.0),
+                    format!("T{} read key {key} at {value}, which no client wrote", id.0),
                 ));
             }
             let first = values.entry(key.clone()).or_insert_with(|| value.clone());
@@ -345,7 +343,7 @@ pub(super) fn check(
     options: &TransactionOptions,
 ) -> Result<(), Fault> {
     if !is_of(told.kind, model) {
-        let problem = format!("{} is no anomaly of such a history", told.kind);
+        let problem = format!("{} is not an anomaly of this model", told.kind);
         return Err(Fault::new(told.place.clone(), problem));
     }
     let untouched = Untouched::of(history, options);
@@ -429,7 +427,7 @@ pub(super) fn check(
     match holds {
         true => Ok(()),
         false => {
-            let problem = format!("what these transactions read is no {}", told.kind);
+            let problem = format!("these transactions do not show {}", told.kind);
             Err(Fault::new(told.place.clone(), problem))
         }
     }

@@ -1,12 +1,11 @@
-//! Runs transactions by their snapshots and commits, as an order says.
+//! Replays transactions in an order of snapshots and commits.
 
 use rustc_hash::FxHashMap;
 
-use crate::history::{OpId, Outcome, Value};
-use crate::transactions::Evidence;
-
 use super::facts::{Facts, Step};
 use super::serial::Broken;
+use crate::history::{OpId, Outcome, Value};
+use crate::verdict::Evidence;
 
 /// Gives every transaction a snapshot where the order names it first, and has it commit where it is named again.
 ///
@@ -29,7 +28,7 @@ pub(super) fn run(facts: &Facts<'_>, order: &[OpId], respects: Evidence) -> Resu
         };
         if !right {
             let problem = format!(
-                "T{} is in it {times} times, where a snapshot and a commit are two",
+                "T{} appears {times} times in the order; expected twice (snapshot and commit)",
                 id.0
             );
             return broken(id, problem);

@@ -1,15 +1,14 @@
-//! What follows from many operations together: which revisions had been made before each, and whether keys are registers.
+//! Derives which revisions preceded each operation, and checks each key as a register.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{Streams, expected, saw, written};
-use crate::history::{OpId, Operation, Outcome, Value};
-use crate::judge::{Ruling, judge};
+use crate::history::{Moments, OpId, Operation, Outcome, Subhistories, Value};
 use crate::model::Registers;
-use crate::subhistory::{Moments, Subhistories};
-use crate::transactions::AnomalyKind;
+use crate::reference::{Ruling, judge};
+use crate::verdict::AnomalyKind;
 
 /// Steps of the model that one key may take.
 const STEPS: u64 = 2_000_000;
@@ -105,7 +104,7 @@ impl Streams<'_> {
         }
         match unplaced.map(|op| (op, self.has_order(|_| true))) {
             Some((op, Some(false))) => {
-                let problem = "it and the others of which no revision is told do not all have a place among the revisions";
+                let problem = "it and the other operations without a revision cannot all fit into the order of revisions";
                 Err((op, problem.to_owned()))
             }
             Some((_, None)) => Ok(false),
