@@ -1,21 +1,22 @@
-//! The documentation is true to the repository: links lead somewhere, commands can be typed, tables are the code's.
+//! Checks the manual: links resolve, commands parse, and its lists of workloads and faults match the code.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use workloads::cli::{one_line, parse};
+use workloads::config::DEFAULT_FAULTS;
 use workloads::workload::WORKLOADS;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
-/// Every page: the READMEs, ARCHITECTURE.md, and what lies below `docs` and `checker/docs`.
+/// Every page: README.md, ARCHITECTURE.md and the pages below `docs`.
 fn pages() -> Vec<PathBuf> {
     let root = Path::new(ROOT).canonicalize().expect("the repository");
     let mut pages: Vec<PathBuf> = ["README.md", "ARCHITECTURE.md"]
         .map(|name| root.join(name))
         .into();
-    let mut folders = vec![root.join("docs"), root.join("checker/docs")];
+    let mut folders = vec![root.join("docs")];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(&folder).expect("a folder of docs") {
             let entry = entry.expect("an entry");
@@ -165,8 +166,8 @@ fn links_that_lead_nowhere_are_found() {
     for good in [
         "systems.md",
         "../README.md",
-        "#clocks-lab-with-libfaketime",
-        "bugs/README.md#blind-spots",
+        "#kernel-rules",
+        "validation.md#blind-spots",
     ] {
         assert_eq!(broken(&page, good), None, "{good}");
     }
@@ -181,39 +182,6 @@ fn links_that_lead_nowhere_are_found() {
     assert_eq!(anchors(text), ["a", "a-1", "a-b-c-d"].map(str::to_owned).into());
 }
 
-#[test]
-fn the_book_has_every_page_that_its_pages_lead_to() {
-    let docs = Path::new(ROOT).join("docs").canonicalize().expect("docs");
-    let summary = fs::read_to_string(docs.join("SUMMARY.md")).expect("a summary");
-    let chapters: BTreeSet<PathBuf> = summary
-        .lines()
-        .flat_map(links)
-        .filter(|link| !link.is_empty())
-        .map(|link| docs.join(link))
-        .collect();
-    assert!(chapters.len() > 30, "{chapters:?}");
-    for page in &chapters {
-        let text = fs::read_to_string(page).expect("a chapter");
-        for (number, line) in lines(&text) {
-            let Line::Prose(line) = line else { continue };
-            for link in links(line) {
-                let path = link.split('#').next().unwrap_or_default();
-                let target = page.parent().expect("in a folder").join(path);
-                let Ok(target) = target.canonicalize() else {
-                    continue;
-                };
-                let inside = target.starts_with(&docs) && target.extension().is_some_and(|e| e == "md");
-                assert!(
-                    !inside || chapters.contains(&target),
-                    "{}:{number} leads to {}, which SUMMARY.md lacks",
-                    page.display(),
-                    target.display()
-                );
-            }
-        }
-    }
-}
-
 /// The arguments of `workloads` in a line of code, where it calls it.
 fn typed(line: &str) -> Option<Vec<String>> {
     let line = line.strip_prefix("$ ").unwrap_or(line);
@@ -222,7 +190,8 @@ fn typed(line: &str) -> Option<Vec<String>> {
     let line = line.split(" # ").next().unwrap_or(line);
     let rest = [
         "cargo run --release -p workloads",
-        "target/release/workloads",
+        "cargo run --profile dist -p workloads",
+        "target/dist/workloads",
         "workloads",
     ]
     .iter()
@@ -244,13 +213,6 @@ fn every_command_in_the_docs_can_be_typed() {
         for (number, line) in lines(&text) {
             let Line::Code(line) = line else { continue };
             let Some(arguments) = typed(line) else { continue };
-            // Shown to be refused.
-            if arguments
-                .iter()
-                .any(|argument| argument == "--sede" || argument == "...")
-            {
-                continue;
-            }
             count += 1;
             let parsed = parse(std::iter::once("workloads".to_owned()).chain(arguments));
             if let Err(error) = parsed
@@ -266,7 +228,8 @@ fn every_command_in_the_docs_can_be_typed() {
 #[test]
 fn the_catalogue_of_workloads_is_the_codes() {
     let text = fs::read_to_string(Path::new(ROOT).join("docs/workloads.md")).expect("the page");
-    let rows: BTreeSet<&str> = text.lines().filter(|line| line.starts_with("| `")).collect();
+    let table = text.lines().skip_while(|line| !line.starts_with("| workload |"));
+    let rows: BTreeSet<&str> = table.skip(2).take_while(|line| line.starts_with('|')).collect();
     let expected: BTreeSet<String> = WORKLOADS
         .iter()
         .map(|workload| {
@@ -293,4 +256,35 @@ fn the_catalogue_of_workloads_is_the_codes() {
         missing.is_empty() && wrong.is_empty(),
         "docs/workloads.md lacks\n{missing:#?}\nand has instead\n{wrong:#?}"
     );
+}
+
+#[test]
+fn the_default_faults_are_the_codes() {
+    let text = fs::read_to_string(Path::new(ROOT).join("docs/faults.md")).expect("the page");
+    let (_, rest) = text.split_once("The default set is ").expect("the default set");
+    let (list, _) = rest.split_once(", plus ").expect("the end of the list");
+    let named: Vec<&str> = list.split('`').skip(1).step_by(2).collect();
+    assert_eq!(named, DEFAULT_FAULTS);
+}
+
+#[test]
+fn the_readme_and_the_book_list_every_page() {
+    let root = Path::new(ROOT).canonicalize().expect("the repository");
+    let docs = root.join("docs");
+    let listed = |index: PathBuf| -> BTreeSet<PathBuf> {
+        let text = fs::read_to_string(&index).expect("an index");
+        let links = text.lines().flat_map(links);
+        links.map(|link| index.with_file_name(link)).collect()
+    };
+    let (readme, book) = (listed(root.join("README.md")), listed(docs.join("SUMMARY.md")));
+    assert!(book.len() > 30, "{book:?}");
+    for page in pages() {
+        if !page.starts_with(&docs) || page.ends_with("SUMMARY.md") {
+            continue;
+        }
+        assert!(book.contains(&page), "SUMMARY.md lacks {}", page.display());
+        if page.parent() == Some(&docs) && !page.ends_with("README.md") {
+            assert!(readme.contains(&page), "README.md lacks {}", page.display());
+        }
+    }
 }
