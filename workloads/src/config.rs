@@ -1,5 +1,6 @@
 //! What was typed, checked once and for all.
 
+mod args;
 mod faults;
 mod options;
 mod told;
@@ -12,13 +13,14 @@ use nemesis::Fault;
 use nemesis::plan::Plan;
 use rand::RngExt;
 
-use crate::cli::{ClusterKind, RunArgs};
 use crate::cluster::DOCKER_NODES;
 use crate::generator::{Arrivals, KeyChoice, Pace};
 use crate::runner::schedule::{self, Schedule};
 use crate::system::{System, is_write};
 use crate::workload::{Load, LoadOptions, Phase, Reserved, Timing, Weighed, Workload, reserve, weigh};
 
+pub use args::{ClusterKind, RunArgs};
+pub(crate) use args::{duration, latest, positive, workload};
 pub use faults::{DEFAULT_FAULTS, is_fault};
 use faults::{families, planned, usual};
 pub use options::RunOptions;

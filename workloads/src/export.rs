@@ -4,16 +4,28 @@
 //! `results.json` in EDN, with Jepsen's `:valid?`.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use checker::CheckOptions;
 use checker::convert::{Explicit, Target};
 use checker::history::History;
+use clap::Args;
 use serde_json::Value;
 
-use crate::cli::ExportArgs;
+use crate::config::latest;
 use crate::store::write_whole;
+
+/// Flags of `export`.
+#[derive(Debug, Clone, Args)]
+pub struct ExportArgs {
+    /// The folder of a run
+    #[arg(default_value_os_t = latest())]
+    pub run: PathBuf,
+    /// Where to write; the run's own folder where none is given
+    #[arg(long, value_name = "DIR")]
+    pub out: Option<PathBuf>,
+}
 
 /// Writes `history.edn`, and `results.edn` where the run has a verdict; prints where they are.
 ///

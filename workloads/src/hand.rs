@@ -7,13 +7,14 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use clap::Args;
 use nemesis::cluster_file::ClusterFile;
 use nemesis::control::{Answer, Client, ClientError, Question};
 use nix::sys::signal::{Signal, kill};
 
 use crate::binary::Binary;
-use crate::cli::UpArgs;
 use crate::cluster::{self, Cluster, LabPlan};
+use crate::scorecard::Bug;
 use crate::store::{RunDir, is_run};
 use crate::system::{DriverKind, System};
 
@@ -27,6 +28,32 @@ const LOCK: &str = "up.lock";
 const LEAVING: Duration = Duration::from_secs(2);
 /// What the supervisor says when its cluster is ready.
 const READY: &str = "ready";
+
+/// Flags of `up`.
+#[derive(Debug, Clone, Args)]
+pub struct UpArgs {
+    /// The store to start: a shipped name (see `list`) or the path of a system file
+    #[arg(long, default_value = "kvnode", value_name = "NAME|FILE")]
+    pub system: String,
+    /// Nodes of the cluster
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=50), value_name = "N")]
+    pub nodes: u8,
+    /// Run the nodes with this planted bug (see `list`)
+    #[arg(long, value_parser = Bug::typed, value_name = "NAME")]
+    pub bug: Option<&'static Bug>,
+    /// As of `run`
+    #[arg(long, default_value_t = nemesis::lab::Net::Auto, value_name = "NET")]
+    pub net: nemesis::lab::Net,
+    /// Host port of the first node on 127.0.0.1, the others follow; free ones where none is given
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    pub port: Option<u16>,
+    /// Stay in the foreground until Ctrl-C
+    #[arg(long)]
+    pub foreground: bool,
+    /// Folder that keeps the runs
+    #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
+    pub store: PathBuf,
+}
 
 /// Starts a cluster and leaves a supervisor behind that ends it on `down`; prints a line per node.
 ///

@@ -5,8 +5,6 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::latest;
-
 /// Flags of `serve`.
 #[derive(Debug, Clone, Args)]
 pub struct ServeArgs {
@@ -19,15 +17,4 @@ pub struct ServeArgs {
     /// Folder that keeps the runs
     #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
     pub store: PathBuf,
-}
-
-/// Flags of `export`.
-#[derive(Debug, Clone, Args)]
-pub struct ExportArgs {
-    /// The folder of a run
-    #[arg(default_value_os_t = latest())]
-    pub run: PathBuf,
-    /// Where to write; the run's own folder where none is given
-    #[arg(long, value_name = "DIR")]
-    pub out: Option<PathBuf>,
 }

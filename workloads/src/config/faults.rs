@@ -13,7 +13,7 @@ use nemesis::lab::can_be_fooled;
 use nemesis::plan::{FAULT_NAMES, Plan, Preset, faults_named};
 use nemesis::target::Target;
 
-use crate::cli::{ClusterKind, RunArgs};
+use super::{ClusterKind, RunArgs};
 use crate::evidence::SKIPPED;
 use crate::system::{Bindings, DriverKind, System, nearest};
 

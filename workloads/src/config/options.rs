@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::Args;
 
 use super::RunConfig;
-use crate::cli::RunArgs;
+use super::args::{CHECKING, FAULTS, RunArgs};
 use crate::consistency::Consistency;
 use crate::system::{DurationRange, System};
 use crate::workload::WORKLOADS;
@@ -19,20 +19,20 @@ const LONGEST_LOAD: Duration = Duration::from_secs(300);
 #[group(skip)]
 #[non_exhaustive]
 pub struct RunOptions {
-    /// What the system promises: linearizable, sequential, durable, or for transactions one of Elle's models, such as
+    /// Consistency model to check: linearizable, sequential, durable, or for transactions one of Elle's models, such as
     /// snapshot-isolation. Default: the system file's, or linearizable
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", help_heading = CHECKING)]
     pub consistency: Option<String>,
-    /// How long each fault lasts, as 20s. With a range, as 1s..60s, faults last at least the first and wait up to the
-    /// second for a failover. Default: short faults, which wait up to 30s
-    #[arg(long, value_name = "TIME[..TIME]")]
+    /// Duration of each fault, such as 20s. With a range such as 1s..60s, a fault lasts at least 1s and waits up to 60s
+    /// for a failover. Default: short faults that wait up to 30s
+    #[arg(long, value_name = "TIME[..TIME]", help_heading = FAULTS)]
     pub fault_duration: Option<DurationRange>,
-    /// How long the system serves between two faults, as 5s. With a range, as 5s..3m, the second is how long it may
-    /// return errors after a fault before that is a finding. Default: measured
-    #[arg(long, value_name = "TIME[..TIME]")]
+    /// Time that the system serves requests between faults, such as 5s. With a range such as 5s..3m, errors that persist
+    /// 3m after a fault are reported as a failure to recover. Default: measured
+    #[arg(long, value_name = "TIME[..TIME]", help_heading = FAULTS)]
     pub recovery: Option<DurationRange>,
-    /// Delete the nodes' data folders after a valid run; their logs stay
-    #[arg(long)]
+    /// Delete the nodes' data directories after a valid run; their logs are kept
+    #[arg(long, help_heading = CHECKING)]
     pub discard_data: bool,
     /// Whether `--time-limit` was omitted, so that the load may outlast [`RunConfig::time_limit`].
     #[arg(skip)]

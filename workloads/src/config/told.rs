@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::{RunConfig, RunOptions, joined};
-use crate::cli::ClusterKind;
+use super::{ClusterKind, RunConfig, RunOptions, joined};
 use crate::generator::{Arrivals, KeyChoice, Pace};
 
 /// The checker's patience where nobody names one; as the command line has it.

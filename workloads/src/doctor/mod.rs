@@ -8,10 +8,12 @@ mod bad_day;
 mod trial;
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use checker::history::Value;
+use clap::Args;
 use nemesis::lab::Net;
 use nemesis::target::Target;
 use nemesis::{Fault, NodeId};
@@ -20,10 +22,9 @@ pub use bad_day::too_trusting;
 pub use trial::{Trial, trials};
 
 use crate::binary::Binary;
-use crate::cli::DoctorArgs;
 use crate::client::{Client, Leader};
 use crate::cluster::{self, Cluster, LabPlan, Member, called};
-use crate::config::unspeakable;
+use crate::config::{duration, unspeakable};
 use crate::generator::Invocation;
 use crate::store::RunDir;
 use crate::system::{CallTemplate, Clients, Method, Outcome, Step, System, is_elsewhere, is_read};
@@ -31,6 +32,40 @@ use crate::workload::WORKLOADS;
 
 /// How long a cluster may take to have a leader, from when it is ready.
 const ELECTED: Duration = Duration::from_secs(5);
+
+/// Flags of `doctor`.
+#[derive(Debug, Clone, Args)]
+pub struct DoctorArgs {
+    /// The store to examine: a shipped name (see `list`) or the path of a system file
+    #[arg(
+        id = "system",
+        long = "system",
+        value_name = "NAME|FILE",
+        required_unless_present = "named"
+    )]
+    system: Option<String>,
+    /// The same without its flag
+    #[arg(id = "named", value_name = "NAME|FILE", conflicts_with = "system")]
+    named: Option<String>,
+    /// Nodes of the cluster; more than one for stores that serve only so. The first is examined
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=50), value_name = "N")]
+    pub nodes: u8,
+    /// How long to wait for an answer
+    #[arg(long, default_value = "2s", value_parser = duration, value_name = "TIME")]
+    pub timeout: Duration,
+    /// Folder that keeps the runs
+    #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
+    pub store: PathBuf,
+}
+
+impl DoctorArgs {
+    /// The store to examine.
+    #[must_use]
+    pub fn system(&self) -> &str {
+        let named = self.system.as_deref().or(self.named.as_deref());
+        named.expect("one of the two is required")
+    }
+}
 
 /// Something about a system file that should be mended.
 #[derive(Debug, Clone, PartialEq, Eq)]

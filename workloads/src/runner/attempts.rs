@@ -6,8 +6,7 @@
 
 use std::time::Duration;
 
-use super::workers::Crew;
-use crate::generator::{Invocation, Repeat};
+use crate::generator::Repeat;
 use crate::system::Outcome;
 
 /// How often an operation is sent at most.
@@ -15,17 +14,18 @@ const ATTEMPTS: usize = 4;
 /// How long an attempt may take; the next one goes to another node.
 const PATIENCE: Duration = Duration::from_millis(700);
 
-/// Asks one node after the other, beginning with `first`, until there is an answer. Says who was asked last, too.
-pub(super) async fn until_answered(
-    crew: &Crew,
+/// Calls `send` for one of the `nodes` after the other, starting at `first`, until there is a definite outcome. Also returns
+/// the node that was tried last.
+pub(super) async fn until_answered<F: Future<Output = Outcome>>(
+    send: impl Fn(usize) -> F,
+    nodes: usize,
     first: usize,
-    invocation: &Invocation,
     repeat: &Repeat,
 ) -> (Outcome, usize) {
     let (mut so_far, mut node) = (None, first);
     for attempt in 0..ATTEMPTS {
-        node = (first + attempt) % crew.nodes.len();
-        let said = tokio::time::timeout(PATIENCE, crew.ask(node, invocation)).await;
+        node = (first + attempt) % nodes;
+        let said = tokio::time::timeout(PATIENCE, send(node)).await;
         let mut outcome = said.unwrap_or_else(|_| Outcome::Info {
             error: format!("no answer within {PATIENCE:?}"),
         });

@@ -38,10 +38,9 @@ use tokio::sync::watch;
 pub use conclude::{analyze, last_line};
 
 use crate::binary::{Binary, installed_package};
-use crate::cli::ClusterKind;
 use crate::client::Client;
 use crate::cluster::{self, Cluster, LabPlan};
-use crate::config::{RunConfig, RunOptions};
+use crate::config::{ClusterKind, RunConfig, RunOptions};
 use crate::evidence::{FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, Plan};
 use crate::generator::{FinalReads, Invocation};
 use crate::live::{Live, Tally};

@@ -234,7 +234,8 @@ impl Crew {
     /// last, too.
     async fn speak(&self, node: usize, invocation: &Invocation) -> (Outcome, usize) {
         if let Some(repeat) = &invocation.repeat {
-            return attempts::until_answered(self, node, invocation, repeat).await;
+            let send = |node| self.ask(node, invocation);
+            return attempts::until_answered(send, self.nodes.len(), node, repeat).await;
         }
         let mut answers = Vec::new();
         loop {
@@ -246,7 +247,7 @@ impl Crew {
     }
 
     /// Asks a node once.
-    pub(super) async fn ask(&self, node: usize, invocation: &Invocation) -> Outcome {
+    async fn ask(&self, node: usize, invocation: &Invocation) -> Outcome {
         let (_, address) = &self.nodes[node];
         self.client.invoke(&self.system, *address, invocation).await
     }

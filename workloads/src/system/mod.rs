@@ -39,6 +39,7 @@ pub use pointer::{Filter, Pointer};
 pub use problem::SystemError;
 pub(crate) use problem::nearest;
 pub use range::DurationRange;
+pub(crate) use range::WEEK;
 pub use rules::{Answer, Outcome, OutcomeKind, Rule, StatusPattern};
 pub(crate) use rules::{Ruling, classify, is_elsewhere, is_lost, is_reply};
 pub(crate) use stream::Change;

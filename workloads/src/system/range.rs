@@ -8,7 +8,7 @@ use nemesis::Span;
 use serde::Deserialize;
 
 /// Longer than any run.
-const WEEK: Duration = Duration::from_secs(7 * 86_400);
+pub(crate) const WEEK: Duration = Duration::from_secs(7 * 86_400);
 
 /// `MIN` or `MIN..MAX`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -23,16 +23,9 @@ impl FromStr for DurationRange {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let duration = |part: &str| {
-            // A bare number means seconds, as in --time-limit.
-            let span = part.parse().or_else(|_| format!("{part}s").parse::<Span>());
-            match span {
-                Ok(Span(duration)) if (Duration::from_millis(1)..=WEEK).contains(&duration) => Ok(duration),
-                Ok(_) => Err(format!("`{part}` must be between 1ms and a week")),
-                Err(_) => Err(format!(
-                    "`{text}` is not a duration or a range: write 20s, 500ms or 1s..60s"
-                )),
-            }
+        let duration = |part: &str| match part.parse::<Span>().map_err(|error| error.to_string())? {
+            Span(duration) if (Duration::from_millis(1)..=WEEK).contains(&duration) => Ok(duration),
+            _ => Err(format!("`{part}` must be between 1ms and a week")),
         };
         let (min, max) = match text.split_once("..") {
             Some((min, max)) => (duration(min)?, Some(duration(max)?)),

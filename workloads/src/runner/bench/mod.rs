@@ -17,12 +17,13 @@ mod stand_in;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use checker::history::{Header, History, Nanos};
+use clap::Args;
 use hdrhistogram::Histogram;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
@@ -33,9 +34,9 @@ use super::room;
 use super::signals::Signals;
 use super::workers::{Crew, client_threads};
 use crate::binary::Binary;
-use crate::cli::BenchArgs;
 use crate::client::Client;
 use crate::cluster::{self, Cluster, LabPlan};
+use crate::config::{duration, positive};
 use crate::generator::{Pace, Paced, TimeLimit};
 use crate::live::{Live, Tally};
 use crate::recorder::Recorder;
@@ -53,6 +54,32 @@ const KEYS: usize = 64;
 const OPERATIONS_PER_KEY: u32 = 400;
 /// How long a client waits for an answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Flags of `bench`.
+#[derive(Debug, Clone, Args)]
+pub struct BenchArgs {
+    /// Nodes of the cluster, and stand-ins for them
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=50), value_name = "N")]
+    pub nodes: u8,
+    /// Clients, spread over the nodes
+    #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u16).range(1..=4096), value_name = "N")]
+    pub concurrency: u16,
+    /// Threads that the clients share; as many as a run has where none is said
+    #[arg(long, value_parser = clap::value_parser!(u8).range(1..=64), value_name = "N")]
+    pub client_threads: Option<u8>,
+    /// Operations a second that are due at the stand-ins
+    #[arg(long, default_value_t = 5000.0, value_parser = positive, value_name = "N")]
+    pub rate: f64,
+    /// How long each measurement lasts
+    #[arg(long, default_value = "10s", value_parser = duration, value_name = "TIME")]
+    pub time_limit: Duration,
+    /// As of `run`
+    #[arg(long, default_value_t = nemesis::lab::Net::Auto, value_name = "NET")]
+    pub net: nemesis::lab::Net,
+    /// Folder that keeps the histories
+    #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
+    pub store: PathBuf,
+}
 
 /// Measures both and prints them; returns 0.
 ///
