@@ -25,7 +25,6 @@ mod suspicion;
 mod takeover;
 mod workers;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
@@ -41,7 +40,7 @@ use crate::binary::{Binary, installed_package};
 use crate::client::Client;
 use crate::cluster::{self, Cluster, LabPlan};
 use crate::config::{ClusterKind, RunConfig, RunOptions};
-use crate::evidence::{FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, Plan};
+use crate::evidence::{FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, Plan, Violated};
 use crate::generator::{FinalReads, Invocation};
 use crate::live::{Live, Tally};
 use crate::recorder::Recorder;
@@ -248,164 +247,244 @@ fn plan_faults(
     Ok(schedule)
 }
 
+/// The history being written, and everything that may end the load early.
+struct Recording {
+    recorder: Arc<Recorder>,
+    live: Arc<Live>,
+    /// Turns true when the load ends, in time or early.
+    stop: watch::Sender<bool>,
+    /// The online checker's first violation.
+    violation: watch::Receiver<Option<Violated>>,
+    faults: Watch,
+    observer: Arc<Observer>,
+}
+
+impl Recording {
+    /// Why the load was stopped, if a node crashed or reported lost data.
+    fn node_failure(&self) -> Option<String> {
+        self.faults.ended_by().or_else(|| self.observer.ended_by())
+    }
+
+    /// Why the load ended early, if it did. Flushes the history to find out whether it can be written.
+    fn cut_short(&self, signals: &Signals, keep_going: bool) -> Option<String> {
+        if let Err(error) = self.recorder.flush() {
+            return Some(format!("the history cannot be written: {error}"));
+        }
+        let violation = || self.violation.borrow().as_ref().map(ToString::to_string);
+        (signals.came())
+            .or_else(|| violation().filter(|_| !keep_going))
+            .or_else(|| self.node_failure())
+    }
+
+    /// Records how the run ended: with the note of the final phase, or else by a signal.
+    fn record_end(&self, over: Option<Note>, signals: &Signals) {
+        // The final check may run out of time before it comes to that key.
+        if let Some(found) = self.violation.borrow().clone() {
+            Note::Violated(found).record(&self.recorder, "violation");
+        }
+        match over {
+            Some(over) => over.record(&self.recorder, "over"),
+            None => Note::CutShort {
+                by: signals.came().unwrap_or_default(),
+            }
+            .record(&self.recorder, "cut-short"),
+        };
+    }
+
+    /// Writes the rest of the history. Failing to is no error after a violation, which the written part may prove.
+    fn close(&self, violated: bool) -> Result<()> {
+        self.live.finish();
+        let flushed = self.recorder.flush().context(
+            "cannot write the end of the history; make room on the disk, then check the written part with \
+             `workloads analyze`",
+        );
+        match flushed {
+            Err(error) if violated => {
+                nemesis::complain!("{error:#}");
+                Ok(())
+            }
+            flushed => flushed,
+        }
+    }
+}
+
 impl Run<'_> {
-    /// Everything between a cluster whose processes run and a whole history.
+    /// The test itself, from a cluster whose processes have started to a complete history.
     async fn go(self, signals: &Signals, live: &Arc<Live>) -> Result<()> {
-        let config = self.config;
-        let client = self.cluster.client(&config.system, config.timeout)?;
-        let (stop, stopped) = watch::channel(false);
+        let client = self.cluster.client(&self.config.system, self.config.timeout)?;
+        let startup = self.await_cluster(&client, signals).await?;
+
+        let recording = self.start_recording(live)?;
+        let mut crew = self.crew(&client, &recording, signals);
+        let leader_watch = self.watch_leaders(&client, &recording);
+        let pulse = Pulse::start(&recording.recorder, live, &crew.tally, recording.stop.clone())?;
+        let mut driver = self.fault_driver(&crew, &recording, startup);
+
+        let load = self.load_under_faults(&mut crew, &mut driver, &recording).await?;
+        self.end_load(&*load, &mut driver, &recording, signals);
+
+        let violated = recording.violation.borrow().is_some();
+        let decided = violated || recording.node_failure().is_some();
+        let recovery = driver.recovery_deadline().filter(|_| !decided);
+        let final_reads = |node| load.final_reads(node);
+        let over = tokio::select! {
+            over = self.heal_and_read(&mut crew, final_reads, recovery, violated, decided) => Some(over?),
+            _ = signals.first() => None,
+        };
+
+        leader_watch.iter().for_each(tokio::task::JoinHandle::abort);
+        recording.record_end(over, signals);
+        drop(pulse);
+        recording.close(violated)
+    }
+
+    /// Waits until the cluster is ready and set up, and prints its addresses. Returns how long it took to start.
+    async fn await_cluster(&self, client: &Client, signals: &Signals) -> Result<Duration> {
+        let system = &self.config.system;
+        let ready = async {
+            self.cluster.wait_ready(system, client).await?;
+            self.cluster.set_up(system, client).await
+        };
         tokio::select! {
-            begun = self.begin(&client) => begun?,
+            ready = ready => ready?,
             name = signals.first() => {
-                bail!("{name} while the cluster was starting: nothing was recorded, there is nothing to check")
+                bail!("{name} while the cluster was starting: nothing was recorded, so there is nothing to check")
             }
         }
         let startup = self.launched.elapsed();
         for member in &self.cluster.members {
             if let Some(host) = member.host {
-                nemesis::say!("  {} {}://{host}", member.id, config.system.driver.scheme());
+                nemesis::say!("  {} {}://{host}", member.id, system.driver.scheme());
             }
         }
+        Ok(startup)
+    }
+
+    /// Creates the history, which starts the run's clock, and connects the online checker and the nemesis to it.
+    fn start_recording(&self, live: &Arc<Live>) -> Result<Recording> {
+        let stop = watch::Sender::new(false);
+        let stop_early = (!self.config.keep_going).then(|| stop.clone());
         let header = self.header();
-        let judge = online::judge(&header, (!config.keep_going).then(|| stop.clone()), live)?;
+        let judge = online::judge(&header, stop_early.clone(), live)?;
         let recorder = Recorder::create(&self.dir.join("history.jsonl"), &header, Some(judge.events))?;
         let recorder = Arc::new(recorder);
-        let watch = Watch::new(
-            recorder.clone(),
-            live.clone(),
-            (!config.keep_going).then(|| stop.clone()),
-        );
-        watch.over(&mut self.cluster.nemesis.lock());
-        let nodes: Vec<(String, SocketAddr)> = self
+        let faults = Watch::new(recorder.clone(), live.clone(), stop_early.clone());
+        faults.over(&mut self.cluster.nemesis.lock());
+        Ok(Recording {
+            recorder,
+            live: live.clone(),
+            stop,
+            violation: judge.violated,
+            faults,
+            observer: Arc::new(Observer::new(stop_early)),
+        })
+    }
+
+    /// The workers that perform the operations.
+    fn crew(&self, client: &Client, recording: &Recording, signals: &Signals) -> Crew {
+        let members = self
             .cluster
             .members
             .iter()
-            .take(match config.system.clients {
+            .take(match self.config.system.clients {
                 Clients::All => usize::MAX,
                 Clients::First => 1,
-            })
-            .map(|member| (member.id.to_string(), member.client))
-            .collect();
-        let node_count = nodes.len();
-        let observer = Arc::new(Observer::new((!config.keep_going).then(|| stop.clone())));
-        let mut crew = Crew {
-            system: Arc::new(config.system.clone()),
-            nodes: nodes.into(),
+            });
+        Crew {
+            system: Arc::new(self.config.system.clone()),
+            nodes: members.map(|it| (it.id.to_string(), it.client)).collect(),
             client: client.clone(),
-            workload: config.workload,
-            recorder: recorder.clone(),
+            workload: self.config.workload,
+            recorder: recording.recorder.clone(),
             tally: Arc::new(Tally::default()),
-            observer: observer.clone(),
-            concurrency: config.concurrency,
+            observer: recording.observer.clone(),
+            concurrency: self.config.concurrency,
             threads: client_threads(None),
             first_process: 0,
             signals: signals.clone(),
-        };
-        let council = self.cluster.council(&config.system, &client);
-        let standing = council.map(|council| standing::watch(council, recorder.clone(), observer.clone()));
-        let pulse = Pulse::start(&recorder, live, &crew.tally, stop.clone())?;
+        }
+    }
+
+    /// Starts recording each node's role, if the system file says how to find the leader.
+    fn watch_leaders(&self, client: &Client, recording: &Recording) -> Option<tokio::task::JoinHandle<()>> {
+        let council = self.cluster.council(&self.config.system, client)?;
+        Some(standing::watch(
+            council,
+            recording.recorder.clone(),
+            recording.observer.clone(),
+        ))
+    }
+
+    fn fault_driver(&self, crew: &Crew, recording: &Recording, startup: Duration) -> Driver<'_> {
         let context = driver::Context {
-            config,
+            config: self.config,
             options: self.options,
             nemesis: self.cluster.nemesis.clone(),
-            recorder: recorder.clone(),
-            live: live.clone(),
-            observer: observer.clone(),
-            stop: stop.clone(),
+            recorder: recording.recorder.clone(),
+            live: recording.live.clone(),
+            observer: recording.observer.clone(),
+            stop: recording.stop.clone(),
             nodes: self.cluster.members.iter().map(|it| it.id.clone()).collect(),
-            clients: node_count,
+            clients: crew.nodes.len(),
             startup,
         };
-        let mut driver = Driver::new(context, self.schedule.clone());
-        let ready = || async { self.cluster.wait_ready(&config.system, &client).await.is_ok() };
+        Driver::new(context, self.schedule.clone())
+    }
 
+    /// Runs the load and the schedule of faults side by side. Returns the load, which knows what to read at the end.
+    async fn load_under_faults(
+        &self,
+        crew: &mut Crew,
+        driver: &mut Driver<'_>,
+        recording: &Recording,
+    ) -> Result<Box<dyn Load>> {
+        let (client, signals, stop) = (crew.client.clone(), crew.signals.clone(), &recording.stop);
+        let ready = || async {
+            self.cluster
+                .wait_ready(&self.config.system, &client)
+                .await
+                .is_ok()
+        };
         let load = async {
-            let load = crew
-                .work(self.load(self.options.longest_load(config)), stopped)
-                .await;
+            let load = self.load(self.options.longest_load(self.config));
+            let load = crew.work(load, stop.subscribe()).await;
             // The load has the time limit; faults end with it.
             stop.send_replace(true);
             load
         };
-        // A fault that is being applied is not waited for when somebody asks to end.
+        // A signal does not wait for a fault that is being applied.
         let faults = async {
             tokio::select! {
                 () = driver.carry_out(ready) => {}
                 _ = signals.first() => { stop.send_replace(true); }
             }
         };
-        let (load, ()) = tokio::join!(load, faults);
-        let load = load?;
-        let last = |node| load.final_reads(node);
-        let cut_short = match recorder.flush() {
-            Ok(()) => signals
-                .came()
-                .or_else(|| {
-                    let found = judge.violated.borrow();
-                    found
-                        .as_ref()
-                        .filter(|_| !config.keep_going)
-                        .map(ToString::to_string)
-                })
-                .or_else(|| watch.ended_by())
-                .or_else(|| observer.ended_by()),
-            Err(error) => Some(format!("the history cannot be written: {error}")),
-        };
-        let timing = config.timing();
+        tokio::join!(load, faults).0
+    }
+
+    /// Records the end of the load, and replaces `plan.json` with the faults as they were really injected.
+    fn end_load(&self, load: &dyn Load, driver: &mut Driver<'_>, recording: &Recording, signals: &Signals) {
+        let cut_short = recording.cut_short(signals, self.config.keep_going);
+        let timing = self.config.timing();
         let rate = timing.due(GREATEST_RATE) / timing.at_least().as_secs_f64();
         let executed = driver.finish(cut_short.is_some(), rate);
         if let Err(error) = write_whole(&self.dir.join("plan.json"), executed.to_json().as_bytes()) {
             nemesis::complain!("{error:#}");
         }
-        let over = Note::LoadOver { cut_short }.record(&recorder, "load-over");
+        let over = Note::LoadOver { cut_short }.record(&recording.recorder, "load-over");
         if signals.came().is_none() {
-            live.say(&format!(
-                "{:>6.1} s  load over; healing, then {} reads through every node",
+            recording.live.say(&format!(
+                "{:>6.1} s  load over; healing, then {} final reads through every node",
                 over.as_seconds(),
-                last(0).len()
+                load.final_reads(0).len()
             ));
-        }
-        let violated = judge.violated.borrow().is_some();
-        let decided = violated || watch.ended_by().or_else(|| observer.ended_by()).is_some();
-        let recovery = driver.recovery_deadline().filter(|_| !decided);
-        let aftermath = self.aftermath(&mut crew, last, recovery, violated, decided);
-        let ended = tokio::select! {
-            ended = aftermath => Some(ended?),
-            _ = signals.first() => None,
-        };
-        if let Some(standing) = standing {
-            standing.abort();
-        }
-        // The final check may run out of time before it comes to that key.
-        if let Some(found) = judge.violated.borrow().clone() {
-            Note::Violated(found).record(&recorder, "violation");
-        }
-        match ended {
-            Some(over) => over.record(&recorder, "over"),
-            None => Note::CutShort {
-                by: signals.came().unwrap_or_default(),
-            }
-            .record(&recorder, "cut-short"),
-        };
-        drop(pulse);
-        live.finish();
-        let whole = recorder.flush().context(
-            "the history cannot be written to its end; make room, then `workloads analyze` judges what there is",
-        );
-        match whole {
-            // What there is of it may prove the violation all the same.
-            Err(error) if violated => {
-                nemesis::complain!("{error:#}");
-                Ok(())
-            }
-            whole => whole,
         }
     }
 
     /// What comes after the load: heals, reads everything through every node, compares the replicas. Where a violation or a
     /// dead node has `decided` the run, nobody who is silent is waited for long. A system that has not served since the last
     /// fault is read until `recovery`, on the run's clock.
-    async fn aftermath(
+    async fn heal_and_read(
         &self,
         crew: &mut Crew,
         last: impl Fn(usize) -> Vec<Invocation>,
@@ -461,12 +540,6 @@ impl Run<'_> {
             unread: reads.unread() as u64,
             replicas,
         })
-    }
-
-    /// Waits until the cluster can be put to the test.
-    async fn begin(&self, client: &Client) -> Result<()> {
-        self.cluster.wait_ready(&self.config.system, client).await?;
-        self.cluster.set_up(&self.config.system, client).await
     }
 
     fn header(&self) -> Header {
