@@ -1,15 +1,15 @@
-# Five kvnodes in containers: the same cluster that the lab makes of plain processes.
+# Five kvnodes in containers: the same cluster that the lab runs as local processes.
 #
-#   ci/image                           builds the image here, pulling nothing (or: docker compose build)
+#   ci/image                           builds the image locally, without pulling (or: docker compose build)
 #   docker compose up -d               n1..n5 on http://127.0.0.1:8001 .. 8005
 #   docker compose ps                  wait until they are healthy
-#   docker compose down --volumes      ends it and forgets the data
+#   docker compose down --volumes      stops the cluster and deletes its data
 #
-# `workloads run --cluster docker` does all of this by itself and tests it under faults.
-# Written for docker-compose 1.29 and for `docker compose` v2: nothing here is known to
-# one of them only, hence no `name:`, no `version:`, no `develop:`.
+# `workloads run --cluster docker` does all of this and tests the cluster under faults.
+# This file works with both docker-compose 1.29 and `docker compose` v2, so it has no
+# `name:`, `version:` or `develop:`.
 #
-# What may be set from outside:
+# Environment variables, and their defaults:
 #   ORDEAL_IMAGE      the image to run                         ordeal/kvnode:latest
 #   ORDEAL_SUBNET     first three bytes of the bridge's network 10.198.0
 #   ORDEAL_PORT_1..5  the port of each node on 127.0.0.1        8001 .. 8005
@@ -18,13 +18,13 @@ x-kvnode: &kvnode
   image: ${ORDEAL_IMAGE:-ordeal/kvnode:latest}
   build:
     context: .
-  # Docker must not bring a node back that a test has killed: the test does that itself.
+  # Docker must not restart a node that a test has killed: the test does that itself.
   restart: "no"
-  # A store needs no privilege at all: no capability, no setuid, nothing writable but its data.
+  # kvnode needs no privileges: no capabilities, no setuid, and nothing writable but its data.
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   read_only: true
-  # kvnode answers whatever it still holds within its deadline, then leaves.
+  # kvnode finishes the requests in flight within their deadline, then exits.
   stop_grace_period: 5s
   healthcheck:
     # Exec form: the image has no shell.

@@ -10,10 +10,11 @@
 #       ORDEAL_COMMIT: COMMIT
 #       ORDEAL_ARGUMENTS: run --system systems/mine.toml --time-limit 60s
 #
+# Replace OWNER and COMMIT with those of your copy of Ordeal.
 # With ORDEAL_ARCHIVE, the URL of a release archive, nothing is cloned or compiled.
 #
-# The lab is made of user namespaces and a TUN device: the runner needs `privileged = true`, or the
-# shell executor on a machine that has both. docs/ci.md says more.
+# The lab uses user namespaces and a TUN device, so the runner needs `privileged = true`, or the
+# shell executor on a machine that has both. See docs/ci.md.
 .ordeal:
   image: rust:1-bookworm
   variables:
@@ -49,8 +50,8 @@
   script:
     # shellcheck disable=SC2086 -- the arguments are to be split at spaces
     - .ordeal/source/ci/action/run --program "$ordeal_program" --store .ordeal/store --cap "$ORDEAL_CAP" -- $ORDEAL_ARGUMENTS
-  # A run that is no evidence is a warning; without this line it fails the pipeline, as an illegal one does. It goes for all
-  # that the job does: write `make my-store || exit 255` where you build, for make fails with 2, too.
+  # An unknown verdict (exit code 2) is only a warning; remove allow_failure to make it fail the pipeline. This applies to
+  # every command in the job, and make also exits with 2, so build with `make my-store || exit 255`.
   allow_failure:
     exit_codes: [2]
   artifacts:

@@ -1,5 +1,5 @@
 name: Ordeal
-description: Puts a distributed store through an ordeal - a real cluster, real faults, a verdict with its proof
+description: Tests a distributed system by running a real cluster under faults and checking what its clients saw
 author: The Ordeal authors
 branding:
   icon: shield
@@ -7,36 +7,36 @@ branding:
 
 inputs:
   arguments:
-    description: Arguments of workloads, split at spaces. Paths count from the root of the repository that is tested.
+    description: Arguments for workloads, split at spaces. Paths are relative to the root of the repository under test.
     default: run
   unknown:
-    description: What a run that is no evidence does to the job - fail or warn
+    description: Effect of an unknown (inconclusive) verdict on the job - fail or warn
     default: fail
   cap:
-    description: Most that the kept files may hold, as 500kB, 25MB, 1GB
+    description: Size limit for the uploaded files, such as 500kB, 25MB or 1GB
     default: 25MB
   artifact-name:
-    description: Name of the artefact; several uses in one workflow need several names. Empty - nothing is uploaded.
+    description: Name of the artifact, unique within a workflow. If it is empty, nothing is uploaded.
     default: ordeal
   retention-days:
-    description: How long GitHub keeps the artefact
+    description: Days that GitHub keeps the artifact
     default: "14"
   archive:
     description: URL or path of a release archive, with its .sha256 file beside it; used instead of compiling
     default: ""
   program:
-    description: A workloads binary that is there already; without it or an archive Ordeal is built from source and cached
+    description: Path of an existing workloads binary. Without it or an archive, Ordeal is built from source and cached.
     default: ""
 
 outputs:
   verdict:
-    description: valid, illegal, unknown, bad-input or failure
+    description: valid, illegal (the run is invalid), unknown, bad-input or failure
     value: ${{ steps.run.outputs.verdict }}
   exit-code:
-    description: That of workloads - 0, 1, 2, 254 or 255
+    description: Exit code of workloads - 0, 1, 2, 254 or 255
     value: ${{ steps.run.outputs.exit-code }}
   artifacts:
-    description: Folder with what was kept
+    description: Directory with the saved files
     value: ${{ steps.run.outputs.artifacts }}
 
 runs:
@@ -58,7 +58,7 @@ runs:
       run: |
         "$ACTION/install" "$ARCHIVE" "$RUNNER_TEMP/ordeal-release"
         echo "program=$RUNNER_TEMP/ordeal-release/bin/workloads" >>"$GITHUB_OUTPUT"
-    - name: Which Ordeal this is
+    - name: Compute the cache key
       if: inputs.program == '' && inputs.archive == ''
       id: source
       shell: bash
@@ -70,7 +70,7 @@ runs:
         hash=$(cd "$root" && find Cargo.lock Cargo.toml checker ci/features kvnode nemesis workloads systems -type f -print0 | sort -z | xargs -0 sha256sum | sha256sum | cut -c1-32)
         echo "key=ordeal-$RUNNER_OS-$RUNNER_ARCH-$hash" >>"$GITHUB_OUTPUT"
         echo "target=$RUNNER_TEMP/ordeal-target" >>"$GITHUB_OUTPUT"
-    - name: Its programs, if they were built before
+    - name: Restore Ordeal from the cache
       if: inputs.program == '' && inputs.archive == ''
       id: cache
       uses: actions/cache@v5
@@ -79,7 +79,7 @@ runs:
           ${{ runner.temp }}/ordeal-target/release/workloads
           ${{ runner.temp }}/ordeal-target/release/kvnode
         key: ${{ steps.source.outputs.key }}
-    - name: Build it
+    - name: Build Ordeal
       if: inputs.program == '' && inputs.archive == '' && steps.cache.outputs.cache-hit != 'true'
       shell: bash
       working-directory: ${{ steps.source.outputs.root }}
@@ -88,7 +88,7 @@ runs:
       run: |
         rustup toolchain install stable --profile minimal
         cargo +stable build --release --locked -p kvnode -p workloads
-    - name: The ordeal
+    - name: Run Ordeal
       id: run
       shell: bash
       env:
@@ -101,7 +101,7 @@ runs:
       run: |
         read -r -d '' -a arguments <<<"$ARGUMENTS" || true # All lines; at their end it says that there are no more.
         "$ACTION/run" --program "$PROGRAM" --out "$OUT" --cap "$CAP" --unknown "$UNKNOWN" -- "${arguments[@]}"
-    - name: What it left
+    - name: Upload the results
       if: always() && inputs.artifact-name != '' && steps.run.outputs.artifacts != ''
       uses: actions/upload-artifact@v7
       with:

@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
 """A small node that speaks Maelstrom's protocol, with the lin-kv workload.
 
-The first node holds the keys; the others pass requests on to it and its replies back, so that every
-operation happens at one place: linearizable, though not available to whom the first node cannot be reached.
+The first node holds the keys. The others forward requests to it and relay its replies, so the system is
+linearizable, but unavailable on nodes that cannot reach the first.
 
-With --bug local-read a node answers reads from its own copy, which the first node sends after every write:
-what a cut link keeps from it, it does not know, and readers see the past.
+With --bug local-read, each node serves reads from its own copy, which the first node updates after every write.
+A partition drops those updates, so reads become stale.
 """
 import json
 import sys

@@ -65,7 +65,7 @@ def perform(path: str, request: Document) -> tuple[int, Document]:
         result = registers.update_one({"_id": key, "value": old}, update, upsert=old is None)
         if result.matched_count or result.upserted_id:
             return 200, {}
-    # An update that matches nothing is no linearizable read: a deposed primary reports that, too.
+    # An update that matches nothing is not a linearizable read: a deposed primary reports that, too.
     current = read(key)
     return (412 if current == old else 409), {"value": current}
 

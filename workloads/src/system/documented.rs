@@ -1,4 +1,4 @@
-//! The template and the documentation know every field, and no other.
+//! Tests that the template and the manual name every field of a system file.
 
 use super::System;
 
@@ -30,18 +30,18 @@ fn the_template_is_valid() {
 #[test]
 fn every_field_is_in_the_template_and_in_the_documentation() {
     let tables = [
-        "driver = \"http\"                       # http (the default), https, redis, postgres, zookeeper, nats, stdin-json",
-        "separator = \",\"                       # what stands between members; the default is a comma",
-        "within_s = 30                         # how long that may take, in seconds",
-        "term = \"/term\"                        # of differing answers the highest term counts",
+        "driver = \"http\"",
+        "separator = \",\"",
+        "within_s = 30",
+        "term = \"/term\"",
         "hash = \"/state_hash\"",
         "# [login]",
         "transfer = { method = \"POST\", url = \"{url}/lead\", body = '{\"node\":\"{node}\"}' }",
-        "name = \"/id\"                          # where in each of them its name stands; left away, each is a name",
+        "name = \"/id\"",
         "# equals = \"me\"",
-        "encode = \"string\"                     # how the integers of histories travel: \"string\" (\"7\") or \"int\" (7)",
+        "encode = \"string\"",
         "method = \"GET\"                        # GET (the default), PUT, POST, DELETE",
-        "reads_only = true                     # it changes nothing, so losing its answer loses nothing",
+        "reads_only = true",
         "about = \"reads without the leader\"",
         "get = { read = \"{key}\" }",
     ];
