@@ -1,4 +1,4 @@
-//! Being asked to end: by Ctrl-C, SIGTERM, or SIGHUP unless `nohup` has it ignored.
+//! Termination signals: Ctrl-C, SIGTERM, and SIGHUP unless `nohup` ignores it.
 
 use std::time::{Duration, Instant};
 

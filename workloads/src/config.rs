@@ -1,4 +1,4 @@
-//! What was typed, checked once and for all.
+//! The validated settings of a run.
 
 mod args;
 mod faults;
@@ -127,12 +127,9 @@ impl RunConfig {
         if args.workload.is_about_members() && !families.iter().flatten().any(changes_members) {
             let why = left_out.iter().find(|note| note.contains(": membership ("));
             bail!(
-                "the {} workload is about members that come and go, and no fault of the run changes them: {}",
+                "the {} workload needs membership changes, but the run has no such fault: {}",
                 args.workload.name,
-                why.map_or(
-                    "add `membership` to --nemesis, or leave that away",
-                    String::as_str
-                )
+                why.map_or("add `membership` to --nemesis, or omit --nemesis", String::as_str)
             );
         }
         let at_once = args.at_once.map_or(at_once, usize::from);
@@ -142,34 +139,31 @@ impl RunConfig {
         if args.cluster == ClusterKind::Docker {
             if usize::from(args.nodes) != DOCKER_NODES {
                 bail!(
-                    "docker-compose.yml has {DOCKER_NODES} nodes: leave --nodes {} away",
+                    "docker-compose.yml has {DOCKER_NODES} nodes: remove --nodes {}",
                     args.nodes
                 );
             }
             if args.net != nemesis::lab::Net::Auto {
-                bail!(
-                    "containers have a network of their own: leave --net {} away",
-                    args.net
-                );
+                bail!("containers use Docker's network: remove --net {}", args.net);
             }
             if args.bug.is_some() {
-                bail!("the image has no planted bugs: leave --bug or --cluster docker away");
+                bail!("the Docker image has no planted bugs: remove --bug or --cluster docker");
             }
             if system.name != "kvnode" {
                 bail!(
-                    "docker-compose.yml runs kvnode only: leave --system {} away",
+                    "docker-compose.yml runs only kvnode: remove --system {}",
                     args.system
                 );
             }
         }
         if args.timeout >= Duration::from_secs(60) {
             bail!(
-                "--timeout {:?} is too long: a client waits at most a minute",
+                "--timeout {:?} is too long: it must be less than a minute",
                 args.timeout
             );
         }
         if args.bug.is_some() && system.node.cargo.is_none() {
-            bail!("--bug plants bugs in kvnode only, not in {}", system.name);
+            bail!("--bug works only with kvnode, not with {}", system.name);
         }
         let replayed = plan.as_ref().map(|(_, plan)| plan);
         let time_limit = match replayed {
@@ -243,7 +237,7 @@ impl RunConfig {
             .map_err(flawed("--phases", joined(&self.phases)))?;
         if !load.shares().iter().any(|(f, _)| is_write(f)) {
             return Err(
-                "all clients only read or take away: where nothing is written, nothing is put to the test"
+                "the clients would only read or remove data, which tests nothing: include a write operation"
                     .to_owned(),
             );
         }
@@ -294,11 +288,11 @@ pub fn unspeakable(workload: &Workload, system: &System) -> Option<String> {
         && !workload.is_over_cas(system)
     {
         let or = match workload.model {
-            "list-append" => ", or [operation.get] and an [operation.cas] that can compare with nothing,",
+            "list-append" => ", or [operation.get] and an [operation.cas] that can expect a missing key,",
             _ => "",
         };
         let without = match (*f, workload.name) {
-            ("cas", name) if name != "register" => "; `--workload register` does without",
+            ("cas", name) if name != "register" => "; `--workload register` needs no cas",
             _ => "",
         };
         return Some(format!(
@@ -314,8 +308,8 @@ pub fn unspeakable(workload: &Workload, system: &System) -> Option<String> {
     }
     if workload.begins_by_cas() && !system.can_begin() {
         return Some(format!(
-            "the {} workload needs a cas that puts the first value there: an [operation.cas] with {{old}} in its JSON, which \
-             is null then, or [operation.create], in the file of system {}",
+            "the {} workload needs a cas that can create a key: add [operation.create] to the file of system \
+             {}, or use {{old}} in the JSON body of [operation.cas], where it is null for a missing key",
             workload.name, system.name
         ));
     }
@@ -524,12 +518,12 @@ mod tests {
             settings["rate"],
             "10 operations a second, closed loop, in bursts of 50"
         );
-        assert_eq!(settings["clients"], "30, of them 4:get only");
+        assert_eq!(settings["clients"], "30 (reserved: 4:get)");
         assert_eq!(settings["keys"], "10 at a time, 400 operations each, zipf:1");
         for (words, expected) in [
             (
                 ["--ops", "1000"],
-                "1000 operations are over after 666ms, which is too short for faults",
+                "1000 operations take only 666ms, which is too short for faults",
             ),
             (
                 ["--reserve", "31:get"],
@@ -543,13 +537,22 @@ mod tests {
                 ["--phases", "5s:9,5s:7:cas"],
                 "--phases 5s:9,5s:7:cas: the workload has no `cas`",
             ),
-            (["--weights", "get:1"], "all clients only read or take away"),
+            (
+                ["--weights", "get:1"],
+                "the clients would only read or remove data",
+            ),
             (
                 ["--weights", "delete:1"],
                 "--weights delete:1: the workload has no `delete`",
             ),
-            (["--reserve", "30:get"], "all clients only read or take away"),
-            (["--phases", "1s:1:get"], "all clients only read or take away"),
+            (
+                ["--reserve", "30:get"],
+                "the clients would only read or remove data",
+            ),
+            (
+                ["--phases", "1s:1:get"],
+                "the clients would only read or remove data",
+            ),
         ] {
             let words = [vec!["workloads".to_owned()], typed(&words)].concat();
             let Some(Command::Run(args)) = Cli::try_parse_from(words).expect("understood").command else {
@@ -571,12 +574,12 @@ mod tests {
         };
         let named = refused(&["--nemesis", "kill"]);
         assert!(
-            named.ends_with("add `membership` to --nemesis, or leave that away"),
+            named.ends_with("add `membership` to --nemesis, or omit --nemesis"),
             "{named}"
         );
         let left_out = refused(&["--nodes", "1"]);
         assert!(
-            left_out.ends_with("membership (it takes 2 nodes, here is 1)"),
+            left_out.ends_with("membership (needs 2 nodes, and the cluster has 1)"),
             "{left_out}"
         );
     }

@@ -1,4 +1,4 @@
-//! A run for other people's tools: Jepsen's `history.edn` and `results.edn`.
+//! The `export` command: a run as Jepsen's `history.edn` and `results.edn`.
 //!
 //! The history is written by the checker, which reads it back with the same verdict. The results are those of
 //! `results.json` in EDN, with Jepsen's `:valid?`.
@@ -19,10 +19,10 @@ use crate::store::write_whole;
 /// Flags of `export`.
 #[derive(Debug, Clone, Args)]
 pub struct ExportArgs {
-    /// The folder of a run
+    /// A run's directory
     #[arg(default_value_os_t = latest())]
     pub run: PathBuf,
-    /// Where to write; the run's own folder where none is given
+    /// Output directory. Default: the run's directory
     #[arg(long, value_name = "DIR")]
     pub out: Option<PathBuf>,
 }
@@ -35,7 +35,8 @@ pub fn run(args: &ExportArgs) -> Result<u8> {
     let history = args.run.join("history.jsonl");
     if !history.is_file() {
         bail!(
-            "{}: no history is there (wanted: the folder of a run; soak and matrix keep the histories of valid runs with --keep-all only)",
+            "{}: no history.jsonl found; give a run's directory (soak and matrix keep the histories of valid \
+             runs only with --keep-all)",
             args.run.display()
         );
     }

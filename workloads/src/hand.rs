@@ -1,4 +1,4 @@
-//! A cluster to play with: `up`, `down`, `status`.
+//! The `up`, `down` and `status` commands: a cluster for manual testing.
 
 use std::fs::{File, TryLockError};
 use std::io::{BufRead, BufReader, Write};
@@ -32,25 +32,25 @@ const READY: &str = "ready";
 /// Flags of `up`.
 #[derive(Debug, Clone, Args)]
 pub struct UpArgs {
-    /// The store to start: a shipped name (see `list`) or the path of a system file
+    /// System to start: a built-in name (see `list`) or the path of a system file
     #[arg(long, default_value = "kvnode", value_name = "NAME|FILE")]
     pub system: String,
-    /// Nodes of the cluster
+    /// Number of nodes
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=50), value_name = "N")]
     pub nodes: u8,
-    /// Run the nodes with this planted bug (see `list`)
+    /// Run kvnode with this planted bug (see `list`)
     #[arg(long, value_parser = Bug::typed, value_name = "NAME")]
     pub bug: Option<&'static Bug>,
-    /// As of `run`
+    /// The lab's network: switch (in user space), iptables (a kernel bridge) or auto
     #[arg(long, default_value_t = nemesis::lab::Net::Auto, value_name = "NET")]
     pub net: nemesis::lab::Net,
-    /// Host port of the first node on 127.0.0.1, the others follow; free ones where none is given
+    /// Port of the first node on 127.0.0.1; the other nodes get the next ports. Default: free ports
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     pub port: Option<u16>,
     /// Stay in the foreground until Ctrl-C
     #[arg(long)]
     pub foreground: bool,
-    /// Folder that keeps the runs
+    /// Results directory
     #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
     pub store: PathBuf,
 }
@@ -61,17 +61,17 @@ pub struct UpArgs {
 /// When a cluster is running already, or this one does not come up.
 pub fn up(args: &UpArgs, system: &System) -> Result<()> {
     if system.driver == DriverKind::StdinJson {
-        bail!("nodes on standard input and output can be reached by nobody else: use `run`, not `up`");
+        bail!("stdin-json nodes have no ports to connect to: use `run`, not `up`");
     }
     if let Ok((folder, running)) = find(&args.store) {
         if is_run(&folder) {
             bail!(
-                "a test runs there ({}): wait for its end, or name another folder with --store",
+                "a test is running in {}: wait until it finishes, or choose another directory with --store",
                 folder.display()
             );
         }
         bail!(
-            "a cluster is running already ({}); end it with `workloads down`",
+            "a cluster is running already ({}); stop it with `workloads down`",
             running.system
         );
     }
@@ -80,7 +80,8 @@ pub fn up(args: &UpArgs, system: &System) -> Result<()> {
     if args.foreground {
         return supervise(args, system);
     }
-    std::fs::create_dir_all(&args.store).with_context(|| format!("the store at {}", args.store.display()))?;
+    std::fs::create_dir_all(&args.store)
+        .with_context(|| format!("cannot create the results directory {}", args.store.display()))?;
     let log = args.store.join("up.log");
     // Another that comes up at once has its words in it too.
     let errors = File::options()
@@ -90,7 +91,7 @@ pub fn up(args: &UpArgs, system: &System) -> Result<()> {
         .and_then(|file| file.set_len(0).map(|()| file))
         .with_context(|| format!("cannot write {}", log.display()))?;
     let mut supervisor = nemesis::itself::this_program()
-        .context("where is this program?")?
+        .context("cannot find the path of this program")?
         .args(std::env::args_os().skip(1))
         .arg("--foreground")
         .env(DETACHED, "1")
@@ -109,8 +110,8 @@ pub fn up(args: &UpArgs, system: &System) -> Result<()> {
                 cluster = format!(" --cluster {}", args.store.join("current").display());
             }
             nemesis::say!(
-                "end it with `workloads down{store}`; break it with `nemesis partition halves{cluster}`, `nemesis kill \
-                 n1{cluster}`, ..."
+                "stop it with `workloads down{store}`; inject faults with `nemesis partition halves{cluster}`, \
+                 `nemesis kill n1{cluster}`, ..."
             );
             return Ok(());
         }
@@ -156,19 +157,21 @@ fn supervise(args: &UpArgs, system: &System) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .context("the tokio runtime")?;
+        .context("cannot start the tokio runtime")?;
     let ended = Cluster::start(seat, &plan, &runtime).and_then(|cluster| {
         let ended = runtime.block_on(serve(&cluster, system));
         cluster.stop();
         ended
     });
-    dir.release().context("the links of the store")?;
+    dir.release()
+        .context("cannot update the links in the results directory")?;
     ended
 }
 
 /// Takes a store for a cluster to play with, until the file is dropped.
 fn take(store: &Path) -> Result<File> {
-    std::fs::create_dir_all(store).with_context(|| format!("the store at {}", store.display()))?;
+    std::fs::create_dir_all(store)
+        .with_context(|| format!("cannot create the results directory {}", store.display()))?;
     let path = store.join(LOCK);
     let file = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
     let deadline = Instant::now() + LEAVING;
@@ -180,7 +183,10 @@ fn take(store: &Path) -> Result<File> {
                 std::thread::sleep(Duration::from_millis(20));
             }
             Err(TryLockError::WouldBlock) => {
-                bail!("another cluster is coming up there or running already; end it with `workloads down`")
+                bail!(
+                    "another cluster is starting or running already in this results directory; stop it with \
+                     `workloads down`"
+                )
             }
             Err(TryLockError::Error(error)) => {
                 return Err(error).with_context(|| format!("cannot lock {}", path.display()));
@@ -206,12 +212,12 @@ async fn serve(cluster: &Cluster, system: &System) -> Result<()> {
     cluster.council(system, &client);
     let mut out = std::io::stdout();
     for member in &cluster.members {
-        let host = member.host.context("the lab forwards every node")?;
+        let host = member.host.context("a node has no port on the host")?;
         writeln!(out, "{} {}://{host}", member.id, system.driver.scheme())?;
     }
     writeln!(out, "{READY}")
         .and_then(|()| out.flush())
-        .context("nobody listens")?;
+        .context("cannot write to standard output")?;
     tokio::select! {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
@@ -227,7 +233,8 @@ pub fn down(store: &Path) -> Result<()> {
     let (folder, file) = find(store)?;
     if is_run(&folder) {
         bail!(
-            "what runs there is a test, which ends by itself ({}); Ctrl-C where it was started ends it, or kill {}",
+            "this cluster belongs to a running test ({}); wait until it finishes, press Ctrl-C in its terminal, \
+             or kill {}",
             folder.display(),
             file.owner
         );
@@ -236,23 +243,25 @@ pub fn down(store: &Path) -> Result<()> {
     let owner = Client::connect(&folder)?.owner().with_context(|| {
         let number = file.owner;
         format!(
-            "the cluster's owner (process {number}) is not to be seen from here: end it where it was started"
+            "the cluster's owner (process {number}) is not visible from here: stop the cluster where it was \
+             started"
         )
     })?;
     kill(owner, Signal::SIGTERM)
-        .with_context(|| format!("cannot end process {owner}, which owns the cluster"))?;
+        .with_context(|| format!("cannot stop process {owner}, which owns the cluster"))?;
     let deadline = Instant::now() + PATIENCE;
     // Nobody may wait for it, so that its number stays.
     while folder.join(nemesis::cluster_file::FILE_NAME).exists() || Client::connect(&folder).is_ok() {
         if Instant::now() > deadline {
             bail!(
-                "process {owner} still runs after {PATIENCE:?}; kill -9 {owner} ends it and the cluster with it"
+                "process {owner} is still running after {PATIENCE:?}; stop it and its cluster with kill -9 \
+                 {owner}"
             );
         }
         std::thread::sleep(Duration::from_millis(20));
     }
     nemesis::say!(
-        "the {} cluster has ended; its logs and data are in {}",
+        "the {} cluster has stopped; its logs and data are in {}",
         file.system,
         folder.display()
     );
@@ -267,10 +276,10 @@ pub fn status(store: &Path) -> Result<()> {
     let (folder, file) = find(store)?;
     let answer = Client::connect(&folder)?.ask(&Question::Status)?;
     let Answer::Status(status) = answer else {
-        bail!("the cluster's owner answers something else: {answer:?}")
+        bail!("unexpected response from the cluster's owner: {answer:?}")
     };
     nemesis::say!(
-        "{} in the {}, owned by process {}",
+        "{} ({} backend), owned by process {}",
         file.system,
         status.backend,
         file.owner
@@ -296,7 +305,7 @@ pub fn status(store: &Path) -> Result<()> {
 fn find(store: &Path) -> Result<(PathBuf, ClusterFile)> {
     let none = || {
         format!(
-            "no cluster is running (none in {}); start one with `workloads up`",
+            "no cluster is running in {}; start one with `workloads up`",
             store.display()
         )
     };
@@ -312,7 +321,7 @@ fn find(store: &Path) -> Result<(PathBuf, ClusterFile)> {
     }
     if called.is_err() && is_taken(store) {
         bail!(
-            "a cluster is coming up in {}: try again in a moment",
+            "a cluster is starting in {}: try again in a moment",
             store.display()
         );
     }
@@ -320,14 +329,14 @@ fn find(store: &Path) -> Result<(PathBuf, ClusterFile)> {
         let _ = std::fs::remove_file(folder.join(nemesis::cluster_file::FILE_NAME));
         if is_run(&folder) {
             bail!(
-                "{}: the run's owner was killed; `workloads analyze {}` judges what it left",
+                "{}. The last run was killed; check its history with `workloads analyze {}`",
                 none(),
                 folder.display()
             );
         }
         let _ = std::fs::remove_file(store.join("current"));
         bail!(
-            "{}: its owner was killed, and what it left has been taken away",
+            "{}. The last cluster's owner was killed; its stale files were removed",
             none()
         );
     }

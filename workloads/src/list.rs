@@ -1,4 +1,4 @@
-//! What there is to choose from.
+//! The `list` command: systems, workloads, faults and planted bugs.
 
 use std::fmt::Write;
 
@@ -17,27 +17,30 @@ const NAMES: usize = 14;
 pub fn text() -> String {
     let mut out = String::new();
     let mut line = |text: String| writeln!(out, "{text}").expect("writing to a string");
-    line("systems (or the path of a file like systems/kvnode.toml):".into());
+    line("systems, for --system (which also takes the path of a system file):".into());
     for system in System::shipped() {
         line(format!("  {:NAMES$} {}", system.name, system.about));
         for (name, variant) in &system.variant {
             line(format!("  {:NAMES$} {}", format!("  :{name}"), variant.about));
         }
     }
-    line("\nworkloads:".into());
+    line("\nworkloads, for --workload:".into());
     for workload in WORKLOADS {
         line(format!("  {:NAMES$} {}", workload.name, workload.about));
     }
     line(format!(
-        "\nfaults of a run that names none, and those that the system's file adds:\n  {}",
+        "\nstandard faults, used without --nemesis (a system file may add more):\n  {}",
         DEFAULT_FAULTS.join(", ")
     ));
-    line("\npresets of faults:".into());
+    line("\nfault presets, for --nemesis:".into());
     for preset in &PRESETS {
         line(format!("  {:NAMES$} {}", preset.name, preset.purpose));
     }
-    line(format!("\nfaults:\n  {}", FAULT_NAMES.join("\n  ")));
-    line("\nplanted bugs of kvnode, for --bug, and the runs that should catch them:".into());
+    line(format!(
+        "\nfaults, for --nemesis:\n  {}",
+        FAULT_NAMES.join("\n  ")
+    ));
+    line("\nplanted bugs of kvnode, for --bug, each with the flags that should catch it:".into());
     let widest = BUGS.iter().map(|bug| bug.name.len()).max().unwrap_or_default();
     for bug in BUGS {
         line(format!("  {:widest$} {}", bug.name, bug.preset));

@@ -1,4 +1,4 @@
-//! The command line of Ordeal's runner.
+//! The `workloads` program: parses the command line and dispatches to a command.
 
 use std::io::IsTerminal;
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! The only writer of a history.
+//! Writes a run's history to its file.
 //!
 //! Recording decides verdicts. An event is stamped, numbered and put in its line under one lock, so that the order
 //! of the file is the order of the stamps. An invocation is recorded before its request is written and a

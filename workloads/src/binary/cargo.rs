@@ -1,4 +1,4 @@
-//! Runs `cargo build` and keeps the user informed while it works.
+//! Runs `cargo build` and shows its progress.
 
 use std::env;
 use std::ffi::OsString;
@@ -32,7 +32,7 @@ pub(super) fn build(
         .args(["--color", "never"])
         .stderr(Stdio::piped())
         .spawn()
-        .context("cargo does not start")?;
+        .context("cannot run cargo")?;
     let output = BufReader::new(child.stderr.take().expect("standard error is piped"));
     let (sender, lines) = channel();
     std::thread::spawn(move || {

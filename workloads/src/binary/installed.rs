@@ -35,7 +35,7 @@ pub(super) fn find(bin: &Path, name: &str, planted: bool) -> Result<PathBuf> {
     }
     let missing = format!("{file} is not installed in {} or on PATH", bin.display());
     let Some(source) = source(root, name) else {
-        bail!("{missing}; copy it there from the release archive, or test another store with --system");
+        bail!("{missing}; copy it there from the release archive, or test another system with --system");
     };
     let (features, root) = match planted {
         true => (format!(" --features {PLANTED}"), planted_root.as_path()),

@@ -1,4 +1,4 @@
-//! Which program is put to the test: built by cargo where cargo started us, else found beside ourselves.
+//! Finds or builds the program under test.
 //!
 //! A node that is killed is started again, minutes later, and must be the same program then. So what cargo may
 //! replace is never started: nodes start from a copy that is named after its content (`shelf`).
@@ -81,7 +81,7 @@ impl Binary {
     fn with(self, bug: Option<&str>) -> Result<Self> {
         match bug {
             None if self.version.contains(PLANTED) => bail!(
-                "{} was built with planted bugs; build it without, or name the bug with --bug",
+                "{} was built with planted bugs; rebuild it without them, or choose one with --bug",
                 self.path.display()
             ),
             Some(bug) => self.must_know(bug)?,
@@ -107,10 +107,7 @@ impl Binary {
             .filter_map(|line| line.split_whitespace().next())
             .collect();
         if !names.contains(&bug) {
-            bail!(
-                "no planted bug is called `{bug}`; there are: {}",
-                names.join(", ")
-            );
+            bail!("unknown planted bug `{bug}`; choose from {}", names.join(", "));
         }
         Ok(())
     }
@@ -125,7 +122,7 @@ pub fn find(program: &Path, beside: Option<&Path>) -> Result<PathBuf> {
     if program.is_absolute() {
         return match program.is_file() {
             true => Ok(program.to_owned()),
-            false => bail!("there is no program {}", program.display()),
+            false => bail!("the program {} does not exist", program.display()),
         };
     }
     let (path, here) = (env::var_os("PATH").unwrap_or_default(), env::current_dir()?);
@@ -143,7 +140,7 @@ pub fn find(program: &Path, beside: Option<&Path>) -> Result<PathBuf> {
             program.display()
         ),
         false => format!(
-            "there is no {}, neither from {} nor beside the system file",
+            "{} was not found in {} or beside the system file",
             program.display(),
             here.display()
         ),
@@ -184,7 +181,7 @@ pub fn sha256(path: &Path) -> Result<String> {
             .map(|byte| format!("{byte:02x}"))
             .collect())
     };
-    hash().with_context(|| format!("the node's program {}", path.display()))
+    hash().with_context(|| format!("cannot read the node's program {}", path.display()))
 }
 
 fn version(path: &Path) -> String {

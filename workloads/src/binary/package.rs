@@ -1,4 +1,4 @@
-//! The program of a package of this project: built by cargo where cargo started us, else found beside ourselves.
+//! The program of a workspace package: built by cargo when run under cargo, otherwise found beside `workloads`.
 
 use std::env;
 use std::fs;
@@ -31,8 +31,10 @@ pub(super) struct Package {
 impl Package {
     /// The package of that name, beside the program that is running.
     pub(super) fn ours(name: &str) -> Result<Self> {
-        let ourselves = env::current_exe().context("where is this program?")?;
-        let beside = ourselves.parent().context("this program lies nowhere")?;
+        let ourselves = env::current_exe().context("cannot find the path of this program")?;
+        let beside = ourselves
+            .parent()
+            .context("this program's path has no parent directory")?;
         // Tests and benches run from target/<profile>/deps.
         let beside = if beside.ends_with("deps") {
             beside.parent().unwrap_or(beside)
@@ -113,7 +115,7 @@ impl Package {
         match candidates.iter().find(|path| path.is_file()) {
             Some(path) => Ok(path.clone()),
             None => bail!(
-                "{} is not built; start through cargo (cargo run --profile {} -p workloads), which builds it",
+                "{} is not built; `cargo run --profile {} -p workloads` builds it",
                 candidates[0].display(),
                 self.cargo_profile()
             ),
@@ -282,7 +284,7 @@ mod tests {
             ..place.package()
         };
         let error = without_cargo.provide(false).expect_err("not built").to_string();
-        assert!(error.contains("start through cargo"), "{error}");
+        assert!(error.contains("-p workloads` builds it"), "{error}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Copies of programs, named after their content: `target/nodes/<profile>/kvnode-<beginning of its SHA-256>`.
+//! A content-addressed cache of programs: `target/nodes/<profile>/kvnode-<prefix of its SHA-256>`.
 //!
 //! - What has a name never changes its content: a copy comes into its place whole, by renaming.
 //! - Who uses a copy holds a shared lock on it, as long as it may be started again.
@@ -53,7 +53,7 @@ impl Shelf {
     /// # Errors
     /// When it cannot be made.
     pub(super) fn open(folder: &Path) -> Result<Self> {
-        fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
+        fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
         Ok(Self(folder.to_owned()))
     }
 
@@ -104,7 +104,7 @@ impl Shelf {
             }
             let in_use = hold(&path).with_context(|| format!("cannot lock {}", path.display()))?;
             if let Err(error) = self.clear_up(name, &path) {
-                tracing::debug!(%error, "old copies of {name} stay");
+                tracing::debug!(%error, "cannot remove old copies of {name}");
             }
             return Ok(OnShelf {
                 path,
@@ -113,7 +113,7 @@ impl Shelf {
             });
         }
         bail!(
-            "{} is being written all the time; wait until its build is over",
+            "{} keeps changing; wait until its build has finished",
             program.display()
         )
     }

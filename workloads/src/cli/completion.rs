@@ -1,4 +1,4 @@
-//! The command `completion`.
+//! The `completion` command: shell completion scripts.
 
 use std::ffi::OsString;
 
@@ -7,7 +7,8 @@ use clap_complete::Shell;
 const NAME: &str = "completion";
 
 pub(super) fn subcommand() -> clap::Command {
-    let shell = clap::arg!(<SHELL> "Which shell").value_parser(clap::value_parser!(Shell));
+    let shell =
+        clap::arg!(<SHELL> "Shell to generate the script for").value_parser(clap::value_parser!(Shell));
     clap::Command::new(NAME)
         .about("Print a completion script for a shell")
         .arg(shell)

@@ -1,4 +1,4 @@
-//! The commands that look at runs that are there.
+//! The flags of `serve`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -8,13 +8,13 @@ use clap::Args;
 /// Flags of `serve`.
 #[derive(Debug, Clone, Args)]
 pub struct ServeArgs {
-    /// Where to listen; port 0 for any that is free. Others than loopback can be reached by everybody near
+    /// Address to listen on; port 0 picks a free port. Any address but loopback exposes the results to the network
     #[arg(long, default_value = "127.0.0.1:8080", value_name = "ADDRESS:PORT")]
     pub listen: SocketAddr,
-    /// Another name that browsers may call this server by, beside addresses and localhost
+    /// Additional host name that browsers may use for this server, besides IP addresses and localhost
     #[arg(long, value_name = "NAME")]
     pub allow_host: Vec<String>,
-    /// Folder that keeps the runs
+    /// Results directory
     #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
     pub store: PathBuf,
 }

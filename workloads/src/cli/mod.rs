@@ -1,4 +1,4 @@
-//! What can be typed.
+//! Command-line arguments: the list of commands, and parsing.
 
 mod completion;
 mod look;
@@ -126,7 +126,7 @@ Examples:
 /// Flags of `down` and `status`.
 #[derive(Debug, Clone, Args)]
 pub struct StoreArgs {
-    /// Folder that keeps the runs
+    /// Results directory
     #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
     pub store: PathBuf,
 }
@@ -134,10 +134,10 @@ pub struct StoreArgs {
 /// Flags of `analyze`.
 #[derive(Debug, Clone, Args)]
 pub struct AnalyzeArgs {
-    /// The folder of a run, or its history.jsonl
+    /// A run's directory, or its history.jsonl
     #[arg(default_value_os_t = latest())]
     pub path: PathBuf,
-    /// How long the checker may search before it says Unknown
+    /// Time limit for the checker; if it is reached, the verdict is unknown
     #[arg(long, default_value = "60s", value_parser = duration, value_name = "TIME")]
     pub check_limit: Duration,
 }
@@ -145,32 +145,33 @@ pub struct AnalyzeArgs {
 /// Flags of `scorecard`.
 #[derive(Debug, Clone, Args)]
 pub struct ScorecardArgs {
-    /// Only these bugs (see `list`), joined by commas; all where none is named
+    /// Comma-separated planted bugs (see `list`). Default: all
     #[arg(long, value_delimiter = ',', value_parser = Bug::typed, value_name = "NAME,...")]
     pub bugs: Vec<&'static Bug>,
-    /// How often each is run against each thing
+    /// Number of seeds for each bug and configuration
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..), value_name = "N")]
     pub seeds: u16,
-    /// The first seed; the others follow
+    /// First seed; the others are consecutive
     #[arg(long, default_value_t = 1, value_name = "N")]
     pub first_seed: u64,
-    /// Only against these: preset, default, clean
+    /// Comma-separated configurations: preset (the flags that should catch the bug), default (the default run), clean
+    /// (the build without bugs). Default: all
     #[arg(long, value_delimiter = ',', value_name = "WHAT,...")]
     pub against: Vec<Against>,
-    /// Begin no run that may not be over by then; the same command goes on later
+    /// Total time budget. Runs that might exceed it are not started; repeat the command to resume
     #[arg(long, value_parser = duration, value_name = "TIME")]
     pub budget: Option<Duration>,
-    /// The five bugs that are caught soonest, once each against their presets: under three minutes
+    /// Run only the five quickest bugs, once each with their presets (under three minutes)
     #[arg(long, conflicts_with_all = ["seeds", "bugs", "against"])]
     pub quick: bool,
-    /// Instead of all that: so many runs of the build without bugs, over all presets, added to the tally in
-    /// clean.jsonl, which counts over many nights
+    /// Instead of testing bugs, run the clean build this many times across all presets and add the results to
+    /// clean.jsonl
     #[arg(long, conflicts_with_all = ["seeds", "bugs", "quick", "against", "fresh"], value_name = "N")]
     pub clean_runs: Option<u32>,
-    /// Forget the trials that are there; the tally of the build without bugs stays
+    /// Discard earlier trials; the results of the clean build are kept
     #[arg(long)]
     pub fresh: bool,
-    /// Folder for trials.jsonl, clean.jsonl, scorecard.html, .md, .json and .svg, and the runs that went wrong
+    /// Directory for trials.jsonl, clean.jsonl, scorecard.html, .md, .json and .svg, and runs with unexpected results
     #[arg(long, default_value = "store/scorecard", value_name = "DIR")]
     pub out: PathBuf,
 }
@@ -178,16 +179,16 @@ pub struct ScorecardArgs {
 /// Flags of `controls`.
 #[derive(Debug, Clone, Args)]
 pub struct ControlsArgs {
-    /// Only rows whose names begin so, joined by commas; names that have commas themselves are understood
+    /// Run only the controls whose names start with one of these comma-separated prefixes
     #[arg(long, value_name = "NAME,...")]
     pub only: Vec<String>,
-    /// How often to run each row
+    /// Number of runs of each control
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100), value_name = "N")]
     pub times: u32,
-    /// Forget what an interrupted round found
+    /// Discard the results of an interrupted round instead of resuming it
     #[arg(long)]
     pub fresh: bool,
-    /// Folder that keeps the runs
+    /// Results directory
     #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
     pub store: PathBuf,
 }

@@ -1,4 +1,4 @@
-//! Stores that speak HTTP.
+//! The HTTP transport.
 
 use std::io;
 use std::net::SocketAddr;
@@ -124,7 +124,7 @@ impl Http {
             body.extend_from_slice(&chunk);
             if body.len() > LARGEST_ANSWER {
                 return Err(Lost::underway(format!(
-                    "an answer of more than {} MiB",
+                    "the response is larger than {} MiB",
                     LARGEST_ANSWER >> 20
                 )));
             }

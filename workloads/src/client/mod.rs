@@ -1,4 +1,4 @@
-//! The client under test: speaks one operation to one node and says what came of it.
+//! The client: sends one operation to one node and classifies the outcome.
 //!
 //! It never retries and never follows a redirect, since either would hide what the store did. An error
 //! before the connection stood is `fail`, since nothing was sent; any later one leaves the outcome open.
@@ -182,7 +182,7 @@ impl Client {
     pub async fn invoke(&self, system: &System, address: SocketAddr, invocation: &Invocation) -> Outcome {
         let Some(operation) = system.speaks(invocation.f, &invocation.value) else {
             let what = match system.operation.contains_key(invocation.f) {
-                true => "way to say that a cas expects nothing: [operation.create]".to_owned(),
+                true => "[operation.create], which a cas on a missing key needs".to_owned(),
                 false => format!("operation `{}`", invocation.f),
             };
             let error = format!("system `{}` has no {what}", system.name);
@@ -244,7 +244,7 @@ impl Client {
                 None => return unmatched(reads_only && !wrote, &answer),
             }
         }
-        lost_outcome(wrote, "the last step went on to nowhere".to_owned())
+        lost_outcome(wrote, "the last step has outcome \"next\"".to_owned())
     }
 
     /// Hears what a stream tells, for a while, or until it told a revision that the watch asks for.
@@ -277,7 +277,7 @@ impl Client {
         if let Some(wanted) = wanted
             && last < Some(wanted)
         {
-            let error = format!("revision {wanted} was not told within {LISTENS:?}");
+            let error = format!("revision {wanted} did not arrive within {LISTENS:?}");
             return Outcome::Fail { error };
         }
         let told = told
@@ -292,7 +292,7 @@ impl Client {
     /// What it said, or why it said nothing; none where nobody listens.
     pub async fn is_ready(&self, system: &System, mut node: SocketAddr) -> Result<(), Option<String>> {
         if let Wire::StdinJson(inside) = &*self.wire {
-            let quiet = || Some("it has not answered its init".to_owned());
+            let quiet = || Some("no reply to the init message".to_owned());
             return if inside.0.is_ready(node) {
                 Ok(())
             } else {
@@ -312,12 +312,12 @@ impl Client {
             Ok(Ok(answer)) => answer,
             // Of one who listens and lets nobody in, it is worth knowing why.
             Ok(Err(lost)) => return Err(Some(lost.error).filter(|error| !error.contains(NOBODY))),
-            Err(_) => return Err(Some(format!("no answer within {:?}", self.patience))),
+            Err(_) => return Err(Some(format!("no response within {:?}", self.patience))),
         };
         if ready.is_met(&answer, &bind_params(system)) {
             return Ok(());
         }
-        Err(Some(format!("it says {answer}")))
+        Err(Some(format!("it returned {answer}")))
     }
 
     /// Sends the request that sets up a store of so many nodes.

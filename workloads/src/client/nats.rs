@@ -1,4 +1,4 @@
-//! NATS, and so its JetStream.
+//! The NATS transport, including JetStream.
 //!
 //! Commands: `request SUBJECT PAYLOAD [HEADER: VALUE]...` sends a request and waits for its reply. What
 //! JetStream understands (streams, buckets, expected sequences) is said in such requests, by the system file.
@@ -52,12 +52,12 @@ impl Nats {
 impl Transport for Nats {
     async fn exchange(&self, node: SocketAddr, call: Call) -> Result<Answer, Lost> {
         let Call::Command(words) = call else {
-            return Err(Lost::unsent("the nats client speaks commands"));
+            return Err(Lost::unsent("the nats client needs `command`, not `path`"));
         };
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         let ["request", subject, payload, ref headers @ ..] = words[..] else {
             return Err(Lost::unsent(format!(
-                "the nats client knows no command `{}`",
+                "the nats client has no command `{}`",
                 words.join(" ")
             )));
         };
@@ -169,7 +169,7 @@ impl Connection {
 
     async fn body(&mut self, size: &str) -> std::io::Result<Vec<u8>> {
         let size = size.parse().ok().filter(|size| *size <= LARGEST);
-        let size = size.ok_or_else(|| garbage("a message without end"))?;
+        let size = size.ok_or_else(|| garbage("the server sent an unterminated message"))?;
         // Behind the payload stands the end of the line.
         let mut body = vec![0; size + 2];
         self.stream.read_exact(&mut body).await?;
@@ -194,7 +194,7 @@ fn with_status(head: &[u8], body: &[u8]) -> Answer {
 }
 
 fn garbage(line: &str) -> std::io::Error {
-    std::io::Error::other(format!("the server said {line:?}"))
+    std::io::Error::other(format!("the server sent {line:?}"))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Connections that wait for their next request.
+//! A pool of idle connections.
 //!
 //! A connection carries one request at a time. One that lost an answer is dropped, never used again: what
 //! comes late would otherwise be taken for the answer to the next request.

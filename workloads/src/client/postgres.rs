@@ -1,4 +1,4 @@
-//! PostgreSQL.
+//! The PostgreSQL transport.
 //!
 //! The first word of a command is a statement, the others are its parameters, all of type text; what it
 //! returns must be text, too (`v::text`). The answer is `{"rows": [["7"], ...]}`, an error
@@ -57,10 +57,10 @@ async fn connect(login: &Config, node: SocketAddr) -> Result<Client, tokio_postg
 impl Transport for Postgres {
     async fn exchange(&self, node: SocketAddr, call: Call) -> Result<Answer, Lost> {
         let Call::Command(words) = call else {
-            return Err(Lost::unsent("the postgres client speaks statements"));
+            return Err(Lost::unsent("the postgres client needs `command`, not `path`"));
         };
         let Some((statement, parameters)) = words.split_first() else {
-            return Err(Lost::unsent("there is no statement"));
+            return Err(Lost::unsent("`command` has no SQL statement"));
         };
         let client = match self.idle.take(node).filter(|client| !client.is_closed()) {
             Some(client) => client,

@@ -1,4 +1,4 @@
-//! Stores that speak the protocol of Redis.
+//! The Redis (RESP) transport.
 //!
 //! The words of a command are the command: `["SET", "{key}", "{value}"]`. What comes back is JSON: nil is null,
 //! a string is a string, an array an array; an error of the server is the text that it sent.
@@ -53,7 +53,7 @@ async fn connect(login: &RedisConnectionInfo, node: SocketAddr) -> Result<Multip
 impl Transport for Redis {
     async fn exchange(&self, node: SocketAddr, call: Call) -> Result<Answer, Lost> {
         let Call::Command(words) = call else {
-            return Err(Lost::unsent("the redis client speaks commands"));
+            return Err(Lost::unsent("the redis client needs `command`, not `path`"));
         };
         let mut connection = match self.idle.take(node) {
             Some(connection) => connection,

@@ -1,4 +1,4 @@
-//! Nodes that speak Maelstrom's protocol, reached through the network inside the runner.
+//! The Maelstrom transport: messages through the runner's simulated network.
 //!
 //! The first word of a command is the type of the message, the others are names and values of its fields, in
 //! turn; a value that is a whole number travels as a number, `null` as null. The answer is the body of the reply;
@@ -20,7 +20,7 @@ pub(super) struct Inside(pub(super) Arc<Network>);
 impl Transport for Inside {
     async fn exchange(&self, node: SocketAddr, call: Call) -> Result<Answer, Lost> {
         let Call::Command(words) = call else {
-            return Err(Lost::unsent("nodes on standard input speak messages, not HTTP"));
+            return Err(Lost::unsent("stdin-json nodes need `command`, not `path`"));
         };
         let body = body(&words).map_err(Lost::unsent)?;
         match self.0.ask(node, body).await {

@@ -1,4 +1,4 @@
-//! ZooKeeper.
+//! The ZooKeeper transport.
 //!
 //! Commands: `get PATH`, `sync PATH`, `create PATH DATA`, `set PATH DATA [VERSION]`, `delete PATH [VERSION]`,
 //! and `4lw WORD` for the four-letter words of its administration. `get` answers
@@ -34,7 +34,7 @@ pub(super) struct Zookeeper {
 impl Transport for Zookeeper {
     async fn exchange(&self, node: SocketAddr, call: Call) -> Result<Answer, Lost> {
         let Call::Command(words) = call else {
-            return Err(Lost::unsent("the zookeeper client speaks commands"));
+            return Err(Lost::unsent("the zookeeper client needs `command`, not `path`"));
         };
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         if let ["4lw", word] = words[..] {
@@ -86,7 +86,7 @@ impl Request {
     fn of(words: &[&str]) -> Result<Self, String> {
         let version = |word: &str| {
             word.parse::<i32>()
-                .map_err(|_| format!("`{word}` is no version of zookeeper"))
+                .map_err(|_| format!("`{word}` is not a znode version"))
         };
         let mut body = Vec::new();
         let kind = match words {
@@ -123,7 +123,7 @@ impl Request {
             }
             other => {
                 return Err(format!(
-                    "the zookeeper client knows no command `{}`",
+                    "the zookeeper client has no command `{}`",
                     other.join(" ")
                 ));
             }
@@ -170,7 +170,7 @@ impl Session {
         let granted = welcome.get(4..8).map(big_endian);
         // A server that will have no session says so by a timeout of nothing.
         if granted.is_none_or(|granted| granted <= 0) {
-            return Err(io::Error::other("the server refuses the session"));
+            return Err(io::Error::other("the server refused the session"));
         }
         Ok(session)
     }
@@ -245,7 +245,7 @@ fn version_in(stat: &[u8]) -> io::Result<i32> {
 }
 
 fn garbage() -> io::Error {
-    io::Error::other("the server speaks something else than zookeeper's protocol")
+    io::Error::other("the server's response is not in ZooKeeper's protocol")
 }
 
 /// The name that ZooKeeper's own client has for an error.
@@ -292,7 +292,7 @@ mod tests {
         assert!(
             Request::of(&["set", "/k", "7", "new"])
                 .expect_err("refused")
-                .contains("no version")
+                .contains("not a znode version")
         );
         assert!(Request::of(&["fetch", "/k"]).is_err());
     }

@@ -1,4 +1,4 @@
-//! The cluster as containers of `docker-compose.yml`.
+//! A cluster of Docker containers, from `docker-compose.yml`.
 //!
 //! Every run has a compose project, a subnet and ports of its own, so that it meets neither another run nor
 //! a cluster that somebody plays with. What ends it is a process that waits for the runner to be gone: the
@@ -56,7 +56,7 @@ pub fn image() -> Result<(String, String)> {
         if said.contains("No such image") {
             bail!("there is no image {image}; build it with ci/image (or: docker build -t {image} .)");
         }
-        bail!("docker does not answer: {}", said.trim());
+        bail!("docker failed: {}", said.trim());
     }
     Ok((image, String::from_utf8_lossy(&output.stdout).trim().to_owned()))
 }
@@ -136,7 +136,7 @@ impl Compose {
         let output = up
             .args(["up", "--detach", "--no-build"])
             .output()
-            .context("docker compose does not start")?;
+            .context("cannot run docker compose")?;
         succeeded(&output, "docker compose up")?;
         this.containers = containers(&this.project)?;
         Ok(this)
@@ -150,9 +150,9 @@ impl Compose {
             .context("docker compose port")?;
         succeeded(&output, "docker compose port")?;
         let text = String::from_utf8_lossy(&output.stdout);
-        text.trim()
-            .parse()
-            .with_context(|| format!("docker compose port says {text:?} for {node}"))
+        text.trim().parse().with_context(|| {
+            format!("docker compose port printed {text:?} for {node}, which is not an address")
+        })
     }
 
     fn container(&self, node: &NodeId) -> &str {
@@ -198,7 +198,7 @@ impl Compose {
                 file.write_all(&output.stderr)
             });
             if let Err(error) = kept {
-                tracing::warn!(%error, "the log of {} was not kept", member.id);
+                tracing::warn!(%error, "cannot save the log of {}", member.id);
             }
         }
         // Closing its standard input is the sign; a word before it, that nobody is still making containers.
@@ -250,7 +250,7 @@ fn compose_command() -> Result<Vec<&'static str>> {
             return Ok(words.to_vec());
         }
     }
-    bail!("there is no Docker Compose: install docker-compose-plugin (or docker-compose)")
+    bail!("Docker Compose was not found: install docker-compose-plugin (or docker-compose)")
 }
 
 fn command(compose: &[&str], project: &str, dir: &Path) -> Command {
@@ -284,7 +284,7 @@ fn undertaker(compose: &[&str], project: &str, dir: &Path) -> Result<Child> {
         .stderr(Stdio::null())
         .process_group(0)
         .spawn()
-        .context("cannot start the process that ends the containers")
+        .context("cannot start the process that removes the containers")
 }
 
 /// Three bytes that no other run on this machine is likely to use.

@@ -1,4 +1,4 @@
-//! The cluster as plain processes in the lab.
+//! A cluster of local processes in the lab's namespaces.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use crate::system::{Bindings, System, Template};
 /// # Errors
 /// When this machine does not allow it; says what would.
 pub fn enter() -> Result<Seat> {
-    lab::enter().context("the lab cannot be entered (`nemesis doctor` says more)")
+    lab::enter().context("cannot set up the lab (run `nemesis doctor` for details)")
 }
 
 /// The folder of a node's data, in the node's own folder.
@@ -68,7 +68,7 @@ impl Cluster {
             |abilities: &[Ability]| plan.faults.iter().any(|fault| abilities.contains(&fault.needs()));
         if wants(&[Ability::Clock]) {
             // The lab sees only the first word of the command, which may be a shell.
-            lab::can_be_fooled(&plan.binary.path).context("clocks cannot be made wrong here")?;
+            lab::can_be_fooled(&plan.binary.path).context("clock faults are not possible here")?;
         }
         let options = LabOptions {
             seed: plan.seed,
@@ -145,14 +145,15 @@ pub(super) fn furnish<'a>(
     let dir = plan
         .dir
         .node(id.as_str())
-        .with_context(|| format!("the folder of node {id}"))?;
+        .with_context(|| format!("cannot create the directory of node {id}"))?;
     let bound = bindings(plan, ids, place, id, &dir);
     for (name, text) in &plan.system.node.files {
         let path = dir.join(name);
         std::fs::write(&path, text.fill(&bound))
             .with_context(|| format!("cannot write {} of node {id}", path.display()))?;
     }
-    std::fs::create_dir_all(dir.join(DATA)).with_context(|| format!("the data folder of node {id}"))?;
+    std::fs::create_dir_all(dir.join(DATA))
+        .with_context(|| format!("cannot create the data directory of node {id}"))?;
     Ok((dir, bound))
 }
 

@@ -1,4 +1,4 @@
-//! Starts a cluster from its system file, and ends it.
+//! Starts and stops the cluster that a system file describes.
 //!
 //! However it is run, a cluster is the same to the runner: members with addresses for clients, a
 //! [`Nemesis`] that can break it, and `cluster.json` with the control socket beside it, through which the
@@ -132,15 +132,16 @@ impl Cluster {
             identity: system.login.identity.clone(),
         };
         let chair = Chair::default();
-        let asker = file.asker().context("an HTTP client for the nemesis")?;
+        let asker = file.asker().context("cannot create the nemesis' HTTP client")?;
         nemesis.set_asker(match &system.leader {
             Some(_) => asker.asking(chair.for_nemesis()),
             None => asker,
         });
         let path = file.write(dir.path())?;
         let nemesis = Arc::new(Mutex::new(nemesis));
-        let keeper = Keeper::start(nemesis.clone()).context("a thread for the nemesis")?;
-        let control = control::Server::start(dir.path(), nemesis.clone()).context("the control socket")?;
+        let keeper = Keeper::start(nemesis.clone()).context("cannot start the nemesis' thread")?;
+        let control =
+            control::Server::start(dir.path(), nemesis.clone()).context("cannot open the control socket")?;
         Ok(Self {
             members,
             nemesis,
@@ -223,7 +224,7 @@ impl Cluster {
     pub async fn wait_ready_within(&self, system: &System, client: &Client, within: Duration) -> Result<()> {
         let deadline = Instant::now() + within;
         for member in &self.members {
-            let mut last = "nobody listens at its port".to_owned();
+            let mut last = "nothing is listening on its port".to_owned();
             let mut looked = None;
             loop {
                 match client.is_ready(system, member.client).await {
@@ -238,14 +239,14 @@ impl Cluster {
                 if is_due && self.is_dead(&member.id)? {
                     let log = self.log_tail(&member.id);
                     bail!(
-                        "node {} died before it was ready; the end of its log:{log}",
+                        "node {} exited before it was ready; its last log lines:{log}",
                         member.id
                     );
                 }
                 if Instant::now() > deadline {
                     let log = self.log_tail(&member.id);
                     bail!(
-                        "node {} was not ready within {within:?} ({last}); the end of its log:{log}",
+                        "node {} was not ready within {within:?} ({last}); its last log lines:{log}",
                         member.id
                     );
                 }
@@ -273,7 +274,7 @@ impl Cluster {
         {
             if Instant::now() > deadline {
                 bail!(
-                    "[setup] did not succeed within {within:?}; node {} said: {said}",
+                    "[setup] did not succeed within {within:?}; the last error, from node {}: {said}",
                     asked.id
                 );
             }
@@ -377,10 +378,10 @@ fn ask_to_stop(stops: &[Vec<String>]) {
         let how = match child.and_then(|child| ended(child, deadline)) {
             Ok(Some(status)) if status.success() => continue,
             Ok(Some(status)) => status.to_string(),
-            Ok(None) => format!("not done within {STOPPING:?}"),
+            Ok(None) => format!("did not finish within {STOPPING:?}"),
             Err(error) => error.to_string(),
         };
-        tracing::warn!("[node] stop: `{}`: {how}; the node is killed", words.join(" "));
+        tracing::warn!("[node] stop: `{}`: {how}; killing the node", words.join(" "));
     }
 }
 

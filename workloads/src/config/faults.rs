@@ -1,4 +1,4 @@
-//! Which faults a run has: those that were named, or the usual ones as far as the cluster can do them.
+//! Selects a run's faults: those named, or the standard set as far as the cluster supports it.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -43,11 +43,11 @@ const FUSE: &str = "/dev/fuse";
 /// Reads a plan of faults that must fit into a load of this length, if one is given.
 pub(super) fn planned(path: &Path, load: Option<Duration>) -> Result<(PathBuf, Plan)> {
     let shown = path.display();
-    let text = fs::read_to_string(path).with_context(|| format!("the plan of faults {shown}"))?;
+    let text = fs::read_to_string(path).with_context(|| format!("cannot read the fault plan {shown}"))?;
     let plan = Plan::from_json(&text).with_context(|| format!("{shown}"))?;
     if let Some(load) = load.filter(|load| plan.calm_from().0 > *load) {
         bail!(
-            "{shown}: its faults last until {}, longer than the load of {load:?}; give --time-limit more",
+            "{shown}: its faults last until {}, longer than the load of {load:?}; increase --time-limit",
             plan.calm_from()
         );
     }
@@ -72,24 +72,23 @@ pub(super) fn usual(args: &RunArgs, system: &System) -> (Vec<String>, Vec<String
     };
     let piped = system.driver == DriverKind::StdinJson;
     let why_not = |name: &str| match name {
-        "power-failure" | "torn-write" if piped => {
-            Some("nodes on standard input and output have no disk of ours".to_owned())
-        }
+        "power-failure" | "torn-write" if piped => Some("stdin-json nodes have no simulated disk".to_owned()),
         // Maelstrom never kills a node, so most that are written for it keep everything in memory.
         name if piped && name.starts_with("kill") => Some(
-            "such nodes mostly forget everything when they are killed; name it if yours do not".to_owned(),
+            "most stdin-json nodes lose their data when killed; name it in --nemesis if yours do not"
+                .to_owned(),
         ),
         name if leaderless && at_leaders(name) => {
             Some(format!("the file of system {} has no [leader]", system.name))
         }
         name if name.starts_with("partition") && nodes < PARTED => {
-            Some(format!("it takes {PARTED} nodes, here are {nodes}"))
+            Some(format!("needs {PARTED} nodes, and the cluster has {nodes}"))
         }
         "power-failure" | "torn-write" if !system.node.uses_disk() => {
-            Some("nothing of a node is on its disk: {data}, in its command, says where that is".to_owned())
+            Some("[node] does not use {data}, so no data is on the simulated disk".to_owned())
         }
         "power-failure" | "torn-write" if cluster == ClusterKind::Docker => {
-            Some("containers keep what was not synced when they are killed".to_owned())
+            Some("containers do not lose unsynced writes when killed".to_owned())
         }
         "power-failure" | "torn-write" => {
             let fuse = File::options().read(true).write(true).open(FUSE);
@@ -100,7 +99,7 @@ pub(super) fn usual(args: &RunArgs, system: &System) -> (Vec<String>, Vec<String
             && cfg!(target_feature = "crt-static")
             && system.node.cargo.is_some() =>
         {
-            Some("this kvnode is a static program, which libfaketime cannot reach".to_owned())
+            Some("this kvnode is statically linked, so libfaketime cannot change its clock".to_owned())
         }
         name if name.starts_with("clock") => {
             // The first word of the command may be a shell that starts the program.
@@ -109,7 +108,7 @@ pub(super) fn usual(args: &RunArgs, system: &System) -> (Vec<String>, Vec<String
             fooled.err().map(|why| why.to_string())
         }
         // The only member cannot be removed, and nobody else can lead.
-        "membership" if nodes < 2 => Some("it takes 2 nodes, here is 1".to_owned()),
+        "membership" if nodes < 2 => Some("needs 2 nodes, and the cluster has 1".to_owned()),
         _ => None,
     };
     let mut usual = Vec::new();
@@ -187,8 +186,8 @@ pub(super) fn families(
         if let Some(found) = faults_named(name) {
             if !says_who_leads && found.iter().all(Fault::needs_leader) {
                 bail!(
-                    "fault `{name}` strikes at the leader, and the file of system {} does not say who leads: add \
-                     [leader] to it, or take a fault that strikes at anybody",
+                    "fault `{name}` targets the leader, but the file of system {} does not say how to find it: \
+                     add [leader] to it, or choose a fault that targets any node",
                     system.name
                 );
             }
@@ -198,13 +197,13 @@ pub(super) fn families(
             at_once = at_once.max(preset.at_once);
         } else if let Some((node, fault)) = at_a_node(name) {
             if !(1..=nodes).contains(&node) {
-                bail!("fault `{name}`: the cluster has the nodes n1 to n{nodes}");
+                bail!("fault `{name}`: the cluster has only the nodes n1 to n{nodes}");
             }
             families.push(vec![fault]);
         } else {
             let meant = nearest(name, FAULT_NAMES)
                 .map_or(String::new(), |meant| format!(" (did you mean `{meant}`?)"));
-            bail!("unknown fault `{name}`{meant}; `workloads list` names all, and `none` means none");
+            bail!("unknown fault `{name}`{meant}; see `workloads list`, or use `none` for no faults");
         }
     }
     let needs_leader = families

@@ -1,4 +1,4 @@
-//! A run's settings as they are told: to people, in `test.toml`, and as the command that repeats it.
+//! Renders a run's settings: for the report, as `test.toml`, and as the command that repeats the run.
 
 use std::path::Path;
 use std::time::Duration;
@@ -61,7 +61,7 @@ impl RunConfig {
 
     pub(crate) fn settings_with(&self, options: &RunOptions) -> Vec<(String, String)> {
         let faults = match &self.plan {
-            Some((path, plan)) => format!("the {} of {}", plan.steps.len(), path.display()),
+            Some((path, plan)) => format!("{} from the plan {}", plan.steps.len(), path.display()),
             None if self.nemesis.is_empty() => "none".to_owned(),
             None => self.nemesis.join(", "),
         };
@@ -89,7 +89,7 @@ impl RunConfig {
         let clients = if self.reserve.is_empty() {
             self.concurrency.to_string()
         } else {
-            format!("{}, of them {} only", self.concurrency, joined(&self.reserve))
+            format!("{} (reserved: {})", self.concurrency, joined(&self.reserve))
         };
         let unequal = match self.key_choice {
             KeyChoice::Uniform => String::new(),
@@ -123,7 +123,7 @@ impl RunConfig {
             settings.push(("operations by weight", joined(&self.weights)));
         }
         if self.workload.is_over_cas(&self.system) {
-            let how = "kept under one key and replaced by cas: the system's file has no [operation.txn]";
+            let how = "emulated with cas on a single key, because the system file has no [operation.txn]";
             settings.push(("transactions", how.to_owned()));
         }
         if let Some(bug) = &self.bug {

@@ -1,4 +1,4 @@
-//! Answers that a store gives on a bad day, and what the rules must not make of them.
+//! Tests a system file's rules against made-up error responses, such as a proxy's.
 
 use super::Finding;
 use crate::system::{Answer, Bindings, CallTemplate, DriverKind, Outcome, Ruling, System, classify, is_read};
@@ -51,10 +51,10 @@ pub fn too_trusting(system: &System) -> Vec<Finding> {
                 let shown = if body.is_empty() { "an empty body" } else { body };
                 let why = match claim {
                     "fail" => {
-                        "the write may have happened all the same: drop that rule, or have it ask for a body \
-                               that says that nothing was done"
+                        "the write may still have taken effect. Remove the rule, or make it require a body that \
+                         says the write was not applied"
                     }
-                    _ => "nothing says so: have the rule ask for the status or a body that only that has",
+                    _ => "such a response proves nothing. Make the rule require a specific status or body",
                 };
                 let status = if over_http {
                     format!("a {status}")
@@ -63,7 +63,7 @@ pub fn too_trusting(system: &System) -> Vec<Finding> {
                 };
                 findings.push(Finding::new(
                     name,
-                    format!("{place}too trusting: {status} with {shown} is called {claim}; {why}"),
+                    format!("{place}unsafe rule: {status} with {shown} is classified as {claim}, but {why}"),
                 ));
             }
             let lands = |status: &u16| match ruled(*status, "")? {
@@ -76,8 +76,8 @@ pub fn too_trusting(system: &System) -> Vec<Finding> {
                 findings.push(Finding::new(
                     name,
                     format!(
-                        "{place}too trusting: a {status}, which sends the client to another node, is called {claim}; it \
-                         is a \"fail\""
+                        "{place}unsafe rule: a {status} redirect is classified as {claim}. Classify it as \
+                         \"elsewhere\" or \"fail\""
                     ),
                 ));
             }
@@ -90,9 +90,9 @@ pub fn too_trusting(system: &System) -> Vec<Finding> {
                 findings.push(Finding::new(
                     name,
                     format!(
-                        "{place}too trusting: a 404 with {shown} is taken for a key that is not there, and a proxy says \
-                         so too, or a node that is starting; have the rule ask for something that only the store's own \
-                         answers hold"
+                        "{place}unsafe rule: a 404 with {shown} is read as a missing key, but a proxy or a \
+                         starting node may also return it. Make the rule require something that only the \
+                         system's own response contains"
                     ),
                 ));
             }
@@ -105,9 +105,9 @@ pub fn too_trusting(system: &System) -> Vec<Finding> {
                 findings.push(Finding::new(
                     name,
                     format!(
-                        "{place}too trusting: a 200 with <html>It works!</html> is called ok with {value}; \
-                         have the rule ask for something that only the store's own answers hold, or for one that \
-                         lacks = \"<html\""
+                        "{place}unsafe rule: a 200 with <html>It works!</html> is classified as ok with \
+                         {value}. Make the rule require something that only the system's own response contains, \
+                         or add lacks = \"<html\""
                     ),
                 ));
             }

@@ -1,4 +1,4 @@
-//! Does a system file read its store rightly? One node is started and asked everything the file can say.
+//! The `doctor` command: tests a system file against a live node.
 //!
 //! A rule too few turns good answers into unknown ones, and the run into no evidence; a rule that trusts too
 //! much turns a write that happened into one that did not, and accuses the innocent. Both are seen here before
@@ -36,7 +36,7 @@ const ELECTED: Duration = Duration::from_secs(5);
 /// Flags of `doctor`.
 #[derive(Debug, Clone, Args)]
 pub struct DoctorArgs {
-    /// The store to examine: a shipped name (see `list`) or the path of a system file
+    /// System to examine: a built-in name (see `list`) or the path of a system file
     #[arg(
         id = "system",
         long = "system",
@@ -44,16 +44,16 @@ pub struct DoctorArgs {
         required_unless_present = "named"
     )]
     system: Option<String>,
-    /// The same without its flag
+    /// Same as --system
     #[arg(id = "named", value_name = "NAME|FILE", conflicts_with = "system")]
     named: Option<String>,
-    /// Nodes of the cluster; more than one for stores that serve only so. The first is examined
+    /// Number of nodes, for systems that cannot serve with one. The first node is examined
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=50), value_name = "N")]
     pub nodes: u8,
-    /// How long to wait for an answer
+    /// Request timeout
     #[arg(long, default_value = "2s", value_parser = duration, value_name = "TIME")]
     pub timeout: Duration,
-    /// Folder that keeps the runs
+    /// Results directory
     #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
     pub store: PathBuf,
 }
@@ -99,7 +99,7 @@ pub fn run(args: &DoctorArgs, system: &System) -> Result<u8> {
         .worker_threads(1)
         .enable_all()
         .build()
-        .context("the tokio runtime")?;
+        .context("cannot start the tokio runtime")?;
     let plan = LabPlan {
         system,
         binary: &binary,
@@ -118,7 +118,8 @@ pub fn run(args: &DoctorArgs, system: &System) -> Result<u8> {
         findings
     });
     // No run: `latest` stays with the last of those.
-    dir.release().context("the links of the store")?;
+    dir.release()
+        .context("cannot update the links in the results directory")?;
     let findings = findings?;
     for finding in &findings {
         let section = match system.operation.contains_key(&finding.operation) {
@@ -128,9 +129,9 @@ pub fn run(args: &DoctorArgs, system: &System) -> Result<u8> {
         nemesis::say!("  ! [{section}] {}", finding.message);
     }
     match findings.len() {
-        0 => nemesis::say!("{}: nothing to mend", args.system()),
-        1 => nemesis::say!("{}: one thing to mend", args.system()),
-        n => nemesis::say!("{}: {n} things to mend", args.system()),
+        0 => nemesis::say!("{}: no problems found", args.system()),
+        1 => nemesis::say!("{}: 1 problem found", args.system()),
+        n => nemesis::say!("{}: {n} problems found", args.system()),
     }
     Ok(u8::from(!findings.is_empty()))
 }
@@ -143,15 +144,15 @@ async fn examine(system: &System, args: &DoctorArgs, cluster: &Cluster) -> Resul
         .set_up(system, &client)
         .await
         .with_context(|| match args.nodes {
-            1 => "some stores serve only as several nodes: try --nodes 3",
-            _ => "the store was not set up",
+            1 => "setup failed; if the system needs several nodes, try --nodes 3",
+            _ => "setup failed",
         })?;
     let members = served_first(system, &client, cluster).await;
-    let (node, others) = members.split_first().context("a cluster of one")?;
+    let (node, others) = members.split_first().context("the cluster has no nodes")?;
     match args.nodes {
         1 => nemesis::say!("{}: one node is up and ready", system.name),
         n => nemesis::say!(
-            "{}: {n} nodes are up and ready; {} is examined",
+            "{}: {n} nodes are up and ready; examining {}",
             system.name,
             node.id
         ),
@@ -220,7 +221,7 @@ fn no_load(system: &System) -> Option<Finding> {
     cannot.then(|| {
         Finding::new(
             "operation",
-            "no workload can be run: the least is [operation.get] and [operation.set]",
+            "no workload can run: define at least [operation.get] and [operation.set]",
         )
     })
 }
@@ -261,39 +262,36 @@ async fn who_leads(system: &System, client: &Client, cluster: &Cluster) -> Optio
         leaders.sort();
         leaders.dedup();
         if let [leader] = &leaders[..] {
-            nemesis::say!("  ✓ {:<44} {leader}", "who leads");
+            nemesis::say!("  ✓ {:<44} {leader}", "leader");
             return None;
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     if leaders.len() > 1 {
         let leaders = leaders.join(" and ");
-        nemesis::say!("  ! {:<44} {leaders}", "who leads");
+        nemesis::say!("  ! {:<44} {leaders}", "leader");
         let message = format!(
-            "{leaders} all lead, by what the nodes answer: faults that aim at the leader would strike whoever comes first. Have \
-             the rule match on the one that leads only"
+            "{leaders} are all reported as leader, so leader faults could target the wrong node. Make the rule \
+             match only on the leader"
         );
         return Some(Finding::new(asked_of(system), message));
     }
     if let Some((name, node)) = stranger {
-        nemesis::say!("  ! {:<44} {name:?}", "who leads");
+        nemesis::say!("  ! {:<44} {name:?}", "leader");
         let message = format!(
-            "{node} says that {name:?} leads, and no node has that name or address here: have the rule match on the node that \
-             leads, and leave `value` away"
+            "{node} reports {name:?} as leader, but no node has that name or address. Remove `value` and make \
+             the rule match only on the leader"
         );
         return Some(Finding::new(asked_of(system), message));
     }
     // A node alone may call itself something else.
     if cluster.members.len() == 1 {
-        nemesis::say!(
-            "  ? {:<44} nobody, by any answer; --nodes 3 tells more",
-            "who leads"
-        );
+        nemesis::say!("  ? {:<44} none reported; try --nodes 3", "leader");
         return None;
     }
-    nemesis::say!("  ! {:<44} nobody, by any answer", "who leads");
+    nemesis::say!("  ! {:<44} none reported", "leader");
     let message = format!(
-        "no node says who leads within {ELECTED:?}: look at its request, and at where the answer has it"
+        "no node reported a leader within {ELECTED:?}. Check the request, and the pointer into its response"
     );
     Some(Finding::new(asked_of(system), message))
 }
@@ -310,7 +308,7 @@ fn asked_of(system: &System) -> &'static str {
 async fn what_it_shows(system: &System, client: &Client, node: SocketAddr) -> Option<Finding> {
     let state = system.state.as_ref()?;
     let complaint = match client.get(node, &state.path).await {
-        Err(error) => Some(format!("{} does not answer: {error}", state.path)),
+        Err(error) => Some(format!("no response from {}: {error}", state.path)),
         Ok((status, json)) => {
             let mut pointers = [&state.applied, &state.hash].into_iter();
             let missing =
@@ -377,18 +375,10 @@ async fn through_the_others(
         let set = Invocation::new("set", key.clone(), Value::Int(value));
         let get = Invocation::new("get", key, Value::Nil);
         let written = client.invoke(system, member.client, &set).await;
-        nemesis::say!(
-            "  · {:<44} {}",
-            format!("set through {}", member.id),
-            shown(&written)
-        );
+        nemesis::say!("  · {:<44} {}", format!("set on {}", member.id), shown(&written));
         for node in [first, member] {
             let read = client.invoke(system, node.client, &get).await;
-            nemesis::say!(
-                "  · {:<44} {}",
-                format!("get after it through {}", node.id),
-                shown(&read)
-            );
+            nemesis::say!("  · {:<44} {}", format!("then get on {}", node.id), shown(&read));
             let complaint = match (&written, &read) {
                 (
                     Outcome::Ok { .. },
@@ -396,15 +386,15 @@ async fn through_the_others(
                         value: Some(read), ..
                     },
                 ) if *read != Value::Int(value) => Some(format!(
-                    "a set through {} was called ok, and a get through {} read {read}: does the answer say that it was \
-                         done? ({} sends clients to another node, or reads are stale)",
+                    "a set on {} was classified as ok, but a get on {} then read {read}. Either reads are \
+                     stale, or the ok rule also matches when {} redirects the write",
                     member.id, node.id, member.id
                 )),
                 (_, Outcome::Fail { error }) if is_elsewhere(error) => None,
                 (_, Outcome::Fail { error } | Outcome::Info { error }) => Some(format!(
-                    "{} answers no reads ({error}), and a run reads everything through every node at the end: ask for \
-                     reads that any node serves; if it sends clients to the leader, have a rule with outcome \
-                     \"elsewhere\" say so; if only the first node ever serves, set clients = \"first\"",
+                    "{} serves no reads ({error}), but a run ends with reads on every node. Use a read that any \
+                     node serves; or, if the node redirects to the leader, add a rule with outcome \
+                     \"elsewhere\"; or, if only the first node serves clients, set clients = \"first\"",
                     node.id
                 )),
                 _ => None,
@@ -435,18 +425,18 @@ async fn when_stopped(system: &System, client: &Client, node: SocketAddr, state:
         let outcome = client.invoke(system, node, &invocation).await;
         let complaint = match (&outcome, f) {
             (Outcome::Ok { .. } | Outcome::Mismatch { .. }, _) => Some(format!(
-                "a {state} node answered {}: another process serves its port",
+                "a {state} node returned {}: another process is serving its port",
                 shown(&outcome)
             )),
             (Outcome::Fail { error }, "set") if state == "paused" => Some(format!(
-                "a write that a paused node may still do was called a fail: {error}"
+                "a write to a paused node was classified as fail, but it may still take effect: {error}"
             )),
             _ => None,
         };
         let mark = if complaint.is_some() { "!" } else { "✓" };
         nemesis::say!(
             "  {mark} {:<44} {}",
-            format!("{f} at a {state} node"),
+            format!("{f} on a {state} node"),
             shown(&outcome)
         );
         findings.extend(complaint.map(|message| Finding::new(f, message)));
@@ -460,7 +450,7 @@ fn shown(outcome: &Outcome) -> String {
             value: Some(value), ..
         } => format!("ok, {value}"),
         Outcome::Ok { value: None, .. } => "ok".to_owned(),
-        Outcome::Mismatch { current: Some(value) } => format!("mismatch, it is {value}"),
+        Outcome::Mismatch { current: Some(value) } => format!("mismatch, found {value}"),
         Outcome::Mismatch { current: None } => "mismatch".to_owned(),
         Outcome::Fail { error } => format!("fail: {error}"),
         Outcome::Info { error } => format!("info: {error}"),

@@ -1,4 +1,4 @@
-//! What is asked of a fresh node, one after another, and what must come back.
+//! The doctor's trial requests and their expected outcomes.
 
 use checker::history::Value;
 
@@ -65,37 +65,37 @@ pub fn trials(system: &System) -> Vec<Trial> {
         Expected::Read(Value::Nil),
     );
     trial("set", "set to 1", Value::Int(1), Expected::Done);
-    trial("get", "get after it", Value::Nil, read(1));
+    trial("get", "get afterwards", Value::Nil, read(1));
     trial("set", "set to 2", Value::Int(2), Expected::Done);
-    trial("get", "get after it", Value::Nil, read(2));
+    trial("get", "get afterwards", Value::Nil, read(2));
     trial(
         "cas",
-        "cas from 2 to 3, which must hit",
+        "cas from 2 to 3 (should succeed)",
         pair(Value::Int(2), 3),
         Expected::Done,
     );
     trial(
         "get",
-        "get after it",
+        "get afterwards",
         Value::Nil,
         read(if has("cas") { 3 } else { 2 }),
     );
     let missed = Expected::Missed { holds: Value::Int(3) };
     trial(
         "cas",
-        "cas from 2 to 4, which must miss",
+        "cas from 2 to 4 (should mismatch)",
         pair(Value::Int(2), 4),
         missed.clone(),
     );
     trial(
         "get",
-        "get after it",
+        "get afterwards",
         Value::Nil,
         read(if has("cas") { 3 } else { 2 }),
     );
     trial(
         "cas",
-        "cas from nothing to 5, which must miss",
+        "cas from missing to 5 (should mismatch)",
         pair(Value::Nil, 5),
         missed,
     );
@@ -110,7 +110,7 @@ pub fn trials(system: &System) -> Vec<Trial> {
             expected,
         };
         trials.push(trial("delete", "delete", Expected::Done));
-        trials.push(trial("get", "get after it", Expected::Read(Value::Nil)));
+        trials.push(trial("get", "get afterwards", Expected::Read(Value::Nil)));
     }
     trials.extend(others(system));
     trials
@@ -133,7 +133,7 @@ fn others(system: &System) -> Vec<Trial> {
             let append = Invocation::new("append", "doctor-append", Value::from(piece));
             trial(&format!("append of {piece}"), append, Expected::Done);
             let get = Invocation::new("get", "doctor-append", Value::Nil);
-            trial("get after it", get, Expected::Read(Value::from(whole)));
+            trial("get afterwards", get, Expected::Read(Value::from(whole)));
         }
     }
     let can_repeat = |f| system.operation.get(f).is_some_and(Operation::can_repeat);
@@ -145,32 +145,36 @@ fn others(system: &System) -> Vec<Trial> {
             }),
             ..Invocation::new("append", "doctor-repeated", Value::from("1,"))
         };
-        trial("append under a name", named.clone(), Expected::Done);
-        trial("the same again, under the same name", named, Expected::Certain);
+        trial("append with a request id", named.clone(), Expected::Done);
+        trial(
+            "repeated append with the same request id",
+            named,
+            Expected::Certain,
+        );
         let get = Invocation::new("get", "doctor-repeated", Value::Nil);
-        trial("get after them", get, Expected::Once(Value::from("1,")));
+        trial("get after both appends", get, Expected::Once(Value::from("1,")));
     }
     let from_three = Value::List(vec![Value::Int(3), Value::Int(4)]);
     trial(
-        "cas from 3 to 4 where there is nothing, which must miss",
+        "cas of a missing key (should mismatch)",
         Invocation::new("cas", "doctor-nothing", from_three),
         Expected::Missed { holds: Value::Nil },
     );
     trial(
-        "delete of what is not there",
+        "delete of a missing key",
         Invocation::new("delete", "doctor-nothing", Value::Nil),
         Expected::Certain,
     );
     let from_nothing = Value::List(vec![Value::Nil, Value::Int(1)]);
     if system.speaks("cas", &from_nothing).is_some() {
         let cas = Invocation::new("cas", "doctor-first", from_nothing);
-        trial("cas from nothing to 1 where there is nothing", cas, Expected::Hit);
+        trial("cas from missing to 1 (should succeed)", cas, Expected::Hit);
     }
     let key = || "doctor-txn".to_owned();
     let steps = [Step::Set(key(), Value::Int(1)), Step::Get(key())];
     let fresh = || "doctor-fresh".to_owned();
     trial(
-        "txn that finds nothing where it expects nothing, which must hit",
+        "txn expecting a missing key (should succeed)",
         transaction(
             &[(fresh(), Value::Nil)],
             &[Step::Set(fresh(), Value::Int(1)), Step::Get(fresh())],
@@ -184,13 +188,13 @@ fn others(system: &System) -> Vec<Trial> {
         Expected::Told,
     );
     trial(
-        "txn that compares, which must hit",
+        "txn with a true condition (should succeed)",
         transaction(&[one], &steps),
         Expected::Told,
     );
     let two = (key(), Value::Int(2));
     trial(
-        "txn that compares, which must miss",
+        "txn with a false condition (should mismatch)",
         transaction(&[two], &steps),
         Expected::Refused,
     );
@@ -199,7 +203,7 @@ fn others(system: &System) -> Vec<Trial> {
         (Value::from("from"), Value::Int(0)),
     ];
     let watch = Invocation::new("watch", "", Value::map(all));
-    trial("watch of all of this, from the beginning", watch, Expected::Told);
+    trial("watch of these writes from revision 0", watch, Expected::Told);
     let unknown = system
         .operation
         .keys()
@@ -241,7 +245,7 @@ impl Trial {
             let mend = match &self.expected {
                 // Not here, whatever it was.
                 _ if answer.starts_with("30") || answer.starts_with("421") => {
-                    "it sends clients to another node: add a rule with outcome \"elsewhere\" that matches it"
+                    "this is a redirect: add a rule with outcome \"elsewhere\" that matches it"
                 }
                 Expected::Read(Value::Nil) => {
                     "add a rule with outcome \"ok\" and `missing = true` that matches it"
@@ -250,35 +254,39 @@ impl Trial {
                     "add a rule with outcome \"ok\" whose `value` points at the value"
                 }
                 Expected::Missed { .. } => {
-                    "add a rule with outcome \"mismatch\" (or \"fail\", where it shows nothing) that matches it"
+                    "add a rule with outcome \"mismatch\" (or \"fail\", if the response does not show that the \
+                     value differed)"
                 }
                 Expected::Refused => "add a rule with outcome \"mismatch\" that matches it",
                 Expected::Hit => {
-                    "add a rule that matches it to [operation.create], with outcome \"fail\" where the store cannot do that"
+                    "add a matching rule to [operation.create], with outcome \"fail\" if the system cannot do \
+                     this"
                 }
-                Expected::Told => "add a rule with outcome \"ok\" whose `value` points at what it tells",
+                Expected::Told => "add a rule with outcome \"ok\" whose `value` points at the result",
                 Expected::Certain => "add a rule that matches it, with outcome \"ok\" or \"fail\"",
                 Expected::Done | Expected::Anything => "add a rule that matches it",
             };
-            return Some(format!("no rule for {what}: the store answered {answer}; {mend}"));
+            return Some(format!(
+                "no rule for {what}: the system returned {answer}; {mend}"
+            ));
         }
         match (&self.expected, outcome) {
             (Expected::Anything, _) => None,
             (Expected::Certain, Outcome::Info { error }) => Some(format!(
-                "{what} is unknown ({error}): add a rule for it, with outcome \"ok\" or \"fail\""
+                "{what} was indeterminate ({error}): add a rule for it with outcome \"ok\" or \"fail\""
             )),
             (Expected::Certain, _) => None,
             (Expected::Once(once), Outcome::Ok { value, .. }) => (value.as_ref() != Some(once)).then(|| {
                 let read = value.clone().unwrap_or_default();
                 format!(
-                    "{what} read {read}: both requests had one name, and should have done it once. `{{request}}` in a \
-                     header says that the store keeps this promise, and runs send such requests again; leave it out of \
-                     [operation.append] if that is not so"
+                    "{what} read {read}, but two appends with one request id should apply once. Runs retry \
+                     requests that have `{{request}}` in a header: remove it from [operation.append] if the \
+                     system does not deduplicate them"
                 )
             }),
             (Expected::Read(_), Outcome::Fail { error }) if error.starts_with('2') => Some(format!(
-                "{what} was called a fail, and the store said {error}: no rule with outcome \"ok\" matched; does its \
-                 `value` lead to the value, and do [values] decode it?"
+                "{what} was classified as fail, though the system returned {error}: no rule with outcome \"ok\" \
+                 matched. Check its `value` pointer, and `encode` in [values]"
             )),
             (
                 Expected::Read(wanted),
@@ -287,7 +295,8 @@ impl Trial {
                 },
             ) if read == wanted => None,
             (Expected::Read(Value::Nil), Outcome::Ok { value, .. }) => Some(format!(
-                "{what} read {}: nothing was there; a rule with `missing = true` must come before the one that matched",
+                "{what} read {}, but the key does not exist: put a rule with `missing = true` before the one \
+                 that matched",
                 value
                     .as_ref()
                     .map_or_else(|| "no value".to_owned(), ToString::to_string),
@@ -299,10 +308,10 @@ impl Trial {
                     ..
                 },
             ) => Some(format!(
-                "{what} read nothing, but {wanted} was written: a rule with `missing = true` matches too much"
+                "{what} found no key, but {wanted} was written: a rule with `missing = true` matches too much"
             )),
             (Expected::Read(wanted), Outcome::Ok { value, .. }) => Some(format!(
-                "{what} read {}, but {wanted} was written: look at `value` of the rule and at [values] encode",
+                "{what} read {}, but {wanted} was written: check the rule's `value`, and `encode` in [values]",
                 value
                     .as_ref()
                     .map_or_else(|| "no value".to_owned(), ToString::to_string),
@@ -311,18 +320,18 @@ impl Trial {
                 None
             }
             (Expected::Hit, Outcome::Mismatch { .. }) => Some(format!(
-                "{what} was called a mismatch: say in [operation.create] how something is put where there is nothing, or \
-                 call it \"fail\" there if the store cannot do that"
+                "{what} was classified as mismatch: define how to create a key in [operation.create], or use \
+                 outcome \"fail\" there if the system cannot"
             )),
             (Expected::Hit, Outcome::Info { error }) => Some(format!(
-                "{what} is unknown ({error}): add a rule for it to [operation.create]"
+                "{what} was indeterminate ({error}): add a rule for it to [operation.create]"
             )),
             // Every transaction that is tried ends with a read of what it wrote.
             (Expected::Told, Outcome::Ok { value, .. })
                 if self.invocation.f == "txn" && !tells_the_one(value.as_ref()) =>
             {
                 Some(format!(
-                    "{what} did not tell the 1 that it had written: look at `value` of the rule, and of `parts`"
+                    "{what} did not return the 1 that it wrote: check `value` in the rule and in `parts`"
                 ))
             }
             (
@@ -332,14 +341,14 @@ impl Trial {
                 },
             ) if told.as_list().is_some_and(|told| !told.is_empty()) => None,
             (Expected::Told, Outcome::Ok { .. }) => Some(format!(
-                "{what} told nothing, though there is something to tell: look at `value` of the rule, or at `stream`"
+                "{what} returned no results, but there should be some: check the rule's `value`, or `stream`"
             )),
             (Expected::Refused, Outcome::Mismatch { .. } | Outcome::Fail { .. }) => None,
             (Expected::Refused, Outcome::Ok { .. }) => Some(format!(
-                "{what}, was called ok: the rule must look for what tells a hit from a miss"
+                "{what} was classified as ok: make the ok rule match only when the comparison succeeded"
             )),
             (Expected::Refused, Outcome::Info { error }) => Some(format!(
-                "{what}, is unknown ({error}): add a rule with outcome \"mismatch\" for it"
+                "{what} was indeterminate ({error}): add a rule with outcome \"mismatch\" for it"
             )),
             (
                 Expected::Missed { holds },
@@ -347,23 +356,27 @@ impl Trial {
                     current: Some(current),
                 },
             ) if current != holds => Some(format!(
-                "{what} says that {current} was there, but it was {holds}: look at `current` of the rule"
+                "{what} reported the current value as {current}, but it was {holds}: check the rule's `current`"
             )),
             (Expected::Missed { .. }, Outcome::Mismatch { .. } | Outcome::Fail { .. }) => None,
             (Expected::Missed { .. }, Outcome::Ok { .. }) => Some(format!(
-                "{what}, was called ok: the rule must look for what tells a hit from a miss, or the request compares nothing"
+                "{what} was classified as ok: check that the request sends {{old}}, and that the ok rule \
+                 matches only when the comparison succeeded"
             )),
             (Expected::Missed { .. }, Outcome::Info { error }) => Some(format!(
-                "{what}, is unknown ({error}): add a rule with outcome \"mismatch\" (or \"fail\") for it"
+                "{what} was indeterminate ({error}): add a rule with outcome \"mismatch\" (or \"fail\") for it"
             )),
             (Expected::Done | Expected::Told, Outcome::Mismatch { .. }) => Some(format!(
-                "{what}, was called a mismatch, but what it expected was there"
+                "{what} was classified as mismatch, but the expected value was there: check the request and the \
+                 mismatch rule"
             )),
             (
                 Expected::Done | Expected::Told | Expected::Read(_) | Expected::Once(_),
                 Outcome::Fail { error } | Outcome::Info { error },
-            ) => Some(format!("{what} was not ok: the store said {error}")),
-            (Expected::Read(_) | Expected::Once(_), Outcome::Mismatch { .. }) => Some(format!("{what} cannot mismatch")),
+            ) => Some(format!("{what} did not succeed: {error}")),
+            (Expected::Read(_) | Expected::Once(_), Outcome::Mismatch { .. }) => Some(format!(
+                "{what} was classified as mismatch, which a read cannot be"
+            )),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Which of the keys in use an operation is about.
+//! Key distributions: which key in use an operation gets.
 
 use std::fmt;
 use std::str::FromStr;
@@ -60,7 +60,7 @@ impl FromStr for KeyChoice {
             .filter(|exponent| *exponent > 0.0 && *exponent <= STEEPEST)
             .map(Self::Zipf)
             .ok_or_else(|| {
-                format!("write it as uniform, zipf, or zipf:1.1 with a number above 0, at most {STEEPEST}")
+                format!("use uniform, zipf, or zipf:1.1 with an exponent above 0 and at most {STEEPEST}")
             })
     }
 }

@@ -1,4 +1,4 @@
-//! Generators made of generators: side by side, one after the other, for some workers, for so many operations.
+//! Generator combinators: mixes, sequences, subsets of workers and limits.
 //!
 //! Each worker has at most one operation under way, so that a completion belongs to the part that was asked
 //! last by its worker.

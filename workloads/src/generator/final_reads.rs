@@ -1,4 +1,4 @@
-//! The last phase: what does every node say, now that everything is healed?
+//! The final reads: every key through every node, after all faults are healed.
 
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::system::{Outcome, is_elsewhere};
 
 /// What a final read says that got an honest answer and no news: the node does not keep any more what it was asked for.
 /// It does not count as a read, and is not asked again.
-pub(crate) const KEPT_NO_LONGER: &str = "the node does not keep changes so old";
+pub(crate) const KEPT_NO_LONGER: &str = "the node has compacted these changes";
 /// How long a worker waits before it looks again whether a read under way came back, in nanoseconds.
 const AGAIN_NS: u64 = 20_000_000;
 /// How long a node is left alone that could not answer, in nanoseconds: one that is down for good would be asked a

@@ -1,4 +1,4 @@
-//! What every generator does, as text files that people read: `golden/<name>.txt`.
+//! Golden tests of the generators, against `golden/<name>.txt`.
 //!
 //! After a change that is meant: `UPDATE_GOLDEN=1 cargo test -p workloads golden`, and read what changed.
 

@@ -1,4 +1,4 @@
-//! Operations on a moving window of keys of several kinds.
+//! A generator of mixed operations on a moving window of keys.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What clients do next, as pure values.
+//! Generators: pure values that decide each client's next operation.
 //!
 //! A [`Generator`] is asked for the next operation of a free worker and told of
 //! every completion; it reads no clock and holds its own seeded randomness, so

@@ -1,4 +1,4 @@
-//! When operations are due.
+//! Pacing: when each operation is scheduled to start.
 
 use std::fmt;
 use std::str::FromStr;
@@ -53,7 +53,7 @@ impl FromStr for Arrivals {
             Some(("burst", text)) => size(text).map(Self::Burst),
             _ => None,
         }
-        .ok_or_else(|| "write it as even, stagger, or burst:100 with how many come at once".to_owned())
+        .ok_or_else(|| "use even, stagger, or burst:N, where N is the size of a burst".to_owned())
     }
 }
 

@@ -1,4 +1,4 @@
-//! A few keys in use at any time, each left alone after a while for a fresh one.
+//! The window of keys in use, each replaced after a number of operations.
 
 use rand::Rng;
 

@@ -1,4 +1,4 @@
-//! Keys as unequal as they are in life: few are asked for all the time, most hardly ever.
+//! The Zipf distribution: a few hot keys and many cold ones.
 
 use rand::{Rng, RngExt};
 

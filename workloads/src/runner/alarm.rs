@@ -1,4 +1,4 @@
-//! Waking up on time.
+//! A precise timer for the clients.
 //!
 //! tokio's timers tick once a millisecond and round up, so that an operation would begin a millisecond or two after
 //! it was due; in an open loop the store would be charged for that. Here a timer of the kernel's wakes the clients'

@@ -1,4 +1,4 @@
-//! Sending one operation until there is an answer.
+//! Retries of an operation that carries a request id.
 //!
 //! Only for operations that carry a name which all attempts share: the store promises to do such an operation
 //! once. However many attempts there are, the history has one invocation and one completion, and once any
@@ -27,13 +27,13 @@ pub(super) async fn until_answered<F: Future<Output = Outcome>>(
         node = (first + attempt) % nodes;
         let said = tokio::time::timeout(PATIENCE, send(node)).await;
         let mut outcome = said.unwrap_or_else(|_| Outcome::Info {
-            error: format!("no answer within {PATIENCE:?}"),
+            error: format!("no response within {PATIENCE:?}"),
         });
         if let (0, Some(wait)) = (attempt, repeat.lost)
             && !matches!(outcome, Outcome::Fail { .. })
         {
             outcome = Outcome::Info {
-                error: "the answer counts as lost".to_owned(),
+                error: "the response was dropped on purpose, to force a retry".to_owned(),
             };
             tokio::time::sleep(wait).await;
         }

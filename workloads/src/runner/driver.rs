@@ -1,4 +1,4 @@
-//! Carries out a schedule of faults at the pace of the system under test.
+//! Injects a schedule of faults at the pace of the system under test.
 //!
 //! A fault that isolates a minority is held until the other nodes have taken over; after a slow failover the same fault
 //! comes once more, too short for one. The next fault starts when the system serves again. A plan given with `--plan`
@@ -169,13 +169,13 @@ impl<'a> Driver<'a> {
         }
         let why = match self.recovering {
             Some(_) => "the load ended while the system was under a fault or recovering from one",
-            None => "the load ended before its turn",
+            None => "the load ended before it was due",
         };
         let mut skipped: Vec<&Fault> = Vec::new();
         for fault in self.schedule.owed().filter(|_| !cut_short) {
             let had_turn = skipped.contains(&fault) || self.executed.iter().any(|step| step.fault == *fault);
             if !had_turn || !self.is_paced() {
-                self.refuse(fault, format!("{why}; a longer --time-limit gives it time"));
+                self.refuse(fault, format!("{why}; increase --time-limit"));
                 skipped.push(fault);
             }
         }
@@ -390,7 +390,7 @@ impl<'a> Driver<'a> {
         let (nemesis, id) = (self.run.nemesis.clone(), active.id);
         let undone = tokio::task::spawn_blocking(move || nemesis.lock().undo(id)).await;
         if let Err(error) = undone.expect("the nemesis does not panic") {
-            tracing::warn!(%error, "a fault was not undone; the final heal tries again");
+            tracing::warn!(%error, "cannot undo a fault; the final heal will try again");
         }
     }
 
@@ -479,7 +479,7 @@ impl<'a> Driver<'a> {
             self.announce_extension(now);
             if self.run.options.open_ended && self.recovery_deadline().is_some_and(|end| now > end) {
                 self.say(&format!(
-                    "no write was acknowledged for {:.0?}; ending the load",
+                    "no write was acknowledged for {:.0?}; stopping the load",
                     now - since
                 ));
                 self.run.stop.send_replace(true);
@@ -529,7 +529,7 @@ impl<'a> Driver<'a> {
 
     /// Records that a fault is not applied, and why.
     fn refuse(&self, fault: &Fault, why: String) {
-        self.say(&format!("{fault} could not be applied: {why}"));
+        self.say(&format!("{fault} was not injected: {why}"));
         let note = Note::Refused {
             fault: fault.clone(),
             why,

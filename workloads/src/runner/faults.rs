@@ -1,4 +1,4 @@
-//! Records everything that is done to the cluster.
+//! Records the nemesis' events in the history and the progress display.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -65,12 +65,12 @@ impl Watch {
             }
             Record::Crashed { node, status } => {
                 let status = status.map_or_else(String::new, |status| format!(": {status}"));
-                format!("{node} DIED without being told to{status}")
+                format!("{node} CRASHED{status}")
             }
             Record::Ended {
                 node, status, reason, ..
             } => Record::as_it_may(node, *status, reason),
-            Record::Trouble { message } => format!("trouble: {message}"),
+            Record::Trouble { message } => format!("nemesis error: {message}"),
         };
         self.live.say(&format!("{:>6.1} s  {line}", now.as_seconds()));
         if let Record::Crashed { node, .. } = record {

@@ -1,4 +1,4 @@
-//! A run from its first process to its last line.
+//! Runs one test, from starting the cluster to the verdict.
 //!
 //! The order is fixed: start the cluster, wait until it is ready, load it while the schedule of faults is
 //! carried out, heal, wait until it is ready again, read every key through every node, compare the replicas,
@@ -122,7 +122,7 @@ pub fn run_with(config: &RunConfig, options: &RunOptions) -> Result<u8> {
     let longest = options.longest_load(config);
     if longest > config.time_limit {
         nemesis::say!(
-            "  no --time-limit: the load lasts {}, or up to {} if the system is slow and each fault is to have its turn",
+            "  no --time-limit: the load lasts {}, or up to {} if a slow system needs that long for all faults",
             nemesis::Span(config.time_limit),
             nemesis::Span(longest)
         );
@@ -166,11 +166,11 @@ pub fn run_with(config: &RunConfig, options: &RunOptions) -> Result<u8> {
         outcome
     });
     let latest = dir.finish();
-    outcome.with_context(|| format!("no verdict; what there is lies in {}", dir.path().display()))?;
+    outcome.with_context(|| format!("no verdict; the run's files are in {}", dir.path().display()))?;
     let code = conclude(dir.path(), config.check_limit, Some(&signals))?;
     // A full disk takes no links either; that is no reason to keep the verdict back.
     let folder = latest.unwrap_or_else(|error| {
-        nemesis::complain!("the links of the store: {error}");
+        nemesis::complain!("cannot update the links in the results directory: {error}");
         dir.path().to_owned()
     });
     if let Some(line) = node_data::tidy(dir.path(), config.nodes, code == 0, options.discard_data) {
@@ -190,7 +190,7 @@ fn runtime() -> Result<tokio::runtime::Runtime> {
         .thread_name("runner")
         .enable_all()
         .build()
-        .context("the tokio runtime")
+        .context("cannot start the tokio runtime")
 }
 
 /// What is put to the test.
@@ -715,7 +715,7 @@ impl Pulse {
         let thread = std::thread::Builder::new()
             .name("pulse".into())
             .spawn(beat)
-            .context("a thread to keep the history up to date")?;
+            .context("cannot start the thread that flushes the history")?;
         Ok(Self {
             stop: Some(stop),
             thread: Some(thread),
@@ -729,7 +729,7 @@ impl Drop for Pulse {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            tracing::error!("the thread that keeps the history up to date panicked");
+            tracing::error!("the thread that flushes the history panicked");
         }
     }
 }

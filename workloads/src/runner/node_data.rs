@@ -1,4 +1,4 @@
-//! The data folders that the nodes leave in a run's folder.
+//! Deletes the nodes' data directories after a run, or reports their size.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,8 @@ pub(super) fn tidy(run: &Path, nodes: usize, valid: bool, discard: bool) -> Opti
     let (all, data) = (size(run), folders.iter().map(|folder| size(folder)).sum::<u64>());
     (all > LARGE && data > 0 && !discard).then(|| {
         format!(
-            "the run leaves {} MB, of which {} MB are node data; --discard-data deletes that after a valid run",
+            "the run's directory holds {} MB, of which {} MB are node data; --discard-data deletes that after a \
+             valid run",
             all / 1_000_000,
             data / 1_000_000
         )

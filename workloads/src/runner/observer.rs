@@ -1,4 +1,4 @@
-//! What the clients and the leader probe see right now: the driver paces faults by it.
+//! Tracks recent writes and leaders, by which the fault driver paces itself.
 //!
 //! All times are on the run's clock. Nodes are numbered by their place in the cluster.
 

@@ -1,4 +1,4 @@
-//! Room for the clients' connections: most systems let a program open 1,024 files unless it asks for more.
+//! Raises the limit on open files for the clients' connections.
 
 use std::fs::File;
 use std::os::fd::RawFd;
@@ -15,9 +15,9 @@ const BESIDES: u64 = 512;
 /// # Errors
 /// When the system does not allow so many: a client without a connection would say that of the store.
 pub(super) fn make_room(clients: usize) -> Result<()> {
-    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).context("the limit of open files")?;
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).context("cannot raise the limit on open files")?;
     if let Some(limit) = enough(clients as u64, soft, hard)? {
-        setrlimit(Resource::RLIMIT_NOFILE, limit, hard).context("the limit of open files")?;
+        setrlimit(Resource::RLIMIT_NOFILE, limit, hard).context("cannot raise the limit on open files")?;
     }
     Ok(())
 }
@@ -35,7 +35,7 @@ pub(super) fn reserve(clients: usize) -> Result<()> {
     let any = File::open("/dev/null").context("/dev/null")?;
     fcntl(&any, FcntlArg::F_DUPFD_CLOEXEC(last))
         .and_then(nix::unistd::close)
-        .with_context(|| format!("room for the connections of {clients} clients"))
+        .with_context(|| format!("cannot reserve file descriptors for {clients} clients"))
 }
 
 fn needed(clients: u64) -> u64 {
@@ -48,8 +48,8 @@ fn enough(clients: u64, soft: u64, hard: u64) -> Result<Option<u64>> {
     let wanted = needed(clients);
     if wanted > hard {
         bail!(
-            "{clients} clients need {wanted} open files and the system allows {hard}: raise it (ulimit -Hn), or give \
-             --concurrency less"
+            "{clients} clients need {wanted} open files, but the limit is {hard}: raise it (ulimit -Hn), or \
+             lower --concurrency"
         );
     }
     Ok((wanted > soft).then_some(wanted))

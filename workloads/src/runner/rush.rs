@@ -1,4 +1,4 @@
-//! Whether a thread of clients has times to keep, or more to do than it can.
+//! Adapts the scheduling of a client thread to whether it keeps up with its load.
 //!
 //! While clients wait for their moments the thread must run at once, or the store is charged for the delay. When none
 //! has waited for long, there is no moment to miss, and to run at once for every answer only interrupts the switch

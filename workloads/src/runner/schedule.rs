@@ -1,4 +1,4 @@
-//! The order of a run's faults and their shortest durations: a pure function of the settings.
+//! The order and minimum durations of a run's faults: a pure function of the settings.
 //!
 //! The driver stretches this schedule to the pace of the system under test.
 
@@ -177,11 +177,11 @@ impl Schedule {
         let note = |family: &Vec<Fault>| {
             let (first, others) = (&family[0], family.len() - 1);
             let more = if others > 0 {
-                format!(" and {others} like it")
+                format!(" and {others} similar")
             } else {
                 String::new()
             };
-            format!("{SKIPPED}{first}{more} (the load is too short for all faults: give --time-limit more)")
+            format!("{SKIPPED}{first}{more} (the load is too short for all faults: increase --time-limit)")
         };
         missed.map(note).collect()
     }
@@ -219,11 +219,12 @@ pub(super) fn aimed_at(fault: &Fault, node: &NodeId) -> Option<Fault> {
 fn too_short(config: &RunConfig, load: Duration) -> String {
     match config.ops {
         Some(ops) if load < config.time_limit => format!(
-            "{ops} operations are over after {}, which is too short for faults; give --ops more, or --nemesis none",
+            "{ops} operations take only {}, which is too short for faults; increase --ops, or use --nemesis \
+             none",
             Span(Duration::from_millis(load.as_millis() as u64))
         ),
         _ => format!(
-            "a load of {} is too short for faults; give --time-limit more",
+            "a load of {} is too short for faults; increase --time-limit",
             Span(load)
         ),
     }

@@ -1,4 +1,4 @@
-//! A run that is asked to end.
+//! Signal handling during a run: the first signal stops the load, the second exits.
 
 use std::sync::Arc;
 
@@ -33,11 +33,11 @@ impl Signals {
                 let name = wishes.next().await;
                 if told.borrow().is_some() {
                     live.finish();
-                    nemesis::complain!("{name} again: ending without a verdict");
+                    nemesis::complain!("{name} again: exiting without a verdict");
                     std::process::exit(FAILURE);
                 }
                 live.say(&format!(
-                    "{name}: ending the run, checking what there is ({name} again ends at once)"
+                    "{name}: stopping the run and checking the history so far ({name} again exits at once)"
                 ));
                 told.send_replace(Some(name));
             }

@@ -1,4 +1,4 @@
-//! Writes down who leads, as each node has it, whenever a node says something new.
+//! Polls each node's role and term, and records the changes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

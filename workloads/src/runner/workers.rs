@@ -1,4 +1,4 @@
-//! The workers: each speaks to one node and runs one operation at a time.
+//! The workers: each sends one operation at a time to one node.
 //!
 //! They share a few threads, each of which has a runtime and connections of its own. A client wakes the task of its
 //! connection and is woken by it; on a runtime that has several threads each of these is a chance to wake another
@@ -91,11 +91,11 @@ impl Crew {
             std::thread::Builder::new()
                 .name("clients".into())
                 .spawn(work)
-                .context("a thread for the clients")?;
+                .context("cannot start a client thread")?;
             threads.push(end);
         }
         for end in threads {
-            let next_free = end.await.context("a thread of the clients panicked")??;
+            let next_free = end.await.context("a client thread panicked")??;
             self.first_process = self.first_process.max(next_free);
         }
         let generator = Arc::into_inner(generator).context("a worker kept the generator")?;
@@ -115,11 +115,11 @@ impl Crew {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
-            .context("a runtime for the clients")?;
+            .context("cannot start the clients' runtime")?;
         runtime.block_on(async {
             // Connections are served by the runtime that they were made on.
             self.client = self.client.afresh()?;
-            let clock = AlarmClock::start().context("a timer to wake the clients")?;
+            let clock = AlarmClock::start().context("cannot create the clients' timer")?;
             let mut workers = JoinSet::new();
             for worker in (first..self.concurrency).step_by(self.threads) {
                 let (crew, clock) = (self.clone(), clock.clone());
@@ -195,7 +195,7 @@ impl Crew {
                 biased;
                 said = self.speak(node, &invocation) => said,
                 signal = &mut interrupted => {
-                    let error = format!("{signal} before there was an answer");
+                    let error = format!("interrupted by {signal} before a response");
                     let outcome = Outcome::Info { error };
                     self.recorder.complete(ProcessId(process), name, &invocation, &outcome);
                     break;

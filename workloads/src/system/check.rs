@@ -1,4 +1,4 @@
-//! What the types of a system file cannot say and must hold.
+//! Validation of a system file beyond its syntax and types.
 
 use nemesis::plan::{FAULT_NAMES, faults_named};
 use nemesis::requests::Requests;
@@ -39,13 +39,13 @@ pub(super) fn check(system: &System) -> Result<(), Problem> {
         return Err(Problem::new(
             "",
             "name",
-            "`name` must be letters, digits, - and _",
+            "`name` may contain only letters, digits, - and _",
         ));
     }
     if let Some(unknown) = system.faults.iter().find(|name| faults_named(name).is_none()) {
         let meant =
             nearest(unknown, FAULT_NAMES).map_or(String::new(), |meant| format!("; did you mean `{meant}`?"));
-        let message = format!("there is no fault `{unknown}`{meant}");
+        let message = format!("unknown fault `{unknown}`{meant}");
         return Err(Problem::new("", "faults", message));
     }
     if system.login != Login::default()
@@ -99,7 +99,10 @@ pub(super) fn check(system: &System) -> Result<(), Problem> {
         let section = format!("variant.{variant}");
         for name in change.params.keys() {
             if !system.params.contains_key(name) {
-                let message = format!("`{name}` is none of [params]: {}", params.join(", "));
+                let message = format!(
+                    "`{name}` is not defined in [params], which has: {}",
+                    params.join(", ")
+                );
                 return Err(Problem::new(&section, name, message));
             }
         }
@@ -123,9 +126,9 @@ fn check_name(section: &str, name: &str) -> Result<(), Problem> {
         _ => nearest(name, OPERATIONS.iter().copied()),
     };
     let message = match meant {
-        Some(meant) => format!("no workload asks for `{name}`; did you mean `{meant}`?"),
+        Some(meant) => format!("unknown operation `{name}`; did you mean `{meant}`?"),
         None => format!(
-            "no workload asks for `{name}`; there are {}",
+            "unknown operation `{name}`; choose from {}",
             OPERATIONS.join(", ")
         ),
     };
@@ -163,19 +166,19 @@ fn check_node(system: &System, params: &[&str]) -> Result<(), Problem> {
         return Err(Problem::new(
             "node",
             "",
-            "`port` must say where a node serves its clients",
+            "`port` is required: the port on which a node serves clients",
         ));
     }
     if node.program.is_none() && node.cargo.is_none() && node.command.iter().any(|word| word.names("program"))
     {
-        let message = "{program} is used, so `program` (or `cargo`) must say which it is";
+        let message = "{program} is used but not defined: set `program` (or `cargo`)";
         return Err(Problem::new("node", "{program}", message));
     }
     if let Some(program) = &node.program {
         known("node", program, &[&["here"], params])?;
     }
     if node.stop.as_ref().is_some_and(Vec::is_empty) {
-        let message = "`stop` must name a program; without the field nodes are killed";
+        let message = "`stop` must name a program; remove the field to have the nodes killed";
         return Err(Problem::new("node", "stop", message));
     }
     let texts = node
@@ -186,7 +189,8 @@ fn check_node(system: &System, params: &[&str]) -> Result<(), Problem> {
     for template in texts.chain(node.stop.iter().flatten()) {
         known("node", template, &[NODE_PLACEHOLDERS, params])?;
         if template.names("members") && node.member.is_none() {
-            let message = "{members} is used, so `member` must say how one is written";
+            let message = "{members} is used, so `member` is required: the format of one member, such as \
+                 \"{node}={address}\"";
             return Err(Problem::new("node", "{members}", message));
         }
     }
@@ -195,7 +199,7 @@ fn check_node(system: &System, params: &[&str]) -> Result<(), Problem> {
         .keys()
         .find(|name| name.contains('/') || name.starts_with('.'))
     {
-        let message = format!("`{name}` must be the name of a file, without folders");
+        let message = format!("`{name}` must be a plain file name, without a slash or a leading dot");
         return Err(Problem::new("node", name, message));
     }
     node.member.as_ref().map_or(Ok(()), |member| {
@@ -210,7 +214,7 @@ fn check_ready(system: &System, params: &[&str]) -> Result<(), Problem> {
         (None, _) => Err(Problem::new(
             "",
             "",
-            "[ready] must say how to see that a node can serve",
+            "[ready] is required: a request that succeeds once a node can serve clients",
         )),
         (Some(ready), driver) => match ready.call() {
             Some(call) => {
@@ -221,7 +225,7 @@ fn check_ready(system: &System, params: &[&str]) -> Result<(), Problem> {
             None => Err(Problem::new(
                 "ready",
                 "",
-                "[ready] needs `path` (over HTTP) or `command`",
+                "[ready] needs `path` (for HTTP) or `command` (for a native client)",
             )),
         },
     }
@@ -264,12 +268,12 @@ fn check_operation(
                 ));
             }
             (Some(_), _) => {
-                let message =
-                    "`stream` is for HTTP; this system's driver is a native client, which cannot watch";
+                let message = "`stream` needs the http or https driver; native clients cannot watch";
                 return Err(Problem::new(section, "stream", message));
             }
             (None, _) if name == "watch" => {
-                let message = "a watch needs `stream`: how the answer, which goes on, tells changes";
+                let message =
+                    "a watch needs `stream`, which says how to read changes from the streamed response";
                 return Err(Problem::new(section, "", message));
             }
             (None, _) => {}
@@ -302,7 +306,7 @@ fn check_call(
     match (driver, call) {
         (DriverKind::StdinJson, _) if !section.starts_with("operation") => {}
         (driver, CallTemplate::Command(_)) if driver.speaks_http() => {
-            let message = "`command` is for native clients; this system's driver is http: say `path`";
+            let message = "`command` is for native clients, but this system's driver is HTTP: use `path`";
             return Err(Problem::new(section, "command", message));
         }
         (driver, CallTemplate::Http { path, .. }) if driver.speaks_http() && !path.may_begin_with('/') => {
@@ -311,7 +315,7 @@ fn check_call(
         (DriverKind::Http | DriverKind::Https, CallTemplate::Http { .. }) | (_, CallTemplate::Command(_)) => {
         }
         (_, CallTemplate::Http { .. }) => {
-            let message = "`path` is for HTTP; this system's driver is a native client: say `command`";
+            let message = "`path` is for HTTP, but this system's driver is a native client: use `command`";
             return Err(Problem::new(section, "path", message));
         }
     }

@@ -1,4 +1,4 @@
-//! A system file as it is written: a [`System`], and beside it the file's defaults for runs.
+//! Deserialization of a system file: a [`System`] and the file's defaults for runs.
 
 use std::collections::BTreeMap;
 

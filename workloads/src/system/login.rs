@@ -1,4 +1,4 @@
-//! As whom clients speak to a store.
+//! The `[login]` table: client credentials.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -61,10 +61,11 @@ impl TryFrom<Table> for Login {
 
     fn try_from(table: Table) -> Result<Self, String> {
         let password = match (table.password, table.password_env) {
-            (Some(_), Some(_)) => return Err("say `password` or `password_env`, not both".to_owned()),
+            (Some(_), Some(_)) => return Err("set `password` or `password_env`, not both".to_owned()),
             (None, Some(name)) => Some(std::env::var(&name).map_err(|_| {
                 format!(
-                    "`password_env` names {name}, which the environment does not have: set it to the password"
+                    "`password_env` names {name}, which is not set: set that environment variable to the \
+                     password"
                 )
             })?),
             (password, None) => password,
@@ -72,7 +73,7 @@ impl TryFrom<Table> for Login {
         let identity = match (table.certificate, table.key) {
             (Some(certificate), Some(key)) => Some(Identity { certificate, key }),
             (None, None) => None,
-            _ => return Err("`certificate` and `key` go together: say both".to_owned()),
+            _ => return Err("`certificate` and `key` must be set together".to_owned()),
         };
         Ok(Self {
             user: table.user,
@@ -87,8 +88,7 @@ impl Login {
     /// What is wrong with it for clients that speak so: the field, and what would mend it.
     pub(super) fn flaw(&self, driver: DriverKind) -> Option<(&'static str, &'static str)> {
         if self.identity.is_some() && driver != DriverKind::Https {
-            let flaw =
-                "`certificate` is for stores that speak HTTPS: say `driver = \"https\"`, or leave it away";
+            let flaw = "`certificate` requires HTTPS: set `driver = \"https\"`, or remove it";
             return Some(("certificate", flaw));
         }
         let named = [&self.user, &self.database].into_iter().any(Option::is_some) || self.password.is_some();
@@ -98,15 +98,19 @@ impl Login {
             DriverKind::Redis => {
                 let number = |database: &String| database.parse::<u32>().is_ok();
                 let flawed = !self.database.as_ref().is_none_or(number);
-                flawed.then_some(("database", "redis numbers its databases: say `database = \"0\"`"))
+                flawed.then_some((
+                    "database",
+                    "redis numbers its databases: use a number, such as `database = \"0\"`",
+                ))
             }
             DriverKind::Nats => self
                 .database
                 .is_some()
-                .then_some(("database", "nats has no databases: leave `database` away")),
+                .then_some(("database", "nats has no databases: remove `database`")),
             DriverKind::Http | DriverKind::Https => Some((
                 "",
-                "[login] is for the native clients of redis, postgres and nats; over HTTP say `headers` in operations",
+                "[login] is for the native clients of redis, postgres and nats; over HTTP, put credentials in \
+                 each operation's `headers`",
             )),
             DriverKind::Zookeeper | DriverKind::StdinJson => Some((
                 "",
@@ -175,7 +179,7 @@ mod tests {
             (
                 "redis",
                 "certificate = \"a\"\nkey = \"b\"",
-                "s.toml:4: [login]: `certificate` is for stores",
+                "s.toml:4: [login]: `certificate` requires HTTPS",
             ),
         ] {
             let error = read(driver, login).expect_err(login);

@@ -1,4 +1,4 @@
-//! How a store is started, asked and understood: one TOML file per store.
+//! System files: TOML files that say how to start a system, send it requests and classify its responses.
 //!
 //! A [`System`] is data: it names the command that starts a node, the request
 //! that tells when it is ready, and for each operation the requests that speak
@@ -308,10 +308,10 @@ impl System {
         let Some(variant) = self.variant.remove(name) else {
             let names: Vec<&str> = self.variant.keys().map(String::as_str).collect();
             let message = if names.is_empty() {
-                format!("system {} has no variants: leave `:{name}` away", self.name)
+                format!("system {} has no variants: remove `:{name}`", self.name)
             } else {
                 format!(
-                    "system {} has no variant `{name}`; it has: {}",
+                    "system {} has no variant `{name}`; choose from {}",
                     self.name,
                     names.join(", ")
                 )
@@ -496,7 +496,7 @@ command = [\"./node\"]
         assert!(etcd.contains(moved));
         let text = etcd.replacen(moved, "{ outcome = \"mismatch\", status = \"200\", present", 1);
         let error = System::parse(&text, Path::new("s.toml")).expect_err("refused");
-        assert!(error.to_string().contains("say `fail`"), "{error}");
+        assert!(error.to_string().contains("use `fail`"), "{error}");
         let steps = text
             .lines()
             .enumerate()

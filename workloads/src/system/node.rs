@@ -1,4 +1,4 @@
-//! How a node is started, when it is ready, and how it is stopped.
+//! The `[node]`, `[ready]` and `[state]` tables: starting a node and probing it.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! How an operation is spoken: one request, or several of which later ones use what earlier ones told.
+//! The `[operation.*]` and `[leader]` tables: request templates and their steps.
 
 use std::collections::BTreeMap;
 
@@ -287,7 +287,7 @@ impl TryFrom<RawRequest> for Operation {
         } else {
             if let Some(field) = raw.field() {
                 return Err(format!(
-                    "an operation with `steps` has its path, command and rules in them, and so its `{field}`"
+                    "this operation has `steps`, so `{field}` belongs in one of the steps"
                 ));
             }
             steps.into_iter().map(Step::try_from).collect::<Result<_, _>>()?
@@ -301,7 +301,7 @@ impl TryFrom<RawRequest> for Step {
 
     fn try_from(raw: RawRequest) -> Result<Self, String> {
         if !raw.steps.is_empty() {
-            return Err("a step has no `steps` of its own".to_owned());
+            return Err("`steps` cannot be nested".to_owned());
         }
         if raw.parts.is_some() {
             return Err("`parts` belongs to the operation, not to one of its steps".to_owned());
@@ -342,7 +342,7 @@ impl TryFrom<RawCall> for CallTemplate {
         match (raw.path, raw.command) {
             (Some(path), None) => {
                 let body = match (raw.json, raw.body) {
-                    (Some(_), Some(_)) => return Err("a request has `json` or `body`, not both".to_owned()),
+                    (Some(_), Some(_)) => return Err("set `json` or `body`, not both".to_owned()),
                     (json, body) => json.map(BodyTemplate::Json).or(body.map(BodyTemplate::Text)),
                 };
                 Ok(Self::Http {
@@ -353,7 +353,7 @@ impl TryFrom<RawCall> for CallTemplate {
                     body,
                 })
             }
-            (None, Some(words)) if words.is_empty() => Err("`command` has no words".to_owned()),
+            (None, Some(words)) if words.is_empty() => Err("`command` is empty".to_owned()),
             (None, Some(_))
                 if raw.method.is_some()
                     || !raw.query.is_empty()
@@ -361,14 +361,15 @@ impl TryFrom<RawCall> for CallTemplate {
                     || raw.json.is_some()
                     || raw.body.is_some() =>
             {
-                Err("`method`, `query`, `headers`, `json` and `body` are for HTTP; a `command` has all in its words".to_owned())
+                Err("`method`, `query`, `headers`, `json` and `body` are for HTTP and cannot be combined with \
+                     `command`".to_owned())
             }
             (None, Some(words)) => Ok(Self::Command(words)),
             (Some(_), Some(_)) => {
-                Err("a request has `path` (over HTTP) or `command` (native), not both".to_owned())
+                Err("set `path` (for HTTP) or `command` (for a native client), not both".to_owned())
             }
             (None, None) => {
-                Err("a request needs `path` (over HTTP) or `command` (for a native client)".to_owned())
+                Err("a request needs `path` (for HTTP) or `command` (for a native client)".to_owned())
             }
         }
     }

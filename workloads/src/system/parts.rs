@@ -1,4 +1,4 @@
-//! How a store wants the parts of a transaction written, where it does not take them as kvnode does.
+//! The `[operation.txn.parts]` table: a system's own format for the parts of a transaction.
 
 use checker::history::Value;
 use serde::Deserialize;

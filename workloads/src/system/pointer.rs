@@ -1,4 +1,4 @@
-//! Where in an answer something stands, and how it is to be read.
+//! JSON pointers into responses, and the filters that encode and decode values.
 
 use std::fmt;
 
@@ -98,7 +98,8 @@ impl TryFrom<String> for Pointer {
         let (path, filters) = Filter::split(&text)?;
         if !path.is_empty() && !path.starts_with('/') {
             return Err(format!(
-                "`{text}` is no JSON pointer: it must begin with /, as in \"/value\", or be empty for the whole answer"
+                "`{text}` is not a JSON pointer: it must begin with /, as in \"/value\", or be empty for the \
+                 whole response"
             ));
         }
         Ok(Self {

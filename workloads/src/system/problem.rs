@@ -1,4 +1,4 @@
-//! Why a system file cannot be used: where, what, and what was probably meant.
+//! Errors in system files, with their line and a suggested correction.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, thiserror::Error)]
 pub enum SystemError {
     /// The file could not be read.
-    #[error("{}: {source}; `workloads list` names the shipped systems, and a file is named by its path", path.display())]
+    #[error("{}: {source}; give the path of a system file, or a built-in name from `workloads list`", path.display())]
     Read {
         /// The file.
         path: PathBuf,

@@ -1,4 +1,4 @@
-//! `[requests]`: what the nemesis asks a store over HTTP, as a system file has it.
+//! The `[requests]` table: the HTTP requests that the nemesis sends for leader and membership faults.
 //!
 //! The nemesis has types of its own for them, which share fields by flattening; serde then forgets on which line a field
 //! stood, and lets some pass that nobody knows. Here every field is named where it may stand, so that a typo is refused

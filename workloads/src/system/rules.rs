@@ -1,4 +1,4 @@
-//! From an answer to an outcome: the rules of a system file.
+//! Rules that classify a response as ok, mismatch, fail or info.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -50,7 +50,7 @@ pub(crate) fn is_elsewhere(error: &str) -> bool {
 const LOST: &str = "data lost: ";
 /// How it starts when no rule matched.
 pub(super) const UNMATCHED: &str = "no rule matches: ";
-const STRAY_CURRENT: &str = "`current` belongs to a mismatch";
+const STRAY_CURRENT: &str = "`current` is allowed only with outcome \"mismatch\"";
 
 /// Whether an error says that data is gone.
 pub(crate) fn is_lost(error: &str) -> bool {
@@ -257,7 +257,8 @@ impl TryFrom<toml::Value> for StatusPattern {
                 .map(Self::Class)
                 .or_else(|| exact().map(Self::Exactly))
                 .ok_or_else(|| {
-                    format!("`{text}` is no status: write a number as \"200\", a class as \"4xx\", or \"*\"")
+                    format!("`{text}` is not a status: write a number such as \"200\", a class such as \"4xx\", or \
+                         \"*\"")
                 }),
         }
     }
@@ -335,20 +336,20 @@ impl Rule {
         let reads = self.value.is_some() || self.missing;
         match self.outcome {
             OutcomeKind::Ok if is_read(operation) && !reads => {
-                return Err("an ok rule must say what was read: `value` or `missing`".to_owned());
+                return Err("an ok rule of a read needs `value` or `missing`".to_owned());
             }
             OutcomeKind::Mismatch if !matches!(operation, "cas" | "create" | "txn") => {
-                return Err("only a cas or a txn can mismatch".to_owned());
+                return Err("outcome \"mismatch\" is allowed only in cas, create and txn".to_owned());
             }
             OutcomeKind::Mismatch if place.step > 0 => {
                 return Err(
-                    "a later step cannot tell a mismatch from a version that has moved, \
-                            which did nothing and showed nothing: say `fail`"
+                    "outcome \"mismatch\" is allowed only in the first step, because a changed version does not \
+                     show that the value differs: use `fail`"
                         .to_owned(),
                 );
             }
             OutcomeKind::Next if place.last => {
-                return Err("`next` in the last step: there is nothing to go on to".to_owned());
+                return Err("outcome \"next\" is not allowed in the last step".to_owned());
             }
             _ => {}
         }
@@ -356,13 +357,13 @@ impl Rule {
             return Err(STRAY_CURRENT.to_owned());
         }
         if self.rev.is_some() && (self.outcome != OutcomeKind::Ok || is_read(operation)) {
-            return Err("`rev` belongs to an ok write".to_owned());
+            return Err("`rev` is allowed only in an ok rule of a write".to_owned());
         }
         if !self.capture.is_empty() && self.outcome != OutcomeKind::Next {
-            return Err("`capture` belongs to `next`".to_owned());
+            return Err("`capture` is allowed only with outcome \"next\"".to_owned());
         }
         if self.same.len() == 1 {
-            return Err("`same` compares two pointers or more".to_owned());
+            return Err("`same` needs at least two pointers".to_owned());
         }
         Ok(())
     }
@@ -415,10 +416,14 @@ impl Rule {
                 {
                     let why = match current != old {
                         // For this store they are two values, for the history they are one: it shows nothing.
-                        true => format!("to this store {current} is not {old}, see `values.encode`"),
+                        true => {
+                            format!("the system distinguishes {current} from {old}; check `values.encode`")
+                        }
                         // Nothing was compared yet.
                         false => {
-                            format!("{old} was there as expected, and no rule with outcome \"next\" matched")
+                            format!(
+                                "the value was {old} as expected, but no rule with outcome \"next\" matched"
+                            )
                         }
                     };
                     let error = format!("{answer}: {why}");
@@ -476,14 +481,14 @@ pub(super) fn validate(rules: &[Rule], operation: &str, place: Place) -> Result<
         rule.validate(operation, place)?;
         if rule.matches_all() && number + 1 < rules.len() {
             return Err(format!(
-                "rule {} matches everything, so the rules after it are never asked",
+                "rule {} matches every response, so the rules after it are never used: move it to the end",
                 number + 1
             ));
         }
     }
     if !place.last && !rules.iter().any(|rule| rule.outcome == OutcomeKind::Next) {
         return Err(format!(
-            "step {} has no rule with outcome \"next\", so the one after it is never sent",
+            "step {} has no rule with outcome \"next\", so the following step is never sent",
             place.step + 1
         ));
     }
@@ -584,7 +589,7 @@ impl fmt::Display for Answer {
         let more = if shown.len() < self.text.len() { "…" } else { "" };
         write!(f, "{} {}{more}", self.status, shown.trim_end())?;
         if self.broken {
-            f.write_str(" (it may have broken off: it has no Content-Length)")?;
+            f.write_str(" (possibly truncated: the response has no Content-Length)")?;
         }
         Ok(())
     }
@@ -643,7 +648,7 @@ mod tests {
         let answer = |body: &str| Answer::new(409, body.as_bytes());
         let outcome = ruled(&cas, &answer(r#"{"current": 7}"#), &asked).expect("it matches");
         assert!(
-            matches!(&outcome, Outcome::Fail { error } if error.contains(r#"7 is not "7""#)),
+            matches!(&outcome, Outcome::Fail { error } if error.contains(r#"distinguishes 7 from "7""#)),
             "{outcome:?}"
         );
         for (body, value) in [(r#"{"current": "7"}"#, 7), (r#"{"current": 8}"#, 8)] {

@@ -1,4 +1,4 @@
-//! The system files that come with the program.
+//! The built-in system files.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -86,7 +86,8 @@ pub(super) fn unknown(name: &str) -> String {
     let hint = nearest(name, NAMES.iter().copied())
         .map_or(String::new(), |meant| format!(" (did you mean `{meant}`?)"));
     format!(
-        "no system is called `{name}`{hint}; there are: {}; a file of your own is named by its path, as ./{name}.toml",
+        "unknown system `{name}`{hint}; choose from {}, or give the path of your own file, such as \
+         ./{name}.toml",
         NAMES.join(", ")
     )
 }

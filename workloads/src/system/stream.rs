@@ -1,4 +1,4 @@
-//! Answers that go on: changes as a store tells them to whoever watches.
+//! Parses streamed watch responses: server-sent events or JSON lines.
 
 use checker::history::Value;
 use serde::Deserialize;
@@ -49,18 +49,22 @@ impl Stream {
             if piece.trim().is_empty() {
                 continue;
             }
-            let json: Json =
-                serde_json::from_str(&piece).map_err(|error| format!("no JSON in the stream: {error}"))?;
+            let json: Json = serde_json::from_str(&piece)
+                .map_err(|error| format!("invalid JSON in the stream: {error}"))?;
             let Some(told) = self.changes.find(&json) else {
                 continue;
             };
-            let told = told.as_array().ok_or("the changes in the stream are no list")?;
+            let told = told
+                .as_array()
+                .ok_or("`changes` does not point to a list in the stream")?;
             for change in told {
                 let rev = self.rev.find(change).or_else(|| self.rev.find(&json));
                 let rev = rev.as_ref().and_then(whole);
                 let key = self.key.find(change).map(|key| plain(&key));
                 let (Some(rev), Some(key)) = (rev, key) else {
-                    return Err(format!("a change without revision or key: {change}"));
+                    return Err(format!(
+                        "a change in the stream has no revision or no key: {change}"
+                    ));
                 };
                 let value = self.value.find(change).unwrap_or_default();
                 changes.push((rev, Value::from(key), encoding.decode(&value)));

@@ -1,4 +1,4 @@
-//! Texts with `{placeholders}`.
+//! Text and JSON templates with `{placeholders}`.
 
 use checker::history::Value;
 use serde::Deserialize;
@@ -24,10 +24,10 @@ enum Part {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateError {
     /// A `{` without its `}`.
-    #[error("`{0}` has a {{ that is never closed (write {{{{ for the brace itself)")]
+    #[error("`{0}` has a {{ that is never closed (write {{{{ for a literal brace)")]
     Unclosed(String),
     /// A `}` without its `{`.
-    #[error("`{0}` has a }} that was never opened (write }}}} for the brace itself)")]
+    #[error("`{0}` has a }} that was never opened (write }}}} for a literal brace)")]
     Unopened(String),
     /// A filter that does not exist.
     #[error("{0}")]

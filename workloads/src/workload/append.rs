@@ -1,4 +1,4 @@
-//! Texts that are appended to: a read shows every write that came before it, in order.
+//! The `append` workload: a read shows every earlier append, in order.
 
 use super::mix::keys;
 use super::{Workload, plainly};
@@ -7,7 +7,7 @@ use crate::generator::Kind;
 /// `get` and `append`.
 pub(super) static APPEND: Workload = Workload {
     name: "append",
-    about: "get and append on many keys; a text says which appends it has seen, how often, in which order",
+    about: "get and append on many keys; each read shows which appends took effect, and in what order",
     finds: "any lost, duplicated, reordered or resurrected write, at the first read after it",
     often: "every change to the log, snapshots or replication, 30 s",
     model: "kv",

@@ -1,4 +1,4 @@
-//! A bank: money moves between accounts, and none is made or lost.
+//! The `bank` workload: transfers between accounts must preserve the total.
 
 use checker::history::Value;
 use rand::rngs::ChaCha12Rng;
@@ -13,8 +13,8 @@ use crate::system::Outcome;
 /// `read` of all accounts and `transfer`, spoken as `txn`.
 pub(super) static BANK: Workload = Workload {
     name: "bank",
-    about: "money is transferred between accounts, all of which are read together",
-    finds: "reads of several keys that are no snapshot, transfers that are half done, done twice or lost",
+    about: "transfers between accounts, and reads of all accounts at once",
+    finds: "reads that are not a snapshot; transfers that are partial, duplicated or lost",
     often: "every change to transactions; nightly",
     model: "bank",
     header: &[

@@ -1,4 +1,4 @@
-//! Counters: every increment counts once.
+//! The `counter` workload: every increment counts once.
 
 use checker::history::Value;
 use rand::rngs::ChaCha12Rng;
@@ -11,8 +11,8 @@ use crate::system::Outcome;
 /// `add` and `read`, spoken as `append` of so many strokes and `get`.
 pub(super) static COUNTER: Workload = Workload {
     name: "counter",
-    about: "numbers are added to counters, which are read now and then and at the end",
-    finds: "increments that are lost or count twice; says less than append, which tells the increments apart",
+    about: "increments of counters, which are read periodically and at the end",
+    finds: "lost or duplicated increments; less precise than append, whose writes are unique",
     often: "nightly",
     model: "counter",
     header: &[],

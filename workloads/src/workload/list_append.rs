@@ -1,4 +1,4 @@
-//! Transactions that append to lists and read them: the order of all of them shows.
+//! The `list-append` workload: transactions that append to lists and read them.
 
 use checker::history::Value;
 use rand::rngs::ChaCha12Rng;
@@ -13,8 +13,8 @@ use crate::system::Outcome;
 /// `txn` of `append` and `r`, spoken as the store's `txn` (Kingsbury & Alvaro, "Elle", VLDB 2020).
 pub(super) static LIST_APPEND: Workload = Workload {
     name: "list-append",
-    about: "transactions append to several lists and read them",
-    finds: "every way in which transactions fail to be strictly serializable, by Elle's names",
+    about: "transactions that append to several lists and read them",
+    finds: "violations of strict serializability, classified as Elle does",
     often: "every change to transactions; nightly",
     model: "list-append",
     header: &[],

@@ -1,4 +1,4 @@
-//! Locks: one owner at a time.
+//! The `lock` workload: a lock has one owner at a time.
 
 use std::collections::BTreeMap;
 
@@ -13,9 +13,8 @@ use crate::system::Outcome;
 /// `acquire` and `release`, spoken as `get` and `cas`.
 pub(super) static LOCK: Workload = Workload {
     name: "lock",
-    about: "clients take locks and give them back; the owner is in the value",
-    finds: "two owners at once, locks that were given and then lost: cas that are not atomic, stale reads that cas \
-            believes, writes that come back",
+    about: "clients acquire and release locks with cas; the value names the owner",
+    finds: "two owners at once, and lost locks: non-atomic cas, cas on stale data, resurrected writes",
     often: "nightly",
     model: "lock",
     header: &[],
@@ -50,7 +49,7 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
         ("acquire", [Outcome::Ok { value, .. }]) => match value.as_ref().map(held).unwrap_or_default() {
             Value::Nil => cas(Value::Nil, owner()),
             held if is_free(&held) => cas(Value::from(FREE), owner()),
-            _ => refused("somebody has it"),
+            _ => refused("the lock is held"),
         },
         ("acquire", [outcome]) => Say::Over(nothing_done(outcome)),
         ("read", []) => Say::Ask(get(key())),
@@ -62,7 +61,7 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
             })
         }
         ("release", []) => cas(owner(), Value::from(FREE)),
-        (_, [.., Outcome::Mismatch { .. }]) => refused("it is not as it was"),
+        (_, [.., Outcome::Mismatch { .. }]) => refused("the lock has changed"),
         (_, [.., Outcome::Ok { .. }]) => Say::Over(Outcome::DONE),
         (_, [.., outcome]) => Say::Over(outcome.clone()),
         (_, []) => Say::Ask(invocation.clone()),

@@ -1,4 +1,4 @@
-//! Long forks: two readers must not see two writes in opposite orders.
+//! The `long-fork` workload: two readers must not see two writes in opposite orders.
 
 use checker::history::Value;
 use rand::rngs::ChaCha12Rng;
@@ -13,8 +13,8 @@ use crate::system::Outcome;
 /// Writes of single keys, spoken as `set`, and reads of groups of keys, spoken as `txn`.
 pub(super) static LONG_FORK: Workload = Workload {
     name: "long-fork",
-    about: "the keys of small groups are written once each and read together",
-    finds: "reads of several keys that disagree about the order of writes: snapshots of different replicas",
+    about: "keys are written once each and read in small groups",
+    finds: "reads that disagree about the order of writes, such as snapshots from different replicas",
     often: "every change to transactions or reads; nightly",
     model: "long-fork",
     header: &[],

@@ -1,4 +1,4 @@
-//! Everything that can be done to single keys: the default, and its narrower forms.
+//! The default workload, `mix`, and its subsets `kv`, `retries` and `churn`.
 
 use super::{Load, LoadOptions, Workload, get, plainly};
 use crate::evidence::REPEATED_APPEND;
@@ -9,9 +9,9 @@ use crate::system::Outcome;
 /// than once, as far as the store can do these things.
 pub(super) static MIX: Workload = Workload {
     name: "mix",
-    about: "everything a store can do to single keys: get, set, cas, delete, append, repeated requests",
-    finds: "stale reads, lost and duplicated writes, resurrected values, cas that are not atomic, snapshots and \
-            sessions that forget",
+    about: "all single-key operations that the system supports: get, set, cas, delete, append, retries",
+    finds: "stale reads, lost and duplicated writes, resurrected values, non-atomic cas, state lost from snapshots \
+         and sessions",
     often: "every change, 30 s; nightly with other seeds",
     model: "kv",
     header: &[],
@@ -31,7 +31,7 @@ pub(super) static MIX: Workload = Workload {
 pub(super) static KV: Workload = Workload {
     name: "kv",
     about: "get, set, cas, delete and append on many keys, each sent once",
-    finds: "stale reads, lost writes, resurrected values, cas that are not atomic",
+    finds: "stale reads, lost writes, resurrected values, non-atomic cas",
     often: "every change, 30 s",
     model: "kv",
     header: &[],
@@ -49,8 +49,8 @@ pub(super) static KV: Workload = Workload {
 /// Appends that are sent again when their answer was lost.
 pub(super) static RETRIES: Workload = Workload {
     name: "retries",
-    about: "appends under an Idempotency-Key, sent again when the answer is lost, by few clients at once",
-    finds: "requests that are applied twice, or dropped as repetitions that they are not; sessions lost in snapshots",
+    about: "appends with an Idempotency-Key, retried when the response is lost, by a few clients at a time",
+    finds: "requests applied twice or wrongly dropped as duplicates; sessions lost in snapshots",
     often: "every change to sessions, snapshots or forwarding; nightly",
     model: "kv",
     header: &[],
@@ -63,8 +63,8 @@ pub(super) static RETRIES: Workload = Workload {
 /// The mix while members come and go.
 pub(super) static CHURN: Workload = Workload {
     name: "churn",
-    about: "the kv mix while members are removed, come back, and fail",
-    finds: "votes of nodes that do not belong, two quorums, learners that vote before they have the data",
+    about: "the kv workload while members are removed, added back and crashed",
+    finds: "votes from non-members, two quorums, learners that vote before they have caught up",
     often: "every change to membership; nightly",
     model: "kv",
     header: &[],

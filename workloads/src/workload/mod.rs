@@ -1,4 +1,4 @@
-//! What clients do to a store, and how it is judged.
+//! Workloads: the operations that clients perform, and the model that checks them.
 //!
 //! A [`Workload`] is a value: it names the model that judges its histories, the operations that it needs of the
 //! store, a [`Load`] that says what the clients do next, and a conversation that says how one of its operations

@@ -1,4 +1,4 @@
-//! Numbers that only grow: what was seen of them is never unseen, by anybody.
+//! The `monotonic` workload: numbers only grow, so no read may go backwards.
 
 use checker::history::Value;
 use rand::rngs::ChaCha12Rng;
@@ -14,9 +14,9 @@ use crate::system::Outcome;
 /// transactions.
 pub(super) static MONOTONIC: Workload = Workload {
     name: "monotonic",
-    about: "numbers are incremented one by one and read, alone and together",
-    finds: "reads that go backwards, increments that are lost, reads of several keys that are no state of the store, \
-            revisions that do not grow with what they number",
+    about: "numbers are incremented with cas, and read singly and together",
+    finds: "reads that go backwards, lost increments, multi-key reads that are not a snapshot, revisions out of \
+         order",
     often: "every change to reads, leases or transactions, 30 s; nightly with clock faults",
     model: "monotonic",
     header: &[],
@@ -48,7 +48,7 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
             };
             let Some(number) = number else {
                 return Say::Over(Outcome::Fail {
-                    error: format!("{there} is no number"),
+                    error: format!("{there} is not a number"),
                 });
             };
             let more = Value::Int(number + 1);

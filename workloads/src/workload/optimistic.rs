@@ -1,4 +1,4 @@
-//! Transactions that a store cannot do as they are asked: it looks, and writes if nothing has changed since.
+//! Emulates transactions with optimistic concurrency: read, then write if nothing has changed.
 //!
 //! What a transaction read is what stood there when it wrote; one that changes nothing is the look alone. If something has
 //! changed nothing was written, and a write of unknown outcome leaves the transaction unknown.

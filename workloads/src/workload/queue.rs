@@ -1,4 +1,4 @@
-//! Queues: what comes out went in, once, in order.
+//! The `queue` workload: each element is dequeued once, in order.
 
 use checker::history::Value;
 use rand::rngs::ChaCha12Rng;
@@ -12,8 +12,8 @@ use crate::system::Outcome;
 /// `enqueue`, spoken as `append`; `dequeue`, spoken as `get` and a `cas` that takes the first element off.
 pub(super) static QUEUE: Workload = Workload {
     name: "queue",
-    about: "elements are put into queues and taken out again, first in, first out",
-    finds: "elements that are lost, delivered twice or out of order: appends and cas that do not see each other",
+    about: "enqueue and dequeue on FIFO queues",
+    finds: "lost, duplicated or reordered elements, as when append and cas are not isolated from each other",
     often: "nightly",
     model: "queue",
     header: &[],

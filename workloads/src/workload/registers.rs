@@ -1,4 +1,4 @@
-//! Registers: the smallest thing that can be wrong.
+//! The `register` and `cas-register` workloads.
 
 use super::mix::keys;
 use super::{Workload, plainly};
@@ -8,8 +8,8 @@ use crate::generator::Kind;
 pub(super) static REGISTER: Workload = Workload {
     name: "register",
     about: "get and set on many keys, every written value unique",
-    finds: "stale reads, lost writes, values that come back",
-    often: "every change, 10 s; any store can do it",
+    finds: "stale reads, lost writes, resurrected values",
+    often: "every change, 10 s; works with any system",
     model: "kv",
     header: &[],
     needs: &["get", "set"],
@@ -22,7 +22,7 @@ pub(super) static REGISTER: Workload = Workload {
 pub(super) static CAS_REGISTER: Workload = Workload {
     name: "cas-register",
     about: "get, set and cas on many keys, every written value unique",
-    finds: "what register finds, and cas that are not atomic",
+    finds: "everything that register finds, and non-atomic cas",
     often: "every change, 30 s",
     model: "kv",
     header: &[],

@@ -1,5 +1,4 @@
-//! Clients that are kept for one operation, as Jepsen's `reserve` keeps threads: so many only read, so many only
-//! write, the others do everything.
+//! `--reserve`: clients dedicated to one operation, like Jepsen's `reserve`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -33,7 +32,7 @@ impl FromStr for Reserved {
                 clients,
                 f: f.to_owned(),
             }),
-            _ => Err("write it as 4:get, so many clients for an operation".to_owned()),
+            _ => Err("use CLIENTS:OPERATION, such as 4:get".to_owned()),
         }
     }
 }
@@ -48,7 +47,9 @@ pub fn reserve(load: Box<dyn Load>, reserved: &[Reserved], clients: usize) -> Re
     }
     let taken: usize = reserved.iter().map(|reserved| reserved.clients).sum();
     if taken > clients {
-        return Err(format!("{taken} clients are reserved, but there are {clients}"));
+        return Err(format!(
+            "{taken} clients are reserved, but --concurrency is {clients}"
+        ));
     }
     let known = load.shares();
     let mut parts: Vec<(usize, &'static str)> = Vec::new();
@@ -192,7 +193,7 @@ pub(super) mod tests {
         };
         assert_eq!(
             refused(&["3:get", "2:set"]),
-            "5 clients are reserved, but there are 4"
+            "5 clients are reserved, but --concurrency is 4"
         );
         let unknown = refused(&["1:cas"]);
         assert!(

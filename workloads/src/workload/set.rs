@@ -1,4 +1,4 @@
-//! Sets that only grow: nothing that was added may be missing later.
+//! The `set` workload: no added element may be missing later.
 
 use checker::history::Value;
 use rand::rngs::ChaCha12Rng;
@@ -12,8 +12,8 @@ use crate::system::Outcome;
 /// `add` and `read`, spoken as `append` and `get`.
 pub(super) static SET: Workload = Workload {
     name: "set",
-    about: "elements are added to sets, which are read now and then and at the end",
-    finds: "any acknowledged write that is lost for good, above all after crashes and power failures",
+    about: "elements are added to sets, which are read periodically and at the end",
+    finds: "acknowledged writes that are permanently lost, especially after crashes and power failures",
     often: "every change to storage or snapshots, 60 s with power failures; nightly",
     model: "set",
     header: &[],

@@ -1,4 +1,4 @@
-//! A load whose operations go to other clients, or come at other times, than it would give them.
+//! A load with its operations reassigned or rescheduled.
 
 use super::Load;
 use crate::generator::{AnyGenerator, Context, Generator, Invocation, Next, Shared, soon};
@@ -72,6 +72,9 @@ pub(super) fn operation(shares: &[(&'static str, f64)], f: &str) -> Result<(&'st
     let known = shares.iter().find(|(known, _)| *known == f);
     known.copied().ok_or_else(|| {
         let names: Vec<&str> = shares.iter().map(|(f, _)| *f).collect();
-        format!("the workload has no `{f}`; it does: {}", names.join(", "))
+        format!(
+            "the workload has no `{f}`; its operations are {}",
+            names.join(", ")
+        )
     })
 }

@@ -1,4 +1,4 @@
-//! Texts that stand for lists: what was appended, each piece ending in a comma.
+//! Lists encoded as strings, each element ending in a comma.
 
 use checker::history::Value;
 

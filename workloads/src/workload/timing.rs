@@ -1,4 +1,4 @@
-//! When the operations of a load are due, and when it ends.
+//! The timing of a load: rate, phases and limits.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -43,11 +43,11 @@ impl FromStr for Phase {
         let (length, rate, f) = (parts.next().unwrap_or_default(), parts.next(), parts.next());
         let rate = rate.and_then(|rate| rate.parse().ok());
         let (Some(rate), true) = (rate.filter(|rate| RATES.contains(rate)), f != Some("")) else {
-            return Err("write it as 10s:200, or 10s:200:get where only one operation is done".to_owned());
+            return Err("use TIME:RATE, such as 10s:200, or 10s:200:get for a single operation".to_owned());
         };
         let Span(length) = length.parse::<Span>().map_err(|bad| bad.to_string())?;
         if length < SHORTEST {
-            return Err("a phase lasts at least a second".to_owned());
+            return Err("a phase must last at least a second".to_owned());
         }
         Ok(Self {
             length,

@@ -1,4 +1,4 @@
-//! Several keys at once: what the operation `txn` of a store's file takes, and what it answers.
+//! The request and response format of the `txn` operation.
 
 use checker::history::Value;
 use serde_json::json;
@@ -48,7 +48,7 @@ pub(crate) fn results(answer: Option<&Value>, steps: usize) -> Result<Vec<Value>
     let told = answer.and_then(Value::as_list).unwrap_or_default();
     if told.len() != steps {
         return Err(format!(
-            "the store answered {} of {steps} steps of the transaction",
+            "the system returned results for {} of the transaction's {steps} steps",
             told.len()
         ));
     }

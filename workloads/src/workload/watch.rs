@@ -1,4 +1,4 @@
-//! Watches: what is told to whoever listens is what happened, in order, once, and nothing is left out.
+//! The `watch` workload: watchers must receive every change once, in order.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,9 +13,9 @@ use crate::system::Outcome;
 /// `set`, `cas` and `get` of keys, and `watch` of all of them from a revision on.
 pub(super) static WATCH: Workload = Workload {
     name: "watch",
-    about: "a few clients listen to all changes, cut off again and again, while others write and read",
-    finds: "changes that are told out of order, twice or not at all, above all when a watch goes on at another \
-            node or after a restart; changes that no write made; reads older than what a watch had told; lost writes",
+    about: "a few clients watch all changes and keep reconnecting, while the others write and read",
+    finds: "reordered, duplicated or missing events, especially when a watch resumes on another node or after a \
+         restart; events without a write; reads older than an event; lost writes",
     often: "every change to watches, the log or snapshots, 30 s; nightly",
     model: "watch",
     header: &[],

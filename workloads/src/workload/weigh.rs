@@ -1,4 +1,4 @@
-//! How often each operation is done, where that is asked for.
+//! `--weights`: the relative frequency of each operation.
 
 use std::fmt;
 use std::str::FromStr;
@@ -32,7 +32,7 @@ impl FromStr for Weighed {
                 f: f.to_owned(),
                 weight,
             }),
-            _ => Err("write it as get:9, an operation and its weight".to_owned()),
+            _ => Err("use OPERATION:WEIGHT, such as get:9".to_owned()),
         }
     }
 }
@@ -53,7 +53,7 @@ pub fn weigh(load: Box<dyn Load>, weights: &[Weighed], seed: u64) -> Result<Box<
     for Weighed { f, weight } in weights {
         let (f, share) = operation(&known, f)?;
         if shares.iter().any(|(weighed, _)| *weighed == f) {
-            return Err(format!("`{f}` is weighed twice"));
+            return Err(format!("`{f}` has two weights"));
         }
         parts.push((u32::from(*weight), Box::new(Only::new(load.clone(), f))));
         // How many of them succeed is known only together with how many there were: this is less than either.
@@ -119,7 +119,7 @@ mod tests {
                 given_back += 1;
             } else if had.contains_key(&invocation.key) {
                 outcome = Outcome::Fail {
-                    error: "somebody has it".to_owned(),
+                    error: "the lock is held".to_owned(),
                 };
             } else {
                 had.insert(invocation.key.clone(), invocation.value.clone());

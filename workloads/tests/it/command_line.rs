@@ -1,4 +1,4 @@
-//! The program as a user meets it: wrong flags, nodes that do not start, interruptions, and what stays behind.
+//! End-to-end tests of the command line: bad flags, nodes that do not start, signals and cleanup.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -322,7 +322,7 @@ fn ctrl_c_after_the_load_is_no_evidence_and_a_second_one_ends_at_once() {
     let mut run = Run::start(dir.path(), &[&QUIET[..], &["--time-limit", "10m"]].concat());
     run.until("op/s");
     kill(run.pid(), Signal::SIGINT).expect("signalled");
-    run.until("again ends at once");
+    run.until("again exits at once");
     kill(run.pid(), Signal::SIGINT).expect("signalled");
     let (code, seen) = run.end();
     // Whoever is very slow to ask again finds it judged.
@@ -349,7 +349,7 @@ fn sigkill_leaves_nothing_running_and_a_history_that_can_be_judged() {
     assert_eq!(code, Some(2), "{out}{errors}");
     assert!(out.contains("was the runner killed?"), "{out}");
     // The next one finds that nobody owns what was left.
-    refused(dir.path(), &["status"], 255, "the run's owner was killed");
+    refused(dir.path(), &["status"], 255, "The last run was killed");
     refused(dir.path(), &["status"], 255, "no cluster is running");
 }
 

@@ -1,4 +1,4 @@
-//! What a run could leave running.
+//! Test helper: checks that a run leaves no process behind.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Workloads that need more of a store than a register does, on a live cluster: each is valid, and is evidence.
+//! End-to-end tests of each workload, and of the flags that shape the load, on a live cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -222,7 +222,7 @@ fn bursts_reserved_clients_and_unequal_keys_are_as_they_were_asked_for() {
         setting("rate"),
         "300 operations a second, open loop, in bursts of 30"
     );
-    assert_eq!(setting("clients"), "9, of them 2:get,1:set only");
+    assert_eq!(setting("clients"), "9 (reserved: 2:get,1:set)");
     assert!(setting("keys").ends_with(", zipf:1.5"), "{}", setting("keys"));
     let again = results["again"].as_str().expect("a command");
     for flags in [

@@ -1,4 +1,4 @@
-//! The program as a user starts it, with a store of the test's own.
+//! Test helper: starts `workloads` with a temporary results directory.
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};

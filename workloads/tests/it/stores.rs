@@ -1,4 +1,4 @@
-//! Stores of every kind, good and odd: what the program makes of them, and what it says.
+//! End-to-end tests against well-behaved and misbehaving systems, and of the doctor.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -445,7 +445,7 @@ fn the_doctor_finds_nothing_in_a_file_that_is_right() {
     let dir = folder();
     let (code, out) = doctor(dir.path(), "# Ordeal's own store", "# Ordeal's own store");
     assert_eq!(code, Some(0), "{out}");
-    assert!(out.contains("nothing to mend"), "{out}");
+    assert!(out.contains("no problems found"), "{out}");
 }
 
 #[test]
@@ -459,22 +459,22 @@ fn the_doctor_says_what_is_missing_or_too_trusting() {
         (
             "{ outcome = \"mismatch\", status = \"409\", current = \"/current\" },\n  { outcome = \"fail\", status = \"4xx\", json = { \"/outcome\" = \"not_applied\" } },",
             "",
-            "[operation.cas] no rule for cas from 2 to 4, which must miss",
+            "[operation.cas] no rule for cas from 2 to 4 (should mismatch)",
         ),
         (
             "{ outcome = \"fail\", status = \"503\", json = { \"/outcome\" = \"not_applied\" } },",
             "{ outcome = \"fail\", status = \"5xx\" },",
-            "[operation.set] too trusting: a 500 with an empty body is called fail",
+            "[operation.set] unsafe rule: a 500 with an empty body is classified as fail",
         ),
         (
             "value = \"/value\" }",
             "value = \"/version\" }",
-            "[operation.get] get after it read",
+            "[operation.get] get afterwards read",
         ),
         (
             "expected = \"{old}\", value",
             "expected = \"{new}\", value",
-            "[operation.cas] cas from 2 to 3, which must hit, was called a mismatch",
+            "[operation.cas] cas from 2 to 3 (should succeed) was classified as mismatch",
         ),
     ];
     for (from, to, expected) in cases {

@@ -1,4 +1,4 @@
-//! Faults among nodes whose network is in the runner.
+//! The nemesis backend for Maelstrom nodes.
 
 use std::sync::Arc;
 
@@ -48,8 +48,8 @@ impl Backend for StdinJsonBackend {
         match ability {
             Ability::Partition | Ability::Loss | Ability::Links | Ability::Kill | Ability::Pause => Ok(()),
             other => Err(Unsupported::new(
-                format!("nodes on standard input and output have no {other} to break"),
-                "leave that fault away, or run a store with a network of its own",
+                format!("stdin-json nodes do not support {other} faults"),
+                "remove that fault, or test a system that uses a real network",
             )),
         }
     }

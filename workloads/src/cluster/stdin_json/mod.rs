@@ -1,4 +1,4 @@
-//! Nodes that speak Maelstrom's protocol: JSON lines on standard input and output, the network in the runner.
+//! A cluster of Maelstrom nodes: JSON lines on standard input and output, over a simulated network.
 //!
 //! A node is a process; each line it writes is a message `{"src", "dest", "body"}`, and each that is meant for it
 //! is written to its input. Messages between nodes go through [`network`], where links are cut, delayed and lossy;
@@ -174,7 +174,7 @@ impl Nodes {
     pub(super) fn stop(&self) {
         for process in self.processes.iter() {
             if let Err(error) = process.kill() {
-                tracing::warn!(%error, "node {} was not ended", process.id());
+                tracing::warn!(%error, "cannot stop node {}", process.id());
             }
         }
     }

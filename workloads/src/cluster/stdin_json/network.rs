@@ -1,4 +1,4 @@
-//! The network between nodes that have none of their own.
+//! The simulated network between Maelstrom nodes.
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
@@ -138,7 +138,7 @@ impl Network {
         let node = &self.nodes[from];
         if self.missed.lock().insert(message.dest.clone()) {
             tracing::warn!(
-                "{node} asks `{}`, which is not here: nodes reach each other only, none of Maelstrom's services",
+                "{node} sent a message to `{}`, which is not a node; Maelstrom's services are not available",
                 message.dest
             );
         }
@@ -152,7 +152,7 @@ impl Network {
                 "type": "error",
                 "in_reply_to": asked,
                 "code": NODE_NOT_FOUND,
-                "text": format!("there is no {} here", message.dest),
+                "text": format!("no such node: {}", message.dest),
             }),
         };
         self.deliver(from, &reply);

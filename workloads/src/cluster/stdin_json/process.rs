@@ -1,4 +1,4 @@
-//! One node's process, its standard input and output.
+//! The process of one Maelstrom node, and its standard input and output.
 
 use std::fs::OpenOptions;
 use std::io::{BufRead, BufReader, Write};
@@ -91,7 +91,7 @@ impl Process {
         let stdin = child.stdin.take().expect("piped");
         let stdout = child.stdout.take().expect("piped");
         let thread = |what: &str| std::thread::Builder::new().name(format!("{}-{what}", self.start.id));
-        let failed = || BackendError::system(format!("a thread for node {}", self.start.id));
+        let failed = || BackendError::system(format!("starting a thread for node {}", self.start.id));
         thread("in")
             .spawn(move || write_lines(stdin, &lines))
             .map_err(failed())?;
@@ -142,11 +142,11 @@ impl Process {
             self.tree.kill(Some(*pid)).map_err(self.refused("SIGKILL"))?;
             let alive = |life: &mut Life| matches!(life, Life::Alive { .. });
             if self.life.1.wait_while_for(&mut life, alive, PATIENCE).timed_out() {
-                return Err(self.late("the end"));
+                return Err(self.late("the exit"));
             }
         }
         drop(life);
-        self.until("the end of all it started", || {
+        self.until("the exit of the child processes", || {
             self.tree.kill(None).map_err(self.refused("SIGKILL"))
         })
     }
@@ -157,7 +157,7 @@ impl Process {
             let Life::Alive { pid, .. } = *self.life.0.lock() else {
                 return Err(BackendError::Refused {
                     what: format!("node {}", self.start.id),
-                    message: "it is dead; `nemesis restart` starts it".into(),
+                    message: "it is not running; start it with `nemesis restart`".into(),
                 });
             };
             match paused {
@@ -219,7 +219,8 @@ fn listen(stdout: impl std::io::Read, network: &Arc<Network>, id: &NodeId) {
                     .take(120)
                     .collect::<String>();
                 tracing::warn!(
-                    "node {id} wrote what is no message ({error}): {}; debug output belongs on standard error",
+                    "node {id} wrote a line that is not a Maelstrom message ({error}): {}; write debug output \
+                     to standard error",
                     shown.trim_end()
                 );
             }

@@ -1,4 +1,4 @@
-//! What the machine adds by itself: a thread wakes when a byte is due and hands it to another.
+//! Measures the machine's baseline latency: one thread wakes on schedule and sends a byte to another.
 //!
 //! On a virtual machine whose host is busy this alone takes milliseconds now and then. The sleep is what is measured.
 

@@ -1,4 +1,4 @@
-//! What the runner itself costs: `workloads bench`.
+//! The `bench` command: measures the runner's own overhead.
 //!
 //! Two questions, each answered by the path that a run takes: generator, pacing, client, recorder, and the judge
 //! that listens.
@@ -58,25 +58,25 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Flags of `bench`.
 #[derive(Debug, Clone, Args)]
 pub struct BenchArgs {
-    /// Nodes of the cluster, and stand-ins for them
+    /// Number of kvnodes, and of mock nodes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=50), value_name = "N")]
     pub nodes: u8,
-    /// Clients, spread over the nodes
+    /// Number of clients, spread over the nodes
     #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u16).range(1..=4096), value_name = "N")]
     pub concurrency: u16,
-    /// Threads that the clients share; as many as a run has where none is said
+    /// Number of threads that the clients share. Default: as in `run`, one for every four CPUs
     #[arg(long, value_parser = clap::value_parser!(u8).range(1..=64), value_name = "N")]
     pub client_threads: Option<u8>,
-    /// Operations a second that are due at the stand-ins
+    /// Operations per second sent to the mock nodes
     #[arg(long, default_value_t = 5000.0, value_parser = positive, value_name = "N")]
     pub rate: f64,
-    /// How long each measurement lasts
+    /// Duration of each measurement
     #[arg(long, default_value = "10s", value_parser = duration, value_name = "TIME")]
     pub time_limit: Duration,
-    /// As of `run`
+    /// The lab's network: switch (in user space), iptables (a kernel bridge) or auto
     #[arg(long, default_value_t = nemesis::lab::Net::Auto, value_name = "NET")]
     pub net: nemesis::lab::Net,
-    /// Folder that keeps the histories
+    /// Results directory
     #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
     pub store: PathBuf,
 }
@@ -122,7 +122,8 @@ pub fn run(args: &BenchArgs) -> Result<u8> {
         cluster.stop();
         fastest
     });
-    dir.release().context("the links of the store")?;
+    dir.release()
+        .context("cannot update the links in the results directory")?;
     nemesis::say!("{}", fastest?);
     Ok(0)
 }
@@ -148,8 +149,8 @@ impl Bench<'_> {
         let mut used = Usage::now()?.since(&before);
         let each = |used: Duration| used.as_secs_f64() * 1e6 / done.count as f64;
         let mut text = format!(
-            "{} kvnodes in the lab, {} clients as fast as they can: {} operations in {:.1} s, {:.0} a second\n  \
-             processors: the runner {:.2} ({:.1} us an operation), the nodes {:.2} ({:.1} us)",
+            "throughput, {} kvnodes in the lab and {} unthrottled clients: {} operations in {:.1} s, {:.0} a second\n  \
+             CPUs used: runner {:.2} ({:.1} us an operation), nodes {:.2} ({:.1} us)",
             self.args.nodes,
             self.args.concurrency,
             done.count,
@@ -176,7 +177,7 @@ impl Bench<'_> {
         let signals = &self.signals;
         let bare = floor::lateness(self.args.rate, self.args.time_limit, || signals.came().is_some());
         let mut floor = histogram()?;
-        for late in bare.context("a pair of sockets")? {
+        for late in bare.context("cannot measure the machine's baseline latency")? {
             floor.saturating_record(late.as_nanos() as u64);
         }
         let stand_ins = StandIns::start(usize::from(self.args.nodes))?;
@@ -189,7 +190,7 @@ impl Bench<'_> {
         let line = |what: &str, histogram: &Histogram<u64>| {
             let at = |q| histogram.value_at_quantile(q) as f64 / 1e3;
             format!(
-                "\n  {what}: p50 {:.0} us, p99 {:.0} us, p99.9 {:.0} us, most {:.0} us",
+                "\n  {what}: p50 {:.0} us, p99 {:.0} us, p99.9 {:.0} us, max {:.0} us",
                 at(0.5),
                 at(0.99),
                 at(0.999),
@@ -197,18 +198,19 @@ impl Bench<'_> {
             )
         };
         Ok(format!(
-            "stand-ins that answer at once, {} operations a second due, {:.0} a second done{}{}{}{}{}",
+            "latency, against mock nodes that respond at once: {} operations a second scheduled, {:.0} \
+             completed{}{}{}{}{}",
             self.args.rate,
             done.count as f64 / done.took.as_secs_f64(),
-            line("what the runner adds", &whole),
+            line("added by the runner", &whole),
             line(
-                "of that, from when it was due until the node had the request",
+                "of that, from the scheduled start until the node had the request",
                 &before
             ),
-            line("and from the answer until it was recorded", &after),
+            line("and from the response until it was recorded", &after),
             stolen(&used, done.took),
             line(
-                "this machine without the runner, from when a byte was due until another thread had it",
+                "baseline without the runner, for a scheduled byte to reach another thread",
                 &floor
             ),
         ))
@@ -267,7 +269,7 @@ impl Bench<'_> {
         let counts = tally.counts();
         if counts.ok < counts.total() * 99 / 100 {
             bail!(
-                "of {} operations only {} were ok: nothing was measured",
+                "of {} operations only {} succeeded: nothing was measured",
                 counts.total(),
                 counts.ok
             );
@@ -294,7 +296,7 @@ fn stolen(used: &Usage, took: Duration) -> String {
         return String::new();
     }
     format!(
-        "\n  this machine's host kept its processors from it for {} ms, {:.1} % of the time of one",
+        "\n  CPU time stolen by the hypervisor: {} ms, {:.1} % of one CPU",
         used.stolen.as_millis(),
         100.0 * used.stolen.as_secs_f64() / took.as_secs_f64()
     )
@@ -331,7 +333,7 @@ fn added(
     }
     if whole.len() < 1000 {
         bail!(
-            "only {} operations could be followed: nothing was measured",
+            "only {} operations could be traced, and 1000 are needed: increase --rate or --time-limit",
             whole.len()
         );
     }

@@ -1,4 +1,4 @@
-//! Where the processors' time goes, as `/proc` tells it.
+//! CPU usage by thread and process, read from `/proc`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -30,7 +30,7 @@ impl Usage {
         let ticks = sysconf(SysconfVar::CLK_TCK)
             .ok()
             .flatten()
-            .context("the clock ticks of the kernel")?;
+            .context("cannot read the kernel's clock tick rate")?;
         let ours = std::process::id().to_string();
         let mut usage = Self {
             stolen: stolen(ticks)?,
@@ -95,7 +95,7 @@ fn stolen(ticks: i64) -> Result<Duration> {
         .nth(8)
         .and_then(|stolen| stolen.parse().ok());
     Ok(lasting(
-        stolen.context("/proc/stat does not begin with the processors")?,
+        stolen.context("/proc/stat does not start with a cpu line")?,
         ticks,
     ))
 }

@@ -1,4 +1,4 @@
-//! Stand-ins for nodes: they answer kvnode's `/set` and `/get` at once, and note when.
+//! Mock nodes that respond to kvnode's `/set` and `/get` at once and record when.
 
 use std::collections::{HashMap, LinkedList};
 use std::net::SocketAddr;
@@ -47,14 +47,16 @@ impl StandIns {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
             .build()
-            .context("the stand-ins' runtime")?;
+            .context("cannot start the mock nodes' runtime")?;
         let bind = || TcpListener::bind(("127.0.0.1", 0));
         let listeners = (0..count).map(|_| runtime.block_on(bind()));
-        let listeners: Vec<TcpListener> = listeners.collect::<Result<_, _>>().context("a free port")?;
+        let listeners: Vec<TcpListener> = listeners
+            .collect::<Result<_, _>>()
+            .context("cannot find a free port")?;
         let addresses = listeners.iter().map(TcpListener::local_addr);
         let addresses = addresses
             .collect::<Result<_, _>>()
-            .context("the ports of the stand-ins")?;
+            .context("cannot read the mock nodes' ports")?;
         let shared = Arc::<Mutex<Shared>>::default();
         let theirs = shared.clone();
         let (stop, stopped) = oneshot::channel();
@@ -70,7 +72,7 @@ impl StandIns {
         let thread = thread::Builder::new()
             .name("stand-ins".into())
             .spawn(serve)
-            .context("a thread")?;
+            .context("cannot start the mock nodes' thread")?;
         Ok(Self {
             addresses,
             shared,
