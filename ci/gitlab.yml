@@ -1,17 +1,15 @@
-# Ordeal in GitLab CI. In your .gitlab-ci.yml:
+# Ordeal in GitLab CI. Copy this file into your repository as ci/ordeal.yml, and add to your .gitlab-ci.yml:
 #
 #   include:
-#     - remote: https://raw.githubusercontent.com/OWNER/ordeal/COMMIT/ci/gitlab.yml
+#     - local: ci/ordeal.yml
 #
 #   ordeal:
 #     extends: .ordeal
 #     variables:
-#       ORDEAL_REPOSITORY: https://github.com/OWNER/ordeal
-#       ORDEAL_COMMIT: COMMIT
 #       ORDEAL_ARGUMENTS: run --system systems/mine.toml --time-limit 60s
 #
-# Replace OWNER and COMMIT with those of your copy of Ordeal.
-# With ORDEAL_ARCHIVE, the URL of a release archive, nothing is cloned or compiled.
+# Then set ORDEAL_REPOSITORY and ORDEAL_COMMIT to the repository and commit to build Ordeal from, or set
+# ORDEAL_ARCHIVE to the URL of a release archive, which needs no compiling.
 #
 # The lab uses user namespaces and a TUN device, so the runner needs `privileged = true`, or the
 # shell executor on a machine that has both. See docs/ci.md.

@@ -73,7 +73,7 @@ pub(super) fn usual(args: &RunArgs, system: &System) -> (Vec<String>, Vec<String
     let piped = system.driver == DriverKind::StdinJson;
     let why_not = |name: &str| match name {
         "power-failure" | "torn-write" if piped => Some("stdin-json nodes have no simulated disk".to_owned()),
-        // Maelstrom never kills a node, so most that are written for it keep everything in memory.
+        // Most nodes written for Maelstrom keep everything in memory.
         name if piped && name.starts_with("kill") => Some(
             "most stdin-json nodes lose their data when killed; name it in --nemesis if yours do not"
                 .to_owned(),
