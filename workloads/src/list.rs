@@ -10,7 +10,7 @@ use crate::system::System;
 use crate::workload::WORKLOADS;
 
 /// Width of the column of names.
-const NAMES: usize = 14;
+const NAMES: usize = 16;
 
 /// Systems, workloads, faults, presets and planted bugs, for a terminal.
 #[must_use]

@@ -255,7 +255,7 @@ mod tests {
         };
         let http = Http::new(Duration::from_secs(60), "http", None).expect("a client");
         let lost = http.exchange(node, call).await.expect_err("it has no end");
-        assert!(lost.sent && lost.error.contains("more than 4 MiB"), "{lost:?}");
+        assert!(lost.sent && lost.error.contains("larger than 4 MiB"), "{lost:?}");
         serving.await.expect("no panic");
     }
 }

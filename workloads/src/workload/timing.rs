@@ -310,6 +310,6 @@ mod tests {
             .of(load("register"))
             .err()
             .expect("refused");
-        assert_eq!(unknown, "the workload has no `cas`; it does: get, set");
+        assert_eq!(unknown, "the workload has no `cas`; its operations are get, set");
     }
 }

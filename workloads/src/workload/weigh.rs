@@ -138,9 +138,9 @@ mod tests {
         let refused = |texts: &[&str]| weigh(load("register"), &parsed(texts), 1).err().expect("refused");
         assert_eq!(
             refused(&["get:1", "cas:1"]),
-            "the workload has no `cas`; it does: get, set"
+            "the workload has no `cas`; its operations are get, set"
         );
-        assert_eq!(refused(&["get:1", "get:2"]), "`get` is weighed twice");
+        assert_eq!(refused(&["get:1", "get:2"]), "`get` has two weights");
         for text in ["get", "get:0", ":4", "get:x", "get:-1", ""] {
             assert!(text.parse::<Weighed>().is_err(), "{text}");
         }
