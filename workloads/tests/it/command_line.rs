@@ -43,7 +43,7 @@ fn bad_arguments_are_254_and_name_what_was_wrong() {
         ),
         (&["run", "--bug", "folower-read"], "did you mean `follower-read`?"),
         (&["scorecard", "--bugs", "elephant"], "`workloads list` names all"),
-        (&["analyze", "nowhere"], "no run is there"),
+        (&["analyze", "nowhere"], "nowhere is not a run"),
         (&["frobnicate"], "frobnicate"),
     ];
     for (args, expected) in cases {
@@ -297,7 +297,7 @@ fn ctrl_c_checks_what_there_is() {
     assert_eq!(code, Some(2), "cut short is no evidence: {seen}");
     assert!(
         seen.contains("cut short: Ctrl-C")
-            && (seen.contains("nothing is wrong with") || seen.contains("while the history was checked")),
+            && (seen.contains("No violation in") || seen.contains("The check was interrupted")),
         "{seen}"
     );
     assert!(dir.path().join("store/latest/report.html").is_file());

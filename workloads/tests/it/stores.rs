@@ -141,7 +141,7 @@ fn a_store_that_grows_until_it_is_killed_is_no_evidence() {
     let (code, out, errors) = short_run(dir.path(), &python(dir.path(), "ulimit -v 400000", grows));
     assert_eq!(code, Some(2), "{out}{errors}");
     assert!(
-        out.contains("n1 was ended by SIGKILL, and not by us: was it out of memory?"),
+        out.contains("n1 was killed (SIGKILL), but not by Ordeal: it may have run out of memory"),
         "{out}"
     );
 }
@@ -300,7 +300,7 @@ fn a_full_disk_stops_the_run_and_leaves_a_history_that_can_be_judged() {
     let (code, out, errors) = said(&judged);
     assert_eq!(code, Some(2), "{out}{errors}");
     assert!(
-        out.contains("nothing is wrong with") && out.contains("has no end"),
+        out.contains("No violation in") && out.contains("has no end"),
         "{out}"
     );
 }
@@ -391,7 +391,7 @@ fn a_maelstrom_node_that_reads_its_own_copy_is_not() {
     let system = "workloads/examples/maelstrom/maelstrom.toml:local-read";
     let (code, out) = maelstrom(dir.path(), system, "7");
     assert_eq!(code, Some(1), "seed 7: {out}");
-    assert!(out.contains("Illegal:"), "{out}");
+    assert!(out.contains("Invalid:"), "{out}");
 }
 
 #[test]
