@@ -1,19 +1,31 @@
-//! A run for other people's tools: Jepsen's `history.edn` and `results.edn`.
+//! The `export` command: a run as Jepsen's `history.edn` and `results.edn`.
 //!
 //! The history is written by the checker, which reads it back with the same verdict. The results are those of
 //! `results.json` in EDN, with Jepsen's `:valid?`.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use checker::CheckOptions;
 use checker::convert::{Explicit, Target};
 use checker::history::History;
+use clap::Args;
 use serde_json::Value;
 
-use crate::cli::ExportArgs;
+use crate::config::latest;
 use crate::store::write_whole;
+
+/// Flags of `export`.
+#[derive(Debug, Clone, Args)]
+pub struct ExportArgs {
+    /// A run's directory
+    #[arg(default_value_os_t = latest())]
+    pub run: PathBuf,
+    /// Output directory. Default: the run's directory
+    #[arg(long, value_name = "DIR")]
+    pub out: Option<PathBuf>,
+}
 
 /// Writes `history.edn`, and `results.edn` where the run has a verdict; prints where they are.
 ///
@@ -23,7 +35,8 @@ pub fn run(args: &ExportArgs) -> Result<u8> {
     let history = args.run.join("history.jsonl");
     if !history.is_file() {
         bail!(
-            "{}: no history is there (wanted: the folder of a run; soak and matrix keep the histories of valid runs with --keep-all only)",
+            "{}: no history.jsonl found; give a run's directory (soak and matrix keep the histories of valid \
+             runs only with --keep-all)",
             args.run.display()
         );
     }

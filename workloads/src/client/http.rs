@@ -1,4 +1,4 @@
-//! Stores that speak HTTP.
+//! The HTTP transport.
 
 use std::io;
 use std::net::SocketAddr;
@@ -124,7 +124,7 @@ impl Http {
             body.extend_from_slice(&chunk);
             if body.len() > LARGEST_ANSWER {
                 return Err(Lost::underway(format!(
-                    "an answer of more than {} MiB",
+                    "the response is larger than {} MiB",
                     LARGEST_ANSWER >> 20
                 )));
             }
@@ -255,7 +255,7 @@ mod tests {
         };
         let http = Http::new(Duration::from_secs(60), "http", None).expect("a client");
         let lost = http.exchange(node, call).await.expect_err("it has no end");
-        assert!(lost.sent && lost.error.contains("more than 4 MiB"), "{lost:?}");
+        assert!(lost.sent && lost.error.contains("larger than 4 MiB"), "{lost:?}");
         serving.await.expect("no panic");
     }
 }

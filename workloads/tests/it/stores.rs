@@ -1,4 +1,4 @@
-//! Stores of every kind, good and odd: what the program makes of them, and what it says.
+//! End-to-end tests against well-behaved and misbehaving systems, and of the doctor.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -141,7 +141,7 @@ fn a_store_that_grows_until_it_is_killed_is_no_evidence() {
     let (code, out, errors) = short_run(dir.path(), &python(dir.path(), "ulimit -v 400000", grows));
     assert_eq!(code, Some(2), "{out}{errors}");
     assert!(
-        out.contains("n1 was ended by SIGKILL, and not by us: was it out of memory?"),
+        out.contains("n1 was killed (SIGKILL), but not by Ordeal: it may have run out of memory"),
         "{out}"
     );
 }
@@ -300,7 +300,7 @@ fn a_full_disk_stops_the_run_and_leaves_a_history_that_can_be_judged() {
     let (code, out, errors) = said(&judged);
     assert_eq!(code, Some(2), "{out}{errors}");
     assert!(
-        out.contains("nothing is wrong with") && out.contains("has no end"),
+        out.contains("No violation in") && out.contains("has no end"),
         "{out}"
     );
 }
@@ -391,7 +391,7 @@ fn a_maelstrom_node_that_reads_its_own_copy_is_not() {
     let system = "workloads/examples/maelstrom/maelstrom.toml:local-read";
     let (code, out) = maelstrom(dir.path(), system, "7");
     assert_eq!(code, Some(1), "seed 7: {out}");
-    assert!(out.contains("Illegal:"), "{out}");
+    assert!(out.contains("Invalid:"), "{out}");
 }
 
 #[test]
@@ -445,7 +445,7 @@ fn the_doctor_finds_nothing_in_a_file_that_is_right() {
     let dir = folder();
     let (code, out) = doctor(dir.path(), "# Ordeal's own store", "# Ordeal's own store");
     assert_eq!(code, Some(0), "{out}");
-    assert!(out.contains("nothing to mend"), "{out}");
+    assert!(out.contains("no problems found"), "{out}");
 }
 
 #[test]
@@ -459,22 +459,22 @@ fn the_doctor_says_what_is_missing_or_too_trusting() {
         (
             "{ outcome = \"mismatch\", status = \"409\", current = \"/current\" },\n  { outcome = \"fail\", status = \"4xx\", json = { \"/outcome\" = \"not_applied\" } },",
             "",
-            "[operation.cas] no rule for cas from 2 to 4, which must miss",
+            "[operation.cas] no rule for cas from 2 to 4 (should mismatch)",
         ),
         (
             "{ outcome = \"fail\", status = \"503\", json = { \"/outcome\" = \"not_applied\" } },",
             "{ outcome = \"fail\", status = \"5xx\" },",
-            "[operation.set] too trusting: a 500 with an empty body is called fail",
+            "[operation.set] unsafe rule: a 500 with an empty body is classified as fail",
         ),
         (
             "value = \"/value\" }",
             "value = \"/version\" }",
-            "[operation.get] get after it read",
+            "[operation.get] get afterwards read",
         ),
         (
             "expected = \"{old}\", value",
             "expected = \"{new}\", value",
-            "[operation.cas] cas from 2 to 3, which must hit, was called a mismatch",
+            "[operation.cas] cas from 2 to 3 (should succeed) was classified as mismatch",
         ),
     ];
     for (from, to, expected) in cases {
