@@ -52,6 +52,7 @@ pub mod matrix;
 pub mod recorder;
 pub mod reduce;
 pub mod report;
+mod results_file;
 pub mod runner;
 pub mod scorecard;
 pub mod serve;

@@ -5,6 +5,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use crate::results_file::{self, Validity};
 use crate::store::is_run;
 
 /// Valid runs whose small files stay; the oldest go first.
@@ -38,7 +39,7 @@ pub(super) fn thin_out(valid: &[PathBuf]) {
 pub(super) fn sweep(store: &Path, known: &BTreeSet<PathBuf>) {
     let unknown = folders(store).into_iter().flat_map(|test| folders(&test));
     for run in unknown.filter(|run| !known.contains(run) && is_run(run)) {
-        if is_violation(&run) {
+        if results_file::read(&run).is_ok_and(|results| results.valid == Validity::Invalid) {
             nemesis::say!(
                 "{} found a violation and was not counted: it stays",
                 run.display()
@@ -47,13 +48,6 @@ pub(super) fn sweep(store: &Path, known: &BTreeSet<PathBuf>) {
             forget(store, &run);
         }
     }
-}
-
-/// Whether the results of a run say that it is invalid.
-fn is_violation(run: &Path) -> bool {
-    let results = fs::read(run.join("results.json")).unwrap_or_default();
-    let results: serde_json::Value = serde_json::from_slice(&results).unwrap_or_default();
-    results["valid"] == false
 }
 
 /// Removes a run and the links to it.

@@ -1,10 +1,11 @@
-//! What a run left in its `results.json`, as far as anybody counts it.
+//! The verdict of a child run, and the summary of its `results.json`.
 
-use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
+
+use crate::results_file;
 
 /// What came of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -20,82 +21,58 @@ pub enum Verdict {
     Broken(String),
 }
 
-/// What of `results.json` counts here.
+/// The parts of `results.json` that commands with many runs use.
 #[derive(Debug, Clone, Deserialize)]
+#[serde(from = "results_file::Results")]
 pub struct Results {
     /// The verdict in a sentence.
     pub sentence: String,
-    /// Why the run is no evidence.
-    #[serde(default)]
+    /// Why the run is inconclusive.
     pub doubts: Vec<String>,
-    /// The command that repeats the run.
-    #[serde(default)]
+    /// The command that reproduces the run.
     pub again: String,
-    #[serde(default)]
-    anomalies: Vec<Finding>,
-    #[serde(default)]
-    cause: Option<Cause>,
-    analysis: Analysis,
-    conduct: Conduct,
+    file: results_file::Results,
 }
 
-#[derive(Debug, Clone, Deserialize)]
-struct Cause {
-    class: String,
-}
-
-#[derive(Debug, Clone, Deserialize)]
-struct Finding {
-    kind: String,
-}
-
-#[derive(Debug, Clone, Deserialize)]
-struct Analysis {
-    operations: u64,
-    counterexample: Option<Counterexample>,
-}
-
-#[derive(Debug, Clone, Deserialize)]
-struct Counterexample {
-    anomaly: String,
-}
-
-#[derive(Debug, Clone, Deserialize)]
-struct Conduct {
-    load_end_ns: u64,
-    end_ns: u64,
-    cut_short: Option<String>,
+impl From<results_file::Results> for Results {
+    fn from(file: results_file::Results) -> Self {
+        Self {
+            sentence: file.sentence.clone(),
+            doubts: file.doubts.clone(),
+            again: file.again.clone(),
+            file,
+        }
+    }
 }
 
 impl Results {
     /// Reads the results of the run in `folder`.
     ///
     /// # Errors
-    /// When there are none, or they are not such.
+    /// When the file is missing, or no run wrote it.
     pub fn read(folder: &Path) -> Result<Self> {
-        let path = folder.join("results.json");
-        let bytes = fs::read(&path).with_context(|| format!("the run left no {}", path.display()))?;
-        serde_json::from_slice(&bytes).with_context(|| path.display().to_string())
+        let file = results_file::read(folder)?;
+        ensure!(!file.sentence.is_empty(), results_file::not_results(folder));
+        Ok(file.into())
     }
 
-    /// The violation's name: the cause that the run named. Runs of before causes were named have the checker's name,
-    /// or else that of what went wrong with the nodes.
+    /// The violation's name: its likely cause. Older results have none; they give the checker's name, or else that of
+    /// the first anomaly outside the history.
     #[must_use]
     pub fn anomaly(&self) -> Option<String> {
-        let checked = self.analysis.counterexample.as_ref();
-        let cause = self.cause.as_ref().map(|cause| cause.class.clone());
-        cause
-            .or_else(|| checked.map(|found| found.anomaly.clone()))
-            .or_else(|| self.anomalies.first().map(|finding| finding.kind.clone()))
+        let file = &self.file;
+        let cause = file.cause.as_ref().map(|cause| cause.class.as_str());
+        let other = file.anomalies.first().map(|finding| finding.kind.as_str());
+        cause.or(file.analysis.anomaly()).or(other).map(str::to_owned)
     }
 
-    /// When the violation was found, in seconds: while the load was on, or else at the end.
+    /// When the violation was found, in seconds: during the load, or else at the end.
     #[must_use]
     pub fn lasted(&self) -> f64 {
-        let nanos = if self.conduct.cut_short.is_some() {
-            self.conduct.load_end_ns
-        } else {
-            self.conduct.end_ns
+        let conduct = &self.file.conduct;
+        let nanos = match conduct.cut_short {
+            Some(_) => conduct.load_end_ns,
+            None => conduct.end_ns,
         };
         nanos as f64 / 1e9
     }
@@ -103,13 +80,14 @@ impl Results {
     /// How many operations the history has.
     #[must_use]
     pub fn operations(&self) -> u64 {
-        self.analysis.operations
+        self.file.analysis.operations
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     #[test]
     fn what_a_run_found_is_read_from_its_results() {
@@ -119,6 +97,8 @@ mod tests {
             "conduct": {"load_end_ns": 1500000000, "end_ns": 2500000000, "cut_short": "a violation"}}"#;
         let folder = tempfile::tempdir().expect("a folder");
         assert!(Results::read(folder.path()).is_err(), "there are none");
+        fs::write(folder.path().join("results.json"), "{}").expect("written");
+        assert!(Results::read(folder.path()).is_err(), "no run wrote that");
         fs::write(folder.path().join("results.json"), text).expect("written");
         let results = Results::read(folder.path()).expect("read");
         assert_eq!(results.anomaly().as_deref(), Some("lost-write"));

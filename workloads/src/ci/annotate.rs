@@ -104,8 +104,7 @@ fn remarks(run: &Found) -> Vec<Remark> {
     };
     let (level, what, text) = match run.worth() {
         Worth::Illegal => {
-            let found = results.analysis.counterexample.as_ref();
-            let what = found.map_or("invalid", |found| &found.anomaly);
+            let what = results.analysis.anomaly().unwrap_or("invalid");
             ("error", what, again(&results.sentence))
         }
         Worth::Valid => ("notice", "valid", results.sentence.clone()),

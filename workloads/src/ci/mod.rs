@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;
 
+use crate::results_file::{self, Results, Validity};
 use crate::store::runs_below;
 
 pub use annotate::{AnnotateArgs, Form, annotate};
@@ -25,42 +26,6 @@ struct Found {
     results: Option<Results>,
     /// The system file as it was typed, where `test.toml` names one that is there.
     file: Option<String>,
-}
-
-/// What of `results.json` is told.
-#[derive(Debug, Deserialize)]
-struct Results {
-    valid: serde_json::Value,
-    sentence: String,
-    test: String,
-    again: String,
-    doubts: Vec<String>,
-    anomalies: Vec<Anomaly>,
-    analysis: Analysis,
-    /// Absent from the results of older versions.
-    #[serde(default)]
-    coverage: Coverage,
-}
-
-#[derive(Debug, Default, Deserialize)]
-struct Coverage {
-    summary: Vec<String>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Anomaly {
-    kind: String,
-    sentence: String,
-}
-
-#[derive(Debug, Deserialize)]
-struct Analysis {
-    counterexample: Option<Counterexample>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Counterexample {
-    anomaly: String,
 }
 
 #[derive(Deserialize)]
@@ -79,14 +44,14 @@ enum Worth {
 
 impl Found {
     fn at(path: PathBuf) -> Result<Self> {
-        let file = path.join("results.json");
-        let results = match fs::read(&file) {
-            Ok(bytes) => Some(
-                serde_json::from_slice(&bytes)
-                    .with_context(|| format!("{}: not the results of a run", file.display()))?,
-            ),
-            Err(_) => None,
-        };
+        let finished = path.join(results_file::FILE).is_file();
+        let results = finished.then(|| results_file::read(&path)).transpose()?;
+        if results
+            .as_ref()
+            .is_some_and(|results| results.sentence.is_empty())
+        {
+            bail!(results_file::not_results(&path));
+        }
         let settings = fs::read_to_string(path.join("test.toml")).ok();
         let settings = settings.and_then(|text| toml::from_str::<Settings>(&text).ok());
         let file = settings
@@ -96,11 +61,11 @@ impl Found {
     }
 
     fn worth(&self) -> Worth {
-        match self.results.as_ref().map(|results| &results.valid) {
+        match self.results.as_ref().map(|results| results.valid) {
             None => Worth::NoVerdict,
-            Some(serde_json::Value::Bool(true)) => Worth::Valid,
-            Some(serde_json::Value::Bool(false)) => Worth::Illegal,
-            Some(_) => Worth::Unknown,
+            Some(Validity::Valid) => Worth::Valid,
+            Some(Validity::Invalid) => Worth::Illegal,
+            Some(Validity::Unknown) => Worth::Unknown,
         }
     }
 }

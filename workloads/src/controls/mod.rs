@@ -21,6 +21,7 @@ pub use table::{ROWS, Row, Verdict};
 use crate::binary::{Binary, installed_package, sha256};
 use crate::campaign::{self, Attempts, forget};
 use crate::cli::ControlsArgs;
+use crate::results_file;
 use crate::store::write_whole;
 use crate::system::{System, nearest};
 use known_bugs::{Expected, version_of};
@@ -282,33 +283,21 @@ fn carry_out(
     if let Some(path) = ran.folder {
         found.folder = path;
     }
-    let mut record = Record { found, anomaly: None };
-    if record.found.verdict == Outcome::Illegal {
-        read_violation(&mut record)?;
+    let mut anomaly = None;
+    if found.verdict == Outcome::Illegal {
+        let results = results_file::read(&found.folder)?;
+        match results.violation {
+            Some(violation) => {
+                anomaly = results.analysis.anomaly().map(str::to_owned);
+                found.violation_s = Some(violation.at_s);
+                found.since_fault_s = violation.since_fault_s;
+                found.fault = violation.fault;
+            }
+            // Invalid for another reason, such as a crashed node, which is not what a control looks for.
+            None => found.verdict = Outcome::Broken(results.sentence),
+        }
     }
-    Ok(Some(record))
-}
-
-/// Reads from the run's results what the violation was and when it was visible. A run can be illegal without one: a
-/// node that died unasked is named as the fault.
-fn read_violation(Record { found, anomaly }: &mut Record) -> Result<()> {
-    let path = found.folder.join("results.json");
-    let text = std::fs::read(&path).with_context(|| path.display().to_string())?;
-    let results: serde_json::Value =
-        serde_json::from_slice(&text).with_context(|| path.display().to_string())?;
-    let violation = &results["violation"];
-    if violation.is_null() {
-        let sentence = results["sentence"].as_str().unwrap_or_default().to_owned();
-        found.verdict = Outcome::Broken(sentence);
-        return Ok(());
-    }
-    *anomaly = results["analysis"]["counterexample"]["anomaly"]
-        .as_str()
-        .map(str::to_owned);
-    found.violation_s = violation["at_s"].as_f64();
-    found.since_fault_s = violation["since_fault_s"].as_f64();
-    found.fault = violation["fault"].as_str().map(str::to_owned);
-    Ok(())
+    Ok(Some(Record { found, anomaly }))
 }
 
 fn when(found: &Found) -> String {

@@ -22,6 +22,7 @@ pub use shrink::{Answer, Candidate, Shrunk, shrink};
 use crate::campaign::{Attempts, Edition, Journal, Results, Verdict, bound, forget, progress};
 use crate::cli::{Command, ReduceArgs, ReductionArgs, parse};
 use crate::config::{RunConfig, RunOptions};
+use crate::results_file::{self, Validity};
 use crate::store::write_whole;
 
 /// What a run takes beside its load, by experience; for budgets.
@@ -98,9 +99,9 @@ impl Failing {
             .canonicalize()
             .with_context(|| format!("no run is at {shown}"))?;
         let (config, options) = config_of(&folder)?;
-        let valid = valid_of(&folder)?;
-        if valid != serde_json::Value::Bool(false) {
-            bail!("{shown}: valid is {valid}; only a run that was found illegal can be reduced");
+        let results = results_file::read(&folder).context("the run has no verdict yet")?;
+        if results.valid != Validity::Invalid {
+            bail!("{shown}: only an invalid run can be reduced, and this one is not invalid");
         }
         Ok(Self {
             folder,
@@ -151,14 +152,6 @@ fn config_of(folder: &Path) -> Result<(RunConfig, RunOptions)> {
         Some(Command::Run(args)) => Ok((options.configure(&args)?, options)),
         _ => bail!("{shown}: its arguments are no run"),
     }
-}
-
-fn valid_of(folder: &Path) -> Result<serde_json::Value> {
-    let path = folder.join("results.json");
-    let bytes = fs::read(&path).with_context(|| format!("the run has no verdict yet: {}", path.display()))?;
-    let results: serde_json::Value =
-        serde_json::from_slice(&bytes).with_context(|| path.display().to_string())?;
-    Ok(results["valid"].clone())
 }
 
 fn make(folder: &Path) -> Result<PathBuf> {

@@ -3,7 +3,6 @@
 //! A run that has just ended and one that is judged again years later go the same way: everything comes
 //! from `history.jsonl` and the logs beside it.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::Path;
@@ -27,6 +26,7 @@ use crate::evidence::{Cause, Conduct, Coverage, Plan, Role, cause, doubts, lost_
 use crate::report::{
     self, FaultSpan, Finding, LogExcerpt, NodeReport, NodeState, ReportInput, RunInfo, RunOutcome,
 };
+use crate::results_file::{self, Validity, Violation};
 use crate::store::write_whole;
 
 /// How long a check may go on once somebody has asked to end.
@@ -88,41 +88,7 @@ impl Particulars {
     }
 }
 
-/// The version of the form of `results.json`: it grows when a field goes or changes its meaning, not when one comes.
-const RESULTS_VERSION: u64 = 1;
-
-/// `results.json`, as `docs/results.md` and `docs/schema/results.schema.json` describe it.
-#[derive(Debug, Serialize)]
-struct Results<'a> {
-    ordeal: u64,
-    valid: serde_json::Value,
-    sentence: &'a str,
-    test: &'a str,
-    started: Option<&'a str>,
-    seed: Option<u64>,
-    settings: BTreeMap<&'a str, &'a str>,
-    versions: BTreeMap<&'a str, &'a str>,
-    anomalies: &'a [Finding],
-    doubts: &'a [String],
-    violation: Option<Violation>,
-    cause: Option<&'a Cause>,
-    analysis: &'a Analysis,
-    conduct: &'a Conduct,
-    coverage: &'a Coverage,
-    figures: report::Figures,
-    again: &'a str,
-}
-
-/// When a violation was there to be seen.
-#[derive(Debug, Serialize)]
-struct Violation {
-    /// In seconds on the run's clock.
-    at_s: f64,
-    /// The fault that was on, or the last that was.
-    fault: Option<String>,
-    /// In seconds from that fault's beginning.
-    since_fault_s: Option<f64>,
-}
+type Results<'a> = results_file::Results<report::Figures, &'a Analysis, &'a Conduct, &'a Coverage>;
 
 impl Violation {
     fn of(analysis: &Analysis, conduct: &Conduct) -> Option<Self> {
@@ -213,27 +179,29 @@ pub(super) fn conclude(dir: &Path, check_limit: Duration, signals: Option<&Signa
     };
     let header = history.header();
     let results = Results {
-        ordeal: RESULTS_VERSION,
+        ordeal: results_file::VERSION,
         valid: match outcome {
-            RunOutcome::Valid => true.into(),
-            RunOutcome::Invalid => false.into(),
-            RunOutcome::Unknown => "unknown".into(),
+            RunOutcome::Valid => Validity::Valid,
+            RunOutcome::Invalid => Validity::Invalid,
+            RunOutcome::Unknown => Validity::Unknown,
         },
-        sentence: &sentence,
-        test: &particulars.test,
-        started: header.started.as_deref(),
+        sentence: sentence.clone(),
+        test: particulars.test.clone(),
+        started: header.started.clone(),
         seed: header.seed,
-        settings: by_name(&particulars.settings),
-        versions: by_name(&particulars.versions),
-        anomalies: &anomalies,
-        doubts: &doubts,
+        settings: particulars.settings.iter().cloned().collect(),
+        versions: particulars.versions.iter().cloned().collect(),
+        anomalies: (anomalies.iter().cloned())
+            .map(|Finding { kind, sentence }| results_file::Finding { kind, sentence })
+            .collect(),
+        doubts: doubts.clone(),
         violation: Violation::of(&analysis, &conduct),
-        cause: cause.as_ref(),
+        cause: (cause.clone()).map(|Cause { class, sentence }| results_file::Cause { class, sentence }),
         analysis: &analysis,
         conduct: &conduct,
         coverage: &coverage,
         figures: report::figures(&input),
-        again: &particulars.again,
+        again: particulars.again.clone(),
     };
     // Before anything is written: a full disk must not keep it back.
     nemesis::say!("\n{}", one_line(&sentence));
@@ -323,13 +291,6 @@ fn checked(
             return Ok((consistency::check(history, &options)?, Some(name)));
         }
     }
-}
-
-fn by_name(pairs: &[(String, String)]) -> BTreeMap<&str, &str> {
-    pairs
-        .iter()
-        .map(|(name, value)| (name.as_str(), value.as_str()))
-        .collect()
 }
 
 /// Jepsen's last line, which scripts look for.

@@ -156,8 +156,8 @@ pub(super) fn compare(a: &Run, b: &Run) -> String {
     both("verdict", &|run| mark(run.state));
     both("found", &|run| Escaped(&run.results.sentence).to_string());
     both("anomaly", &|run| {
-        let found = run.results.analysis.counterexample.as_ref();
-        found.map_or_else(nothing, |found| Escaped(&found.anomaly).to_string())
+        let found = run.results.analysis.anomaly();
+        found.map_or_else(nothing, |name| Escaped(name).to_string())
     });
     both("operations", &|run| count(run.results.analysis.operations));
     both("operations a second under load", &|run| {

@@ -8,6 +8,8 @@ use std::time::{Duration, SystemTime};
 use parking_lot::Mutex;
 use serde::Deserialize;
 
+use crate::report::Figures;
+use crate::results_file::{self, Results, Validity};
 use crate::store::{is_run, runs_below};
 
 /// A run without results whose files did not change for so long is not under way.
@@ -50,7 +52,7 @@ pub(super) struct Run {
     pub(super) started: String,
     pub(super) state: State,
     pub(super) settings: Settings,
-    pub(super) results: Results,
+    pub(super) results: Results<Figures>,
 }
 
 /// What of `test.toml` is shown.
@@ -66,52 +68,6 @@ pub(super) struct Settings {
     /// Everything, for comparisons.
     #[serde(skip)]
     pub(super) all: toml::Table,
-}
-
-/// What of `results.json` is shown.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Results {
-    pub(super) valid: serde_json::Value,
-    pub(super) sentence: String,
-    pub(super) doubts: Vec<String>,
-    pub(super) analysis: Analysis,
-    pub(super) conduct: Conduct,
-    pub(super) figures: crate::report::Figures,
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Analysis {
-    pub(super) operations: u64,
-    pub(super) counterexample: Option<Counterexample>,
-}
-
-#[derive(Debug, Clone, Deserialize)]
-pub(super) struct Counterexample {
-    pub(super) anomaly: String,
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Conduct {
-    pub(super) faults: Vec<Fault>,
-    pub(super) available: Availability,
-    pub(super) load_end_ns: u64,
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Fault {
-    pub(super) kind: String,
-    pub(super) bit: bool,
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Availability {
-    pub(super) owed: u64,
-    pub(super) kept: u64,
 }
 
 /// A store, and what was read of it before.
@@ -149,7 +105,7 @@ impl Shelf {
     }
 
     fn read(&self, folder: &Path) -> Option<Run> {
-        let written = fs::metadata(folder.join("results.json"))
+        let written = fs::metadata(folder.join(results_file::FILE))
             .and_then(|file| file.modified())
             .ok();
         if let Some(written) = written
@@ -168,13 +124,11 @@ impl Shelf {
         {
             settings.system = stem.to_owned();
         }
-        let results: Option<Results> = fs::read(folder.join("results.json"))
-            .ok()
-            .and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        let state = match results.as_ref().map(|results| &results.valid) {
-            Some(serde_json::Value::Bool(true)) => State::Valid,
-            Some(serde_json::Value::Bool(false)) => State::Illegal,
-            Some(_) => State::Unknown,
+        let results = Results::read(folder).ok();
+        let state = match results.as_ref().map(|results| results.valid) {
+            Some(Validity::Valid) => State::Valid,
+            Some(Validity::Invalid) => State::Illegal,
+            Some(Validity::Unknown) => State::Unknown,
             None if under_way(folder) => State::Running,
             None => State::Unfinished,
         };

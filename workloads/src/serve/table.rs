@@ -249,10 +249,8 @@ fn row(content: &mut String, run: &Run) {
         path = Escaped(&run.path),
         to = Escaped(to),
     );
-    let anomaly = run.results.analysis.counterexample.as_ref();
-    let anomaly = anomaly.map_or_else(String::new, |found| {
-        format!("<b>{}</b> ", Escaped(&found.anomaly))
-    });
+    let anomaly = run.results.analysis.anomaly();
+    let anomaly = anomaly.map_or_else(String::new, |name| format!("<b>{}</b> ", Escaped(name)));
     let said: String = run.results.sentence.chars().take(220).collect();
     let more = if said.len() < run.results.sentence.len() {
         "…"
@@ -284,8 +282,9 @@ pub(super) fn mark(state: State) -> String {
 #[cfg(test)]
 mod tests {
     use super::super::route;
-    use super::super::shelf::{Results, Settings};
+    use super::super::shelf::Settings;
     use super::*;
+    use crate::results_file::Results;
 
     fn run(path: &str, state: State, system: &str, seed: u64) -> Run {
         Run {

@@ -144,6 +144,10 @@ fn results_of_every_verdict_are_as_their_schema_says() {
         let results: Value =
             serde_json::from_slice(&fs::read(run.join("results.json")).expect("read")).expect("JSON");
         assert_eq!(results["valid"], valid, "{name}");
+        let read =
+            workloads::campaign::Results::read(&run).unwrap_or_else(|error| panic!("{name}: {error:#}"));
+        assert_eq!(results["analysis"]["operations"], read.operations(), "{name}");
+        assert_eq!(read.anomaly().is_some(), code == 1, "{name}");
         assert_eq!(
             results["violation"].is_null(),
             results["analysis"]["valid"] != json!(false),
