@@ -1,4 +1,4 @@
-//! Where runs are kept: `store/<test>/<start time>/`, with links `latest` and `current`.
+//! The results directory: `store/<test>/<start time>/`, with the links `latest` and `current`.
 
 use std::fs;
 use std::io;
@@ -23,7 +23,12 @@ impl RunDir {
     /// # Errors
     /// When the store cannot be written.
     pub fn create(root: &Path, test: &str, started: jiff::Timestamp) -> Result<Self> {
-        let what = || format!("the store at {} (choose another with --store)", root.display());
+        let what = || {
+            format!(
+                "cannot write to the results directory {} (choose another with --store)",
+                root.display()
+            )
+        };
         fs::create_dir_all(root).with_context(what)?;
         let root = root.canonicalize().with_context(what)?;
         let stamp = started.strftime("%Y%m%dT%H%M%S.%3fZ").to_string();

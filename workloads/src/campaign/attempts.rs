@@ -1,4 +1,4 @@
-//! One run as a program of its own: started, listened to, ended with us.
+//! One run as a child process: starting it, reading its output and forwarding signals.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -67,6 +67,12 @@ impl Ran {
             (Some(code), _) => Verdict::Broken(format!("exit code {code}: {}", self.last_words)),
         }
     }
+
+    /// The name of the violation, if the run found one.
+    pub(crate) fn anomaly(&self) -> Option<String> {
+        let results = self.results.as_ref();
+        results.filter(|_| self.verdict() == Verdict::Illegal)?.anomaly()
+    }
 }
 
 /// How long a run with such limits may take before it counts as hung.
@@ -81,7 +87,7 @@ impl Attempts {
     /// # Errors
     /// When signals cannot be caught.
     pub fn new() -> Result<Self> {
-        Self::of(std::env::current_exe().context("where is this program?")?)
+        Self::of(std::env::current_exe().context("cannot find the path of this program")?)
     }
 
     /// The same with a program that behaves like ours.
@@ -90,7 +96,7 @@ impl Attempts {
             .worker_threads(1)
             .enable_all()
             .build()
-            .context("the tokio runtime")?;
+            .context("cannot start the async runtime")?;
         let (count, signals) = watch::channel(0);
         let _within = runtime.enter();
         let mut wishes = Wishes::hear()?;
@@ -137,7 +143,7 @@ impl Attempts {
         for link in ["latest", "current"].map(|name| store.join(name)) {
             match fs::remove_file(&link) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                    return Err(error).with_context(|| link.display().to_string());
+                    return Err(error).with_context(|| format!("cannot remove {}", link.display()));
                 }
                 _ => {}
             }
@@ -146,13 +152,13 @@ impl Attempts {
         let (code, mut last_words) = self
             .runtime
             .block_on(self.follow(arguments, store, bound, said))
-            .with_context(|| format!("running {}", self.program.display()))?;
+            .with_context(|| format!("cannot run {}", self.program.display()))?;
         let folder = ["latest", "current"]
             .iter()
             .find_map(|link| fs::canonicalize(store.join(link)).ok());
         let results = match (&folder, code) {
             (Some(folder), Some(0..=2)) => Results::read(folder),
-            (None, Some(0..=2)) => Err(anyhow!("the run left no folder in {}", store.display())),
+            (None, Some(0..=2)) => Err(anyhow!("the run created no directory in {}", store.display())),
             _ => Err(anyhow!("")),
         };
         let results = results
@@ -255,10 +261,7 @@ impl Attempts {
         // Who holds the pipe open beyond the run's end is not waited for.
         let _ = tokio::time::timeout(LAST_WORDS, rest).await;
         let words = [last_error, last].into_iter().find(|line| !line.is_empty());
-        Ok((
-            status.code(),
-            words.unwrap_or_else(|| "it said nothing".to_owned()),
-        ))
+        Ok((status.code(), words.unwrap_or_else(|| "no output".to_owned())))
     }
 }
 
@@ -287,12 +290,12 @@ impl<Pipe: AsyncRead + Unpin> Told<Pipe> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use std::os::unix::fs::PermissionsExt;
 
     /// A program of these lines of shell, which finds its arguments in `$@` and its store in `$store`.
-    fn program(folder: &Path, script: &str) -> Attempts {
+    pub(crate) fn program(folder: &Path, script: &str) -> Attempts {
         let path = folder.join("program");
         let text = format!("#!/bin/sh\nfor store; do :; done\n{script}\n");
         fs::write(&path, text).expect("written");

@@ -1,24 +1,54 @@
-//! Makes the runs of a list that are not made yet.
+//! A resumable list of runs with automatic reduction: the strategy of `soak` and `matrix`.
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{IsTerminal, stderr, stdout};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use indicatif::{ProgressBar, ProgressStyle};
-use serde::{Deserialize, Serialize};
+use clap::Args;
 
-use super::attempts::bound;
-use super::tally::span;
-use super::{Attempts, Edition, Journal, Verdict, keep};
-use crate::cli::ManyArgs;
-use crate::config::{RunConfig, RunOptions};
-use crate::reduce::{self, Reduced};
+use super::{
+    Attempts, Edition, Ending, Executor, Job, Journal, Ran, Results, Strategy, Trial, Verdict, bound, keep,
+};
+use crate::config::{RunArgs, RunConfig, RunOptions, duration};
+use crate::reduce::{self, Reduced, ReductionArgs};
 
 /// What a run takes beside its load, by experience; for budgets.
 const AROUND: Duration = Duration::from_secs(15);
+
+/// Flags that `soak` and `matrix` share.
+#[derive(Debug, Clone, Args)]
+pub struct ManyArgs {
+    /// Total time budget. Runs that might exceed it are not started; repeat the command to resume
+    #[arg(long, value_parser = duration, value_name = "TIME")]
+    pub budget: Option<Duration>,
+    /// Stop after the first invalid run
+    #[arg(long)]
+    pub stop_on_first: bool,
+    /// Also keep the histories and node logs of valid runs (about 20 MB per minute)
+    #[arg(long)]
+    pub keep_all: bool,
+    /// Reduce every invalid run (see `reduce`). Default: only the first
+    #[arg(long)]
+    pub reduce: bool,
+    /// Do not reduce invalid runs
+    #[arg(long, conflicts_with = "reduce")]
+    pub no_reduce: bool,
+    /// The limits of a reduction.
+    #[command(flatten)]
+    pub reduction: ReductionArgs,
+    /// Start from scratch: discard the earlier runs instead of resuming
+    #[arg(long)]
+    pub fresh: bool,
+    /// Directory for the journal, the summary and the runs. Default: one under --store, named after the settings
+    #[arg(long, value_name = "DIR")]
+    pub out: Option<PathBuf>,
+    /// The flags of `run`.
+    #[command(flatten)]
+    pub run: RunArgs,
+}
 
 /// A run to be made.
 #[derive(Debug, Clone)]
@@ -29,42 +59,6 @@ pub struct Task {
     pub config: RunConfig,
 }
 
-/// A run that was made.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Trial {
-    /// The arguments of `workloads`; what tells one run from another.
-    pub arguments: Vec<String>,
-    /// The seed.
-    pub seed: u64,
-    /// What came of it.
-    pub verdict: Verdict,
-    /// What the violation was called.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub anomaly: Option<String>,
-    /// What was said of it.
-    pub sentence: String,
-    /// How long the load had lasted when it was found, in seconds; where nothing was found, how long it lasted.
-    pub load_s: f64,
-    /// How many operations the history has.
-    pub operations: u64,
-    /// How long the whole run took, start and end of the cluster included, in seconds.
-    pub wall_s: f64,
-    /// The command that repeats the run.
-    pub again: String,
-    /// Its folder, from that of all runs.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub folder: Option<PathBuf>,
-}
-
-/// How a list of runs ended.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Ending {
-    /// Runs that did not fit into the budget, or came after the first violation where that was to be the last.
-    pub left_out: usize,
-    /// Somebody asked us to end.
-    pub interrupted: bool,
-}
-
 /// A list of runs under way.
 #[derive(Debug)]
 pub struct Campaign<'a> {
@@ -73,7 +67,7 @@ pub struct Campaign<'a> {
     out: &'a Path,
     runs: PathBuf,
     journal: Journal<Trial>,
-    attempts: Attempts,
+    attempts: Arc<Attempts>,
     begun: Instant,
 }
 
@@ -84,8 +78,12 @@ impl<'a> Campaign<'a> {
     /// When the folder cannot be read or written, is in use, or holds runs of another edition.
     pub fn open(args: &'a ManyArgs, out: &'a Path, edition: &Edition) -> Result<Self> {
         let runs = out.join("runs");
-        fs::create_dir_all(&runs)
-            .with_context(|| format!("{} (choose another with --out)", out.display()))?;
+        fs::create_dir_all(&runs).with_context(|| {
+            format!(
+                "cannot create {} (choose another directory with --out)",
+                out.display()
+            )
+        })?;
         let runs = runs.canonicalize().with_context(|| out.display().to_string())?;
         let path = out.join("trials.jsonl");
         if args.fresh {
@@ -98,7 +96,7 @@ impl<'a> Campaign<'a> {
             out,
             runs,
             journal,
-            attempts: Attempts::new()?,
+            attempts: Arc::new(Attempts::new()?),
             begun: Instant::now(),
         };
         let known: BTreeSet<PathBuf> = campaign
@@ -150,101 +148,72 @@ impl<'a> Campaign<'a> {
     /// # Errors
     /// When runs cannot be started or noted. A run without a verdict is none: it is noted as such.
     pub fn carry_out(&mut self, tasks: &[Task]) -> Result<Ending> {
-        let mut ending = Ending::default();
-        let made = tasks.iter().filter(|task| self.judged(task).is_some()).count();
-        if made > 0 {
-            let next = match made == tasks.len() {
-                true => "nothing is run now, --fresh begins anew",
-                false => "going on",
+        let done = tasks.iter().filter(|task| self.judged(task).is_some()).count();
+        if done > 0 {
+            let next = match done == tasks.len() {
+                true => "nothing to run (--fresh starts from scratch)",
+                false => "resuming",
             };
             nemesis::say!(
-                "{made} of {} runs were made before; {next} ({})",
+                "{done} of {} runs are already done in {}; {next}",
                 tasks.len(),
                 self.out.display()
             );
         }
-        let width = tasks.iter().map(|task| task.name.len()).max().unwrap_or(0);
-        let mut found = tasks
-            .iter()
-            .filter_map(|task| self.trial(task))
-            .any(|trial| trial.verdict == Verdict::Illegal);
-        for (number, task) in (1..).zip(tasks) {
-            if ending.interrupted {
-                break;
-            }
-            if let Some(trial) = self.judged(task).cloned() {
-                self.reduce(task, &trial, &mut ending)?;
-                continue;
-            }
-            let mut longest = task.config.time_limit + AROUND;
-            if self.options.open_ended {
-                // A slow system extends its runs.
-                let earlier = self.journal.entries().iter().map(|trial| trial.wall_s);
-                longest = longest.max(Duration::from_secs_f64(earlier.fold(0.0, f64::max)));
-            }
-            let late = self
-                .args
-                .budget
-                .is_some_and(|budget| self.begun.elapsed() + longest > budget);
-            if late || self.args.stop_on_first && found {
-                ending.left_out += 1;
-                continue;
-            }
-            let head = format!("{number:>5}/{}  {:width$}", tasks.len(), task.name);
-            let Some(trial) = self.run(task, &head)? else {
-                ending.interrupted = true;
-                break;
-            };
-            nemesis::say!("{head}  {}", trial.line());
-            if trial.verdict != Verdict::Valid {
-                nemesis::say!("{:11}again: {}", "", trial.again);
-            }
-            found |= trial.verdict == Verdict::Illegal;
-            self.journal.keep(trial.clone())?;
-            self.lighten(&trial);
-            ending.interrupted |= self.attempts.interrupted();
-            self.reduce(task, &trial, &mut ending)?;
-        }
-        Ok(ending)
+        let (attempts, store) = (self.attempts.clone(), self.runs.clone());
+        let executor = Executor {
+            attempts: &attempts,
+            store: &store,
+            deadline: self.args.budget.and_then(|budget| self.begun.checked_add(budget)),
+        };
+        let mut trials = tasks.iter().filter_map(|task| self.trial(task));
+        let mut remaining = Remaining {
+            found: trials.any(|trial| trial.verdict == Verdict::Illegal),
+            campaign: self,
+            tasks,
+            position: 0,
+            width: tasks.iter().map(|task| task.name.len()).max().unwrap_or(0),
+            skipped: 0,
+        };
+        let ending = executor.execute(&mut remaining)?;
+        Ok(Ending {
+            left_out: ending.left_out + remaining.skipped,
+            interrupted: attempts.interrupted(),
+        })
     }
 
-    /// Makes one run; none where it was interrupted.
-    fn run(&self, task: &Task, head: &str) -> Result<Option<Trial>> {
-        let arguments = task.config.arguments_with(&self.options);
-        let progress = progress(head);
-        let bound = bound(self.options.longest_load(&task.config), task.config.check_limit);
-        let ran = self.attempts.run(&arguments, &self.runs, bound, |line| {
-            progress.set_message(line.trim().to_owned());
-        });
-        progress.finish_and_clear();
-        let ran = ran?;
-        if self.attempts.cut_short(&ran) {
-            if let Some(folder) = &ran.folder {
-                keep::forget(&self.runs, folder);
-            }
-            return Ok(None);
+    fn job(&self, task: &Task, label: String) -> Job {
+        let mut estimate = task.config.time_limit + AROUND;
+        if self.options.open_ended {
+            // A slow system extends its runs.
+            let earlier = self.journal.entries().iter().map(|trial| trial.wall_s);
+            estimate = estimate.max(Duration::from_secs_f64(earlier.fold(0.0, f64::max)));
         }
-        let verdict = ran.verdict();
-        let found = ran.results;
-        Ok(Some(Trial {
-            arguments,
+        Job {
+            label,
+            arguments: task.config.arguments_with(&self.options),
+            estimate,
+            timeout: bound(self.options.longest_load(&task.config), task.config.check_limit),
+            log: None,
+        }
+    }
+
+    fn trial_of(&self, task: &Task, ran: Ran) -> Trial {
+        let results = ran.results.as_ref();
+        Trial {
+            arguments: task.config.arguments_with(&self.options),
             seed: task.config.seed,
-            anomaly: found
-                .as_ref()
-                .filter(|_| verdict == Verdict::Illegal)
-                .and_then(super::Results::anomaly),
-            verdict,
-            sentence: found
-                .as_ref()
-                .map_or(ran.last_words, |found| found.sentence.clone()),
-            load_s: found.as_ref().map_or(0.0, super::Results::lasted),
-            operations: found.as_ref().map_or(0, super::Results::operations),
+            anomaly: ran.anomaly(),
+            verdict: ran.verdict(),
+            sentence: results.map_or(ran.last_words, |results| results.sentence.clone()),
+            load_s: results.map_or(0.0, Results::lasted),
+            operations: results.map_or(0, Results::operations),
             wall_s: ran.took.as_secs_f64(),
             again: task.config.again_with(&self.options),
             folder: ran
                 .folder
                 .and_then(|folder| folder.strip_prefix(&self.runs).map(Path::to_owned).ok()),
-        }))
+        }
     }
 
     /// Of valid runs only what is small stays, and that of the last few.
@@ -267,8 +236,8 @@ impl<'a> Campaign<'a> {
 
     /// Reduces a trial that failed, where that is wanted and was not done: each, or the first, as far as the budget of
     /// the whole goes.
-    fn reduce(&self, task: &Task, trial: &Trial, ending: &mut Ending) -> Result<()> {
-        if self.args.no_reduce || trial.verdict != Verdict::Illegal || ending.interrupted {
+    fn reduce(&self, task: &Task, trial: &Trial) -> Result<()> {
+        if self.args.no_reduce || trial.verdict != Verdict::Illegal || self.attempts.interrupted() {
             return Ok(());
         }
         let mut reduction = self.args.reduction.clone();
@@ -290,30 +259,58 @@ impl<'a> Campaign<'a> {
         else {
             return Ok(());
         };
-        match reduce::reduce_with(&folder, &task.config, &self.options, &reduction, &self.attempts)? {
-            Some(reduced) => nemesis::say!("{:11}{reduced}", ""),
-            None => ending.interrupted = true,
+        if let Some(reduced) =
+            reduce::reduce_with(&folder, &task.config, &self.options, &reduction, &self.attempts)?
+        {
+            nemesis::say!("{:11}{reduced}", "");
         }
         Ok(())
     }
 }
 
-impl Trial {
-    /// The trial in a line.
-    #[must_use]
-    pub fn line(&self) -> String {
-        let word = match &self.verdict {
-            Verdict::Valid => "valid".to_owned(),
-            Verdict::Illegal => format!("ILLEGAL ({})", self.anomaly.as_deref().unwrap_or("no name")),
-            Verdict::Unknown(doubts) => {
-                format!(
-                    "unknown: {}",
-                    doubts.first().map_or("no reason given", String::as_str)
-                )
+/// The tasks that have no verdict yet, in order.
+struct Remaining<'c, 'a> {
+    campaign: &'c mut Campaign<'a>,
+    tasks: &'c [Task],
+    position: usize,
+    /// Length of the longest name.
+    width: usize,
+    /// Whether any run was invalid.
+    found: bool,
+    /// Tasks that `--stop-on-first` skipped.
+    skipped: usize,
+}
+
+impl<'c> Strategy for Remaining<'c, '_> {
+    type Pending = (&'c Task, String);
+
+    fn next(&mut self) -> Result<Option<(Job, Self::Pending)>> {
+        while let Some(task) = self.tasks.get(self.position) {
+            self.position += 1;
+            if let Some(trial) = self.campaign.judged(task) {
+                // Its reduction may have been interrupted.
+                self.campaign.reduce(task, trial)?;
+            } else if self.found && self.campaign.args.stop_on_first {
+                self.skipped += 1;
+            } else {
+                let width = self.width;
+                let label = format!("{:>5}/{}  {:width$}", self.position, self.tasks.len(), task.name);
+                return Ok(Some((self.campaign.job(task, label.clone()), (task, label))));
             }
-            Verdict::Broken(why) => return format!("no verdict: {why}"),
-        };
-        format!("{word}  {} operations, {}", self.operations, span(self.wall_s))
+        }
+        Ok(None)
+    }
+
+    fn record(&mut self, (task, label): Self::Pending, ran: Ran) -> Result<()> {
+        let trial = self.campaign.trial_of(task, ran);
+        nemesis::say!("{label}  {}", trial.line());
+        if trial.verdict != Verdict::Valid {
+            nemesis::say!("{:11}reproduce with: {}", "", trial.again);
+        }
+        self.found |= trial.verdict == Verdict::Illegal;
+        self.campaign.journal.keep(trial.clone())?;
+        self.campaign.lighten(&trial);
+        self.campaign.reduce(task, &trial)
     }
 }
 
@@ -323,38 +320,10 @@ fn is_first_violation(trials: &[Trial], trial: &Trial) -> bool {
     first.is_none_or(|first| first.arguments == trial.arguments)
 }
 
-/// What moves on a terminal while a run goes on; nothing in a pipe.
-pub(crate) fn progress(head: &str) -> ProgressBar {
-    if !(stdout().is_terminal() && stderr().is_terminal()) {
-        return ProgressBar::hidden();
-    }
-    let style = ProgressStyle::with_template("{prefix}  {spinner} {elapsed} {wide_msg:.dim}");
-    let bar = ProgressBar::new_spinner()
-        .with_style(style.expect("a valid template"))
-        .with_prefix(head.to_owned());
-    bar.enable_steady_tick(Duration::from_millis(120));
-    bar
-}
-
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
+    use super::super::tally::tests::trial;
     use super::*;
-
-    /// A trial that ended so.
-    pub(crate) fn trial(seed: u64, verdict: Verdict) -> Trial {
-        Trial {
-            arguments: vec!["run".into(), "--seed".into(), seed.to_string()],
-            seed,
-            anomaly: (verdict == Verdict::Illegal).then(|| "stale-read".to_owned()),
-            verdict,
-            sentence: "said".into(),
-            load_s: 1.5,
-            operations: 99,
-            wall_s: 4.0,
-            again: "again".into(),
-            folder: Some("t/1".into()),
-        }
-    }
 
     #[test]
     fn the_first_violation_is_the_first_that_was_noted() {
@@ -366,20 +335,5 @@ pub(super) mod tests {
         let noted = [valid.clone(), one.clone(), two.clone()];
         assert!(is_first_violation(&noted, &one) && !is_first_violation(&noted, &two));
         assert!(is_first_violation(&[valid], &two));
-    }
-
-    #[test]
-    fn a_trial_is_kept_as_it_was() {
-        let unknown = Verdict::Unknown(vec!["too few".into()]);
-        for verdict in [
-            Verdict::Illegal,
-            Verdict::Valid,
-            unknown,
-            Verdict::Broken("no TUN".into()),
-        ] {
-            let trial = trial(3, verdict);
-            let line = serde_json::to_string(&trial).expect("plain data");
-            assert_eq!(serde_json::from_str::<Trial>(&line).expect("the same"), trial);
-        }
     }
 }

@@ -1,4 +1,4 @@
-//! What was run so far, one line each, so that whatever makes many runs goes on where it was killed.
+//! The journal: one line for each finished run, so that a killed command can resume.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{Read, Write};
@@ -27,6 +27,7 @@ impl<Entry: Serialize + DeserializeOwned> Journal<Entry> {
     {
         let shown = path.display();
         let at = || shown.to_string();
+        let damaged = |line: usize| format!("{shown}:{line} is damaged (--fresh starts from scratch)");
         let mut file = hold(path)?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes).with_context(at)?;
@@ -39,15 +40,15 @@ impl<Entry: Serialize + DeserializeOwned> Journal<Entry> {
         let mut entries = Vec::new();
         let head = lines.next();
         if let Some((head, _)) = head {
-            let known: Edition = serde_json::from_str(head).with_context(|| format!("{shown}:1"))?;
+            let known: Edition = serde_json::from_str(head).with_context(|| damaged(1))?;
             if known != *edition {
                 bail!(
-                    "{shown} holds runs of other programs or settings than those here; keep it and give another --out, or begin anew with --fresh"
+                    "{shown} was written with different programs or settings; use --fresh to start from scratch, or --out to keep it and use another directory"
                 );
             }
         }
         for (line, number) in lines {
-            entries.push(serde_json::from_str(line).with_context(|| format!("{shown}:{number}"))?);
+            entries.push(serde_json::from_str(line).with_context(|| damaged(number))?);
         }
         file.set_len(whole as u64).with_context(at)?;
         if head.is_none() {
@@ -81,7 +82,7 @@ impl<Entry: Serialize + DeserializeOwned> Journal<Entry> {
     pub fn keep(&mut self, entry: Entry) -> Result<()> {
         writeln!(self.file, "{}", serde_json::to_string(&entry)?)
             .and_then(|()| self.file.sync_data())
-            .with_context(|| format!("{}", self.path.display()))?;
+            .with_context(|| format!("cannot write {}", self.path.display()))?;
         self.entries.push(entry);
         Ok(())
     }
@@ -101,7 +102,7 @@ fn hold(path: &Path) -> Result<File> {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {
             bail!(
-                "{} is in use by another process: wait for it, or choose another folder with --out",
+                "{} is in use by another process: wait for it, or choose another directory with --out",
                 at()
             )
         }

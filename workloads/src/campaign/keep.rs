@@ -1,4 +1,4 @@
-//! What stays of a run's folder.
+//! Deleting and trimming the directories of runs.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -41,7 +41,7 @@ pub(super) fn sweep(store: &Path, known: &BTreeSet<PathBuf>) {
     for run in unknown.filter(|run| !known.contains(run) && is_run(run)) {
         if results_file::read(&run).is_ok_and(|results| results.valid == Validity::Invalid) {
             nemesis::say!(
-                "{} found a violation and was not counted: it stays",
+                "kept {}: it is invalid, but is not in the journal and is not counted",
                 run.display()
             );
         } else {
@@ -69,7 +69,7 @@ fn folders(path: &Path) -> Vec<PathBuf> {
             .collect(),
         Err(error) => {
             if error.kind() != ErrorKind::NotFound {
-                tracing::warn!(%error, "{} cannot be read", path.display());
+                tracing::warn!(%error, "cannot read {}", path.display());
             }
             Vec::new()
         }

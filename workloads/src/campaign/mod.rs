@@ -1,8 +1,8 @@
-//! Many runs: what `soak`, `matrix`, `reduce` and the scorecard share.
+//! The machinery for many runs, shared by `soak`, `matrix`, `reduce`, `scorecard` and `controls`.
 //!
-//! Each run is a program of its own ([`Attempts`]), so that nothing of one reaches into the next, and is noted in
-//! a [`Journal`] as soon as it is over: whatever makes many runs goes on where it was killed. A run that Ctrl-C
-//! cut short is forgotten with its folder; the same command makes it again.
+//! One loop (`execute.rs`) starts the runs that a command's strategy chooses. Each run is a child process
+//! ([`Attempts`]), so that nothing of one reaches into the next, and is written to a [`Journal`] as soon as it ends, so
+//! that a killed command resumes. A run that Ctrl-C interrupted is deleted; the same command repeats it.
 //!
 //! Invariants:
 //! - What was not run is not counted, and nothing that ended without a verdict counts as passed.
@@ -11,18 +11,20 @@
 
 mod attempts;
 mod carry_out;
+mod execute;
 mod journal;
 mod keep;
 mod results;
 mod tally;
 
 pub use attempts::{Attempts, Ran, bound};
-pub(crate) use carry_out::progress;
-pub use carry_out::{Campaign, Ending, Task, Trial};
+pub use carry_out::{Campaign, ManyArgs, Task};
+pub use execute::Ending;
+pub(crate) use execute::{Executor, Job, STOPPED, Strategy, fits};
 pub use journal::Journal;
 pub(crate) use keep::forget;
 pub use results::{Results, Verdict};
-pub use tally::Tally;
+pub use tally::{Tally, Trial};
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -31,9 +33,8 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use crate::binary::{Binary, sha256};
-use crate::cli::ClusterKind;
 use crate::cluster;
-use crate::config::RunConfig;
+use crate::config::{ClusterKind, RunConfig};
 use crate::system::{Bindings, System};
 
 /// What the runs of one journal have in common.

@@ -1,10 +1,57 @@
-//! Many runs in a few numbers, and the exit code that they amount to.
+//! The record of a finished run, the totals of many, and the exit code that they amount to.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::{Ending, Trial, Verdict};
+use super::{Ending, Verdict};
+
+/// A run that was made.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Trial {
+    /// The arguments of `workloads`; what tells one run from another.
+    pub arguments: Vec<String>,
+    /// The seed.
+    pub seed: u64,
+    /// What came of it.
+    pub verdict: Verdict,
+    /// What the violation was called.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub anomaly: Option<String>,
+    /// What was said of it.
+    pub sentence: String,
+    /// How long the load had lasted when it was found, in seconds; where nothing was found, how long it lasted.
+    pub load_s: f64,
+    /// How many operations the history has.
+    pub operations: u64,
+    /// How long the whole run took, start and end of the cluster included, in seconds.
+    pub wall_s: f64,
+    /// The command that repeats the run.
+    pub again: String,
+    /// Its folder, from that of all runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub folder: Option<PathBuf>,
+}
+
+impl Trial {
+    /// The trial in a line.
+    #[must_use]
+    pub fn line(&self) -> String {
+        let word = match &self.verdict {
+            Verdict::Valid => "valid".to_owned(),
+            Verdict::Illegal => format!("invalid ({})", self.anomaly.as_deref().unwrap_or("unclassified")),
+            Verdict::Unknown(doubts) => {
+                format!(
+                    "unknown: {}",
+                    doubts.first().map_or("no reason given", String::as_str)
+                )
+            }
+            Verdict::Broken(why) => return format!("no verdict: {why}"),
+        };
+        format!("{word}  {} operations, {}", self.operations, span(self.wall_s))
+    }
+}
 
 /// How many runs ended how.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
@@ -68,7 +115,7 @@ impl Tally {
     pub fn line(&self) -> String {
         let runs = self.runs();
         let mut line = format!(
-            "{runs} run{} in {}: {} valid, {} illegal, {} unknown",
+            "{runs} run{} in {}: {} valid, {} invalid, {} unknown",
             if runs == 1 { "" } else { "s" },
             span(self.took_s),
             self.valid,
@@ -91,7 +138,7 @@ impl Tally {
 }
 
 /// A length of time as people say it.
-pub(super) fn span(seconds: f64) -> String {
+fn span(seconds: f64) -> String {
     let whole = seconds.round() as u64;
     match (whole / 3600, whole / 60 % 60, whole % 60) {
         (0, 0, _) => format!("{seconds:.1} s"),
@@ -101,9 +148,39 @@ pub(super) fn span(seconds: f64) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::carry_out::tests::trial;
+pub(super) mod tests {
     use super::*;
+
+    /// A trial that ended so.
+    pub(crate) fn trial(seed: u64, verdict: Verdict) -> Trial {
+        Trial {
+            arguments: vec!["run".into(), "--seed".into(), seed.to_string()],
+            seed,
+            anomaly: (verdict == Verdict::Illegal).then(|| "stale-read".to_owned()),
+            verdict,
+            sentence: "said".into(),
+            load_s: 1.5,
+            operations: 99,
+            wall_s: 4.0,
+            again: "again".into(),
+            folder: Some("t/1".into()),
+        }
+    }
+
+    #[test]
+    fn a_trial_is_kept_as_it_was() {
+        let unknown = Verdict::Unknown(vec!["too few".into()]);
+        for verdict in [
+            Verdict::Illegal,
+            Verdict::Valid,
+            unknown,
+            Verdict::Broken("no TUN".into()),
+        ] {
+            let trial = trial(3, verdict);
+            let line = serde_json::to_string(&trial).expect("plain data");
+            assert_eq!(serde_json::from_str::<Trial>(&line).expect("the same"), trial);
+        }
+    }
 
     #[test]
     fn the_worst_verdict_decides_and_nothing_is_not_green() {

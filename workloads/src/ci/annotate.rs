@@ -1,4 +1,4 @@
-//! Remarks beside a change: GitHub's workflow commands, or plain lines.
+//! `workloads annotate`: the results of runs as GitHub workflow commands or plain lines.
 
 use std::env;
 use std::fs::{self, File};
@@ -9,28 +9,28 @@ use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 
 use super::{Found, Worth, runs};
-use crate::cli::latest;
+use crate::config::latest;
 
 /// Flags of `annotate`.
 #[derive(Debug, Clone, Args)]
 pub struct AnnotateArgs {
-    /// Folders of runs, or stores
+    /// Directories of runs, or results directories
     #[arg(default_values_os_t = [latest()], value_name = "PATH")]
     pub paths: Vec<PathBuf>,
-    /// How to say it; left away: as the CI system that we are in understands it
+    /// Output format. Default: github in GitHub Actions, otherwise plain
     #[arg(long, value_enum)]
     pub form: Option<Form>,
-    /// File to which each run's summary.md is added
+    /// Append each run's summary.md to this file
     #[arg(long, env = "GITHUB_STEP_SUMMARY", value_name = "FILE")]
     pub summary: Option<PathBuf>,
 }
 
-/// Who is to understand remarks.
+/// The format of annotations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Form {
     /// GitHub's workflow commands: `::error title=...::...`.
     Github,
-    /// People: a line a remark.
+    /// One line of text for each annotation.
     Plain,
 }
 
@@ -62,7 +62,7 @@ pub fn annotate(args: &AnnotateArgs) -> Result<()> {
         nemesis::out::text(remark.said(form) + "\n");
     }
     let Some(path) = &args.summary else { return Ok(()) };
-    let cannot = || format!("cannot add to the summary {}", path.display());
+    let cannot = || format!("cannot append to the summary {}", path.display());
     let mut file = File::options()
         .create(true)
         .append(true)
@@ -90,7 +90,7 @@ fn remarks(run: &Found) -> Vec<Remark> {
     };
     let Some(results) = &run.results else {
         let text = format!(
-            "the run in {} came to no verdict; the logs of its nodes may say why",
+            "the run in {} ended without a verdict; see its node logs",
             run.path.display()
         );
         return vec![remark("error", "no verdict".into(), text)];
@@ -99,7 +99,7 @@ fn remarks(run: &Found) -> Vec<Remark> {
         if results.again.is_empty() {
             text.to_owned()
         } else {
-            format!("{text}\nagain: {}", results.again)
+            format!("{text}\nreproduce with: {}", results.again)
         }
     };
     let (level, what, text) = match run.worth() {
@@ -202,11 +202,11 @@ mod tests {
             ),
             (
                 json!(false),
-                "::error file=systems/mine.toml,title=Ordeal%3A invalid in t%2Cu::a%0A::error::b, 100%25: c%0Aagain: again!",
+                "::error file=systems/mine.toml,title=Ordeal%3A invalid in t%2Cu::a%0A::error::b, 100%25: c%0Areproduce with: again!",
             ),
             (
                 json!("unknown"),
-                "::warning file=systems/mine.toml,title=Ordeal%3A unknown in t%2Cu::a%0A::error::b, 100%25: c%0A- d%0Aagain: again!",
+                "::warning file=systems/mine.toml,title=Ordeal%3A unknown in t%2Cu::a%0A::error::b, 100%25: c%0A- d%0Areproduce with: again!",
             ),
         ];
         for (valid, expected) in cases {

@@ -1,4 +1,4 @@
-//! What runs left, copied to a folder that never grows past a cap.
+//! `workloads bundle`: copies the files of runs into a size-limited directory.
 //!
 //! Files are taken in a stated order: what is small and says most first, logs of nodes last. One that does not fit
 //! into what is left is dropped whole, and said to be: a history that was cut off in silence would pass for one.
@@ -13,7 +13,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 
 use super::{Found, runs};
-use crate::cli::latest;
+use crate::config::latest;
 
 /// The list of what is in a bundle and what is not.
 const LIST: &str = "bundle.txt";
@@ -25,13 +25,13 @@ const LISTED: usize = 200;
 /// Flags of `bundle`.
 #[derive(Debug, Clone, Args)]
 pub struct BundleArgs {
-    /// Folders of runs, or stores
+    /// Directories of runs, or results directories
     #[arg(default_values_os_t = [latest()], value_name = "PATH")]
     pub paths: Vec<PathBuf>,
-    /// Folder to make
+    /// Directory to create
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
-    /// Most that it may hold, as 500kB, 25MB, 1GB
+    /// Size limit, such as 500kB, 25MB or 1GB
     #[arg(long, default_value = "25MB", value_parser = size, value_name = "SIZE")]
     pub cap: u64,
 }
@@ -63,7 +63,7 @@ const KINDS: [Kind; 4] = [
         packed: true,
     },
     Kind {
-        what: "logs of nodes",
+        what: "node logs",
         names: &[],
         packed: true,
     },
@@ -93,11 +93,11 @@ pub fn bundle(args: &BundleArgs) -> Result<()> {
     let out = &args.out;
     if fs::read_dir(out).is_ok_and(|mut entries| entries.next().is_some()) {
         bail!(
-            "{} is not empty: name a new folder with --out, or remove that one",
+            "{} is not empty: remove it, or choose another directory with --out",
             out.display()
         );
     }
-    fs::create_dir_all(out).with_context(|| format!("cannot make {}", out.display()))?;
+    fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
     let mut left = args.cap.saturating_sub(LIST_ROOM);
     let mut tally = Tally::default();
     for kind in &KINDS {
@@ -125,9 +125,9 @@ pub fn bundle(args: &BundleArgs) -> Result<()> {
     let text = tally.text(args.cap);
     fs::write(out.join(LIST), &text).with_context(|| format!("cannot write {}", out.join(LIST).display()))?;
     nemesis::say!("{}", text.lines().next().unwrap_or_default());
-    nemesis::say!("in {}", out.display());
+    nemesis::say!("written to {}", out.display());
     for (name, size) in tally.dropped.iter().take(LISTED) {
-        nemesis::say!("dropped, too large for what was left: {name} ({})", human(*size));
+        nemesis::say!("dropped, does not fit --cap: {name} ({})", human(*size));
     }
     Ok(())
 }
@@ -164,7 +164,7 @@ impl Tally {
     fn text(&self, cap: u64) -> String {
         let sum: u64 = self.kept.iter().map(|(_, size)| size).sum();
         let mut text = format!(
-            "bundle: {} files, {} of at most {}, {} dropped\n\nTaken in this order, of all runs (the worst first) one kind after the other: {}.\n",
+            "bundle: {} files, {} of at most {}, {} dropped\n\nFiles are added by kind, and within a kind from the worst run to the best. The kinds, in order: {}.\n",
             self.kept.len(),
             human(sum),
             human(cap),
@@ -173,7 +173,7 @@ impl Tally {
         );
         for (title, files) in [
             ("kept", &self.kept),
-            ("dropped (size before packing)", &self.dropped),
+            ("dropped (uncompressed size)", &self.dropped),
         ] {
             text.push_str(&format!("\n{title}:\n"));
             for (name, size) in files.iter().take(LISTED) {
@@ -253,7 +253,7 @@ impl Write for Capped {
 
 /// `500kB`, `25MB`, `1GB`, or plain bytes.
 fn size(text: &str) -> Result<u64, String> {
-    let wanted = || "write it as 500kB, 25MB or 1GB".to_owned();
+    let wanted = || "expected a size such as 500kB, 25MB or 1GB".to_owned();
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let number: u64 = text[..digits].parse().map_err(|_| wanted())?;
     let unit = match &text[digits..] {
@@ -265,7 +265,7 @@ fn size(text: &str) -> Result<u64, String> {
     };
     match number.checked_mul(unit) {
         Some(bytes) if bytes >= 2 * LIST_ROOM => Ok(bytes),
-        Some(_) => Err(format!("less than {} holds nothing", human(2 * LIST_ROOM))),
+        Some(_) => Err(format!("the minimum is {}", human(2 * LIST_ROOM))),
         None => Err(wanted()),
     }
 }
@@ -411,7 +411,7 @@ mod tests {
             ..args
         };
         let error = bundle(&nowhere).expect_err("refused").to_string();
-        assert!(error.contains("no run is there"), "{error}");
+        assert!(error.contains("no run found"), "{error}");
     }
 
     #[test]

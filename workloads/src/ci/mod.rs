@@ -1,4 +1,4 @@
-//! What a CI system is told of runs: remarks beside the change, a summary, and files small enough to keep.
+//! Output for CI systems: annotations, a job summary and size-limited artifacts.
 //!
 //! Everything is read from the folders that runs leave; nothing is judged here. `ci/action/run` puts the parts
 //! together for GitHub, GitLab and our own gate.
@@ -73,7 +73,7 @@ impl Found {
 /// The runs at these places, each the folder of a run or a store: the worst first, then by their paths.
 fn runs(places: &[PathBuf]) -> Result<Vec<Found>> {
     let nothing =
-        |place: String| format!("{place}: no run is there (wanted: the folder of a run, or a store)");
+        |place: String| format!("{place}: no run found; give the directory of a run, or a results directory");
     let mut paths = Vec::new();
     for place in places {
         if !place.is_dir() {
@@ -82,7 +82,7 @@ fn runs(places: &[PathBuf]) -> Result<Vec<Found>> {
         for run in runs_below(place) {
             let run = run
                 .canonicalize()
-                .with_context(|| format!("cannot look at {}", run.display()))?;
+                .with_context(|| format!("cannot open {}", run.display()))?;
             paths.push(run);
         }
     }

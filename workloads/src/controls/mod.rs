@@ -1,7 +1,7 @@
-//! Do we find what is known to be there? Real stores whose verdicts are known, run one after another.
+//! `workloads controls`: runs real systems whose verdicts are known, and compares the results.
 //!
-//! A suite that calls everything legal passes its own tests. So each row of the `table` is a real store under
-//! real faults with the verdict that it must get: some must be found illegal, since that is how they are built,
+//! A suite that calls everything valid passes its own tests. So each row of the `table` is a real store under
+//! real faults with the verdict that it must get: some must be found invalid, since that is how they are built,
 //! others must never be. The rows are ordinary runs of this program, each a process of its own with a bound on
 //! its time; what they gave is kept beside the runs, so that an interrupted round goes on where it stopped.
 //! Ctrl-C ends the run under way and forgets it.
@@ -9,25 +9,38 @@
 mod known_bugs;
 mod table;
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use clap::Args;
 use serde::{Deserialize, Serialize};
 
 pub use table::{ROWS, Row, Verdict};
 
 use crate::binary::{Binary, installed_package, sha256};
-use crate::campaign::{self, Attempts, forget};
-use crate::cli::ControlsArgs;
+use crate::campaign::{self, Attempts, Executor, Job, Ran, STOPPED, Strategy, bound};
 use crate::results_file;
 use crate::store::write_whole;
 use crate::system::{System, nearest};
 use known_bugs::{Expected, version_of};
 
-/// What a row may take beside its load: a cluster that starts slowly, heals, is read and judged.
-const BESIDE_THE_LOAD: Duration = Duration::from_secs(240);
+/// Flags of `controls`.
+#[derive(Debug, Clone, Args)]
+pub struct ControlsArgs {
+    /// Run only the controls whose names start with one of these comma-separated prefixes
+    #[arg(long, value_name = "NAME,...")]
+    pub only: Vec<String>,
+    /// Number of runs of each control
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100), value_name = "N")]
+    pub times: u32,
+    /// Start from scratch instead of resuming
+    #[arg(long)]
+    pub fresh: bool,
+    /// Results directory
+    #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
+    pub store: PathBuf,
+}
 
 /// What a row gave.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -76,8 +89,8 @@ pub enum Outcome {
 impl Outcome {
     fn word(&self) -> String {
         match self {
-            Self::Legal => "legal".to_owned(),
-            Self::Illegal => "ILLEGAL".to_owned(),
+            Self::Legal => "valid".to_owned(),
+            Self::Illegal => "invalid".to_owned(),
             Self::Unknown(why) => format!("unknown ({why})"),
             Self::Missing(mend) => format!("not installed ({mend})"),
             Self::Broken(why) => format!("no verdict ({why})"),
@@ -114,57 +127,41 @@ pub fn run(args: &ControlsArgs) -> Result<u8> {
     let folder = args.store.join("controls");
     std::fs::create_dir_all(&folder).with_context(|| {
         format!(
-            "cannot make {}; choose another place with --store",
+            "cannot create {} (choose another directory with --store)",
             folder.display()
         )
     })?;
     let file = folder.join(FILE);
-    let runner = sha256(&std::env::current_exe().context("where is this program?")?)?;
+    let runner = sha256(&std::env::current_exe().context("cannot find the path of this program")?)?;
     let mut found = if args.fresh { Vec::new() } else { earlier(&file)? };
     // What another program found says nothing of this one.
     found.retain(|old| old.found.runner == runner);
-    let wanted = |records: &[Record]| {
-        let of = |row: &Row, round| {
-            records
-                .iter()
-                .any(|Record { found, .. }| found.row == row.name && found.round == round)
-        };
-        (1..=args.times)
-            .flat_map(|round| rows.iter().map(move |row| (round, *row)))
-            .find(|(round, row)| !of(row, *round))
+    let all = (1..=args.times).flat_map(|round| rows.iter().map(move |row| (*row, round)));
+    let is_done = |(row, round): &(&Row, u32)| {
+        (found.iter()).any(|old| old.found.row == row.name && old.found.round == *round)
     };
-    if wanted(&found).is_none() {
-        // The last round is whole: a new one begins.
+    let mut queue: Vec<_> = all.clone().filter(|run| !is_done(run)).collect();
+    if queue.is_empty() {
+        // The last invocation finished, so this one starts over.
         found.retain(|old| !rows.iter().any(|row| row.name == old.found.row));
+        queue = all.collect();
     } else if !found.is_empty() {
-        nemesis::say!("going on where {} stopped (--fresh begins anew)", file.display());
+        nemesis::say!("resuming from {} (--fresh starts from scratch)", file.display());
     }
-    let attempts = Attempts::new()?;
-    while let Some((round, row)) = wanted(&found) {
-        nemesis::say!(
-            "{:<34} round {round}: workloads {}",
-            row.name,
-            row.arguments().join(" ")
-        );
-        let Some(one) = carry_out(row, round, (&folder, &runner), &attempts)? else {
-            nemesis::say!("stopped; the same command goes on");
-            return Ok(2);
-        };
-        let expected = Expected::of(row, &one.found.version);
-        nemesis::say!(
-            "{:<34} {} {} in {:.0} s{}",
-            "",
-            match (one.is_as_expected(row), expected, &one.found.verdict) {
-                (true, Expected::LegalOr(_), Outcome::Illegal) => "matches a published bug of this version:",
-                (true, ..) => "as expected:",
-                (false, ..) => "NOT as expected:",
-            },
-            one.found.verdict.word(),
-            one.found.took_s,
-            when(&one.found),
-        );
-        found.push(one);
-        write_whole(&file, &serde_json::to_vec_pretty(&found).context(FILE)?)?;
+    let executor = Executor {
+        attempts: &Attempts::new()?,
+        store: &folder,
+        deadline: None,
+    };
+    let mut remaining = Remaining {
+        queue: queue.into_iter(),
+        folder: &folder,
+        runner: &runner,
+        records: &mut found,
+    };
+    if executor.execute(&mut remaining)?.interrupted {
+        nemesis::say!("{STOPPED}");
+        return Ok(2);
     }
     let text = as_table(&rows, &found);
     nemesis::say!("\n{text}");
@@ -195,8 +192,8 @@ fn chosen(only: &[String]) -> Result<Vec<&'static Row>> {
             let hint = meant.map_or(String::new(), |meant| format!(" (did you mean `{meant}`?)"));
             let names: Vec<&str> = ROWS.iter().map(|row| row.name).collect();
             bail!(
-                "--only {name}: no row begins so{hint}; there are: {}",
-                names.join(", ")
+                "--only {name}: no control starts with that{hint}; the controls are: {}",
+                names.join("; ")
             );
         }
     }
@@ -225,79 +222,122 @@ fn names(typed: &str) -> Vec<String> {
 fn earlier(file: &Path) -> Result<Vec<Record>> {
     match std::fs::read(file) {
         Ok(bytes) => serde_json::from_slice(&bytes)
-            .with_context(|| format!("{} is damaged; --fresh begins anew", file.display())),
+            .with_context(|| format!("{} is damaged (--fresh starts from scratch)", file.display())),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Vec::new()),
         Err(error) => Err(error).with_context(|| file.display().to_string()),
     }
 }
 
-/// Runs one row and says what it gave; none where somebody asked us to end.
-fn carry_out(
-    row: &Row,
-    round: u32,
-    (folder, runner): (&Path, &str),
-    attempts: &Attempts,
-) -> Result<Option<Record>> {
-    let system = System::find(row.system)?;
-    let mut found = Found {
-        row: row.name.to_owned(),
-        round,
-        seed: row.seed,
-        verdict: Outcome::Broken("it was never started".to_owned()),
-        took_s: 0.0,
-        violation_s: None,
-        since_fault_s: None,
-        fault: None,
-        version: String::new(),
-        folder: folder.to_owned(),
-        runner: runner.to_owned(),
-    };
-    match Binary::provide(&system, None) {
-        Ok(binary) => found.version = version_of(row, installed_package(&system), binary.version),
-        Err(error) => {
-            found.verdict = Outcome::Missing(format!("{error}"));
-            return Ok(Some(Record { found, anomaly: None }));
-        }
+/// The rows and rounds that have no result yet, in order.
+struct Remaining<'a> {
+    queue: std::vec::IntoIter<(&'static Row, u32)>,
+    folder: &'a Path,
+    runner: &'a str,
+    records: &'a mut Vec<Record>,
+}
+
+impl Remaining<'_> {
+    fn log(&self, found: &Found) -> PathBuf {
+        let name = found.row.replace([' ', ',', '='], "-");
+        self.folder.join(format!("{name}.{}.log", found.round))
     }
-    let log = folder.join(format!("{}.{round}.log", row.name.replace([' ', ',', '='], "-")));
-    let mut file = std::fs::File::create(&log).with_context(|| log.display().to_string())?;
-    let mut kept = Ok(());
-    let bound = row.time_limit + BESIDE_THE_LOAD;
-    let ran = attempts.run(&row.arguments(), folder, bound, |line| {
-        if kept.is_ok() {
-            kept = writeln!(file, "{line}");
-        }
-    })?;
-    if attempts.cut_short(&ran) {
-        ran.folder.iter().for_each(|run| forget(folder, run));
-        return Ok(None);
+
+    /// Prints a result and saves it.
+    fn keep(&mut self, row: &Row, record: Record) -> Result<()> {
+        let found = &record.found;
+        let expected = Expected::of(row, &found.version);
+        let judgement = match (record.is_as_expected(row), expected, &found.verdict) {
+            (true, Expected::LegalOr(_), Outcome::Illegal) => "matches a published bug of this version",
+            (true, ..) => "as expected",
+            (false, ..) => "NOT as expected",
+        };
+        nemesis::say!(
+            "{:34} {judgement}: {} in {:.0} s{}",
+            "",
+            found.verdict.word(),
+            found.took_s,
+            when(found)
+        );
+        self.records.push(record);
+        write_whole(
+            &self.folder.join(FILE),
+            &serde_json::to_vec_pretty(self.records).context(FILE)?,
+        )
     }
-    kept.with_context(|| log.display().to_string())?;
-    found.took_s = ran.took.as_secs_f64();
-    found.verdict = match ran.verdict() {
-        campaign::Verdict::Valid => Outcome::Legal,
-        campaign::Verdict::Illegal => Outcome::Illegal,
-        campaign::Verdict::Unknown(why) => Outcome::Unknown(why.into_iter().next().unwrap_or_default()),
-        campaign::Verdict::Broken(why) => Outcome::Broken(format!("{why}; see {}", log.display())),
-    };
-    if let Some(path) = ran.folder {
-        found.folder = path;
-    }
-    let mut anomaly = None;
-    if found.verdict == Outcome::Illegal {
-        let results = results_file::read(&found.folder)?;
-        match results.violation {
-            Some(violation) => {
-                anomaly = results.analysis.anomaly().map(str::to_owned);
-                found.violation_s = Some(violation.at_s);
-                found.since_fault_s = violation.since_fault_s;
-                found.fault = violation.fault;
+}
+
+impl Strategy for Remaining<'_> {
+    type Pending = (&'static Row, Found);
+
+    fn next(&mut self) -> Result<Option<(Job, Self::Pending)>> {
+        while let Some((row, round)) = self.queue.next() {
+            let arguments = row.arguments();
+            nemesis::say!(
+                "{:<34} round {round}: workloads {}",
+                row.name,
+                arguments.join(" ")
+            );
+            let system = System::find(row.system)?;
+            let mut found = Found {
+                row: row.name.to_owned(),
+                round,
+                seed: row.seed,
+                verdict: Outcome::Broken("not started".to_owned()),
+                took_s: 0.0,
+                violation_s: None,
+                since_fault_s: None,
+                fault: None,
+                version: String::new(),
+                folder: self.folder.to_owned(),
+                runner: self.runner.to_owned(),
+            };
+            match Binary::provide(&system, None) {
+                Ok(binary) => found.version = version_of(row, installed_package(&system), binary.version),
+                Err(error) => {
+                    found.verdict = Outcome::Missing(format!("{error}"));
+                    self.keep(row, Record { found, anomaly: None })?;
+                    continue;
+                }
             }
-            // Invalid for another reason, such as a crashed node, which is not what a control looks for.
-            None => found.verdict = Outcome::Broken(results.sentence),
+            let job = Job {
+                label: row.name.to_owned(),
+                arguments,
+                estimate: row.time_limit,
+                timeout: bound(row.time_limit, Duration::ZERO),
+                log: Some(self.log(&found)),
+            };
+            return Ok(Some((job, (row, found))));
         }
+        Ok(None)
     }
-    Ok(Some(Record { found, anomaly }))
+
+    fn record(&mut self, (row, mut found): Self::Pending, ran: Ran) -> Result<()> {
+        found.took_s = ran.took.as_secs_f64();
+        found.verdict = match ran.verdict() {
+            campaign::Verdict::Valid => Outcome::Legal,
+            campaign::Verdict::Illegal => Outcome::Illegal,
+            campaign::Verdict::Unknown(why) => Outcome::Unknown(why.into_iter().next().unwrap_or_default()),
+            campaign::Verdict::Broken(why) => {
+                Outcome::Broken(format!("{why}; see {}", self.log(&found).display()))
+            }
+        };
+        found.folder = ran.folder.unwrap_or(found.folder);
+        let mut anomaly = None;
+        if found.verdict == Outcome::Illegal {
+            let results = results_file::read(&found.folder)?;
+            match results.violation {
+                Some(violation) => {
+                    anomaly = results.analysis.anomaly().map(str::to_owned);
+                    found.violation_s = Some(violation.at_s);
+                    found.since_fault_s = violation.since_fault_s;
+                    found.fault = violation.fault;
+                }
+                // Invalid for another reason, such as a crashed node, which is not what a control looks for.
+                None => found.verdict = Outcome::Broken(results.sentence),
+            }
+        }
+        self.keep(row, Record { found, anomaly })
+    }
 }
 
 fn when(found: &Found) -> String {
@@ -305,15 +345,15 @@ fn when(found: &Found) -> String {
         return String::new();
     };
     match (&found.fault, found.since_fault_s) {
-        (Some(fault), Some(since)) => format!(", seen {at:.2} s into the load, {since:.2} s after: {fault}"),
-        _ => format!(", seen {at:.2} s into the load"),
+        (Some(fault), Some(since)) => format!(", violation at {at:.2} s, {since:.2} s after {fault}"),
+        _ => format!(", violation at {at:.2} s"),
     }
 }
 
 /// The table, in Markdown, which terminals show as well.
 fn as_table(rows: &[&Row], records: &[Record]) -> String {
     let mut text = String::from(
-        "| subject | fault | expected | found | first violation seen | took | version |\n|---|---|---|---|---|---|---|\n",
+        "| control | faults | expected | result | first violation | duration | version |\n|---|---|---|---|---|---|---|\n",
     );
     for row in rows {
         for record in records.iter().filter(|record| record.found.row == row.name) {
@@ -328,7 +368,7 @@ fn as_table(rows: &[&Row], records: &[Record]) -> String {
                     format!("{at:.2} s; {since:.2} s after {}", fault.replace('|', "\\|"))
                 }
                 (Some(at), ..) => format!("{at:.2} s"),
-                (None, ..) => "never".to_owned(),
+                (None, ..) => "none".to_owned(),
             };
             text.push_str(&format!(
                 "| {} | {} | {} | {}{mark} | {seen} | {:.0} s | {} |\n",
@@ -378,7 +418,7 @@ mod tests {
         assert!(!rows.is_empty() && rows.iter().all(|row| row.name.starts_with("etcd")));
         let error = chosen(&["etdc".to_owned()]).expect_err("none").to_string();
         assert!(
-            error.contains("no row begins so") && !error.contains('\n'),
+            error.contains("no control starts with that") && !error.contains('\n'),
             "{error}"
         );
     }

@@ -1,4 +1,4 @@
-//! The rows: which store under which faults must get which verdict.
+//! The controls: real systems and faults, each with its expected verdict.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ impl Verdict {
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
-            Self::Legal => "legal",
-            Self::Illegal => "ILLEGAL",
+            Self::Legal => "valid",
+            Self::Illegal => "invalid",
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Systems crossed with workloads crossed with faults: which combinations hold?
+//! `workloads matrix`: every combination of systems, workloads and faults.
 //!
 //! A combination that makes no sense here, since the store's file does not say how to speak the workload or the
 //! store is not installed, is listed with the reason. It is skipped, never passed.
@@ -6,17 +6,37 @@
 mod table;
 
 use anyhow::{Context, Result, bail};
+use clap::Args;
 use nemesis::plan::FAULT_NAMES;
 
 use crate::binary::Binary;
-use crate::campaign::{Campaign, Edition, Tally, Task, Trial};
-use crate::cli::{ClusterKind, MatrixArgs, RunArgs};
-use crate::config::{RunConfig, RunOptions, is_fault, unspeakable};
+use crate::campaign::{Campaign, Edition, ManyArgs, Tally, Task, Trial};
+use crate::config::{ClusterKind, RunArgs, RunConfig, RunOptions, is_fault, unspeakable, workload};
 use crate::soak::{failures, folder, remainder, seeds, settings};
 use crate::store::write_whole;
 use crate::system::System;
 use crate::workload::{WORKLOADS, Workload};
 use table::{Cell, Table};
+
+/// Flags of `matrix`.
+#[derive(Debug, Clone, Args)]
+pub struct MatrixArgs {
+    /// Comma-separated systems under test. Default: --system
+    #[arg(long, value_delimiter = ',', value_name = "NAME|FILE,...")]
+    pub systems: Vec<String>,
+    /// Comma-separated workloads. Default: all
+    #[arg(long, value_delimiter = ',', value_parser = workload, value_name = "NAME,...")]
+    pub workloads: Vec<&'static Workload>,
+    /// Comma-separated sets of faults, with + between the faults of a set: none,partition,kill+pause. Default: --nemesis
+    #[arg(long, value_delimiter = ',', value_name = "FAULT+...,...")]
+    pub nemeses: Vec<String>,
+    /// Number of runs of each combination. Their seeds count up from --seed, or from 1
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
+    pub runs: u32,
+    /// The flags shared with `soak`.
+    #[command(flatten)]
+    pub many: ManyArgs,
+}
 
 /// One combination.
 struct Combination {
@@ -46,7 +66,7 @@ impl Matrix {
     pub fn with_options(args: &MatrixArgs, options: &RunOptions) -> Result<Self> {
         let run = &args.many.run;
         if run.plan.is_some() {
-            bail!("--plan is for one run: leave it away, or give it to `soak`");
+            bail!("`matrix` does not take --plan: remove it, or use `run` or `soak`");
         }
         let systems = match &args.systems[..] {
             [] => vec![run.system.clone()],
@@ -67,7 +87,7 @@ impl Matrix {
         if let Some(unknown) = (nemeses.iter().flatten()).find(|name| !is_fault(name)) {
             let known = FAULT_NAMES.join(", ");
             bail!(
-                "unknown fault `{unknown}`; there are presets, faults of one node (`kill-n1`), and: {known}"
+                "unknown fault `{unknown}`; use a preset (see `workloads list`), a fault on one node such as `kill-n1`, or one of: {known}"
             );
         }
         let mut combinations = Vec::new();
@@ -115,7 +135,7 @@ impl Matrix {
         if let Some(why) = combinations.iter().find_map(|one| one.run.as_ref().err())
             && combinations.iter().all(|one| one.run.is_err())
         {
-            bail!("no combination makes sense; the first: {why}");
+            bail!("no combination can run; for the first one: {why}");
         }
         Ok(Self(combinations, options.clone()))
     }

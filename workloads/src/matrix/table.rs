@@ -1,4 +1,4 @@
-//! A matrix as a table.
+//! The results of a matrix as a Markdown table.
 
 use std::fmt::Write;
 
@@ -40,7 +40,7 @@ impl Cell {
             return "not run".to_owned();
         }
         let (word, count) = if tally.illegal > 0 {
-            ("**ILLEGAL**", tally.illegal)
+            ("**invalid**", tally.illegal)
         } else if tally.broken > 0 {
             ("no verdict", tally.broken)
         } else if tally.unknown > 0 {
@@ -49,7 +49,7 @@ impl Cell {
             ("valid", tally.valid)
         };
         let open = if runs < self.wanted {
-            format!(", {} to go", self.wanted - runs)
+            format!(", {} not run", self.wanted - runs)
         } else {
             String::new()
         };
@@ -94,7 +94,7 @@ impl Table {
             .collect();
         skipped.dedup();
         for why in skipped {
-            let _ = write!(text, "\nskipped, not passed: {}\n", markdown(why));
+            let _ = write!(text, "\nskipped: {}\n", markdown(why));
         }
         for cell in &self.cells {
             for failure in &cell.failures {
@@ -147,14 +147,14 @@ mod tests {
         let text = table.markdown();
         for line in [
             "| system | workload | none | kill |",
-            "| etcd | append | valid 3/3 | **ILLEGAL** 1/3 |",
-            "| etcd | set | unknown 1/2, 1 to go | no verdict 1/2, 1 to go |",
+            "| etcd | append | valid 3/3 | **invalid** 1/3 |",
+            "| etcd | set | unknown 1/2, 1 not run | no verdict 1/2, 1 not run |",
             "| etcd | lock | skipped | not run |",
         ] {
             assert!(text.contains(line), "{line}:\n{text}");
         }
         assert!(
-            text.contains("skipped, not passed: it has no") && !text.contains("<lock>"),
+            text.contains("skipped: it has no") && !text.contains("<lock>"),
             "{text}"
         );
     }

@@ -1,4 +1,4 @@
-//! From a run that failed to a smaller one that still does: fewer faults, keys and clients, and shorter.
+//! `workloads reduce`: shrinks an invalid run to fewer faults, keys, clients and seconds that still fail.
 //!
 //! Everything is found by running it. A run's load and faults follow from its seed, but threads, sockets and
 //! disks do not, so something smaller that passes once may fail the next time: it is run several times before it
@@ -15,13 +15,16 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use clap::parser::ValueSource;
+use clap::{Args, FromArgMatches};
 use serde::{Deserialize, Serialize};
 
 pub use shrink::{Answer, Candidate, Shrunk, shrink};
 
-use crate::campaign::{Attempts, Edition, Journal, Results, Verdict, bound, forget, progress};
-use crate::cli::{Command, ReduceArgs, ReductionArgs, parse};
-use crate::config::{RunConfig, RunOptions};
+use crate::campaign::{
+    Attempts, Edition, Executor, Job, Journal, Ran, Results, STOPPED, Strategy, Verdict, bound, fits, forget,
+};
+use crate::config::{RunArgs, RunConfig, RunOptions, duration, latest};
 use crate::results_file::{self, Validity};
 use crate::store::write_whole;
 
@@ -31,6 +34,31 @@ const AROUND: Duration = Duration::from_secs(10);
 const FOLDER: &str = "reduced";
 /// What it came to, there.
 const RESULT: &str = "reduced.json";
+
+/// Flags of `reduce`.
+#[derive(Debug, Clone, Args)]
+pub struct ReduceArgs {
+    /// Directory of an invalid run
+    #[arg(default_value_os_t = latest())]
+    pub run: PathBuf,
+    /// The limits of the reduction.
+    #[command(flatten)]
+    pub reduction: ReductionArgs,
+    /// Start from scratch instead of resuming an earlier reduction
+    #[arg(long)]
+    pub fresh: bool,
+}
+
+/// The limits of a reduction.
+#[derive(Debug, Clone, Args)]
+pub struct ReductionArgs {
+    /// Number of times a smaller run must pass before it is rejected; runs are not deterministic
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=100), value_name = "N")]
+    pub tries: u8,
+    /// Time budget for reducing one run
+    #[arg(long, default_value = "10m", value_parser = duration, value_name = "TIME")]
+    pub reduce_budget: Duration,
+}
 
 /// What a failing run was reduced to.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -97,7 +125,7 @@ impl Failing {
         let folder = args
             .run
             .canonicalize()
-            .with_context(|| format!("no run is at {shown}"))?;
+            .with_context(|| format!("no run found at {shown}"))?;
         let (config, options) = config_of(&folder)?;
         let results = results_file::read(&folder).context("the run has no verdict yet")?;
         if results.valid != Validity::Invalid {
@@ -128,7 +156,7 @@ impl Failing {
             &attempts,
         )?
         else {
-            nemesis::say!("stopped; the same command goes on");
+            nemesis::say!("{STOPPED}");
             return Ok(2);
         };
         nemesis::say!("{reduced}");
@@ -144,19 +172,28 @@ fn config_of(folder: &Path) -> Result<(RunConfig, RunOptions)> {
     }
     let path = folder.join("test.toml");
     let shown = path.display();
-    let text = fs::read_to_string(&path).with_context(|| format!("no run is there: {shown}"))?;
-    let file: TestFile = toml::from_str(&text).with_context(|| format!("{shown} is of another version"))?;
-    let words = [vec!["workloads".to_owned()], file.arguments].concat();
-    let (cli, options) = parse(words).with_context(|| format!("{shown}: arguments"))?;
-    match cli.command {
-        Some(Command::Run(args)) => Ok((options.configure(&args)?, options)),
-        _ => bail!("{shown}: its arguments are no run"),
-    }
+    let text = fs::read_to_string(&path).with_context(|| format!("no run found: cannot read {shown}"))?;
+    let file: TestFile = toml::from_str(&text)
+        .with_context(|| format!("{shown} is damaged, or was written by an incompatible version"))?;
+    let (args, options) =
+        parse(&file.arguments).with_context(|| format!("{shown}: `arguments` is not a `run` command"))?;
+    Ok((options.configure(&args)?, options))
+}
+
+/// Parses the recorded arguments of a run. The first, `run`, takes the place of the program's name.
+fn parse(arguments: &[String]) -> Result<(RunArgs, RunOptions), clap::Error> {
+    let command = RunOptions::augment_args(RunArgs::augment_args(clap::Command::new("run")));
+    let matches = command.try_get_matches_from(arguments)?;
+    let options = RunOptions {
+        open_ended: matches.value_source("time_limit") == Some(ValueSource::DefaultValue),
+        ..RunOptions::from_arg_matches(&matches)?
+    };
+    Ok((RunArgs::from_arg_matches(&matches)?, options))
 }
 
 fn make(folder: &Path) -> Result<PathBuf> {
     let reduced = folder.join(FOLDER);
-    fs::create_dir_all(&reduced).with_context(|| reduced.display().to_string())?;
+    fs::create_dir_all(&reduced).with_context(|| format!("cannot create {}", reduced.display()))?;
     Ok(reduced)
 }
 
@@ -188,7 +225,7 @@ pub(crate) fn reduce_with(
     };
     let out = make(folder)?;
     let path = folder.join("plan.json");
-    let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
+    let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
     let plan = nemesis::plan::Plan::from_json(&text).with_context(|| path.display().to_string())?;
     let start = Candidate {
         keys: config.keys,
@@ -204,9 +241,8 @@ pub(crate) fn reduce_with(
         args,
         attempts,
         journal: Journal::open(&out.join("trials.jsonl"), &edition)?,
-        begun: Instant::now(),
+        deadline: Instant::now().checked_add(args.reduce_budget),
         last: None,
-        interrupted: false,
         out,
     };
     let first = bench.ask(&start)?;
@@ -222,22 +258,20 @@ pub(crate) fn reduce_with(
     if matches!(first, Answer::Fails(_)) {
         best = bench.settle(&shrunk)?;
     }
-    if bench.interrupted {
+    if attempts.interrupted() {
         return Ok(None);
     }
     let plan = bench.out.join("plan.json");
     write_whole(&plan, best.plan.to_json().as_bytes())?;
-    let failures = |tries: &[&Tried]| -> Vec<Tried> {
-        let failed = tries.iter().filter(|tried| tried.failed_after_s.is_some());
-        failed.map(|tried| Tried::clone(tried)).collect()
-    };
     let mut tries = bench.tries(best, true);
-    let mut failed = failures(&tries);
-    if failed.is_empty() {
+    if bench.failure(best, true).is_none() {
         // Nothing failed a second time, or nobody could look: then that it failed at all is what there is to say.
         tries.extend(bench.tries(best, false));
-        failed = failures(&tries);
     }
+    let failed: Vec<_> = tries
+        .iter()
+        .filter(|tried| tried.failed_after_s.is_some())
+        .collect();
     let mut anomalies: Vec<String> = failed.iter().filter_map(|tried| tried.anomaly.clone()).collect();
     anomalies.sort();
     anomalies.dedup();
@@ -265,10 +299,9 @@ struct Bench<'a> {
     attempts: &'a Attempts,
     out: PathBuf,
     journal: Journal<Tried>,
-    begun: Instant,
+    deadline: Option<Instant>,
     /// The folder of the last run that failed; it stays.
     last: Option<PathBuf>,
-    interrupted: bool,
 }
 
 impl Bench<'_> {
@@ -278,32 +311,32 @@ impl Bench<'_> {
         self.journal.entries().iter().filter(same).collect()
     }
 
-    /// Whether a candidate fails, if it does within as many tries as are allowed.
+    /// How far into the load a candidate first failed, in seconds.
+    fn failure(&self, candidate: &Candidate, measured: bool) -> Option<f64> {
+        self.tries(candidate, measured)
+            .iter()
+            .find_map(|tried| tried.failed_after_s)
+    }
+
+    /// Whether a candidate fails within `--tries` runs.
     fn ask(&mut self, candidate: &Candidate) -> Result<Answer> {
-        loop {
-            let known = self.tries(candidate, false);
-            if let Some(after) = known.iter().find_map(|tried| tried.failed_after_s) {
-                return Ok(Answer::Fails(Duration::from_secs_f64(after)));
-            }
-            if known.len() >= usize::from(self.args.tries) {
-                return Ok(Answer::Passes);
-            }
-            if !self.may_go_on(candidate) || !self.try_once(candidate, false)? {
-                return Ok(Answer::Stop);
-            }
-        }
+        self.repeat(candidate, false)?;
+        Ok(match self.failure(candidate, false) {
+            Some(after) => Answer::Fails(Duration::from_secs_f64(after)),
+            None if self.tries(candidate, false).len() >= usize::from(self.args.tries) => Answer::Passes,
+            None => Answer::Stop,
+        })
     }
 
     /// The smallest that fails again. What failed once may have done so by luck, and a result that nobody sees
     /// fail is none; where not even the larger ones fail again, the smallest that ever did.
     fn settle<'s>(&mut self, shrunk: &'s Shrunk) -> Result<&'s Candidate> {
         for candidate in std::iter::once(&shrunk.best).chain(shrunk.larger.iter().rev()) {
-            self.measure(candidate)?;
-            let measured = self.tries(candidate, true);
-            if measured.iter().any(|tried| tried.failed_after_s.is_some()) {
+            self.repeat(candidate, true)?;
+            if self.failure(candidate, true).is_some() {
                 return Ok(candidate);
             }
-            if !self.may_go_on(candidate) {
+            if self.attempts.interrupted() || !fits(candidate.time_limit + AROUND, self.deadline) {
                 break;
             }
             nemesis::say!("{:11}did not fail again with {}", "", Size::of(candidate));
@@ -311,73 +344,79 @@ impl Bench<'_> {
         Ok(&shrunk.best)
     }
 
-    /// Runs the result as often as is allowed, to see how often it fails.
-    fn measure(&mut self, candidate: &Candidate) -> Result<()> {
-        while self.tries(candidate, true).len() < usize::from(self.args.tries) {
-            if !self.may_go_on(candidate) || !self.try_once(candidate, true)? {
-                break;
-            }
+    /// Runs a candidate until the journal has `--tries` runs of it or, unless it is `measured`, a failure.
+    fn repeat(&mut self, candidate: &Candidate, measured: bool) -> Result<()> {
+        let executor = Executor {
+            attempts: self.attempts,
+            store: &self.out.join("runs"),
+            deadline: self.deadline,
+        };
+        let mut repeats = Repeats {
+            left: usize::from(self.args.tries).saturating_sub(self.tries(candidate, measured).len()),
+            bench: self,
+            candidate,
+            measured,
+        };
+        executor.execute(&mut repeats).map(drop)
+    }
+}
+
+/// The runs of one candidate.
+struct Repeats<'r, 'a> {
+    bench: &'r mut Bench<'a>,
+    candidate: &'r Candidate,
+    measured: bool,
+    left: usize,
+}
+
+impl Strategy for Repeats<'_, '_> {
+    type Pending = ();
+
+    fn next(&mut self) -> Result<Option<(Job, ())>> {
+        if self.left == 0 || !self.measured && self.bench.failure(self.candidate, false).is_some() {
+            return Ok(None);
         }
-        Ok(())
+        self.left -= 1;
+        let plan = self.bench.out.join("candidate.json");
+        write_whole(&plan, self.candidate.plan.to_json().as_bytes())?;
+        let config = configured(self.bench.config, self.candidate, plan);
+        let job = Job {
+            label: format!("reducing seed {}: {}", config.seed, Size::of(self.candidate)),
+            arguments: config.arguments_with(self.bench.options),
+            estimate: config.time_limit + AROUND,
+            timeout: bound(config.time_limit, config.check_limit),
+            log: None,
+        };
+        Ok(Some((job, ())))
     }
 
-    fn may_go_on(&self, candidate: &Candidate) -> bool {
-        !self.interrupted && self.begun.elapsed() + candidate.time_limit + AROUND <= self.args.reduce_budget
-    }
-
-    /// Runs a candidate; false where somebody asked us to end.
-    fn try_once(&mut self, candidate: &Candidate, measured: bool) -> Result<bool> {
-        let plan = self.out.join("candidate.json");
-        write_whole(&plan, candidate.plan.to_json().as_bytes())?;
-        let config = configured(self.config, candidate, plan);
-        let size = Size::of(candidate);
-        let head = format!("reducing seed {}: {size}", config.seed);
-        let progress = progress(&head);
-        let runs = self.out.join("runs");
-        fs::create_dir_all(&runs).with_context(|| runs.display().to_string())?;
-        let bound = bound(config.time_limit, config.check_limit);
-        let ran = self
-            .attempts
-            .run(&config.arguments_with(self.options), &runs, bound, |line| {
-                progress.set_message(line.trim().to_owned());
-            });
-        progress.finish_and_clear();
-        let ran = ran?;
-        self.interrupted = self.attempts.interrupted();
-        if self.attempts.cut_short(&ran) {
-            ran.folder.iter().for_each(|folder| forget(&runs, folder));
-            return Ok(false);
+    fn record(&mut self, (): (), ran: Ran) -> Result<()> {
+        let failed = ran.verdict() == Verdict::Illegal;
+        let obsolete = match failed {
+            true => std::mem::replace(&mut self.bench.last, ran.folder.clone()),
+            false => ran.folder.clone(),
+        };
+        if let Some(folder) = obsolete {
+            forget(&self.bench.out.join("runs"), &folder);
         }
-        // One that is refused makes no sense so small, as churn without a fault: it passes for one that does not fail.
+        // A harness failure says nothing about the candidate. Exit code 254 does: settings this small are rejected
+        // (churn without a fault, say), which counts as passing.
         if let Verdict::Broken(why) = ran.verdict()
             && ran.code != Some(254)
         {
-            // That says nothing of the size.
             nemesis::say!("{:11}stopped reducing: {why}", "");
-            ran.folder.iter().for_each(|folder| forget(&runs, folder));
-            return Ok(false);
+            self.left = 0;
+            return Ok(());
         }
-        let failed = ran.verdict() == Verdict::Illegal;
-        let found = ran.results.as_ref().filter(|_| failed);
-        let gone = if failed {
-            self.last.take()
-        } else {
-            ran.folder.clone()
-        };
-        gone.iter().for_each(|folder| forget(&runs, folder));
-        if failed {
-            self.last = ran.folder;
-            if !measured {
-                nemesis::say!("{:11}still fails with {size}", "");
-            }
+        if failed && !self.measured {
+            nemesis::say!("{:11}still fails with {}", "", Size::of(self.candidate));
         }
-        self.journal.keep(Tried {
-            candidate: candidate.clone(),
-            measured,
-            failed_after_s: found.map(Results::lasted),
-            anomaly: found.and_then(Results::anomaly),
-        })?;
-        Ok(true)
+        self.bench.journal.keep(Tried {
+            candidate: self.candidate.clone(),
+            measured: self.measured,
+            failed_after_s: ran.results.as_ref().filter(|_| failed).map(Results::lasted),
+            anomaly: ran.anomaly(),
+        })
     }
 }
 
@@ -441,7 +480,7 @@ impl fmt::Display for Reduced {
         if self.failed == 0 {
             return write!(
                 f,
-                "not reduced: it did not fail again in {} tries (--tries and --reduce-budget give it more)",
+                "not reduced: it did not fail again in {} tries (increase --tries or --reduce-budget)",
                 self.tries
             );
         }
@@ -454,9 +493,9 @@ impl fmt::Display for Reduced {
             write!(f, " ({})", self.anomalies.join(", "))?;
         }
         if !self.complete {
-            f.write_str("; the budget was used up before everything was tried")?;
+            f.write_str("; the search was cut short, so a smaller run may exist (see --reduce-budget)")?;
         }
-        write!(f, "\n{:11}again: {}", "", self.again)
+        write!(f, "\n{:11}reproduce with: {}", "", self.again)
     }
 }
 
@@ -466,5 +505,24 @@ impl Reduced {
     pub fn read(folder: &Path) -> Option<Self> {
         let bytes = fs::read(folder.join(FOLDER).join(RESULT)).ok()?;
         serde_json::from_slice(&bytes).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn recorded_arguments_are_parsed_as_the_command_line_is() {
+        for line in [
+            "run --seed 4 --recovery 2s",
+            "run --time-limit 30s --discard-data",
+        ] {
+            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            let (args, options) = super::parse(&words).expect(line);
+            let (cli, expected) = crate::cli::parse(&words).expect(line);
+            assert_eq!(
+                format!("{args:?} {options:?}"),
+                format!("{:?} {expected:?}", cli.run)
+            );
+        }
     }
 }

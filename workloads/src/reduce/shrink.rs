@@ -1,4 +1,4 @@
-//! What is tried in which order: a pure search over plans and numbers, by asking whether something still fails.
+//! The search for a smaller failing run: a pure function over plans and numbers.
 //!
 //! Faults go by delta debugging (Zeller & Hildebrandt, "Simplifying and isolating failure-inducing input", 2002),
 //! numbers by trying the least and then halves. Answers may be wrong in one direction only: what fails, fails;

@@ -1,4 +1,4 @@
-//! Which run should catch which planted bug, and what it should call what it found.
+//! The planted bugs, each with the preset that should catch it and the anomalies that it can cause.
 
 use std::fmt;
 
@@ -250,7 +250,7 @@ impl Bug {
         Bug::named(name).ok_or_else(|| {
             let meant = nearest(name, BUGS.iter().map(|bug| bug.name))
                 .map_or(String::new(), |meant| format!("did you mean `{meant}`? "));
-            format!("no planted bug is called so; {meant}`workloads list` names all")
+            format!("unknown planted bug; {meant}`workloads list` names all of them")
         })
     }
 

@@ -1,13 +1,13 @@
-//! Does the suite catch the bugs that kill real stores?
+//! `workloads scorecard`: how often the suite catches each planted bug.
 //!
 //! kvnode can be built with planted bugs. The scorecard runs each of them several times: against the preset
 //! that should catch it, and against the default run, which is what a user gets who has read nothing. The build
-//! without bugs runs under every preset as well, and must never be accused. Each run is a program of its own,
+//! without bugs runs under every preset as well, and must never be invalid. Each run is a program of its own,
 //! stops at its first violation, and is noted in a journal as soon as it is over: a scorecard that was killed
 //! goes on where it stopped.
 //!
-//! What it counts, and what it does not: a bug is *caught* when the verdict is Illegal, by a proved violation of
-//! the history, by replicas that differ, or by a node that died. A run that is Unknown has caught nothing.
+//! What it counts, and what it does not: a bug is *caught* when the run is invalid, by a proved violation of
+//! the history, by replicas that differ, or by a node that died. An unknown run has caught nothing.
 
 mod catalogue;
 mod page;
@@ -17,10 +17,11 @@ mod tally;
 mod trial;
 
 use std::fs;
-use std::path::Path;
-use std::time::Instant;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use clap::Args;
 use serde::{Deserialize, Serialize};
 
 pub use catalogue::{BUGS, Bug, Preset, QUICK};
@@ -30,8 +31,8 @@ pub use trial::{Against, Plan, Trial};
 pub use crate::campaign::Verdict;
 
 use crate::binary::{Binary, sha256};
-use crate::campaign::{Attempts, Journal};
-use crate::cli::ScorecardArgs;
+use crate::campaign::{Attempts, Executor, Job, Journal, Ran, STOPPED, Strategy, forget};
+use crate::config::duration;
 use crate::store::write_whole;
 use crate::system::System;
 use tally::Tally;
@@ -42,6 +43,39 @@ const PRESET_S: u64 = 60;
 const DEFAULT_S: u64 = 30;
 /// How long a run of the quick form may last, in seconds.
 const QUICK_S: u64 = 20;
+
+/// Flags of `scorecard`.
+#[derive(Debug, Clone, Args)]
+pub struct ScorecardArgs {
+    /// Comma-separated planted bugs (see `list`). Default: all
+    #[arg(long, value_delimiter = ',', value_parser = Bug::typed, value_name = "NAME,...")]
+    pub bugs: Vec<&'static Bug>,
+    /// Number of runs of each bug in each configuration
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..), value_name = "N")]
+    pub seeds: u16,
+    /// First seed; the others count up from it
+    #[arg(long, default_value_t = 1, value_name = "N")]
+    pub first_seed: u64,
+    /// Comma-separated configurations to run. Default: all three
+    #[arg(long, value_delimiter = ',', value_name = "WHAT,...")]
+    pub against: Vec<Against>,
+    /// Total time budget. Runs that might exceed it are not started; repeat the command to resume
+    #[arg(long, value_parser = duration, value_name = "TIME")]
+    pub budget: Option<Duration>,
+    /// Run only the five bugs that are caught fastest, once each with their presets (under three minutes)
+    #[arg(long, conflicts_with_all = ["seeds", "bugs", "against"])]
+    pub quick: bool,
+    /// Look only for false positives: run the clean build N times, cycling through the presets, and add the results
+    /// to clean.jsonl
+    #[arg(long, conflicts_with_all = ["seeds", "bugs", "quick", "against", "fresh"], value_name = "N")]
+    pub clean_runs: Option<u32>,
+    /// Start from scratch instead of resuming; clean.jsonl is kept
+    #[arg(long)]
+    pub fresh: bool,
+    /// Directory for trials.jsonl, clean.jsonl, scorecard.{html,md,json,svg} and the runs with unexpected results
+    #[arg(long, default_value = "store/scorecard", value_name = "DIR")]
+    pub out: PathBuf,
+}
 
 /// What the trials of one journal have in common; its first line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,122 +88,140 @@ struct Edition {
     runner: String,
 }
 
-/// Runs the scorecard; returns the exit code: 0 when the figures are met, 1 when they are missed, 2 when somebody ended it.
+/// Runs the scorecard. Returns the exit code: 0 if the targets are met, 1 if they are missed, 2 if it was interrupted or
+/// nothing has run.
 ///
 /// # Errors
 /// When nothing can be run, or the folder cannot be written.
 pub fn run(args: &ScorecardArgs) -> Result<u8> {
-    let begun = Instant::now();
-    let plans = plans(args)?;
+    let deadline = args.budget.and_then(|budget| Instant::now().checked_add(budget));
     let system = System::find("kvnode")?;
-    let clean = Binary::provide(&system, None)?;
-    let runner = std::env::current_exe().context("where is this program?")?;
-    let runner_sha256 = sha256(&runner)?;
-    fs::create_dir_all(&args.out).with_context(|| format!("{}", args.out.display()))?;
-    let mut tally = Tally::open(&args.out, &clean.sha256, &runner_sha256)?;
-    if let Some(count) = args.clean_runs {
-        return add_up(args, count, begun, &mut tally);
-    }
-    let planted = Binary::provide(&system, Some(BUGS[0].name))?;
-    let path = args.out.join("trials.jsonl");
-    if args.fresh {
-        Journal::<Trial>::begin_anew(&path)?;
-    }
-    let edition = Edition {
-        planted: planted.sha256,
-        clean: clean.sha256,
-        runner: runner_sha256,
+    let plans = match args.clean_runs {
+        Some(count) => tally::plans(count, args.first_seed, DEFAULT_S),
+        None => plans(args)?,
     };
-    let mut journal = Journal::open(&path, &edition)?;
-    let attempts = Attempts::new()?;
-    let store = args.out.join("runs");
-    let mut left_out = 0;
-    for (number, plan) in plans.iter().enumerate() {
-        if journal.entries().iter().any(|trial: &Trial| trial.plan == *plan) {
-            continue;
+    let clean = Binary::provide(&system, None)?.sha256;
+    let runner = sha256(&std::env::current_exe().context("cannot find the path of this program")?)?;
+    let out = fs::create_dir_all(&args.out)
+        .and_then(|()| args.out.canonicalize())
+        .with_context(|| {
+            format!(
+                "cannot create {} (choose another directory with --out)",
+                args.out.display()
+            )
+        })?;
+    let mut remaining = Remaining {
+        plans: &plans,
+        position: 0,
+        out: &out,
+        tally: Tally::open(&out, &clean, &runner)?,
+        journal: None,
+        unexpected: false,
+    };
+    if args.clean_runs.is_none() {
+        let planted = Binary::provide(&system, Some(BUGS[0].name))?.sha256;
+        let path = args.out.join("trials.jsonl");
+        if args.fresh {
+            Journal::<Trial>::begin_anew(&path)?;
         }
-        if args
-            .budget
-            .is_some_and(|budget| begun.elapsed() + plan.at_most() > budget)
-        {
-            left_out += 1;
-            continue;
-        }
-        let Some(trial) = plan.run(&attempts, &store)? else {
-            nemesis::say!("stopped; the same command goes on");
-            return Ok(2);
-        };
-        nemesis::say!("{:>4}/{}  {}", number + 1, plans.len(), trial);
-        if trial.as_wanted() {
-            tidy(&store);
-        }
-        tally.add(&trial)?;
-        journal.keep(trial)?;
-        write(&args.out, &Table::of(journal.entries()))?;
+        remaining.journal = Some(Journal::open(
+            &path,
+            &Edition {
+                planted,
+                clean,
+                runner,
+            },
+        )?);
     }
-    let table = Table::of(journal.entries());
-    write(&args.out, &table)?;
-    nemesis::say!("\n{}", table.markdown());
-    if left_out > 0 {
+    let executor = Executor {
+        attempts: &Attempts::new()?,
+        store: &out.join("runs"),
+        deadline,
+    };
+    let ending = executor.execute(&mut remaining)?;
+    if ending.interrupted {
+        nemesis::say!("{STOPPED}");
+        return Ok(2);
+    }
+    let (runs, failed) = match &remaining.journal {
+        Some(journal) => (
+            journal.entries().len(),
+            report(args, &Table::of(journal.entries()))?,
+        ),
+        None => {
+            nemesis::say!("\n{}", remaining.tally.markdown());
+            let (runs, false_positives, _) = remaining.tally.counts();
+            (runs, false_positives > 0 || remaining.unexpected)
+        }
+    };
+    if ending.left_out > 0 {
         nemesis::say!(
-            "{left_out} runs were left for another time: the budget is used up; the same command goes on"
+            "runs that did not fit --budget: {}; repeat the command to resume",
+            ending.left_out
         );
     }
-    nemesis::say!("report: {}", args.out.join("scorecard.html").display());
-    let complaints = if args.quick {
-        table.missed()
-    } else {
-        table.figures().complaints()
-    };
-    complaints
-        .iter()
-        .for_each(|complaint| nemesis::say!("MISSED: {complaint}"));
-    // Who ran nothing has shown nothing.
-    Ok(match journal.entries() {
-        [] => 2,
-        _ => u8::from(!complaints.is_empty()),
-    })
+    Ok(if runs == 0 { 2 } else { u8::from(failed) })
 }
 
-/// Runs the clean build so many times more; returns 0 when none of all runs so far was accused and none of today's
-/// could not say, 2 when somebody ended it.
-fn add_up(args: &ScorecardArgs, count: u32, begun: Instant, tally: &mut Tally) -> Result<u8> {
-    let store = args.out.join("runs");
-    let plans = tally::plans(count, args.first_seed, DEFAULT_S);
-    let attempts = Attempts::new()?;
-    let mut doubtful = 0;
-    for (number, plan) in plans.iter().enumerate() {
-        if tally.has(plan) {
-            continue;
+/// Writes and prints the scorecard; returns whether a target is missed.
+fn report(args: &ScorecardArgs, table: &Table) -> Result<bool> {
+    write(&args.out, table)?;
+    nemesis::say!("\n{}", table.markdown());
+    nemesis::say!("report: {}", args.out.join("scorecard.html").display());
+    let missed = match args.quick {
+        true => table.missed(),
+        false => table.figures().complaints(),
+    };
+    missed.iter().for_each(|target| nemesis::say!("MISSED: {target}"));
+    Ok(!missed.is_empty())
+}
+
+/// The plans that have not run yet, in order.
+struct Remaining<'a> {
+    plans: &'a [Plan],
+    position: usize,
+    out: &'a Path,
+    tally: Tally,
+    /// `None` with `--clean-runs`, which only adds to the tally.
+    journal: Option<Journal<Trial>>,
+    /// Whether a run of this invocation had an unexpected verdict.
+    unexpected: bool,
+}
+
+impl<'a> Strategy for Remaining<'a> {
+    /// With the load average at the start.
+    type Pending = (&'a Plan, f64);
+
+    fn next(&mut self) -> Result<Option<(Job, Self::Pending)>> {
+        while let Some(plan) = self.plans.get(self.position) {
+            self.position += 1;
+            let done = match &self.journal {
+                Some(journal) => journal.entries().iter().any(|trial| trial.plan == *plan),
+                None => self.tally.has(plan),
+            };
+            if !done {
+                let label = format!("{:>4}/{}", self.position, self.plans.len());
+                return Ok(Some((plan.job(label), (plan, trial::busy()))));
+            }
         }
-        if args
-            .budget
-            .is_some_and(|budget| begun.elapsed() + plan.at_most() > budget)
-        {
-            nemesis::say!(
-                "{} runs were left for another time: the budget is used up; the same command goes on",
-                plans.len() - number
-            );
-            break;
-        }
-        let Some(trial) = plan.run(&attempts, &store)? else {
-            nemesis::say!("stopped; the same command goes on");
-            return Ok(2);
-        };
-        nemesis::say!("{:>4}/{}  {}", number + 1, plans.len(), trial);
-        if trial.as_wanted() {
-            tidy(&store);
-        }
-        doubtful += u32::from(!trial.as_wanted());
-        tally.add(&trial)?;
+        Ok(None)
     }
-    nemesis::say!("\n{}", tally.markdown());
-    let (runs, alarms, _) = tally.counts();
-    // Who ran nothing has shown nothing.
-    Ok(match runs {
-        0 => 2,
-        _ => u8::from(alarms > 0 || doubtful > 0),
-    })
+
+    fn record(&mut self, (plan, busy): Self::Pending, ran: Ran) -> Result<()> {
+        let trial = plan.trial(&ran, busy)?;
+        nemesis::say!("{:>4}/{}  {trial}", self.position, self.plans.len());
+        self.unexpected |= !trial.as_wanted();
+        // Hundreds of runs would fill a disk.
+        if let Some(folder) = ran.folder.filter(|_| trial.as_wanted()) {
+            forget(&self.out.join("runs"), &folder);
+        }
+        self.tally.add(&trial)?;
+        if let Some(journal) = &mut self.journal {
+            journal.keep(trial)?;
+            write(self.out, &Table::of(journal.entries()))?;
+        }
+        Ok(())
+    }
 }
 
 /// Every run, those first that say most: one seed of everything before the next seed of anything.
@@ -191,16 +243,7 @@ fn plans(args: &ScorecardArgs) -> Result<Vec<Plan>> {
     let mut plans = Vec::new();
     for seed in (0..u64::from(seeds)).map(|more| args.first_seed + more) {
         for against in &against {
-            let plan = |bug: Option<&str>, preset: Option<Preset>, seconds| Plan {
-                against: *against,
-                bug: bug.map(str::to_owned),
-                workload: preset.map(|preset| preset.workload.to_owned()),
-                nemesis: preset.map(|preset| preset.nemesis.to_owned()),
-                at_once: preset.map(|preset| preset.at_once),
-                nodes: preset.and_then(|preset| preset.nodes),
-                seed,
-                seconds,
-            };
+            let plan = |bug, preset, seconds| Plan::new(*against, bug, preset, seed, seconds);
             match against {
                 Against::Preset => {
                     let seconds = if args.quick { QUICK_S } else { PRESET_S };
@@ -232,23 +275,12 @@ fn write(out: &Path, table: &Table) -> Result<()> {
     write_whole(&out.join("scorecard.html"), page::html(table).as_bytes())
 }
 
-/// Removes the folder of the last run: one that went as it must is not needed, and hundreds fill a disk.
-fn tidy(store: &Path) {
-    let latest = store.join("latest");
-    if let Ok(folder) = fs::canonicalize(&latest) {
-        // What cannot be removed stays; the next scorecard is none the worse for it.
-        let _ = fs::remove_file(&latest);
-        let _ = fs::remove_dir_all(folder);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::cli::{Cli, Command};
     use clap::Parser;
     use std::collections::BTreeSet;
-    use std::time::Duration;
 
     fn args(words: &[&str]) -> ScorecardArgs {
         let words = [&["workloads", "scorecard"], words].concat();

@@ -1,4 +1,4 @@
-//! The scorecard as one page: what it comes to, the picture, the table, and every run that did not go as it must.
+//! The scorecard as an HTML page.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -12,13 +12,13 @@ pub(super) fn html(table: &Table) -> String {
     let mut page = format!(
         "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n<title>Scorecard</title>\n\
-         <link rel=\"icon\" href=\"data:,\">\n<style>{STYLE}</style>\n</head>\n<body>\n<main>\n<h1>Are planted bugs found?</h1>\n"
+         <link rel=\"icon\" href=\"data:,\">\n<style>{STYLE}</style>\n</head>\n<body>\n<main>\n<h1>Planted-bug scorecard</h1>\n"
     );
     let figures = table.figures();
     let complaints = figures.complaints();
     let (class, word) = match complaints.is_empty() {
-        true => ("valid", "THE FIGURES ARE MET"),
-        false => ("invalid", "FIGURES ARE MISSED"),
+        true => ("valid", "TARGETS MET"),
+        false => ("invalid", "TARGETS MISSED"),
     };
     let _ = writeln!(
         page,
@@ -31,8 +31,8 @@ pub(super) fn html(table: &Table) -> String {
     page.push_str("</section>\n");
     page.push_str(&plot::svg(table));
     page.push_str(
-        "<h2>Every bug</h2>\n<table>\n<tr><th>bug</th><th>its preset</th><th>caught</th><th>median</th><th>operations</th>\
-         <th>called</th><th>default run</th><th>median</th><th>called</th><th>called right</th></tr>\n",
+        "<h2>Planted bugs</h2>\n<table>\n<tr><th>bug</th><th>preset</th><th>caught</th><th>median time</th><th>median operations</th>\
+         <th>anomalies</th><th>caught by default run</th><th>median time</th><th>anomalies</th><th>named correctly</th></tr>\n",
     );
     for row in &table.bugs {
         let _ = writeln!(
@@ -51,7 +51,7 @@ pub(super) fn html(table: &Table) -> String {
             row.preset.caught + row.default.caught,
         );
     }
-    page.push_str("</table>\n<h2>The build without bugs</h2>\n<table>\n<tr><th>workload, faults</th><th>runs</th><th>false alarms</th><th>could not say</th></tr>\n");
+    page.push_str("</table>\n<h2>The clean build</h2>\n<table>\n<tr><th>workload, faults</th><th>runs</th><th>false positives</th><th>unknown</th></tr>\n");
     for row in &table.clean {
         let _ = writeln!(
             page,
@@ -64,8 +64,8 @@ pub(super) fn html(table: &Table) -> String {
     }
     page.push_str("</table>\n");
     let wrong = table.clean.iter().flat_map(|row| {
-        let alarms = row.false_alarms.iter().map(|why| ("false alarm", why));
-        let unknown = row.unknown.iter().map(|why| ("could not say", why));
+        let alarms = row.false_alarms.iter().map(|why| ("false positive", why));
+        let unknown = row.unknown.iter().map(|why| ("unknown", why));
         alarms
             .chain(unknown)
             .map(|(what, why)| (&row.in_words, what, why))
@@ -130,12 +130,12 @@ mod tests {
         let table = Table::of(&trials);
         let page = html(&table);
         for wanted in [
-            "FIGURES ARE MISSED",
+            "TARGETS MISSED",
             "<svg ",
             "<td>no-fsync</td><td>append, power-failure</td><td>1 of 1</td><td>3.0 s</td><td>300</td>\
              <td>lost-write (1)</td><td>0 of 1</td><td>–</td><td>–</td><td>1 of 1</td>",
             "<td>default run</td><td>1</td><td>1</td><td>0</td>",
-            "false alarm: default run: key &lt;k&gt; was read as 1",
+            "false positive: default run: key &lt;k&gt; was read as 1",
         ] {
             assert!(page.contains(wanted), "{wanted}:\n{page}");
         }
@@ -156,6 +156,6 @@ mod tests {
                 "lost-write",
             ),
         ]));
-        assert!(met.contains("THE FIGURES ARE MET"), "{met}");
+        assert!(met.contains("TARGETS MET"), "{met}");
     }
 }

@@ -1,4 +1,4 @@
-//! The scorecard as a picture: a bar a bug, for its preset and for the default run.
+//! The scorecard as an SVG bar chart.
 
 use std::fmt::Write;
 
@@ -25,7 +25,7 @@ pub(super) fn svg(table: &Table) -> String {
          role=\"img\" aria-label=\"Share of runs in which each planted bug was caught\">\n\
          <style>text{{font:13px system-ui,sans-serif;fill:#222}}.p{{fill:#2b6cb0}}.d{{fill:#dd8a2e}}.b{{fill:#8883}}\
          .s{{font-size:11px}}@media(prefers-color-scheme:dark){{text{{fill:#ddd}}}}</style>\n\
-         <rect class=\"p\" x=\"{LEFT}\" y=\"12\" width=\"12\" height=\"12\"/><text x=\"{}\" y=\"22\">its preset, 60 s</text>\n\
+         <rect class=\"p\" x=\"{LEFT}\" y=\"12\" width=\"12\" height=\"12\"/><text x=\"{}\" y=\"22\">preset, 60 s</text>\n\
          <rect class=\"d\" x=\"{}\" y=\"12\" width=\"12\" height=\"12\"/><text x=\"{}\" y=\"22\">default run, 30 s</text>\n\
          <text class=\"s\" x=\"{TIMES}\" y=\"22\">median time</text>\n",
         LEFT + 18,

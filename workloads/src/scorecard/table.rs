@@ -1,4 +1,4 @@
-//! What all trials come to: a table, its figures, and what is to be said against them.
+//! The scorecard as a table, with its totals and targets.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -148,7 +148,7 @@ impl Table {
                 }
                 Verdict::Broken(why) => row
                     .unknown
-                    .push(format!("seed {}: broke: {why}", trial.plan.seed)),
+                    .push(format!("seed {}: no verdict: {why}", trial.plan.seed)),
             }
         }
         let loads = trials.iter().map(|trial| trial.busy);
@@ -186,7 +186,7 @@ impl Table {
         let mut out = String::new();
         let mut line = |text: String| writeln!(out, "{text}").expect("writing to a string");
         line(
-            "| bug | its preset | caught | median | operations | called | default run | median | called right |\n\
+            "| bug | preset | caught | median time | median operations | anomalies | caught by default run | median time | named correctly |\n\
              |---|---|---|---|---|---|---|---|---|"
                 .into(),
         );
@@ -210,7 +210,7 @@ impl Table {
         }
         if !self.clean.is_empty() {
             line(
-                "\n| clean build: workload, faults | runs | false alarms | unknown |\n|---|---|---|---|"
+                "\n| clean build: workload, faults | runs | false positives | unknown |\n|---|---|---|---|"
                     .into(),
             );
         }
@@ -297,8 +297,8 @@ impl Figures {
     #[must_use]
     pub fn in_words(&self) -> String {
         format!(
-            "Its preset catches {} of {} bugs in at least {:.0} % of the runs, the default run {} of {} in at least {:.0} %. \
-             {} of {} violations were called by a right name. The clean build was accused in {} of {} runs; {} could not say.",
+            "Presets catch {} of {} bugs in at least {:.0}% of runs; the default run catches {} of {} in at least {:.0}%. \
+             {} of {} violations were named correctly. The clean build had a false positive in {} of {} runs, and {} unknown.",
             self.preset_bugs.0,
             self.preset_bugs.1,
             PRESET_SHARE * 100.0,
@@ -319,24 +319,36 @@ impl Figures {
         let mut complaints = Vec::new();
         if !self.missed.is_empty() {
             complaints.push(format!(
-                "their presets catch too seldom: {}",
+                "caught in under {:.0}% of the runs with their preset: {}",
+                PRESET_SHARE * 100.0,
                 self.missed.join(", ")
             ));
         }
         let (caught, of) = self.default_bugs;
         if (caught as f64) < DEFAULT_BUGS * of as f64 {
-            complaints.push(format!("the default run catches {caught} of {of} bugs"));
+            complaints.push(format!(
+                "the default run catches {caught} of {of} bugs; the target is {:.0}%",
+                DEFAULT_BUGS * 100.0
+            ));
         }
         let (right, of) = self.named_right;
         if (right as f64) < NAMED_SHARE * of as f64 {
-            complaints.push(format!("{right} of {of} violations were called by a right name"));
+            complaints.push(format!(
+                "{right} of {of} violations were named correctly; the target is {:.0}%",
+                NAMED_SHARE * 100.0
+            ));
         }
         if self.false_alarms.0 > 0 {
             let (alarms, runs) = self.false_alarms;
-            complaints.push(format!("the clean build was accused in {alarms} of {runs} runs"));
+            complaints.push(format!(
+                "the clean build had a false positive in {alarms} of {runs} runs"
+            ));
         }
         if self.unknown > 0 {
-            complaints.push(format!("{} runs of the clean build could not say", self.unknown));
+            complaints.push(format!(
+                "the clean build was unknown in {} of {} runs",
+                self.unknown, self.false_alarms.1
+            ));
         }
         complaints
     }
@@ -357,13 +369,13 @@ impl Trial {
 impl fmt::Display for Trial {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let plan = &self.plan;
-        let what = plan.bug.as_deref().unwrap_or("no bug");
+        let what = plan.bug.as_deref().unwrap_or("clean build");
         let against = plan.against_what();
         let verdict = match &self.verdict {
-            Verdict::Illegal => format!("illegal: {}", self.anomaly.as_deref().unwrap_or("?")),
+            Verdict::Illegal => format!("invalid ({})", self.anomaly.as_deref().unwrap_or("unclassified")),
             Verdict::Valid => "valid".to_owned(),
             Verdict::Unknown(why) => format!("unknown: {}", why.join("; ")),
-            Verdict::Broken(why) => format!("BROKEN: {why}"),
+            Verdict::Broken(why) => format!("no verdict: {why}"),
         };
         write!(
             f,
@@ -477,8 +489,8 @@ pub(super) mod tests {
             "no-fsync (8 of 10)",
             "the default run catches 0 of 1",
             "4 of 12 violations",
-            "accused in 1 of 2",
-            "1 runs of the clean build could not say",
+            "false positive in 1 of 2",
+            "the clean build was unknown in 1 of 2 runs",
         ] {
             assert!(complaints.contains(expected), "{expected}: {complaints}");
         }

@@ -1,10 +1,10 @@
-//! The runs of the build without bugs, added up over many nights: a line a run, never forgotten.
+//! `clean.jsonl`: every run of the clean build, accumulated across invocations.
 //!
 //! That a suite raises no false alarm is a claim about hundreds of runs, more than fit into a night. So every run
 //! of the clean build is added to `clean.jsonl`, whatever programs ran it and whatever becomes of the trials of one
 //! scorecard; each line says which programs those were.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write};
@@ -61,7 +61,9 @@ impl Tally {
         let lines = text[..whole].lines().zip(1..);
         let entries = lines
             .map(|(line, number)| {
-                serde_json::from_str(line).with_context(|| format!("{}:{number}", path.display()))
+                serde_json::from_str(line).with_context(|| {
+                    format!("{}:{number} is damaged; fix or delete that line", path.display())
+                })
             })
             .collect::<Result<_>>()?;
         Ok(Self {
@@ -122,7 +124,7 @@ impl Tally {
     pub(super) fn markdown(&self) -> String {
         let mut rows: BTreeMap<String, [usize; 3]> = BTreeMap::new();
         let mut others = Vec::new();
-        for Entry { day, trial, .. } in &self.entries {
+        for Entry { trial, .. } in &self.entries {
             let plan = &trial.plan;
             let name = plan.against_what();
             let row = rows.entry(name.clone()).or_default();
@@ -131,7 +133,7 @@ impl Tally {
                 Verdict::Valid => continue,
                 Verdict::Illegal => {
                     row[1] += 1;
-                    format!("illegal: {}", trial.sentence)
+                    format!("false positive: {}", trial.sentence)
                 }
                 Verdict::Unknown(why) => {
                     row[2] += 1;
@@ -139,26 +141,24 @@ impl Tally {
                 }
                 Verdict::Broken(why) => {
                     row[2] += 1;
-                    format!("broke: {why}")
+                    format!("no verdict: {why}")
                 }
             };
             others.push(format!(
-                "- {day}, {name}, seed {}, load average {:.1}: {what}",
+                "- {name}, seed {}, load average {:.1}: {what}",
                 plan.seed, trial.busy
             ));
         }
-        let days: BTreeSet<&str> = self.entries.iter().map(|entry| entry.day.as_str()).collect();
         let (runs, alarms, unknown) = self.counts();
         let mut out = String::from(
-            "| clean build: workload, faults | runs | false alarms | unknown |\n|---|---|---|---|\n",
+            "| clean build: workload, faults | runs | false positives | unknown |\n|---|---|---|---|\n",
         );
         for (name, [runs, alarms, unknown]) in &rows {
             writeln!(out, "| {name} | {runs} | {alarms} | {unknown} |").expect("writing to a string");
         }
         writeln!(
             out,
-            "\n{runs} runs on {} days: {alarms} false alarms, {unknown} could not say.",
-            days.len()
+            "\nRuns: {runs}. False positives: {alarms}. Unknown: {unknown}."
         )
         .expect("writing to a string");
         for other in others {
@@ -177,16 +177,7 @@ pub(super) fn plans(count: u32, first_seed: u64, seconds: u64) -> Vec<Plan> {
     let seeds = first_seed..;
     let all = seeds.flat_map(|seed| presets.iter().map(move |preset| (seed, *preset)));
     all.take(count as usize)
-        .map(|(seed, preset)| Plan {
-            against: Against::Clean,
-            bug: None,
-            workload: preset.map(|preset| preset.workload.to_owned()),
-            nemesis: preset.map(|preset| preset.nemesis.to_owned()),
-            at_once: preset.map(|preset| preset.at_once),
-            nodes: preset.and_then(|preset| preset.nodes),
-            seed,
-            seconds,
-        })
+        .map(|(seed, preset)| Plan::new(Against::Clean, None, preset, seed, seconds))
         .collect()
 }
 
@@ -194,6 +185,7 @@ pub(super) fn plans(count: u32, first_seed: u64, seconds: u64) -> Vec<Plan> {
 mod tests {
     use super::super::table::tests::trial;
     use super::*;
+    use std::collections::BTreeSet;
 
     #[test]
     fn nights_add_up_whatever_programs_ran_them() {
@@ -232,7 +224,7 @@ mod tests {
         let said = third.markdown();
         assert!(said.contains("| default run | 4 | 1 | 1 |"), "{said}");
         assert!(
-            said.contains("4 runs on 1 days: 1 false alarms, 1 could not say."),
+            said.contains("Runs: 4. False positives: 1. Unknown: 1."),
             "{said}"
         );
         assert!(

@@ -1,4 +1,4 @@
-//! One run among many: started as a program of its own, read from what it leaves.
+//! One run of the scorecard: its settings and its result.
 
 use std::fs;
 use std::path::Path;
@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 
-use super::catalogue::in_words;
-use crate::campaign::{Attempts, Results, Verdict};
+use super::catalogue::{Preset, in_words};
+use crate::campaign::{Attempts, Executor, Job, Ran, Results, Verdict};
 
 /// A run that takes so much longer than it should is hung.
 const HUNG: Duration = Duration::from_secs(300);
@@ -19,11 +19,11 @@ const HUNG: Duration = Duration::from_secs(300);
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum Against {
-    /// The run that should catch the bug.
+    /// The bug, with the workload and faults chosen to catch it.
     Preset,
-    /// The run that a user gets who names nothing.
+    /// The bug, with the defaults of `run`.
     Default,
-    /// The build without bugs, which must be found to be clean.
+    /// The clean build, with every preset; it must be valid.
     Clean,
 }
 
@@ -73,6 +73,26 @@ pub struct Trial {
 }
 
 impl Plan {
+    /// `bug` is `None` for the clean build, and `preset` for the default run.
+    pub(super) fn new(
+        against: Against,
+        bug: Option<&str>,
+        preset: Option<Preset>,
+        seed: u64,
+        seconds: u64,
+    ) -> Self {
+        Self {
+            against,
+            bug: bug.map(str::to_owned),
+            workload: preset.map(|preset| preset.workload.to_owned()),
+            nemesis: preset.map(|preset| preset.nemesis.to_owned()),
+            at_once: preset.map(|preset| preset.at_once),
+            nodes: preset.and_then(|preset| preset.nodes),
+            seed,
+            seconds,
+        }
+    }
+
     /// The arguments of `workloads` that run it.
     #[must_use]
     pub fn arguments(&self) -> Vec<String> {
@@ -106,32 +126,46 @@ impl Plan {
     /// # Errors
     /// When the run cannot be started, or its results cannot be read.
     pub fn run(&self, attempts: &Attempts, store: &Path) -> Result<Option<Trial>> {
-        if attempts.interrupted() {
-            return Ok(None);
+        let (busy, deadline) = (busy(), None);
+        let ran = Executor {
+            attempts,
+            store,
+            deadline,
         }
-        let busy = busy();
-        let ran = attempts.run(&self.arguments(), store, self.at_most() + HUNG, |_| {})?;
-        if attempts.cut_short(&ran) {
-            return Ok(None);
+        .run(&self.job(self.against_what()))?;
+        ran.map(|ran| self.trial(&ran, busy)).transpose()
+    }
+
+    pub(super) fn job(&self, label: String) -> Job {
+        Job {
+            label,
+            arguments: self.arguments(),
+            estimate: self.at_most(),
+            timeout: self.at_most() + HUNG,
+            log: None,
         }
+    }
+
+    /// The record of a finished run; an error if its arguments were rejected.
+    pub(super) fn trial(&self, ran: &Ran, busy: f64) -> Result<Trial> {
         if ran.code == Some(254) {
-            bail!("{}: {}", self.arguments().join(" "), ran.last_words);
+            bail!(
+                "cannot start `workloads {}`: {}",
+                self.arguments().join(" "),
+                ran.last_words
+            );
         }
-        let wall_s = ran.took.as_secs_f64();
-        let verdict = ran.verdict();
         let found = ran.results.as_ref();
-        Ok(Some(Trial {
+        Ok(Trial {
             plan: self.clone(),
-            anomaly: found
-                .filter(|_| verdict == Verdict::Illegal)
-                .and_then(Results::anomaly),
-            verdict,
+            anomaly: ran.anomaly(),
+            verdict: ran.verdict(),
             load_s: found.map_or(0.0, Results::lasted),
             operations: found.map_or(0, Results::operations),
             sentence: found.map_or_else(String::new, |found| found.sentence.clone()),
-            wall_s,
+            wall_s: ran.took.as_secs_f64(),
             busy,
-        }))
+        })
     }
 
     /// How long it takes at most, by experience: the load, and what comes before and after it.
@@ -142,7 +176,7 @@ impl Plan {
 }
 
 /// The load average over the last minute; 0 where the system does not tell.
-fn busy() -> f64 {
+pub(super) fn busy() -> f64 {
     let text = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     text.split(' ')
         .next()

@@ -1,4 +1,4 @@
-//! From a request to its answer.
+//! The request handler.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -8,16 +8,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http_body_util::channel::Channel;
-use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper::header::{ALLOW, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderValue};
+use hyper::header::{ALLOW, CONTENT_LENGTH, HOST, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use tokio::sync::Semaphore;
 
 use super::files::{Folder, content_type};
 use super::frame::{Policy, sorry};
 use super::live::Tail;
+use super::response::{Body, response};
 use super::route::{Query, Route, query, relative};
 use super::shelf::{Run, Shelf};
 use super::{events, guard, pages, table};
@@ -27,8 +27,6 @@ const STREAMS: usize = 16;
 /// How much of a file is in memory at once.
 const BLOCK: usize = 64 << 10;
 const HTML: &str = "text/html; charset=utf-8";
-
-pub(super) type Body = UnsyncBoxBody<Bytes, Infallible>;
 
 /// A store that is served.
 #[derive(Debug)]
@@ -81,10 +79,10 @@ impl Server {
         // The disk may be slow, and a page is built from many files.
         let answer = tokio::task::spawn_blocking(move || server.answer(route, &asked)).await;
         let answer = answer.unwrap_or_else(|error| {
-            tracing::error!(%error, "a page could not be made");
+            tracing::error!(%error, "cannot render a page");
             Answer::Page(
                 StatusCode::INTERNAL_SERVER_ERROR,
-                sorry("this page could not be made"),
+                sorry("Cannot render this page; see the server's log"),
             )
         });
         let mut response = match answer {
@@ -97,7 +95,7 @@ impl Server {
                     StatusCode::SERVICE_UNAVAILABLE,
                     HTML,
                     Policy::Page,
-                    sorry("too many live views are open; close one"),
+                    sorry("Too many live views are open; close one"),
                 ),
             },
         };
@@ -122,7 +120,7 @@ impl Server {
                 }
                 Err(error) if error.kind() == io::ErrorKind::NotFound => None,
                 Err(error) => {
-                    let text = sorry(&format!("this file cannot be read: {error}"));
+                    let text = sorry(&format!("Cannot read this file: {error}"));
                     return Answer::Page(StatusCode::FORBIDDEN, text);
                 }
             },
@@ -130,7 +128,7 @@ impl Server {
                 let mut tail = Tail::new(file);
                 match tail.read() {
                     Ok(()) => page(pages::live(&run, &tail.view())),
-                    Err(error) => page(sorry(&format!("the history cannot be followed: {error}"))),
+                    Err(error) => page(sorry(&format!("Cannot read the history: {error}"))),
                 }
             }),
             Some(Route::Events(path)) => self
@@ -141,7 +139,7 @@ impl Server {
         found.unwrap_or_else(|| {
             Answer::Page(
                 StatusCode::NOT_FOUND,
-                sorry("nothing is here; a run that only just began has no history yet"),
+                sorry("Not found. If the run has just started, reload in a moment"),
             )
         })
     }
@@ -157,13 +155,13 @@ impl Server {
 
     fn compare(&self, query: &Asked) -> Answer {
         let [a, b] = &query.runs[..] else {
-            let text = sorry("mark two runs in the table, no more and no fewer, to compare them");
+            let text = sorry("Select exactly two runs in the table to compare them");
             return Answer::Page(StatusCode::BAD_REQUEST, text);
         };
         let run = |name: &str| relative(name).and_then(|path| self.shelf.run(&path));
         match (run(a), run(b)) {
             (Some(a), Some(b)) => page(pages::compare(&a, &b)),
-            _ => Answer::Page(StatusCode::NOT_FOUND, sorry("one of these runs is not here")),
+            _ => Answer::Page(StatusCode::NOT_FOUND, sorry("One of these runs was not found")),
         }
     }
 }
@@ -186,16 +184,6 @@ fn query_of(text: &str) -> Asked {
 
 fn page(text: String) -> Answer {
     Answer::Page(StatusCode::OK, text)
-}
-
-pub(super) fn response(status: StatusCode, kind: &'static str, policy: Policy, body: Body) -> Response<Body> {
-    let mut response = Response::new(body);
-    *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    guard::protect(response.headers_mut(), policy.text());
-    response
 }
 
 fn whole(status: StatusCode, kind: &'static str, policy: Policy, text: String) -> Response<Body> {

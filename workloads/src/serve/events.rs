@@ -1,4 +1,4 @@
-//! A run under way as server-sent events.
+//! The server-sent events of a run in progress.
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -10,9 +10,9 @@ use http_body_util::channel::Channel;
 use hyper::{Response, StatusCode};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::answer::{Body, response};
 use super::frame::Policy;
 use super::live::Tail;
+use super::response::{Body, response};
 
 /// The type of event streams.
 pub(super) const TYPE: &str = "text/event-stream";
@@ -49,14 +49,14 @@ pub(super) fn stream(tail: Tail, folder: PathBuf, place: OwnedSemaphorePermit) -
             let mut text = format!("event: view\ndata: {json}\n\n");
             last = Some(view);
             if over {
-                text.push_str("event: over\ndata: the verdict is there\n\n");
+                text.push_str("event: over\ndata: the run has finished\n\n");
             } else if let Err(error) = &read {
                 let why = error.to_string().replace(['\n', '\r'], " ");
-                text.push_str(&format!(
-                    "event: lost\ndata: the history cannot be followed: {why}\n\n"
-                ));
+                text.push_str(&format!("event: lost\ndata: cannot read the history: {why}\n\n"));
             } else if still >= LOST {
-                text.push_str("event: lost\ndata: nothing was added for long: the run was killed\n\n");
+                text.push_str(
+                    "event: lost\ndata: the history has stopped growing; the run was probably killed\n\n",
+                );
             }
             // Who has gone away needs no more.
             if sender.send_data(Bytes::from(text)).await.is_err() {

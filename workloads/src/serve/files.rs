@@ -1,4 +1,4 @@
-//! Files of the store, and never one outside: the second door, which the kernel keeps.
+//! Opening files strictly inside the results directory, and their content types.
 
 use std::fs::File;
 use std::io;

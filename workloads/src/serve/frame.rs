@@ -1,4 +1,4 @@
-//! What every page of the server has around it: the report's look, and a policy that lets in nothing else.
+//! The HTML shell of the served pages, and their content security policies.
 
 use std::sync::LazyLock;
 
@@ -48,17 +48,17 @@ pub(super) fn page(title: &str, head: &str, content: &str) -> String {
         "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
          <title>{title}</title>\n<link rel=\"icon\" href=\"data:,\">\n<style>{css}</style>\n{head}</head>\n<body>\n\
-         <a class=\"skip\" href=\"#top\">To the content</a>\n\
+         <a class=\"skip\" href=\"#top\">Skip to content</a>\n\
          <nav aria-label=\"Pages\"><div><span class=\"name\">Ordeal</span><a href=\"/\">runs</a>\
-         <button id=\"theme\" type=\"button\">light / dark</button><button id=\"keys\" type=\"button\">keys</button></div></nav>\n\
+         <button id=\"theme\" type=\"button\">light / dark</button><button id=\"keys\" type=\"button\">shortcuts</button></div></nav>\n\
          <main id=\"top\">\n{content}\n<footer>Served by Ordeal {version}.</footer>\n</main>\n\
-         <dialog id=\"help\"><h3>Keys</h3><table class=\"plain\"><tbody>\
+         <dialog id=\"help\"><h3>Keyboard shortcuts</h3><table class=\"plain\"><tbody>\
          <tr><td><kbd>j</kbd> <kbd>k</kbd></td><td>next, previous run</td></tr>\
-         <tr><td><kbd>Enter</kbd></td><td>open it</td></tr>\
-         <tr><td><kbd>x</kbd></td><td>mark it for a comparison</td></tr>\
-         <tr><td><kbd>/</kbd></td><td>to the filters</td></tr>\
+         <tr><td><kbd>Enter</kbd></td><td>open the run</td></tr>\
+         <tr><td><kbd>x</kbd></td><td>select the run for comparison</td></tr>\
+         <tr><td><kbd>/</kbd></td><td>go to the filters</td></tr>\
          <tr><td><kbd>t</kbd></td><td>light or dark</td></tr>\
-         <tr><td><kbd>?</kbd></td><td>this</td></tr></tbody></table></dialog>\n\
+         <tr><td><kbd>?</kbd></td><td>show this help</td></tr></tbody></table></dialog>\n\
          <script>{SCRIPT}</script>\n</body>\n</html>\n",
         title = Escaped(title),
         css = *CSS,
@@ -69,7 +69,7 @@ pub(super) fn page(title: &str, head: &str, content: &str) -> String {
 /// A page that says that something is not there, or not allowed.
 pub(super) fn sorry(what: &str) -> String {
     page(
-        "not here",
+        "error",
         "",
         &format!("<h1>{}</h1><p><a href=\"/\">All runs</a></p>", Escaped(what)),
     )

@@ -1,4 +1,4 @@
-//! Who may ask, and what every answer carries.
+//! Checks of the method and the Host header, and the security headers of responses.
 
 use std::net::IpAddr;
 
@@ -17,21 +17,18 @@ pub(super) fn refuse(
     if method != Method::GET && method != Method::HEAD {
         return Some((
             StatusCode::METHOD_NOT_ALLOWED,
-            "this server is for reading: GET and HEAD only",
+            "This server is read-only: use GET or HEAD",
         ));
     }
     let Some(host) = host else {
-        return Some((
-            StatusCode::BAD_REQUEST,
-            "a request must say by which name it found us (Host)",
-        ));
+        return Some((StatusCode::BAD_REQUEST, "The request has no Host header"));
     };
     if known(host, names) {
         None
     } else {
         Some((
             StatusCode::FORBIDDEN,
-            "this server does not go by that name; start it with --allow-host NAME if it should",
+            "This host name is not allowed; to allow it, start the server with --allow-host NAME",
         ))
     }
 }

@@ -1,4 +1,4 @@
-//! The store in a browser: a table of runs, their reports and files, two of them side by side, one under way.
+//! `workloads serve`: a web server for the results directory.
 //!
 //! It reads and never writes: `GET` and `HEAD` only. Everything works without a script; with one, the page of a
 //! run under way moves by itself.
@@ -17,16 +17,19 @@ mod frame;
 mod guard;
 mod live;
 mod pages;
+mod response;
 mod route;
 mod shelf;
 mod table;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use clap::Args;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -34,13 +37,26 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Semaphore;
 
-use crate::cli::ServeArgs;
 use answer::Server;
 
 /// Connections at once.
 const CONNECTIONS: usize = 256;
 /// How long a request's head may take.
 const HEAD: Duration = Duration::from_secs(10);
+
+/// Flags of `serve`.
+#[derive(Debug, Clone, Args)]
+pub struct ServeArgs {
+    /// Address to listen on; port 0 picks a free one. There is no authentication, so prefer loopback
+    #[arg(long, default_value = "127.0.0.1:8080", value_name = "ADDRESS:PORT")]
+    pub listen: SocketAddr,
+    /// Also accept this name in the Host header; IP addresses and localhost are always accepted
+    #[arg(long, value_name = "NAME")]
+    pub allow_host: Vec<String>,
+    /// Results directory
+    #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
+    pub store: PathBuf,
+}
 
 /// Serves the store until Ctrl-C.
 ///
@@ -49,17 +65,17 @@ const HEAD: Duration = Duration::from_secs(10);
 pub fn run(args: &ServeArgs) -> Result<u8> {
     let root = args.store.canonicalize().with_context(|| {
         format!(
-            "no store is at {} (`workloads run` makes one; choose another with --store)",
+            "no results directory at {} (`workloads run` creates one; choose another with --store)",
             args.store.display()
         )
     })?;
     let server = Server::open(root, args.allow_host.clone())
-        .with_context(|| format!("the store at {}", args.store.display()))?;
+        .with_context(|| format!("cannot open the results directory {}", args.store.display()))?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
         .build()
-        .context("the tokio runtime")?;
+        .context("cannot start the async runtime")?;
     let outcome = runtime.block_on(serve(Arc::new(server), args.listen));
     // Streams and files under way end with us.
     runtime.shutdown_timeout(Duration::from_secs(1));
@@ -72,13 +88,15 @@ async fn serve(server: Arc<Server>, address: SocketAddr) -> Result<()> {
     let listener = TcpListener::bind(address)
         .await
         .with_context(|| format!("cannot listen on {address} (choose another with --listen)"))?;
-    let local = listener.local_addr().context("the address")?;
+    let local = listener
+        .local_addr()
+        .context("cannot get the listening address")?;
     if !local.ip().is_loopback() {
         nemesis::complain!(
-            "workloads: {local} can be reached from elsewhere: whoever reaches it reads every run, log and setting in the store; there are no passwords"
+            "workloads: {local} is reachable from other machines, and there is no authentication: anyone who connects can read every run, log and setting"
         );
     }
-    nemesis::say!("http://{local}  (Ctrl-C ends it)");
+    nemesis::say!("http://{local}  (Ctrl-C to stop)");
     let room = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
         // Who comes while there is no room waits in the kernel's queue.
@@ -109,7 +127,7 @@ async fn serve(server: Arc<Server>, address: SocketAddr) -> Result<()> {
                 .header_read_timeout(HEAD)
                 .serve_connection(TokioIo::new(stream), service);
             if let Err(error) = connection.await {
-                tracing::debug!(%error, "a connection broke");
+                tracing::debug!(%error, "a connection failed");
             }
             drop(place);
         });

@@ -50,7 +50,7 @@
       put('verdict', view.verdict);
       live.querySelector('.verdict').className = `verdict ${view.violated ? 'invalid' : 'unknown'}`;
       const list = live.querySelector('[data-live="faults"]');
-      list.replaceChildren(...(view.faults.length ? view.faults : ['no fault']).map((fault) => {
+      list.replaceChildren(...(view.faults.length ? view.faults : ['none']).map((fault) => {
         const item = document.createElement('li');
         item.textContent = fault;
         return item;

@@ -1,4 +1,4 @@
-//! From the first line of a request to what is wanted: pure, and the first door that keeps paths inside.
+//! Parsing and building URLs; paths that could leave the results directory are rejected.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -67,6 +67,11 @@ pub(super) fn query(text: &str) -> Query {
     form_urlencoded::parse(text.as_bytes())
         .map(|(name, value)| (name.into_owned(), value.trim().to_owned()))
         .filter(|(_, value)| !value.is_empty())
+        .map(|(name, value)| match (&*name, &*value) {
+            // Bookmarks may have the released spelling.
+            ("verdict", "illegal") => (name, "invalid".to_owned()),
+            _ => (name, value),
+        })
         .collect()
 }
 

@@ -1,4 +1,4 @@
-//! The runs of a store: found by walking it, read from what each run left.
+//! The index of runs in the results directory.
 
 use std::collections::HashMap;
 use std::fs;
@@ -34,7 +34,7 @@ impl State {
     /// The word in tables and filters.
     pub(super) fn word(self) -> &'static str {
         match self {
-            Self::Illegal => "illegal",
+            Self::Illegal => "invalid",
             Self::Unknown => "unknown",
             Self::Valid => "valid",
             Self::Running => "running",

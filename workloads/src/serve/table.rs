@@ -1,4 +1,4 @@
-//! The table of runs: filtered and sorted by the query alone, so that it works without a script.
+//! The page that lists runs; the URL alone filters and sorts it, so it works without a script.
 
 use std::fmt::Write;
 
@@ -12,7 +12,7 @@ const ROWS: usize = 200;
 
 /// Columns that can be sorted by, with their titles.
 const COLUMNS: [(&str, &str); 8] = [
-    ("date", "began"),
+    ("date", "started"),
     ("verdict", "verdict"),
     ("system", "system"),
     ("workload", "workload"),
@@ -68,7 +68,7 @@ pub(super) fn runs(mut runs: Vec<Run>, query: &Query) -> String {
             );
         }
     }
-    content.push_str("<button type=\"submit\">show</button> <a href=\"/\">all</a></form>\n");
+    content.push_str("<button type=\"submit\">filter</button> <a href=\"/\">clear</a></form>\n");
 
     runs.retain(|run| wanted(run, query));
     sort(&mut runs, query);
@@ -88,7 +88,7 @@ pub(super) fn runs(mut runs: Vec<Run>, query: &Query) -> String {
     for (name, title) in COLUMNS {
         head(&mut content, query, name, title);
     }
-    content.push_str("<th>what was found</th></tr></thead><tbody>\n");
+    content.push_str("<th>result</th></tr></thead><tbody>\n");
     for run in shown {
         row(&mut content, run);
     }
@@ -98,9 +98,9 @@ pub(super) fn runs(mut runs: Vec<Run>, query: &Query) -> String {
             content,
             "<p>{}</p>",
             if total == 0 {
-                "No run is here yet; <code>workloads run</code> makes one."
+                "No runs yet. Start one with <code>workloads run</code>."
             } else {
-                "No run fits these filters."
+                "No run matches these filters."
             }
         );
     }
@@ -337,6 +337,7 @@ mod tests {
             ("sort=system&order=up", "2 1 3"),
             ("system=etcd", "2 1"),
             ("system=kv%22node", "3"),
+            ("verdict=invalid", "2"),
             ("verdict=illegal", "2"),
             ("seed=1", "1"),
             ("seed=1&verdict=illegal", ""),

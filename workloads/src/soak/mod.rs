@@ -1,20 +1,31 @@
-//! The same test again and again, seeds counted up: what one run misses, a hundred may find.
+//! `workloads soak`: one test, repeated with consecutive seeds.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use clap::Args;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use crate::campaign::{Campaign, Edition, Ending, Tally, Task, Trial, Verdict};
-use crate::cli::{ManyArgs, SoakArgs};
+use crate::campaign::{Campaign, Edition, Ending, ManyArgs, STOPPED, Tally, Task, Trial, Verdict};
 use crate::config::{RunConfig, RunOptions};
 use crate::reduce::Reduced;
 use crate::store::write_whole;
 
 /// The first seed where none is given: the same command must mean the same runs when it goes on.
 pub(crate) const FIRST_SEED: u64 = 1;
+
+/// Flags of `soak`.
+#[derive(Debug, Clone, Args)]
+pub struct SoakArgs {
+    /// Number of runs. Their seeds count up from --seed, or from 1
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
+    pub runs: u32,
+    /// The flags shared with `matrix`.
+    #[command(flatten)]
+    pub many: ManyArgs,
+}
 
 /// Runs the seeds; returns the worst verdict as an exit code (see [`Tally::exit_code`]).
 ///
@@ -92,11 +103,11 @@ pub(crate) fn remainder(ending: &Ending, out: &Path) -> String {
     let more = match ending {
         Ending {
             interrupted: true, ..
-        } => "stopped; the same command goes on. ".to_owned(),
+        } => format!("{STOPPED}\n"),
         Ending { left_out: 0, .. } => String::new(),
-        Ending { left_out, .. } => format!("left out: {left_out}; the same command goes on. "),
+        Ending { left_out, .. } => format!("runs not started: {left_out}; repeat the command to resume\n"),
     };
-    format!("{more}tally, state and runs: {}", out.display())
+    format!("{more}summary, journal and runs: {}", out.display())
 }
 
 /// A run that did not pass.
@@ -131,11 +142,11 @@ impl std::fmt::Display for Failure {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
             f,
-            "  {}: {}\n           again: {}",
+            "  {}: {}\n           reproduce with: {}",
             self.name, self.sentence, self.again
         )?;
         if let Some(folder) = &self.folder {
-            write!(f, "\n           run:   {}", folder.display())?;
+            write!(f, "\n           directory: {}", folder.display())?;
         }
         if let Some(reduced) = &self.reduced {
             write!(f, "\n           {reduced}")?;
@@ -158,7 +169,7 @@ impl Summary<'_> {
     fn markdown(&self) -> String {
         let mut text = format!("### {}: {}\n", self.test, self.tally.line());
         if self.left_out > 0 {
-            let _ = writeln!(text, "\n{} seeds were not run.", self.left_out);
+            let _ = writeln!(text, "\nSeeds not run: {}.", self.left_out);
         }
         for failure in &self.failures {
             let _ = write!(

@@ -1,4 +1,4 @@
-//! The script that CI systems call, with the program itself: remarks, summary, bundle and exit code.
+//! Tests of ci/action/run with the real program: annotations, summary, bundle and exit code.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -60,7 +60,7 @@ fn an_illegal_run_is_an_error_beside_the_change() {
     let remark = remark.unwrap_or_else(|| panic!("no remark: {}", said.out));
     assert!(
         remark.contains("in kvnode-register-bug-follower-read::Illegal: ")
-            && remark.contains("%0Aagain: cargo run"),
+            && remark.contains("%0Areproduce with: cargo run"),
         "{remark}"
     );
     assert!(
@@ -124,7 +124,7 @@ fn what_cannot_be_done_is_said_before_or_after_the_run() {
     let said = call(dir.path(), &["--cap", "90kB", "--", "list"]);
     assert_eq!(said.code, Some(254), "{}", said.out);
     assert!(
-        said.errors.contains("holds nothing") && said.out.is_empty(),
+        said.errors.contains("the minimum is") && said.out.is_empty(),
         "{}{}",
         said.errors,
         said.out

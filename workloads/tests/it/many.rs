@@ -1,4 +1,4 @@
-//! Many runs out of one: soak, matrix and reduction on real clusters, interrupted and gone on with.
+//! Tests of soak, matrix and reduce on real clusters, including interrupting and resuming them.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -97,7 +97,7 @@ fn a_soak_goes_on_where_it_was_ended_and_counts_every_seed_once() {
     signal(&child, Signal::SIGINT);
     let text = said(&mut child);
     let status = child.wait().expect("waits");
-    assert!(text.contains("the same command goes on"), "{text}");
+    assert!(text.contains("repeat the command to resume"), "{text}");
     assert_eq!(status.code(), Some(2), "nothing was tested: {text}");
     all_gone(dir.path());
     assert_eq!(runs(&out), Vec::<PathBuf>::new(), "{text}");
@@ -124,7 +124,7 @@ fn a_soak_goes_on_where_it_was_ended_and_counts_every_seed_once() {
     let (code, text) = ran(dir.path(), &soak("2", "3s"));
     assert_eq!(code, Some(0), "{text}");
     assert!(
-        text.contains("2 of 2 runs were made before") && text.contains("2 valid"),
+        text.contains("2 of 2 runs are already done") && text.contains("2 valid"),
         "{text}"
     );
     assert!(!text.contains("1/2"), "took {:?}: {text}", before.elapsed());
@@ -161,17 +161,17 @@ fn ctrl_c_ends_whatever_makes_runs_and_leaves_nothing_of_it() {
         (
             "soak",
             &["soak", "--workload", "register", "--runs", "2"],
-            "the same command goes on",
+            "repeat the command to resume",
         ),
         (
             "matrix",
             &["matrix", "--workloads", "register"],
-            "the same command goes on",
+            "repeat the command to resume",
         ),
         (
             "scorecard",
             &["scorecard", "--bugs", "no-fsync", "--against", "clean"],
-            "the same command goes on",
+            "repeat the command to resume",
         ),
         ("reduce", &["reduce", "store/latest"], "stopped"),
     ];
@@ -186,7 +186,7 @@ fn ctrl_c_ends_the_controls_and_leaves_nothing_of_them() {
     interrupt(
         "controls",
         &["controls", "--only", "etcd"],
-        "the same command goes on",
+        "repeat the command to resume",
     );
 }
 
@@ -324,7 +324,7 @@ fn a_planted_bug_is_found_kept_and_reduced_to_a_run_that_fails_again() {
     );
     assert_eq!(code, Some(1), "{text}");
     assert!(
-        text.contains("ILLEGAL (") && text.contains("again: cargo run"),
+        text.contains("invalid (") && text.contains("reproduce with: cargo run"),
         "{text}"
     );
     let summary = json(&out.join("soak.json"));
@@ -415,10 +415,7 @@ fn a_matrix_lists_what_makes_no_sense_and_never_passes_it() {
         text.contains("| plain | register | valid |") && text.contains("| plain | append | skipped |"),
         "{text}"
     );
-    assert!(
-        text.contains("skipped, not passed: the append workload needs"),
-        "{text}"
-    );
+    assert!(text.contains("skipped: the append workload needs"), "{text}");
     let table = json(&out.join("matrix.json"));
     let skipped = table["cells"]
         .as_array()
@@ -436,7 +433,7 @@ fn a_matrix_lists_what_makes_no_sense_and_never_passes_it() {
     ];
     let (code, text) = ran(dir.path(), &args);
     assert_eq!(code, Some(254), "{text}");
-    assert!(text.contains("no combination makes sense"), "{text}");
+    assert!(text.contains("no combination can run"), "{text}");
 }
 
 #[test]
@@ -446,14 +443,14 @@ fn what_cannot_be_reduced_or_replayed_says_why() {
     fs::write(&plan, r#"{"seed":1,"length":"9s","steps":[{"at":"5s","fault":{"fault":"kill","target":"one"},"lasting":"2s","recovery":"0s"}]}"#).expect("written");
     let plan = plan.to_str().expect("text");
     let cases: [(&[&str], &str); 6] = [
-        (&["reduce", "nowhere"], "no run is at nowhere"),
+        (&["reduce", "nowhere"], "no run found at nowhere"),
         (&["run", "--plan", "nowhere"], "nowhere"),
         (
             &["run", "--plan", plan, "--time-limit", "3s"],
             "longer than the load",
         ),
         (&["run", "--plan", plan, "--nemesis", "kill"], "--nemesis"),
-        (&["matrix", "--plan", plan], "--plan is for one run"),
+        (&["matrix", "--plan", plan], "does not take --plan"),
         (&["soak", "--runs", "0"], "0 is not in"),
     ];
     for (args, expected) in cases {

@@ -1,4 +1,4 @@
-//! What a run leaves for programs is as `docs/schema` and the pages beside it say.
+//! Tests that `results.json` and histories match `docs/schema` and the manual.
 
 use std::collections::BTreeSet;
 use std::fs;

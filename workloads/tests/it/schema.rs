@@ -1,4 +1,4 @@
-//! Holds files of a run against their published schemas.
+//! Validates the files of a run against their published schemas.
 //!
 //! The schemas in `docs/schema` are open, so that a reader of today passes over what a later version adds. Here
 //! they are closed: a field that they do not name fails the test, and so cannot stay undocumented.

@@ -1,4 +1,4 @@
-//! The store in a browser: routes, what must not escape, a run under way, and the pages in Chromium.
+//! Tests of `workloads serve`: routes, path confinement, the live view, and the pages in Chromium.
 //!
 //! Pictures stay beside the test's binary, in `serve-samples/`, to be looked at.
 
@@ -268,7 +268,7 @@ fn where_it_cannot_serve_it_says_why() {
     for (args, expected) in [
         (
             &["serve", "--store", "/nowhere/at/all"][..],
-            "no store is at /nowhere/at/all",
+            "no results directory at /nowhere/at/all",
         ),
         (
             &["serve", "--store", here, "--listen", &taken],
