@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -23,24 +23,27 @@ pub(crate) const VERSION: u64 = 1;
 /// are for reading, and skip what no command uses, such as a linearization of a million operations.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage> {
+pub struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage> {
     pub(crate) ordeal: u64,
     pub(crate) valid: Validity,
-    pub(crate) sentence: String,
+    /// The verdict in a sentence.
+    pub sentence: String,
     pub(crate) test: String,
     pub(crate) started: Option<String>,
     pub(crate) seed: Option<u64>,
     pub(crate) settings: BTreeMap<String, String>,
     pub(crate) versions: BTreeMap<String, String>,
     pub(crate) anomalies: Vec<Finding>,
-    pub(crate) doubts: Vec<String>,
+    /// Why the run is inconclusive.
+    pub doubts: Vec<String>,
     pub(crate) violation: Option<Violation>,
     pub(crate) cause: Option<Cause>,
     pub(crate) analysis: A,
     pub(crate) conduct: C,
     pub(crate) coverage: V,
     pub(crate) figures: Figures,
-    pub(crate) again: String,
+    /// The command that reproduces the run.
+    pub again: String,
 }
 
 /// The verdict: `true`, `false` or `"unknown"`, as in Jepsen.
@@ -102,14 +105,17 @@ pub(crate) struct Violation {
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Analysis {
-    pub(crate) operations: u64,
-    counterexample: Option<Counterexample>,
+pub struct Analysis {
+    operations: u64,
+    pub(crate) counterexample: Option<Counterexample>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
-struct Counterexample {
+pub(crate) struct Counterexample {
     anomaly: String,
+    /// The checker's explanation.
+    #[serde(default)]
+    pub(crate) sentence: String,
 }
 
 impl Analysis {
@@ -121,12 +127,12 @@ impl Analysis {
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Conduct {
+pub struct Conduct {
     pub(crate) faults: Vec<Fault>,
     pub(crate) available: Availability,
     pub(crate) load_end_ns: u64,
-    pub(crate) end_ns: u64,
-    pub(crate) cut_short: Option<String>,
+    end_ns: u64,
+    cut_short: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -147,45 +153,92 @@ pub(crate) struct Availability {
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Coverage {
+pub struct Coverage {
     pub(crate) summary: Vec<String>,
-}
-
-/// Reads the results of the run in `folder`, without its figures.
-pub(crate) fn read(folder: &Path) -> Result<Results> {
-    Results::read(folder)
 }
 
 impl<Figures: DeserializeOwned + Default> Results<Figures> {
     /// Reads the results of the run in `folder`.
-    pub(crate) fn read(folder: &Path) -> Result<Self> {
+    ///
+    /// # Errors
+    /// When the file is missing, or no run wrote it.
+    pub fn read(folder: &Path) -> Result<Self> {
         let path = folder.join(FILE);
         let bytes = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
-        serde_json::from_slice(&bytes).with_context(|| not_results(folder))
+        let foreign = || format!("{} is not the results of a run", path.display());
+        let results: Self = serde_json::from_slice(&bytes).with_context(foreign)?;
+        ensure!(
+            results.valid != Validity::Unknown || !results.sentence.is_empty(),
+            foreign()
+        );
+        Ok(results)
     }
-}
 
-/// The error for a `results.json` that no run wrote.
-pub(crate) fn not_results(folder: &Path) -> String {
-    format!("{} is not the results of a run", folder.join(FILE).display())
+    /// The violation's name: its likely cause. Older results have none; they give the checker's name, or else that of
+    /// the first anomaly outside the history.
+    #[must_use]
+    pub fn anomaly(&self) -> Option<String> {
+        let cause = self.cause.as_ref().map(|cause| cause.class.as_str());
+        let other = self.anomalies.first().map(|finding| finding.kind.as_str());
+        cause.or(self.analysis.anomaly()).or(other).map(str::to_owned)
+    }
+
+    /// When the violation was found, in seconds: during the load, or else at the end.
+    #[must_use]
+    pub fn lasted(&self) -> f64 {
+        match self.conduct.cut_short {
+            Some(_) => self.conduct.load_end_ns as f64 / 1e9,
+            None => self.conduct.end_ns as f64 / 1e9,
+        }
+    }
+
+    /// How many operations the history has.
+    #[must_use]
+    pub fn operations(&self) -> u64 {
+        self.analysis.operations
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{FILE, Validity, fs};
+
+    type Results = super::Results;
 
     #[test]
     fn missing_and_unknown_fields_do_not_stop_a_file_from_opening() {
         let folder = tempfile::tempdir().expect("a folder");
         let opened = |text: &str| {
             fs::write(folder.path().join(FILE), text).expect("written");
-            read(folder.path()).map(|results| results.valid).ok()
+            Results::read(folder.path()).map(|results| results.valid).ok()
         };
         assert_eq!(opened(r#"{"valid": true}"#), Some(Validity::Valid));
         let newer = r#"{"valid": false, "conduct": {"new": 1}, "figures": {"all": {}}, "new": []}"#;
         assert_eq!(opened(newer), Some(Validity::Invalid));
-        assert_eq!(opened(r#"{"valid": "unknown"}"#), Some(Validity::Unknown));
-        assert_eq!(opened("{}"), Some(Validity::Unknown));
+        assert_eq!(
+            opened(r#"{"valid": "unknown", "sentence": "s"}"#),
+            Some(Validity::Unknown)
+        );
+        assert_eq!(opened("{}"), None);
         assert_eq!(opened(r#"{"valid": tr"#), None);
+    }
+
+    #[test]
+    fn what_a_run_found_is_read_from_its_results() {
+        let text = r#"{"valid": false, "sentence": "Illegal: gone", "test": "t",
+            "anomalies": [{"kind": "divergence", "sentence": "n1 differs"}], "doubts": [],
+            "analysis": {"valid": false, "operations": 12, "counterexample": {"anomaly": "lost-write", "sentence": "gone"}},
+            "conduct": {"load_end_ns": 1500000000, "end_ns": 2500000000, "cut_short": "a violation"}}"#;
+        let folder = tempfile::tempdir().expect("a folder");
+        assert!(Results::read(folder.path()).is_err(), "there are none");
+        fs::write(folder.path().join("results.json"), text).expect("written");
+        let results = Results::read(folder.path()).expect("read");
+        assert_eq!(results.anomaly().as_deref(), Some("lost-write"));
+        assert!((results.lasted() - 1.5).abs() < 1e-9);
+        assert_eq!(results.operations(), 12);
+        let caused = text.replace("\"doubts\"", "\"cause\": {\"class\": \"divergence\"}, \"doubts\"");
+        fs::write(folder.path().join("results.json"), caused).expect("written");
+        let results = Results::read(folder.path()).expect("read");
+        assert_eq!(results.anomaly().as_deref(), Some("divergence"));
     }
 }

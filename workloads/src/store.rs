@@ -138,21 +138,20 @@ fn walk(folder: &Path, depth: usize, found: &mut Vec<PathBuf>) {
     }
     if is_run(folder) {
         found.push(folder.to_owned());
-        return;
+    } else if depth > 0 {
+        for below in folders(folder).iter().rev() {
+            walk(below, depth - 1, found);
+        }
     }
-    let Ok(entries) = fs::read_dir(folder) else { return };
-    let mut below: Vec<PathBuf> = entries
-        .flatten()
-        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
-        .map(|entry| entry.path())
-        .collect();
-    below.sort();
-    if depth > 0 {
-        below
-            .iter()
-            .rev()
-            .for_each(|folder| walk(folder, depth - 1, found));
-    }
+}
+
+/// The directories in a directory, sorted; none if it cannot be read. Links are not followed.
+pub(crate) fn folders(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let folders = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    let mut paths: Vec<PathBuf> = folders.map(|entry| entry.path()).collect();
+    paths.sort();
+    paths
 }
 
 /// Writes a file whole or not at all.

@@ -25,35 +25,18 @@ impl<Entry: Serialize + DeserializeOwned> Journal<Entry> {
     where
         Edition: Serialize + DeserializeOwned + PartialEq,
     {
-        let shown = path.display();
-        let at = || shown.to_string();
-        let damaged = |line: usize| format!("{shown}:{line} is damaged (--fresh starts from scratch)");
         let mut file = hold(path)?;
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes).with_context(at)?;
-        let whole = bytes
-            .iter()
-            .rposition(|byte| *byte == b'\n')
-            .map_or(0, |end| end + 1);
-        let text = std::str::from_utf8(&bytes[..whole]).with_context(at)?;
+        let text = whole_lines(&mut file, path)?;
         let mut lines = text.lines().zip(1..);
-        let mut entries = Vec::new();
-        let head = lines.next();
-        if let Some((head, _)) = head {
-            let known: Edition = serde_json::from_str(head).with_context(|| damaged(1))?;
-            if known != *edition {
-                bail!(
-                    "{shown} was written with different programs or settings; use --fresh to start from scratch, or --out to keep it and use another directory"
-                );
-            }
+        match parse_lines::<Edition>(path, lines.by_ref().take(1))?.first() {
+            None => append(&mut file, path, edition)?,
+            Some(known) if known == edition => {}
+            Some(_) => bail!(
+                "{} was written with different programs or settings; use --fresh to start from scratch, or --out to keep it and use another directory",
+                path.display()
+            ),
         }
-        for (line, number) in lines {
-            entries.push(serde_json::from_str(line).with_context(|| damaged(number))?);
-        }
-        file.set_len(whole as u64).with_context(at)?;
-        if head.is_none() {
-            writeln!(file, "{}", serde_json::to_string(edition)?).with_context(at)?;
-        }
+        let entries = parse_lines(path, lines)?;
         Ok(Self {
             path: path.to_owned(),
             file,
@@ -80,24 +63,58 @@ impl<Entry: Serialize + DeserializeOwned> Journal<Entry> {
     /// # Errors
     /// When the disk refuses.
     pub fn keep(&mut self, entry: Entry) -> Result<()> {
-        writeln!(self.file, "{}", serde_json::to_string(&entry)?)
-            .and_then(|()| self.file.sync_data())
-            .with_context(|| format!("cannot write {}", self.path.display()))?;
+        append(&mut self.file, &self.path, &entry)?;
         self.entries.push(entry);
         Ok(())
     }
 }
 
+pub(crate) fn open_to_append(path: &Path) -> Result<File> {
+    let opened = OpenOptions::new().create(true).read(true).append(true).open(path);
+    opened.with_context(|| format!("cannot open {}", path.display()))
+}
+
+/// Reads a file. A last line that a kill left incomplete is cut off, so that it does not join the next.
+pub(crate) fn whole_lines(file: &mut File, path: &Path) -> Result<String> {
+    let at = || format!("cannot read {}", path.display());
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes).with_context(at)?;
+    let last = bytes.iter().rposition(|byte| *byte == b'\n');
+    let whole = last.map_or(0, |end| end + 1);
+    if whole < bytes.len() {
+        bytes.truncate(whole);
+        file.set_len(whole as u64).with_context(at)?;
+    }
+    String::from_utf8(bytes).with_context(at)
+}
+
+/// Parses numbered lines of JSON.
+pub(crate) fn parse_lines<'a, T: DeserializeOwned>(
+    path: &Path,
+    lines: impl Iterator<Item = (&'a str, usize)>,
+) -> Result<Vec<T>> {
+    let damaged = |number| {
+        format!(
+            "{}:{number} is damaged; repair that line, or choose another directory with --out",
+            path.display()
+        )
+    };
+    lines
+        .map(|(line, number)| serde_json::from_str(line).with_context(|| damaged(number)))
+        .collect()
+}
+
+/// Appends a line of JSON and syncs it.
+pub(crate) fn append(file: &mut File, path: &Path, entry: &impl Serialize) -> Result<()> {
+    writeln!(file, "{}", serde_json::to_string(entry)?)
+        .and_then(|()| file.sync_data())
+        .with_context(|| format!("cannot write {}", path.display()))
+}
+
 /// Opens the file for us alone.
 fn hold(path: &Path) -> Result<File> {
     let at = || path.display().to_string();
-    let mut options = OpenOptions::new();
-    let file = options
-        .create(true)
-        .read(true)
-        .append(true)
-        .open(path)
-        .with_context(at)?;
+    let file = open_to_append(path)?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use crate::results_file::{self, Validity};
-use crate::store::is_run;
+use super::Results;
+use crate::results_file::Validity;
+use crate::store::{folders, is_run};
 
 /// Valid runs whose small files stay; the oldest go first.
 const VALID_RUNS: usize = 50;
@@ -39,7 +39,7 @@ pub(super) fn thin_out(valid: &[PathBuf]) {
 pub(super) fn sweep(store: &Path, known: &BTreeSet<PathBuf>) {
     let unknown = folders(store).into_iter().flat_map(|test| folders(&test));
     for run in unknown.filter(|run| !known.contains(run) && is_run(run)) {
-        if results_file::read(&run).is_ok_and(|results| results.valid == Validity::Invalid) {
+        if Results::read(&run).is_ok_and(|results| results.valid == Validity::Invalid) {
             nemesis::say!(
                 "kept {}: it is invalid, but is not in the journal and is not counted",
                 run.display()
@@ -58,22 +58,6 @@ pub(crate) fn forget(store: &Path, run: &Path) {
         }
     }
     let _ = fs::remove_dir_all(run);
-}
-
-fn folders(path: &Path) -> Vec<PathBuf> {
-    match fs::read_dir(path) {
-        Ok(entries) => entries
-            .flatten()
-            .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
-            .map(|entry| entry.path())
-            .collect(),
-        Err(error) => {
-            if error.kind() != ErrorKind::NotFound {
-                tracing::warn!(%error, "cannot read {}", path.display());
-            }
-            Vec::new()
-        }
-    }
 }
 
 #[cfg(test)]

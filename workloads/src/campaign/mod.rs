@@ -12,7 +12,7 @@
 mod attempts;
 mod carry_out;
 mod execute;
-mod journal;
+pub(crate) mod journal;
 mod keep;
 mod results;
 mod tally;

@@ -38,18 +38,11 @@ impl Trial {
     /// The trial in a line.
     #[must_use]
     pub fn line(&self) -> String {
-        let word = match &self.verdict {
-            Verdict::Valid => "valid".to_owned(),
-            Verdict::Illegal => format!("invalid ({})", self.anomaly.as_deref().unwrap_or("unclassified")),
-            Verdict::Unknown(doubts) => {
-                format!(
-                    "unknown: {}",
-                    doubts.first().map_or("no reason given", String::as_str)
-                )
-            }
-            Verdict::Broken(why) => return format!("no verdict: {why}"),
-        };
-        format!("{word}  {} operations, {}", self.operations, span(self.wall_s))
+        let verdict = self.verdict.describe(self.anomaly.as_deref());
+        match self.verdict {
+            Verdict::Broken(_) => verdict,
+            _ => format!("{verdict}  {} operations, {}", self.operations, span(self.wall_s)),
+        }
     }
 }
 

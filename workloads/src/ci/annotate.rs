@@ -105,7 +105,14 @@ fn remarks(run: &Found) -> Vec<Remark> {
     let (level, what, text) = match run.worth() {
         Worth::Illegal => {
             let what = results.analysis.anomaly().unwrap_or("invalid");
-            ("error", what, again(&results.sentence))
+            let text = match &results.analysis.counterexample {
+                // The sentence of older results has the explanation in it.
+                Some(found) if !results.sentence.contains(&found.sentence) => {
+                    format!("{}\n{}", results.sentence, found.sentence)
+                }
+                _ => results.sentence.clone(),
+            };
+            ("error", what, again(&text))
         }
         Worth::Valid => ("notice", "valid", results.sentence.clone()),
         Worth::Unknown | Worth::NoVerdict => {
@@ -226,7 +233,7 @@ mod tests {
     #[test]
     fn what_is_wrong_beside_the_history_is_an_error_of_its_own() {
         let results = json!({"valid": false, "sentence": "Invalid: n2 died", "test": "t", "again": "", "doubts": [],
-            "anomalies": [{"kind": "crash", "sentence": "n2 died"}], "analysis": {"counterexample": {"anomaly": "stale-read"}}});
+            "anomalies": [{"kind": "crash", "sentence": "n2 died"}], "analysis": {"counterexample": {"anomaly": "stale-read", "sentence": "why"}}});
         let said: Vec<_> = remarks(&found(Some(results)))
             .iter()
             .map(|remark| remark.said(Form::Plain))
@@ -234,7 +241,7 @@ mod tests {
         assert_eq!(
             said,
             [
-                "error: Ordeal: stale-read in t: Invalid: n2 died",
+                "error: Ordeal: stale-read in t: Invalid: n2 died why",
                 "error: Ordeal: crash in t: n2 died"
             ]
         );

@@ -14,6 +14,7 @@ use flate2::write::GzEncoder;
 
 use super::{Found, runs};
 use crate::config::latest;
+use crate::store::folders;
 
 /// The list of what is in a bundle and what is not.
 const LIST: &str = "bundle.txt";
@@ -102,7 +103,7 @@ pub fn bundle(args: &BundleArgs) -> Result<()> {
     let mut tally = Tally::default();
     for kind in &KINDS {
         for run in &runs {
-            for file in kind.files(run)? {
+            for file in kind.files(run) {
                 let mut name = place(run, &file)?;
                 if kind.packed {
                     name.push_str(".gz");
@@ -134,29 +135,17 @@ pub fn bundle(args: &BundleArgs) -> Result<()> {
 
 impl Kind {
     /// Its files of one run, in a fixed order. Only plain files: a store under test may leave anything.
-    fn files(&self, run: &Found) -> Result<Vec<PathBuf>> {
+    fn files(&self, run: &Found) -> Vec<PathBuf> {
         if !self.names.is_empty() {
             let paths = self.names.iter().map(|name| run.path.join(name));
-            return Ok(paths.filter(|path| is_plain(path)).collect());
+            return paths.filter(|path| is_plain(path)).collect();
         }
-        let mut logs = Vec::new();
-        let listed =
-            |path: &Path| fs::read_dir(path).with_context(|| format!("cannot list {}", path.display()));
-        for node in listed(&run.path)? {
-            let node = node.with_context(|| format!("cannot list {}", run.path.display()))?;
-            if !node.file_type().is_ok_and(|kind| kind.is_dir()) {
-                continue;
-            }
-            // A folder that is not ours to read has nothing for us.
-            for file in listed(&node.path()).into_iter().flatten().flatten() {
-                let path = file.path();
-                if path.extension().is_some_and(|extension| extension == "log") && is_plain(&path) {
-                    logs.push(path);
-                }
-            }
-        }
+        let nodes = folders(&run.path).into_iter().flat_map(fs::read_dir);
+        let paths = nodes.flatten().flatten().map(|file| file.path());
+        let is_log = |path: &PathBuf| path.extension().is_some_and(|end| end == "log") && is_plain(path);
+        let mut logs: Vec<PathBuf> = paths.filter(is_log).collect();
         logs.sort();
-        Ok(logs)
+        logs
     }
 }
 

@@ -45,13 +45,7 @@ enum Worth {
 impl Found {
     fn at(path: PathBuf) -> Result<Self> {
         let finished = path.join(results_file::FILE).is_file();
-        let results = finished.then(|| results_file::read(&path)).transpose()?;
-        if results
-            .as_ref()
-            .is_some_and(|results| results.sentence.is_empty())
-        {
-            bail!(results_file::not_results(&path));
-        }
+        let results = finished.then(|| Results::read(&path)).transpose()?;
         let settings = fs::read_to_string(path.join("test.toml")).ok();
         let settings = settings.and_then(|text| toml::from_str::<Settings>(&text).ok());
         let file = settings

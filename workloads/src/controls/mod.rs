@@ -19,8 +19,7 @@ use serde::{Deserialize, Serialize};
 pub use table::{ROWS, Row, Verdict};
 
 use crate::binary::{Binary, installed_package, sha256};
-use crate::campaign::{self, Attempts, Executor, Job, Ran, STOPPED, Strategy, bound};
-use crate::results_file;
+use crate::campaign::{self, Attempts, Executor, Job, Ran, Results, STOPPED, Strategy, bound};
 use crate::store::write_whole;
 use crate::system::{System, nearest};
 use known_bugs::{Expected, version_of};
@@ -324,7 +323,7 @@ impl Strategy for Remaining<'_> {
         found.folder = ran.folder.unwrap_or(found.folder);
         let mut anomaly = None;
         if found.verdict == Outcome::Illegal {
-            let results = results_file::read(&found.folder)?;
+            let results = Results::read(&found.folder)?;
             match results.violation {
                 Some(violation) => {
                     anomaly = results.analysis.anomaly().map(str::to_owned);

@@ -25,7 +25,7 @@ use crate::campaign::{
     Attempts, Edition, Executor, Job, Journal, Ran, Results, STOPPED, Strategy, Verdict, bound, fits, forget,
 };
 use crate::config::{RunArgs, RunConfig, RunOptions, duration, latest};
-use crate::results_file::{self, Validity};
+use crate::results_file::Validity;
 use crate::store::write_whole;
 
 /// What a run takes beside its load, by experience; for budgets.
@@ -127,7 +127,7 @@ impl Failing {
             .canonicalize()
             .with_context(|| format!("no run found at {shown}"))?;
         let (config, options) = config_of(&folder)?;
-        let results = results_file::read(&folder).context("the run has no verdict yet")?;
+        let results = Results::read(&folder).context("the run has no verdict yet")?;
         if results.valid != Validity::Invalid {
             bail!("{shown}: only an invalid run can be reduced, and this one is not invalid");
         }

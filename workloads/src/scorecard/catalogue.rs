@@ -51,7 +51,7 @@ impl fmt::Display for Preset {
 }
 
 /// A workload with its faults as tables have them; `None` is for what is as usual.
-pub(super) fn in_words((workload, nemesis): (&str, &str), at_once: Option<u8>, nodes: Option<u8>) -> String {
+pub(crate) fn in_words((workload, nemesis): (&str, &str), at_once: Option<u8>, nodes: Option<u8>) -> String {
     let mut words = format!("{workload}, {}", nemesis.replace(',', ", "));
     if let Some(at_once) = at_once.filter(|at_once| *at_once > 1) {
         words += &format!(", {at_once} at once");

@@ -1,10 +1,9 @@
 //! The scorecard as an HTML page.
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use super::plot;
-use super::table::{Row, Table};
+use super::table::{BUG_COLUMNS, BugRow, CLEAN_COLUMNS, CleanRow, Table};
 use crate::report::{Escaped, STYLE};
 
 /// The page; it refers to nothing outside itself.
@@ -30,78 +29,34 @@ pub(super) fn html(table: &Table) -> String {
     }
     page.push_str("</section>\n");
     page.push_str(&plot::svg(table));
-    page.push_str(
-        "<h2>Planted bugs</h2>\n<table>\n<tr><th>bug</th><th>preset</th><th>caught</th><th>median time</th><th>median operations</th>\
-         <th>anomalies</th><th>caught by default run</th><th>median time</th><th>anomalies</th><th>named correctly</th></tr>\n",
+    page += &section("Planted bugs", BUG_COLUMNS, table.bugs.iter().map(BugRow::cells));
+    page += &section(
+        "The clean build",
+        CLEAN_COLUMNS,
+        table.clean.iter().map(CleanRow::cells),
     );
-    for row in &table.bugs {
-        let _ = writeln!(
-            page,
-            "<tr><td>{}</td><td>{}</td>{}<td>{}</td>{}<td>{} of {}</td></tr>",
-            Escaped(row.bug),
-            Escaped(&row.preset_in_words),
-            cells(&row.preset, Some(row.preset.median_operations)),
-            Escaped(called(&row.preset.anomalies)),
-            format_args!(
-                "{}<td>{}</td>",
-                cells(&row.default, None),
-                Escaped(called(&row.default.anomalies))
-            ),
-            row.preset.named_right + row.default.named_right,
-            row.preset.caught + row.default.caught,
-        );
-    }
-    page.push_str("</table>\n<h2>The clean build</h2>\n<table>\n<tr><th>workload, faults</th><th>runs</th><th>false positives</th><th>unknown</th></tr>\n");
     for row in &table.clean {
-        let _ = writeln!(
-            page,
-            "<tr><td>{}</td><td>{}</td><td>{}</td><td>{}</td></tr>",
-            Escaped(&row.in_words),
-            row.runs,
-            row.false_alarms.len(),
-            row.unknown.len()
-        );
-    }
-    page.push_str("</table>\n");
-    let wrong = table.clean.iter().flat_map(|row| {
-        let alarms = row.false_alarms.iter().map(|why| ("false positive", why));
-        let unknown = row.unknown.iter().map(|why| ("unknown", why));
-        alarms
-            .chain(unknown)
-            .map(|(what, why)| (&row.in_words, what, why))
-    });
-    for (what, kind, why) in wrong {
-        let _ = writeln!(page, "<p>{kind}: {}: {}</p>", Escaped(what), Escaped(why));
+        let name = Escaped(&row.in_words);
+        for why in &row.false_alarms {
+            let _ = writeln!(page, "<p>false positive: {name}: {}</p>", Escaped(why));
+        }
+        for why in &row.unknown {
+            let _ = writeln!(page, "<p>{name}, {}</p>", Escaped(why));
+        }
     }
     page.push_str("</main>\n</body>\n</html>\n");
     page
 }
 
-/// How often, how soon, and where it is asked for after how many operations.
-fn cells(row: &Row, operations: Option<Option<u64>>) -> String {
-    let dash = || "–".to_owned();
-    let caught = match row.runs {
-        0 => dash(),
-        runs => format!("{} of {runs}", row.caught),
-    };
-    let median = row
-        .median_s
-        .map_or_else(dash, |seconds| format!("{seconds:.1} s"));
-    let operations = operations.map_or_else(String::new, |operations| {
-        format!(
-            "<td>{}</td>",
-            operations.map_or_else(dash, |operations| operations.to_string())
-        )
-    });
-    format!("<td>{caught}</td><td>{median}</td>{operations}")
-}
-
-fn called(anomalies: &BTreeMap<String, usize>) -> String {
-    let names = anomalies.iter().map(|(name, times)| format!("{name} ({times})"));
-    match anomalies.is_empty() {
-        true => "–".to_owned(),
-        false => names.collect::<Vec<_>>().join(", "),
-    }
+fn section<const N: usize>(
+    title: &str,
+    columns: [&str; N],
+    rows: impl Iterator<Item = [String; N]>,
+) -> String {
+    let head = columns.map(|column| format!("<th>{column}</th>")).concat();
+    let row = |cells: [String; N]| cells.map(|cell| format!("<td>{}</td>", Escaped(cell))).concat();
+    let rows: String = rows.map(|cells| format!("<tr>{}</tr>\n", row(cells))).collect();
+    format!("<h2>{title}</h2>\n<table>\n<tr>{head}</tr>\n{rows}</table>\n")
 }
 
 #[cfg(test)]
@@ -133,7 +88,7 @@ mod tests {
             "TARGETS MISSED",
             "<svg ",
             "<td>no-fsync</td><td>append, power-failure</td><td>1 of 1</td><td>3.0 s</td><td>300</td>\
-             <td>lost-write (1)</td><td>0 of 1</td><td>–</td><td>–</td><td>1 of 1</td>",
+             <td>lost-write (1)</td><td>0 of 1</td><td>–</td><td>1 of 1</td>",
             "<td>default run</td><td>1</td><td>1</td><td>0</td>",
             "false positive: default run: key &lt;k&gt; was read as 1",
         ] {

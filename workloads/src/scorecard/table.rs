@@ -1,7 +1,7 @@
 //! The scorecard as a table, with its totals and targets.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write};
+use std::fmt;
 
 use serde::Serialize;
 
@@ -17,6 +17,24 @@ const DEFAULT_SHARE: f64 = 0.5;
 const DEFAULT_BUGS: f64 = 0.7;
 /// Of what is caught, the share that must be called by a right name.
 const NAMED_SHARE: f64 = 0.8;
+
+pub(super) const BUG_COLUMNS: [&str; 9] = [
+    "bug",
+    "preset",
+    "caught",
+    "median time",
+    "median operations",
+    "anomalies",
+    "caught by default run",
+    "median time",
+    "named correctly",
+];
+pub(super) const CLEAN_COLUMNS: [&str; 4] = [
+    "clean build: workload, faults",
+    "runs",
+    "false positives",
+    "unknown",
+];
 
 /// The runs of one bug against one thing.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -142,13 +160,9 @@ impl Table {
             match &trial.verdict {
                 Verdict::Valid => {}
                 Verdict::Illegal => row.false_alarms.push(trial.sentence.clone()),
-                Verdict::Unknown(why) => {
-                    row.unknown
-                        .push(format!("seed {}: {}", trial.plan.seed, why.join("; ")));
-                }
-                Verdict::Broken(why) => row
+                other => row
                     .unknown
-                    .push(format!("seed {}: no verdict: {why}", trial.plan.seed)),
+                    .push(format!("seed {}: {}", trial.plan.seed, other.describe(None))),
             }
         }
         let loads = trials.iter().map(|trial| trial.busy);
@@ -183,52 +197,57 @@ impl Table {
     /// The table for people.
     #[must_use]
     pub fn markdown(&self) -> String {
-        let mut out = String::new();
-        let mut line = |text: String| writeln!(out, "{text}").expect("writing to a string");
-        line(
-            "| bug | preset | caught | median time | median operations | anomalies | caught by default run | median time | named correctly |\n\
-             |---|---|---|---|---|---|---|---|---|"
-                .into(),
-        );
-        for row in &self.bugs {
-            let Row { caught, runs, .. } = row.preset;
-            let right = row.preset.named_right + row.default.named_right;
-            line(format!(
-                "| [{bug}]({bug}.md) | {} | {caught} of {runs} | {} | {} | {} | {} of {} | {} | {right} of {} |",
-                row.preset_in_words,
-                seconds(row.preset.median_s),
-                row.preset
-                    .median_operations
-                    .map_or_else(|| "–".to_owned(), |operations| operations.to_string()),
-                both(&row.preset.anomalies, &row.default.anomalies),
-                row.default.caught,
-                row.default.runs,
-                seconds(row.default.median_s),
-                row.preset.caught + row.default.caught,
-                bug = row.bug,
-            ));
-        }
+        let linked = self.bugs.iter().map(|row| {
+            let mut cells = row.cells();
+            cells[0] = format!("[{0}]({0}.md)", row.bug);
+            cells
+        });
+        let mut out = markdown(BUG_COLUMNS, linked);
         if !self.clean.is_empty() {
-            line(
-                "\n| clean build: workload, faults | runs | false positives | unknown |\n|---|---|---|---|"
-                    .into(),
-            );
+            out += &format!("\n{}", self.clean_markdown());
         }
-        for row in &self.clean {
-            line(format!(
-                "| {} | {} | {} | {} |",
-                row.in_words,
-                row.runs,
-                row.false_alarms.len(),
-                row.unknown.len()
-            ));
-        }
-        line(format!("\n{}", self.figures.in_words()));
-        line(format!(
-            "The machine's load average was {:.1} to {:.1}.",
-            self.busy.0, self.busy.1
-        ));
-        out
+        let (totals, (least, most)) = (self.figures.in_words(), self.busy);
+        format!("{out}\n{totals}\nThe machine's load average was {least:.1} to {most:.1}.\n")
+    }
+
+    pub(super) fn clean_markdown(&self) -> String {
+        markdown(CLEAN_COLUMNS, self.clean.iter().map(CleanRow::cells))
+    }
+}
+
+fn markdown<const N: usize>(columns: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
+    let rows: String = rows.map(|cells| format!("| {} |\n", cells.join(" | "))).collect();
+    format!("| {} |\n|{}\n{rows}", columns.join(" | "), "---|".repeat(N))
+}
+
+impl BugRow {
+    /// Its cells under [`BUG_COLUMNS`].
+    pub(super) fn cells(&self) -> [String; 9] {
+        let (preset, default) = (&self.preset, &self.default);
+        let or_dash = |text: Option<String>| text.unwrap_or_else(|| "–".to_owned());
+        let caught = |row: &Row| or_dash((row.runs > 0).then(|| format!("{} of {}", row.caught, row.runs)));
+        let time = |row: &Row| or_dash(row.median_s.map(|seconds| format!("{seconds:.1} s")));
+        let named = preset.named_right + default.named_right;
+        [
+            self.bug.to_owned(),
+            self.preset_in_words.clone(),
+            caught(preset),
+            time(preset),
+            or_dash(preset.median_operations.map(|count| count.to_string())),
+            both(&preset.anomalies, &default.anomalies),
+            caught(default),
+            time(default),
+            format!("{named} of {}", preset.caught + default.caught),
+        ]
+    }
+}
+
+impl CleanRow {
+    /// Its cells under [`CLEAN_COLUMNS`].
+    pub(super) fn cells(&self) -> [String; 4] {
+        let counts = [self.runs, self.false_alarms.len(), self.unknown.len()];
+        let [runs, false_positives, unknown] = counts.map(|count| count.to_string());
+        [self.in_words.clone(), runs, false_positives, unknown]
     }
 }
 
@@ -371,22 +390,13 @@ impl fmt::Display for Trial {
         let plan = &self.plan;
         let what = plan.bug.as_deref().unwrap_or("clean build");
         let against = plan.against_what();
-        let verdict = match &self.verdict {
-            Verdict::Illegal => format!("invalid ({})", self.anomaly.as_deref().unwrap_or("unclassified")),
-            Verdict::Valid => "valid".to_owned(),
-            Verdict::Unknown(why) => format!("unknown: {}", why.join("; ")),
-            Verdict::Broken(why) => format!("no verdict: {why}"),
-        };
+        let verdict = self.verdict.describe(self.anomaly.as_deref());
         write!(
             f,
             "{what:28} {against:44} seed {:<6} {:>5.1} s {:>6} ops  {verdict}",
             plan.seed, self.load_s, self.operations
         )
     }
-}
-
-fn seconds(median: Option<f64>) -> String {
-    median.map_or_else(|| "–".to_owned(), |seconds| format!("{seconds:.1} s"))
 }
 
 /// The anomalies of both rows, the most frequent first.

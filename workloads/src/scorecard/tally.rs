@@ -4,18 +4,17 @@
 //! of the clean build is added to `clean.jsonl`, whatever programs ran it and whatever becomes of the trials of one
 //! scorecard; each line says which programs those were.
 
-use std::collections::BTreeMap;
-use std::fmt::Write as _;
-use std::fs::{self, OpenOptions};
-use std::io::{ErrorKind, Write};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use super::catalogue::BUGS;
+use super::table::Table;
 use super::trial::{Against, Plan, Trial};
 use crate::campaign::Verdict;
+use crate::campaign::journal::{append, open_to_append, parse_lines, whole_lines};
 
 /// A run of the clean build.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -34,6 +33,7 @@ struct Entry {
 #[derive(Debug)]
 pub(super) struct Tally {
     path: PathBuf,
+    file: File,
     node: String,
     runner: String,
     entries: Vec<Entry>,
@@ -46,28 +46,11 @@ impl Tally {
     /// When it cannot be read.
     pub(super) fn open(folder: &Path, node: &str, runner: &str) -> Result<Self> {
         let path = folder.join("clean.jsonl");
-        let text = match fs::read_to_string(&path) {
-            Ok(text) => text,
-            Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
-            Err(error) => return Err(error).with_context(|| path.display().to_string()),
-        };
-        // A line that a kill cut short does not count, and must not join the next.
-        let whole = text.rfind('\n').map_or(0, |end| end + 1);
-        if whole < text.len() {
-            let file = OpenOptions::new().write(true).open(&path);
-            file.and_then(|file| file.set_len(whole as u64))
-                .with_context(|| path.display().to_string())?;
-        }
-        let lines = text[..whole].lines().zip(1..);
-        let entries = lines
-            .map(|(line, number)| {
-                serde_json::from_str(line).with_context(|| {
-                    format!("{}:{number} is damaged; fix or delete that line", path.display())
-                })
-            })
-            .collect::<Result<_>>()?;
+        let mut file = open_to_append(&path)?;
+        let entries = parse_lines(&path, whole_lines(&mut file, &path)?.lines().zip(1..))?;
         Ok(Self {
             path,
+            file,
             node: node.to_owned(),
             runner: runner.to_owned(),
             entries,
@@ -96,73 +79,35 @@ impl Tally {
             runner: self.runner.clone(),
             trial: trial.clone(),
         };
-        let line = serde_json::to_string(&entry)?;
-        OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(&self.path)
-            .and_then(|mut file| writeln!(file, "{line}").and_then(|()| file.sync_data()))
-            .with_context(|| self.path.display().to_string())?;
+        append(&mut self.file, &self.path, &entry)?;
         self.entries.push(entry);
         Ok(())
     }
 
-    /// How many runs there are, how many accused the innocent, and how many could not say.
+    /// The number of runs, of false positives, and of runs that are unknown or have no verdict.
     pub(super) fn counts(&self) -> (usize, usize, usize) {
-        let count = |wanted: fn(&Verdict) -> bool| {
-            let verdicts = self.entries.iter().map(|entry| &entry.trial.verdict);
-            verdicts.filter(|verdict| wanted(verdict)).count()
-        };
-        (
-            self.entries.len(),
-            count(|verdict| *verdict == Verdict::Illegal),
-            count(|verdict| matches!(verdict, Verdict::Unknown(_) | Verdict::Broken(_))),
-        )
+        let figures = self.table().figures().clone();
+        (self.entries.len(), figures.false_alarms.0, figures.unknown)
     }
 
-    /// All of it for people: a row a preset, and every run that was not found valid.
+    fn table(&self) -> Table {
+        let trials: Vec<Trial> = self.entries.iter().map(|entry| entry.trial.clone()).collect();
+        Table::of(&trials)
+    }
+
+    /// A row for each preset, the totals, and every run that was not valid.
     pub(super) fn markdown(&self) -> String {
-        let mut rows: BTreeMap<String, [usize; 3]> = BTreeMap::new();
-        let mut others = Vec::new();
+        let (runs, alarms, unknown) = self.counts();
+        let mut out = self.table().clean_markdown();
+        out += &format!("\nRuns: {runs}. False positives: {alarms}. Unknown: {unknown}.\n");
         for Entry { trial, .. } in &self.entries {
-            let plan = &trial.plan;
-            let name = plan.against_what();
-            let row = rows.entry(name.clone()).or_default();
-            row[0] += 1;
             let what = match &trial.verdict {
                 Verdict::Valid => continue,
-                Verdict::Illegal => {
-                    row[1] += 1;
-                    format!("false positive: {}", trial.sentence)
-                }
-                Verdict::Unknown(why) => {
-                    row[2] += 1;
-                    format!("unknown: {}", why.join("; "))
-                }
-                Verdict::Broken(why) => {
-                    row[2] += 1;
-                    format!("no verdict: {why}")
-                }
+                Verdict::Illegal => format!("false positive: {}", trial.sentence),
+                other => other.describe(None),
             };
-            others.push(format!(
-                "- {name}, seed {}, load average {:.1}: {what}",
-                plan.seed, trial.busy
-            ));
-        }
-        let (runs, alarms, unknown) = self.counts();
-        let mut out = String::from(
-            "| clean build: workload, faults | runs | false positives | unknown |\n|---|---|---|---|\n",
-        );
-        for (name, [runs, alarms, unknown]) in &rows {
-            writeln!(out, "| {name} | {runs} | {alarms} | {unknown} |").expect("writing to a string");
-        }
-        writeln!(
-            out,
-            "\nRuns: {runs}. False positives: {alarms}. Unknown: {unknown}."
-        )
-        .expect("writing to a string");
-        for other in others {
-            writeln!(out, "{other}").expect("writing to a string");
+            let (name, seed, busy) = (trial.plan.against_what(), trial.plan.seed, trial.busy);
+            out += &format!("- {name}, seed {seed}, load average {busy:.1}: {what}\n");
         }
         out
     }
@@ -186,6 +131,8 @@ mod tests {
     use super::super::table::tests::trial;
     use super::*;
     use std::collections::BTreeSet;
+    use std::fs::OpenOptions;
+    use std::io::Write;
 
     #[test]
     fn nights_add_up_whatever_programs_ran_them() {

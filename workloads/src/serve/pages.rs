@@ -45,7 +45,8 @@ pub(super) fn run(run: &Run, folder: &Path) -> String {
         content.push_str("</ul>");
     }
     content.push_str("</section>\n");
-    let files = files(folder);
+    let mut files = Vec::new();
+    list(folder, "", DEPTH, &mut files);
     if files.iter().any(|(name, _)| name == "report.html") {
         let to = link("file", &format!("{}/report.html", run.path));
         let _ = writeln!(
@@ -93,38 +94,21 @@ pub(super) fn run(run: &Run, folder: &Path) -> String {
     page(&title, "", &content)
 }
 
-/// Files of a run with their sizes; folders' after those beside them.
-fn files(folder: &Path) -> Vec<(String, u64)> {
-    let mut found = Vec::new();
-    list(folder, "", DEPTH, &mut found);
-    found
-}
-
+/// Collects the files below `folder` with their sizes, those in subdirectories last. Links are not followed.
 fn list(folder: &Path, before: &str, depth: usize, found: &mut Vec<(String, u64)>) {
     let Ok(entries) = fs::read_dir(folder) else { return };
     let mut entries: Vec<_> = entries
         .flatten()
-        .filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry)))
+        .filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.metadata().ok()?)))
         .collect();
-    entries.sort_by(|a, b| a.0.cmp(&b.0));
-    let kind = |entry: &fs::DirEntry| entry.file_type().ok();
-    for (name, entry) in entries
-        .iter()
-        .filter(|(_, entry)| kind(entry).is_some_and(|kind| kind.is_file()))
-    {
-        if found.len() < FILES {
-            found.push((
-                format!("{before}{name}"),
-                entry.metadata().map_or(0, |file| file.len()),
-            ));
-        }
-    }
-    for (name, entry) in entries
-        .iter()
-        .filter(|(_, entry)| kind(entry).is_some_and(|kind| kind.is_dir()))
-    {
-        if depth > 0 && found.len() < FILES {
-            list(&entry.path(), &format!("{before}{name}/"), depth - 1, found);
+    entries.sort_by_key(|(name, meta)| (meta.is_dir(), name.clone()));
+    for (name, meta) in entries {
+        if found.len() >= FILES {
+            break;
+        } else if meta.is_file() {
+            found.push((format!("{before}{name}"), meta.len()));
+        } else if meta.is_dir() && depth > 0 {
+            list(&folder.join(&name), &format!("{before}{name}/"), depth - 1, found);
         }
     }
 }
@@ -159,7 +143,7 @@ pub(super) fn compare(a: &Run, b: &Run) -> String {
         let found = run.results.analysis.anomaly();
         found.map_or_else(nothing, |name| Escaped(name).to_string())
     });
-    both("operations", &|run| count(run.results.analysis.operations));
+    both("operations", &|run| count(run.results.operations()));
     both("operations per second during the load", &|run| {
         let seconds = run.results.conduct.load_end_ns as f64 / 1e9;
         let total = run.results.figures.under_load;

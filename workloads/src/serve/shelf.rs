@@ -163,20 +163,12 @@ fn under_way(folder: &Path) -> bool {
 
 /// The time that a folder's name says, for people.
 fn started(name: &str) -> String {
-    let digits = |from: usize, to: usize| {
-        name.get(from..to)
-            .filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()))
-    };
-    let parts = (|| {
-        let date = (digits(0, 4)?, digits(4, 6)?, digits(6, 8)?);
-        (name.get(8..9)? == "T").then_some(())?;
-        Some((date, digits(9, 11)?, digits(11, 13)?, digits(13, 15)?))
-    })();
-    match parts {
-        Some(((year, month, day), hour, minute, second)) => {
-            format!("{year}-{month}-{day} {hour}:{minute}:{second}")
-        }
-        None => name.to_owned(),
+    let time = name
+        .get(..15)
+        .map(|stamp| jiff::civil::DateTime::strptime("%Y%m%dT%H%M%S", stamp));
+    match time {
+        Some(Ok(time)) => time.strftime("%Y-%m-%d %H:%M:%S").to_string(),
+        _ => name.to_owned(),
     }
 }
 
@@ -246,7 +238,11 @@ mod tests {
             ("etcd", Some(4))
         );
         // A verdict that comes later is seen.
-        fs::write(running.join("results.json"), "{\"valid\": \"unknown\"}").expect("written");
+        fs::write(
+            running.join("results.json"),
+            r#"{"valid": "unknown", "sentence": "s"}"#,
+        )
+        .expect("written");
         assert_eq!(
             shelf.run(Path::new("current")).map(|run| run.state),
             Some(State::Unknown)

@@ -22,9 +22,6 @@ const COLUMNS: [(&str, &str); 8] = [
     ("operations", "operations"),
 ];
 
-/// Names in the query that choose runs.
-const FILTERS: [&str; 6] = ["system", "workload", "verdict", "bug", "seed", "date"];
-
 /// The page with those of the runs that the query asks for.
 pub(super) fn runs(mut runs: Vec<Run>, query: &Query) -> String {
     let total = runs.len();
@@ -37,26 +34,17 @@ pub(super) fn runs(mut runs: Vec<Run>, query: &Query) -> String {
     };
     let mut content = String::from("<h1>Runs</h1>\n");
     content.push_str("<form class=\"filters\" method=\"get\" action=\"/\">");
-    select(
-        &mut content,
-        query,
-        "system",
-        &choices(|run| &run.settings.system),
-    );
-    select(
-        &mut content,
-        query,
-        "workload",
-        &choices(|run| &run.settings.workload),
-    );
-    let verdicts = choices(|run| run.state.word());
-    select(&mut content, query, "verdict", &verdicts);
-    select(
-        &mut content,
-        query,
-        "bug",
-        &choices(|run| run.settings.bug.as_deref().unwrap_or_default()),
-    );
+    for (name, values) in [
+        ("system", choices(|run| &run.settings.system)),
+        ("workload", choices(|run| &run.settings.workload)),
+        ("verdict", choices(|run| run.state.word())),
+        (
+            "bug",
+            choices(|run| run.settings.bug.as_deref().unwrap_or_default()),
+        ),
+    ] {
+        select(&mut content, query, name, &values);
+    }
     input(&mut content, query, "seed", "7");
     input(&mut content, query, "date", "2026-11-21");
     for name in ["sort", "order"] {
@@ -93,16 +81,10 @@ pub(super) fn runs(mut runs: Vec<Run>, query: &Query) -> String {
         row(&mut content, run);
     }
     content.push_str("</tbody></table></div></form>\n");
-    if shown.is_empty() {
-        let _ = writeln!(
-            content,
-            "<p>{}</p>",
-            if total == 0 {
-                "No runs yet. Start one with <code>workloads run</code>."
-            } else {
-                "No run matches these filters."
-            }
-        );
+    if total == 0 {
+        content.push_str("<p>No runs yet. Start one with <code>workloads run</code>.</p>\n");
+    } else if shown.is_empty() {
+        content.push_str("<p>No run matches these filters.</p>\n");
     }
     content.push_str("<p class=\"pages\">");
     for (there, page, title) in [
@@ -149,15 +131,10 @@ fn head(content: &mut String, query: &Query, name: &str, title: &str) {
     let (by, down) = order(query);
     let now = by == name;
     let next = if now && down { "up" } else { "down" };
-    let sorted = match (now, down) {
-        (false, _) => "",
-        (true, true) => " aria-sort=\"descending\"",
-        (true, false) => " aria-sort=\"ascending\"",
-    };
-    let arrow = match (now, down) {
-        (false, _) => "",
-        (true, true) => " ↓",
-        (true, false) => " ↑",
+    let (sorted, arrow) = match (now, down) {
+        (false, _) => ("", ""),
+        (true, true) => (" aria-sort=\"descending\"", " ↓"),
+        (true, false) => (" aria-sort=\"ascending\"", " ↑"),
     };
     let to = changed(query, &[("sort", name), ("order", next), ("page", "")]);
     let _ = write!(
@@ -185,19 +162,14 @@ fn order(query: &Query) -> (&str, bool) {
 }
 
 fn wanted(run: &Run, query: &Query) -> bool {
-    FILTERS.iter().all(|name| {
-        let Some(wanted) = query.get(*name) else {
-            return true;
-        };
-        let wanted = wanted.as_str();
-        match *name {
-            "system" => run.settings.system == wanted,
-            "workload" => run.settings.workload == wanted,
-            "verdict" => run.state.word() == wanted,
-            "bug" => run.settings.bug.as_deref() == Some(wanted),
-            "seed" => run.settings.seed.is_some_and(|seed| seed.to_string() == wanted),
-            _ => run.started.starts_with(wanted),
-        }
+    query.iter().all(|(name, wanted)| match name.as_str() {
+        "system" => run.settings.system == *wanted,
+        "workload" => run.settings.workload == *wanted,
+        "verdict" => run.state.word() == wanted,
+        "bug" => run.settings.bug.as_ref() == Some(wanted),
+        "seed" => run.settings.seed.is_some_and(|seed| seed.to_string() == *wanted),
+        "date" => run.started.starts_with(wanted),
+        _ => true,
     })
 }
 
@@ -213,7 +185,7 @@ fn sort(runs: &mut [Run], query: &Query) {
             "nemesis" => one.nemesis.cmp(&two.nemesis),
             "seed" => one.seed.cmp(&two.seed),
             "bug" => one.bug.cmp(&two.bug),
-            "operations" => a.results.analysis.operations.cmp(&b.results.analysis.operations),
+            "operations" => a.results.operations().cmp(&b.results.operations()),
             _ => a.started.cmp(&b.started),
         };
         let order = if down { order.reverse() } else { order };
@@ -242,7 +214,7 @@ fn row(content: &mut String, run: &Run) {
         Escaped(settings.nemesis.join(", ")),
         settings.seed.map_or_else(String::new, |seed| seed.to_string()),
         Escaped(settings.bug.as_deref().unwrap_or_default()),
-        match run.results.analysis.operations {
+        match run.results.operations() {
             0 => String::new(),
             number => count(number),
         },
