@@ -314,8 +314,8 @@ mod tests {
                 &format!("\n    workloads run --bug {name} {preset} --time-limit 60s\n"),
                 "## The interleaving",
                 "## How it is planted",
-                "## What is right instead",
-                "## Who had it in life",
+                "## Correct behaviour",
+                "## Real-world cases",
                 "## What catches it",
             ] {
                 assert!(text.contains(wanted), "{}: no `{wanted}`", page.display());

@@ -59,7 +59,7 @@ fn an_illegal_run_is_an_error_beside_the_change() {
     let remark = said.out.lines().find(|line| line.starts_with("::error "));
     let remark = remark.unwrap_or_else(|| panic!("no remark: {}", said.out));
     assert!(
-        remark.contains("in kvnode-register-bug-follower-read::Illegal: ")
+        remark.contains("in kvnode-register-bug-follower-read::Invalid: ")
             && remark.contains("%0Areproduce with: cargo run"),
         "{remark}"
     );
@@ -138,7 +138,7 @@ fn what_cannot_be_done_is_said_before_or_after_the_run() {
     let said = judged(dir.path(), "stale-read.jsonl", &["--out", "/proc/no-folder"]);
     assert_eq!(said.code, Some(1), "{}", said.out);
     assert!(
-        said.outputs.contains("verdict=illegal\nexit-code=1\n") && said.errors.contains("could not be kept"),
+        said.outputs.contains("verdict=illegal\nexit-code=1\n") && said.errors.contains("could not be saved"),
         "{}{}",
         said.outputs,
         said.errors

@@ -227,7 +227,7 @@ fn fields(schema: &Value, into: &mut BTreeSet<String>) {
 
 #[test]
 fn every_field_has_its_line_in_the_docs() {
-    for (name, page) in [("results", "results.md"), ("history-line", "history-format.md")] {
+    for (name, page) in [("results", "formats.md"), ("history-line", "formats.md")] {
         let text = fs::read_to_string(Path::new(ROOT).join("docs").join(page)).expect("read");
         let mut names = BTreeSet::new();
         fields(&crate::schema::published(name), &mut names);

@@ -275,7 +275,7 @@ fn where_it_cannot_serve_it_says_why() {
             "cannot listen on",
         ),
         (&["serve", "--listen", "everywhere"], "--listen"),
-        (&["export", here], "no history is there"),
+        (&["export", here], "no history.jsonl found"),
     ] {
         let output = workloads(dir.path()).args(args).output().expect("starts");
         let (code, _, errors) = said(&output);
