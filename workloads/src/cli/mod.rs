@@ -14,11 +14,14 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 use crate::ci::{AnnotateArgs, BundleArgs};
 use crate::config::RunOptions;
 use crate::generator::{Arrivals, KeyChoice};
-use crate::scorecard::{Against, Bug};
+use crate::scorecard::Bug;
 use crate::workload::{Phase, Reserved, WORKLOADS, Weighed, Workload};
 
+pub use crate::controls::ControlsArgs;
+pub use crate::scorecard::ScorecardArgs;
+pub use crate::serve::ServeArgs;
 pub use completion::completion_script;
-pub use look::{ExportArgs, ServeArgs};
+pub use look::ExportArgs;
 pub use many::{ManyArgs, MatrixArgs, ReduceArgs, ReductionArgs, SoakArgs};
 
 /// Put a distributed store through an ordeal: a real cluster, real faults, a verdict with its proof.
@@ -270,40 +273,7 @@ pub struct AnalyzeArgs {
     pub check_limit: Duration,
 }
 
-/// Flags of `scorecard`.
-#[derive(Debug, Clone, Args)]
-pub struct ScorecardArgs {
-    /// Only these bugs (see `list`), joined by commas; all where none is named
-    #[arg(long, value_delimiter = ',', value_parser = Bug::typed, value_name = "NAME,...")]
-    pub bugs: Vec<&'static Bug>,
-    /// How often each is run against each thing
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..), value_name = "N")]
-    pub seeds: u16,
-    /// The first seed; the others follow
-    #[arg(long, default_value_t = 1, value_name = "N")]
-    pub first_seed: u64,
-    /// Only against these: preset, default, clean
-    #[arg(long, value_delimiter = ',', value_name = "WHAT,...")]
-    pub against: Vec<Against>,
-    /// Begin no run that may not be over by then; the same command goes on later
-    #[arg(long, value_parser = duration, value_name = "TIME")]
-    pub budget: Option<Duration>,
-    /// The five bugs that are caught soonest, once each against their presets: under three minutes
-    #[arg(long, conflicts_with_all = ["seeds", "bugs", "against"])]
-    pub quick: bool,
-    /// Instead of all that: so many runs of the build without bugs, over all presets, added to the tally in
-    /// clean.jsonl, which counts over many nights
-    #[arg(long, conflicts_with_all = ["seeds", "bugs", "quick", "against", "fresh"], value_name = "N")]
-    pub clean_runs: Option<u32>,
-    /// Forget the trials that are there; the tally of the build without bugs stays
-    #[arg(long)]
-    pub fresh: bool,
-    /// Folder for trials.jsonl, clean.jsonl, scorecard.html, .md, .json and .svg, and the runs that went wrong
-    #[arg(long, default_value = "store/scorecard", value_name = "DIR")]
-    pub out: PathBuf,
-}
-
-fn workload(name: &str) -> Result<&'static Workload, String> {
+pub(crate) fn workload(name: &str) -> Result<&'static Workload, String> {
     Workload::named(name).ok_or_else(|| {
         let names: Vec<&str> = WORKLOADS.iter().map(|workload| workload.name).collect();
         format!("there are: {}", names.join(", "))
@@ -342,23 +312,6 @@ impl DoctorArgs {
         let named = self.system.as_deref().or(self.named.as_deref());
         named.expect("one of the two is required")
     }
-}
-
-/// Flags of `controls`.
-#[derive(Debug, Clone, Args)]
-pub struct ControlsArgs {
-    /// Only rows whose names begin so, joined by commas; names that have commas themselves are understood
-    #[arg(long, value_name = "NAME,...")]
-    pub only: Vec<String>,
-    /// How often to run each row
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100), value_name = "N")]
-    pub times: u32,
-    /// Forget what an interrupted round found
-    #[arg(long)]
-    pub fresh: bool,
-    /// Folder that keeps the runs
-    #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
-    pub store: PathBuf,
 }
 
 /// Flags of `bench`.
@@ -427,7 +380,7 @@ pub fn one_line(error: &clap::Error) -> String {
 }
 
 /// `30`, `30s`, `500ms`, `2m`, `1h`.
-fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let digits = text
         .find(|c: char| !c.is_ascii_digit() && c != '.')
         .unwrap_or(text.len());
