@@ -12,7 +12,7 @@ use nemesis::Fault;
 use nemesis::plan::Plan;
 use rand::RngExt;
 
-use crate::cli::{ClusterKind, RunArgs};
+pub(crate) use crate::cli::{ClusterKind, RunArgs, duration, latest, workload};
 use crate::cluster::DOCKER_NODES;
 use crate::generator::{Arrivals, KeyChoice, Pace};
 use crate::runner::schedule::{self, Schedule};
