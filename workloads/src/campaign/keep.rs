@@ -1,11 +1,12 @@
-//! What stays of a run's folder.
+//! Deleting and trimming the directories of runs.
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use crate::store::is_run;
+use super::Results;
+use crate::results_file::Validity;
+use crate::store::{folders, is_run};
 
 /// Valid runs whose small files stay; the oldest go first.
 const VALID_RUNS: usize = 50;
@@ -38,22 +39,15 @@ pub(super) fn thin_out(valid: &[PathBuf]) {
 pub(super) fn sweep(store: &Path, known: &BTreeSet<PathBuf>) {
     let unknown = folders(store).into_iter().flat_map(|test| folders(&test));
     for run in unknown.filter(|run| !known.contains(run) && is_run(run)) {
-        if is_violation(&run) {
+        if Results::read(&run).is_ok_and(|results| results.valid == Validity::Invalid) {
             nemesis::say!(
-                "{} found a violation and was not counted: it stays",
+                "kept {}: it is invalid, but is not in the journal and is not counted",
                 run.display()
             );
         } else {
             forget(store, &run);
         }
     }
-}
-
-/// Whether the results of a run say that it is invalid.
-fn is_violation(run: &Path) -> bool {
-    let results = fs::read(run.join("results.json")).unwrap_or_default();
-    let results: serde_json::Value = serde_json::from_slice(&results).unwrap_or_default();
-    results["valid"] == false
 }
 
 /// Removes a run and the links to it.
@@ -64,22 +58,6 @@ pub(crate) fn forget(store: &Path, run: &Path) {
         }
     }
     let _ = fs::remove_dir_all(run);
-}
-
-fn folders(path: &Path) -> Vec<PathBuf> {
-    match fs::read_dir(path) {
-        Ok(entries) => entries
-            .flatten()
-            .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()))
-            .map(|entry| entry.path())
-            .collect(),
-        Err(error) => {
-            if error.kind() != ErrorKind::NotFound {
-                tracing::warn!(%error, "{} cannot be read", path.display());
-            }
-            Vec::new()
-        }
-    }
 }
 
 #[cfg(test)]

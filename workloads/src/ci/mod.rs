@@ -1,4 +1,4 @@
-//! What a CI system is told of runs: remarks beside the change, a summary, and files small enough to keep.
+//! Output for CI systems: annotations, a job summary and size-limited artifacts.
 //!
 //! Everything is read from the folders that runs leave; nothing is judged here. `ci/action/run` puts the parts
 //! together for GitHub, GitLab and our own gate.
@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;
 
+use crate::results_file::{self, Results, Validity};
 use crate::store::runs_below;
 
 pub use annotate::{AnnotateArgs, Form, annotate};
@@ -25,42 +26,6 @@ struct Found {
     results: Option<Results>,
     /// The system file as it was typed, where `test.toml` names one that is there.
     file: Option<String>,
-}
-
-/// What of `results.json` is told.
-#[derive(Debug, Deserialize)]
-struct Results {
-    valid: serde_json::Value,
-    sentence: String,
-    test: String,
-    again: String,
-    doubts: Vec<String>,
-    anomalies: Vec<Anomaly>,
-    analysis: Analysis,
-    /// Absent from the results of older versions.
-    #[serde(default)]
-    coverage: Coverage,
-}
-
-#[derive(Debug, Default, Deserialize)]
-struct Coverage {
-    summary: Vec<String>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Anomaly {
-    kind: String,
-    sentence: String,
-}
-
-#[derive(Debug, Deserialize)]
-struct Analysis {
-    counterexample: Option<Counterexample>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Counterexample {
-    anomaly: String,
 }
 
 #[derive(Deserialize)]
@@ -79,14 +44,8 @@ enum Worth {
 
 impl Found {
     fn at(path: PathBuf) -> Result<Self> {
-        let file = path.join("results.json");
-        let results = match fs::read(&file) {
-            Ok(bytes) => Some(
-                serde_json::from_slice(&bytes)
-                    .with_context(|| format!("{}: not the results of a run", file.display()))?,
-            ),
-            Err(_) => None,
-        };
+        let finished = path.join(results_file::FILE).is_file();
+        let results = finished.then(|| Results::read(&path)).transpose()?;
         let settings = fs::read_to_string(path.join("test.toml")).ok();
         let settings = settings.and_then(|text| toml::from_str::<Settings>(&text).ok());
         let file = settings
@@ -96,11 +55,11 @@ impl Found {
     }
 
     fn worth(&self) -> Worth {
-        match self.results.as_ref().map(|results| &results.valid) {
+        match self.results.as_ref().map(|results| results.valid) {
             None => Worth::NoVerdict,
-            Some(serde_json::Value::Bool(true)) => Worth::Valid,
-            Some(serde_json::Value::Bool(false)) => Worth::Illegal,
-            Some(_) => Worth::Unknown,
+            Some(Validity::Valid) => Worth::Valid,
+            Some(Validity::Invalid) => Worth::Illegal,
+            Some(Validity::Unknown) => Worth::Unknown,
         }
     }
 }
@@ -108,7 +67,7 @@ impl Found {
 /// The runs at these places, each the folder of a run or a store: the worst first, then by their paths.
 fn runs(places: &[PathBuf]) -> Result<Vec<Found>> {
     let nothing =
-        |place: String| format!("{place}: no run is there (wanted: the folder of a run, or a store)");
+        |place: String| format!("{place}: no run found; give the directory of a run, or a results directory");
     let mut paths = Vec::new();
     for place in places {
         if !place.is_dir() {
@@ -117,7 +76,7 @@ fn runs(places: &[PathBuf]) -> Result<Vec<Found>> {
         for run in runs_below(place) {
             let run = run
                 .canonicalize()
-                .with_context(|| format!("cannot look at {}", run.display()))?;
+                .with_context(|| format!("cannot open {}", run.display()))?;
             paths.push(run);
         }
     }

@@ -1,8 +1,6 @@
 //! Command-line arguments: the list of commands, and parsing.
 
 mod completion;
-mod look;
-mod many;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -12,18 +10,21 @@ use clap::parser::ValueSource;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::ci::{AnnotateArgs, BundleArgs};
-pub(crate) use crate::config::latest;
-use crate::config::{RunOptions, duration, workload};
-use crate::scorecard::{Against, Bug};
+use crate::config::{RunOptions, duration, latest};
 
+pub use crate::campaign::ManyArgs;
 pub use crate::config::{ClusterKind, RunArgs};
+pub use crate::controls::ControlsArgs;
 pub use crate::doctor::DoctorArgs;
 pub use crate::export::ExportArgs;
 pub use crate::hand::UpArgs;
+pub use crate::matrix::MatrixArgs;
+pub use crate::reduce::{ReduceArgs, ReductionArgs};
 pub use crate::runner::bench::BenchArgs;
+pub use crate::scorecard::ScorecardArgs;
+pub use crate::serve::ServeArgs;
+pub use crate::soak::SoakArgs;
 pub use completion::completion_script;
-pub use look::ServeArgs;
-pub use many::{ManyArgs, MatrixArgs, ReduceArgs, ReductionArgs, SoakArgs};
 
 /// Test a distributed system: run a real cluster under faults and check what its clients saw
 ///
@@ -140,57 +141,6 @@ pub struct AnalyzeArgs {
     /// Time limit for the checker; if it is reached, the verdict is unknown
     #[arg(long, default_value = "60s", value_parser = duration, value_name = "TIME")]
     pub check_limit: Duration,
-}
-
-/// Flags of `scorecard`.
-#[derive(Debug, Clone, Args)]
-pub struct ScorecardArgs {
-    /// Comma-separated planted bugs (see `list`). Default: all
-    #[arg(long, value_delimiter = ',', value_parser = Bug::typed, value_name = "NAME,...")]
-    pub bugs: Vec<&'static Bug>,
-    /// Number of seeds for each bug and configuration
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..), value_name = "N")]
-    pub seeds: u16,
-    /// First seed; the others are consecutive
-    #[arg(long, default_value_t = 1, value_name = "N")]
-    pub first_seed: u64,
-    /// Comma-separated configurations: preset (the flags that should catch the bug), default (the default run), clean
-    /// (the build without bugs). Default: all
-    #[arg(long, value_delimiter = ',', value_name = "WHAT,...")]
-    pub against: Vec<Against>,
-    /// Total time budget. Runs that might exceed it are not started; repeat the command to resume
-    #[arg(long, value_parser = duration, value_name = "TIME")]
-    pub budget: Option<Duration>,
-    /// Run only the five quickest bugs, once each with their presets (under three minutes)
-    #[arg(long, conflicts_with_all = ["seeds", "bugs", "against"])]
-    pub quick: bool,
-    /// Instead of testing bugs, run the clean build this many times across all presets and add the results to
-    /// clean.jsonl
-    #[arg(long, conflicts_with_all = ["seeds", "bugs", "quick", "against", "fresh"], value_name = "N")]
-    pub clean_runs: Option<u32>,
-    /// Discard earlier trials; the results of the clean build are kept
-    #[arg(long)]
-    pub fresh: bool,
-    /// Directory for trials.jsonl, clean.jsonl, scorecard.html, .md, .json and .svg, and runs with unexpected results
-    #[arg(long, default_value = "store/scorecard", value_name = "DIR")]
-    pub out: PathBuf,
-}
-
-/// Flags of `controls`.
-#[derive(Debug, Clone, Args)]
-pub struct ControlsArgs {
-    /// Run only the controls whose names start with one of these comma-separated prefixes
-    #[arg(long, value_name = "NAME,...")]
-    pub only: Vec<String>,
-    /// Number of runs of each control
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100), value_name = "N")]
-    pub times: u32,
-    /// Discard the results of an interrupted round instead of resuming it
-    #[arg(long)]
-    pub fresh: bool,
-    /// Results directory
-    #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
-    pub store: PathBuf,
 }
 
 /// The commands that take [`RunOptions`], besides the program without a command.

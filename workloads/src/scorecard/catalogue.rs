@@ -1,4 +1,4 @@
-//! Which run should catch which planted bug, and what it should call what it found.
+//! The planted bugs, each with the preset that should catch it and the anomalies that it can cause.
 
 use std::fmt;
 
@@ -51,7 +51,7 @@ impl fmt::Display for Preset {
 }
 
 /// A workload with its faults as tables have them; `None` is for what is as usual.
-pub(super) fn in_words((workload, nemesis): (&str, &str), at_once: Option<u8>, nodes: Option<u8>) -> String {
+pub(crate) fn in_words((workload, nemesis): (&str, &str), at_once: Option<u8>, nodes: Option<u8>) -> String {
     let mut words = format!("{workload}, {}", nemesis.replace(',', ", "));
     if let Some(at_once) = at_once.filter(|at_once| *at_once > 1) {
         words += &format!(", {at_once} at once");
@@ -250,7 +250,7 @@ impl Bug {
         Bug::named(name).ok_or_else(|| {
             let meant = nearest(name, BUGS.iter().map(|bug| bug.name))
                 .map_or(String::new(), |meant| format!("did you mean `{meant}`? "));
-            format!("no planted bug is called so; {meant}`workloads list` names all")
+            format!("unknown planted bug; {meant}`workloads list` names all of them")
         })
     }
 
@@ -314,8 +314,8 @@ mod tests {
                 &format!("\n    workloads run --bug {name} {preset} --time-limit 60s\n"),
                 "## The interleaving",
                 "## How it is planted",
-                "## What is right instead",
-                "## Who had it in life",
+                "## Correct behaviour",
+                "## Real-world cases",
                 "## What catches it",
             ] {
                 assert!(text.contains(wanted), "{}: no `{wanted}`", page.display());

@@ -1,4 +1,4 @@
-//! One run with its files, two runs side by side, a run under way.
+//! The pages for one run, a comparison of two, and a run in progress.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -26,12 +26,12 @@ pub(super) fn run(run: &Run, folder: &Path) -> String {
         _ => "unknown",
     };
     let mut content = format!(
-        "<section class=\"verdict {class}\"><p class=\"word\">{} <small>{}, began {}</small></p><h1>{}</h1>",
+        "<section class=\"verdict {class}\"><p class=\"word\">{} <small>{}, started {}</small></p><h1>{}</h1>",
         mark(run.state),
         Escaped(&title),
         Escaped(&run.started),
         Escaped(if run.results.sentence.is_empty() {
-            "There is no verdict."
+            "This run has no verdict."
         } else {
             &run.results.sentence
         }),
@@ -45,23 +45,24 @@ pub(super) fn run(run: &Run, folder: &Path) -> String {
         content.push_str("</ul>");
     }
     content.push_str("</section>\n");
-    let files = files(folder);
+    let mut files = Vec::new();
+    list(folder, "", DEPTH, &mut files);
     if files.iter().any(|(name, _)| name == "report.html") {
         let to = link("file", &format!("{}/report.html", run.path));
         let _ = writeln!(
             content,
-            "<p><a href=\"{}\"><b>The report</b></a></p>",
+            "<p><a href=\"{}\"><b>Open the report</b></a></p>",
             Escaped(to)
         );
     }
     if run.state == State::Running {
         let _ = writeln!(
             content,
-            "<p><a href=\"{}\"><b>Live</b></a></p>",
+            "<p><a href=\"{}\"><b>Watch live</b></a></p>",
             Escaped(link("live", &run.path))
         );
     } else if !files.iter().any(|(name, _)| name == "history.jsonl") {
-        content.push_str("<p class=\"muted\">Its history was not kept: <code>soak</code> and <code>matrix</code> keep those of runs that failed (<code>--keep-all</code> keeps all).</p>\n");
+        content.push_str("<p class=\"muted\">The history was deleted: <code>soak</code> and <code>matrix</code> keep the histories of valid runs only with <code>--keep-all</code>.</p>\n");
     }
     if !run.settings.again.is_empty() {
         let _ = writeln!(
@@ -93,38 +94,21 @@ pub(super) fn run(run: &Run, folder: &Path) -> String {
     page(&title, "", &content)
 }
 
-/// Files of a run with their sizes; folders' after those beside them.
-fn files(folder: &Path) -> Vec<(String, u64)> {
-    let mut found = Vec::new();
-    list(folder, "", DEPTH, &mut found);
-    found
-}
-
+/// Collects the files below `folder` with their sizes, those in subdirectories last. Links are not followed.
 fn list(folder: &Path, before: &str, depth: usize, found: &mut Vec<(String, u64)>) {
     let Ok(entries) = fs::read_dir(folder) else { return };
     let mut entries: Vec<_> = entries
         .flatten()
-        .filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry)))
+        .filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.metadata().ok()?)))
         .collect();
-    entries.sort_by(|a, b| a.0.cmp(&b.0));
-    let kind = |entry: &fs::DirEntry| entry.file_type().ok();
-    for (name, entry) in entries
-        .iter()
-        .filter(|(_, entry)| kind(entry).is_some_and(|kind| kind.is_file()))
-    {
-        if found.len() < FILES {
-            found.push((
-                format!("{before}{name}"),
-                entry.metadata().map_or(0, |file| file.len()),
-            ));
-        }
-    }
-    for (name, entry) in entries
-        .iter()
-        .filter(|(_, entry)| kind(entry).is_some_and(|kind| kind.is_dir()))
-    {
-        if depth > 0 && found.len() < FILES {
-            list(&entry.path(), &format!("{before}{name}/"), depth - 1, found);
+    entries.sort_by_key(|(name, meta)| (meta.is_dir(), name.clone()));
+    for (name, meta) in entries {
+        if found.len() >= FILES {
+            break;
+        } else if meta.is_file() {
+            found.push((format!("{before}{name}"), meta.len()));
+        } else if meta.is_dir() && depth > 0 {
+            list(&folder.join(&name), &format!("{before}{name}/"), depth - 1, found);
         }
     }
 }
@@ -154,13 +138,13 @@ pub(super) fn compare(a: &Run, b: &Run) -> String {
     };
     let mut both = |name: &str, of: &dyn Fn(&Run) -> String| row(name, of(a), of(b));
     both("verdict", &|run| mark(run.state));
-    both("found", &|run| Escaped(&run.results.sentence).to_string());
+    both("result", &|run| Escaped(&run.results.sentence).to_string());
     both("anomaly", &|run| {
-        let found = run.results.analysis.counterexample.as_ref();
-        found.map_or_else(nothing, |found| Escaped(&found.anomaly).to_string())
+        let found = run.results.analysis.anomaly();
+        found.map_or_else(nothing, |name| Escaped(name).to_string())
     });
-    both("operations", &|run| count(run.results.analysis.operations));
-    both("operations a second under load", &|run| {
+    both("operations", &|run| count(run.results.operations()));
+    both("operations per second during the load", &|run| {
         let seconds = run.results.conduct.load_end_ns as f64 / 1e9;
         let total = run.results.figures.under_load;
         if seconds > 0.0 && total > 0 {
@@ -169,7 +153,7 @@ pub(super) fn compare(a: &Run, b: &Run) -> String {
             nothing()
         }
     });
-    both("succeeded at nodes of a connected majority", &|run| {
+    both("success rate on nodes in a connected majority", &|run| {
         let available = &run.results.conduct.available;
         if available.owed > 0 {
             let share = available.kept as f64 / available.owed as f64 * 100.0;
@@ -178,7 +162,7 @@ pub(super) fn compare(a: &Run, b: &Run) -> String {
             nothing()
         }
     });
-    both("faults, seen to bite", &|run| {
+    both("faults", &|run| {
         let faults = &run.results.conduct.faults;
         let bit = faults.iter().filter(|fault| fault.bit).count();
         let kinds: BTreeSet<&str> = faults.iter().map(|fault| fault.kind.as_str()).collect();
@@ -186,7 +170,11 @@ pub(super) fn compare(a: &Run, b: &Run) -> String {
         if kinds.is_empty() {
             return "none".to_owned();
         }
-        format!("{}, {bit} ({})", faults.len(), Escaped(kinds.join(", ")))
+        format!(
+            "{bit} of {} took effect ({})",
+            faults.len(),
+            Escaped(kinds.join(", "))
+        )
     });
     let names: BTreeSet<&String> = a
         .results
@@ -208,7 +196,7 @@ pub(super) fn compare(a: &Run, b: &Run) -> String {
                     .join(" / ")
             })
         });
-        both(&format!("{title}: p50 / p95 / p99 / highest, ms"), &|run| {
+        both(&format!("{title}: p50 / p95 / p99 / max, ms"), &|run| {
             figure(run, f).map_or_else(nothing, |figure| latencies(&figure))
         });
     }
@@ -242,7 +230,7 @@ pub(super) fn live(run: &Run, view: &View) -> String {
     let title = format!("{} {}, live", run.settings.system, run.settings.workload);
     let mut content = format!(
         "<div id=\"live\" data-events=\"{}\" data-run=\"{}\">\n\
-         <section class=\"verdict {}\"><p class=\"word\">▸ <span data-live=\"phase\">{}</span> <small>{}, began {}</small></p>\
+         <section class=\"verdict {}\"><p class=\"word\">▸ <span data-live=\"phase\">{}</span> <small>{}, started {}</small></p>\
          <h1 data-live=\"verdict\" aria-live=\"polite\">{}</h1></section>\n<ul class=\"tiles\">",
         Escaped(link("events", &run.path)),
         Escaped(link("run", &run.path)),
@@ -253,31 +241,31 @@ pub(super) fn live(run: &Run, view: &View) -> String {
         Escaped(&view.verdict),
     );
     for (name, value, meaning) in [
-        ("at", format!("{:.1} s", view.at_s), "into the run"),
-        ("rate", format!("{:.0} /s", view.rate), "of late"),
+        ("at", format!("{:.1} s", view.at_s), "elapsed"),
+        ("rate", format!("{:.0} /s", view.rate), "recent rate"),
         ("ok", view.ok.to_string(), "ok"),
         ("mismatch", view.mismatch.to_string(), "mismatch"),
         ("fail", view.fail.to_string(), "fail"),
         ("unknown", view.unknown.to_string(), "unknown"),
-        ("p50", format!("{:.1} ms", view.p50_ms), "p50 of late"),
-        ("p99", format!("{:.1} ms", view.p99_ms), "p99 of late"),
+        ("p50", format!("{:.1} ms", view.p50_ms), "recent p50"),
+        ("p99", format!("{:.1} ms", view.p99_ms), "recent p99"),
     ] {
         let _ = write!(
             content,
             "<li><b data-live=\"{name}\">{value}</b><span>{meaning}</span></li>"
         );
     }
-    content.push_str("</ul>\n<h2>Faults that are on</h2><ul class=\"live-faults\" data-live=\"faults\">");
+    content.push_str("</ul>\n<h2>Active faults</h2><ul class=\"live-faults\" data-live=\"faults\">");
     if view.faults.is_empty() {
-        content.push_str("<li>no fault</li>");
+        content.push_str("<li>none</li>");
     }
     for fault in &view.faults {
         let _ = write!(content, "<li>{}</li>", Escaped(fault));
     }
     let _ = write!(
         content,
-        "</ul>\n<p class=\"muted\">What is said here while the run goes on is a sign; the verdict is the checker's, at the end.</p>\n\
-         <p><a href=\"{}\">Its files</a></p></div>",
+        "</ul>\n<p class=\"muted\">This status is provisional. The checker gives the verdict when the run ends.</p>\n\
+         <p><a href=\"{}\">Files of this run</a></p></div>",
         Escaped(link("run", &run.path))
     );
     page(

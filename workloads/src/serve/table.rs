@@ -1,4 +1,4 @@
-//! The table of runs: filtered and sorted by the query alone, so that it works without a script.
+//! The page that lists runs; the URL alone filters and sorts it, so it works without a script.
 
 use std::fmt::Write;
 
@@ -12,7 +12,7 @@ const ROWS: usize = 200;
 
 /// Columns that can be sorted by, with their titles.
 const COLUMNS: [(&str, &str); 8] = [
-    ("date", "began"),
+    ("date", "started"),
     ("verdict", "verdict"),
     ("system", "system"),
     ("workload", "workload"),
@@ -21,9 +21,6 @@ const COLUMNS: [(&str, &str); 8] = [
     ("bug", "planted bug"),
     ("operations", "operations"),
 ];
-
-/// Names in the query that choose runs.
-const FILTERS: [&str; 6] = ["system", "workload", "verdict", "bug", "seed", "date"];
 
 /// The page with those of the runs that the query asks for.
 pub(super) fn runs(mut runs: Vec<Run>, query: &Query) -> String {
@@ -37,26 +34,17 @@ pub(super) fn runs(mut runs: Vec<Run>, query: &Query) -> String {
     };
     let mut content = String::from("<h1>Runs</h1>\n");
     content.push_str("<form class=\"filters\" method=\"get\" action=\"/\">");
-    select(
-        &mut content,
-        query,
-        "system",
-        &choices(|run| &run.settings.system),
-    );
-    select(
-        &mut content,
-        query,
-        "workload",
-        &choices(|run| &run.settings.workload),
-    );
-    let verdicts = choices(|run| run.state.word());
-    select(&mut content, query, "verdict", &verdicts);
-    select(
-        &mut content,
-        query,
-        "bug",
-        &choices(|run| run.settings.bug.as_deref().unwrap_or_default()),
-    );
+    for (name, values) in [
+        ("system", choices(|run| &run.settings.system)),
+        ("workload", choices(|run| &run.settings.workload)),
+        ("verdict", choices(|run| run.state.word())),
+        (
+            "bug",
+            choices(|run| run.settings.bug.as_deref().unwrap_or_default()),
+        ),
+    ] {
+        select(&mut content, query, name, &values);
+    }
     input(&mut content, query, "seed", "7");
     input(&mut content, query, "date", "2026-11-21");
     for name in ["sort", "order"] {
@@ -68,7 +56,7 @@ pub(super) fn runs(mut runs: Vec<Run>, query: &Query) -> String {
             );
         }
     }
-    content.push_str("<button type=\"submit\">show</button> <a href=\"/\">all</a></form>\n");
+    content.push_str("<button type=\"submit\">filter</button> <a href=\"/\">clear</a></form>\n");
 
     runs.retain(|run| wanted(run, query));
     sort(&mut runs, query);
@@ -88,21 +76,15 @@ pub(super) fn runs(mut runs: Vec<Run>, query: &Query) -> String {
     for (name, title) in COLUMNS {
         head(&mut content, query, name, title);
     }
-    content.push_str("<th>what was found</th></tr></thead><tbody>\n");
+    content.push_str("<th>result</th></tr></thead><tbody>\n");
     for run in shown {
         row(&mut content, run);
     }
     content.push_str("</tbody></table></div></form>\n");
-    if shown.is_empty() {
-        let _ = writeln!(
-            content,
-            "<p>{}</p>",
-            if total == 0 {
-                "No run is here yet; <code>workloads run</code> makes one."
-            } else {
-                "No run fits these filters."
-            }
-        );
+    if total == 0 {
+        content.push_str("<p>No runs yet. Start one with <code>workloads run</code>.</p>\n");
+    } else if shown.is_empty() {
+        content.push_str("<p>No run matches these filters.</p>\n");
     }
     content.push_str("<p class=\"pages\">");
     for (there, page, title) in [
@@ -149,15 +131,10 @@ fn head(content: &mut String, query: &Query, name: &str, title: &str) {
     let (by, down) = order(query);
     let now = by == name;
     let next = if now && down { "up" } else { "down" };
-    let sorted = match (now, down) {
-        (false, _) => "",
-        (true, true) => " aria-sort=\"descending\"",
-        (true, false) => " aria-sort=\"ascending\"",
-    };
-    let arrow = match (now, down) {
-        (false, _) => "",
-        (true, true) => " ↓",
-        (true, false) => " ↑",
+    let (sorted, arrow) = match (now, down) {
+        (false, _) => ("", ""),
+        (true, true) => (" aria-sort=\"descending\"", " ↓"),
+        (true, false) => (" aria-sort=\"ascending\"", " ↑"),
     };
     let to = changed(query, &[("sort", name), ("order", next), ("page", "")]);
     let _ = write!(
@@ -185,19 +162,14 @@ fn order(query: &Query) -> (&str, bool) {
 }
 
 fn wanted(run: &Run, query: &Query) -> bool {
-    FILTERS.iter().all(|name| {
-        let Some(wanted) = query.get(*name) else {
-            return true;
-        };
-        let wanted = wanted.as_str();
-        match *name {
-            "system" => run.settings.system == wanted,
-            "workload" => run.settings.workload == wanted,
-            "verdict" => run.state.word() == wanted,
-            "bug" => run.settings.bug.as_deref() == Some(wanted),
-            "seed" => run.settings.seed.is_some_and(|seed| seed.to_string() == wanted),
-            _ => run.started.starts_with(wanted),
-        }
+    query.iter().all(|(name, wanted)| match name.as_str() {
+        "system" => run.settings.system == *wanted,
+        "workload" => run.settings.workload == *wanted,
+        "verdict" => run.state.word() == wanted,
+        "bug" => run.settings.bug.as_ref() == Some(wanted),
+        "seed" => run.settings.seed.is_some_and(|seed| seed.to_string() == *wanted),
+        "date" => run.started.starts_with(wanted),
+        _ => true,
     })
 }
 
@@ -213,7 +185,7 @@ fn sort(runs: &mut [Run], query: &Query) {
             "nemesis" => one.nemesis.cmp(&two.nemesis),
             "seed" => one.seed.cmp(&two.seed),
             "bug" => one.bug.cmp(&two.bug),
-            "operations" => a.results.analysis.operations.cmp(&b.results.analysis.operations),
+            "operations" => a.results.operations().cmp(&b.results.operations()),
             _ => a.started.cmp(&b.started),
         };
         let order = if down { order.reverse() } else { order };
@@ -242,17 +214,15 @@ fn row(content: &mut String, run: &Run) {
         Escaped(settings.nemesis.join(", ")),
         settings.seed.map_or_else(String::new, |seed| seed.to_string()),
         Escaped(settings.bug.as_deref().unwrap_or_default()),
-        match run.results.analysis.operations {
+        match run.results.operations() {
             0 => String::new(),
             number => count(number),
         },
         path = Escaped(&run.path),
         to = Escaped(to),
     );
-    let anomaly = run.results.analysis.counterexample.as_ref();
-    let anomaly = anomaly.map_or_else(String::new, |found| {
-        format!("<b>{}</b> ", Escaped(&found.anomaly))
-    });
+    let anomaly = run.results.analysis.anomaly();
+    let anomaly = anomaly.map_or_else(String::new, |name| format!("<b>{}</b> ", Escaped(name)));
     let said: String = run.results.sentence.chars().take(220).collect();
     let more = if said.len() < run.results.sentence.len() {
         "…"
@@ -284,8 +254,9 @@ pub(super) fn mark(state: State) -> String {
 #[cfg(test)]
 mod tests {
     use super::super::route;
-    use super::super::shelf::{Results, Settings};
+    use super::super::shelf::Settings;
     use super::*;
+    use crate::results_file::Results;
 
     fn run(path: &str, state: State, system: &str, seed: u64) -> Run {
         Run {
@@ -338,6 +309,7 @@ mod tests {
             ("sort=system&order=up", "2 1 3"),
             ("system=etcd", "2 1"),
             ("system=kv%22node", "3"),
+            ("verdict=invalid", "2"),
             ("verdict=illegal", "2"),
             ("seed=1", "1"),
             ("seed=1&verdict=illegal", ""),

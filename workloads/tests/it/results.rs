@@ -1,4 +1,4 @@
-//! What a run leaves for programs is as `docs/schema` and the pages beside it say.
+//! Tests that `results.json` and histories match `docs/schema` and the manual.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -144,6 +144,10 @@ fn results_of_every_verdict_are_as_their_schema_says() {
         let results: Value =
             serde_json::from_slice(&fs::read(run.join("results.json")).expect("read")).expect("JSON");
         assert_eq!(results["valid"], valid, "{name}");
+        let read =
+            workloads::campaign::Results::read(&run).unwrap_or_else(|error| panic!("{name}: {error:#}"));
+        assert_eq!(results["analysis"]["operations"], read.operations(), "{name}");
+        assert_eq!(read.anomaly().is_some(), code == 1, "{name}");
         assert_eq!(
             results["violation"].is_null(),
             results["analysis"]["valid"] != json!(false),
@@ -223,7 +227,7 @@ fn fields(schema: &Value, into: &mut BTreeSet<String>) {
 
 #[test]
 fn every_field_has_its_line_in_the_docs() {
-    for (name, page) in [("results", "results.md"), ("history-line", "history-format.md")] {
+    for (name, page) in [("results", "formats.md"), ("history-line", "formats.md")] {
         let text = fs::read_to_string(Path::new(ROOT).join("docs").join(page)).expect("read");
         let mut names = BTreeSet::new();
         fields(&crate::schema::published(name), &mut names);
