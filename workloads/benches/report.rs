@@ -1,4 +1,4 @@
-//! What the report of a long run costs: to write, on disk, and to open in a browser.
+//! Benchmark of the report of a long run: time to write, size on disk, and time to open in a browser.
 //!
 //! ```text
 //! cargo bench -p workloads --bench report
@@ -27,7 +27,7 @@ const TIMES: usize = 5;
 fn main() {
     let folder = tempfile::tempdir().expect("a folder");
     let browser = Browser::start();
-    for (name, bug) in [("valid", Bug::None), ("illegal", Bug::StaleReads(1e-4))] {
+    for (name, bug) in [("valid", Bug::None), ("invalid", Bug::StaleReads(1e-4))] {
         let simulation = Simulation {
             seed: 1,
             operations: OPERATIONS,

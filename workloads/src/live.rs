@@ -1,4 +1,4 @@
-//! What a person sees while a run goes on: a moving view on a terminal, plain lines in a pipe.
+//! Progress output: a moving view on a terminal, plain lines in a pipe.
 
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -24,7 +24,7 @@ pub(crate) fn nothing_found(monitor: &Monitor) -> String {
 }
 
 /// What it says before that.
-pub(crate) const NOT_JUDGED: &str = "not judged yet";
+pub(crate) const NOT_JUDGED: &str = "not checked yet";
 
 /// Counts of a run, fed by every worker.
 #[derive(Debug)]

@@ -1,30 +1,35 @@
-//! Which cause a violation points at: what the checker calls it, seen together with what was done to the cluster at
-//! the time, and with what the replicas held at the end.
+//! The likely cause of a violation: a guess from the anomaly, the faults and the replicas' final states.
 //!
 //! The checker asks what became of one value. That a write was lost *to a power failure*, or that an old answer came
 //! from a replica that will never catch up, stands in what the runner saw; that there are two logs, each with an
 //! entry of its own at one place, stands in what writes of other keys were told.
 
 use checker::history::{History, Nanos, Operation};
+use checker::transactions::{AnomalyKind, Evidence, Shape};
 use checker::{Analysis, Anomaly, Verdict};
 use serde::Serialize;
 
+use super::conduct::Conduct;
+use super::faults::FaultRecord;
+use super::recovery::Finding;
 use super::revisions::{LeftOut, given_twice, left_out};
-use super::{Conduct, FaultRecord};
-use crate::report::Finding;
 
 /// What is likely to be wrong with the store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Cause {
     /// In a word: `stale-read`, `lost-after-power-failure`, `divergence`, `crash`, ...
     pub class: String,
-    /// What that means here, and what was on at the time, for a person.
+    /// What kind of bug would explain the violation, for a person.
     pub sentence: String,
 }
 
 /// How long after the end of a fault what shows is still put down to it, in nanoseconds: elections and restarts
 /// take their time.
 const AFTERMATH_NS: u64 = 3_000_000_000;
+const DIVERGED: &str =
+    "a replica skipped, repeated or reordered log entries, or does not apply them deterministically";
+const NO_PATTERN: &str = "none identified. Start with the nodes' logs at that time";
+
 /// The cause that a run's violation points at; none where there is no violation.
 #[must_use]
 pub fn cause(
@@ -33,48 +38,37 @@ pub fn cause(
     conduct: &Conduct,
     findings: &[Finding],
 ) -> Option<Cause> {
-    let diverged = findings.iter().find(|finding| finding.kind == "divergence");
+    let diverged = findings.iter().any(|finding| finding.kind == "divergence");
     let Verdict::Illegal(found) = &analysis.verdict else {
-        let first = findings.first()?;
-        let at = findings.iter().position(|finding| finding.kind == "crash");
-        return Some(Cause {
-            class: first.kind.clone(),
-            sentence: match at {
-                Some(_) => format!(
-                    "a node exited unexpectedly, often a failed assertion; see its log{}",
-                    during(
-                        conduct,
-                        conduct.load_end_ns.saturating_sub(AFTERMATH_NS),
-                        conduct.load_end_ns
-                    )
-                ),
-                None => first.sentence.clone(),
-            },
-        });
+        let class = findings.first()?.kind.clone();
+        let sentence = match class.as_str() {
+            "crash" => "a failed assertion or an unhandled error. See the node's log",
+            "divergence" => DIVERGED,
+            "data-lost" => "acknowledged data was not on disk, or was discarded when a node restarted",
+            "no-recovery" => {
+                "a fault left the nodes in a state that their recovery code does not handle. See their logs"
+            }
+            _ => NO_PATTERN,
+        };
+        let sentence = sentence.to_owned();
+        return Some(Cause { class, sentence });
     };
     // From the first answer that counts to the last: what got lost, got lost in between.
     let ends = found.operations.iter().filter(|operation| !operation.weakened);
     let from = ends.filter_map(|operation| operation.completed_at).min();
     let to = found.prefix.last_time;
     let from = from.unwrap_or(to).min(to);
-    let on = during(conduct, from.0, to.0);
     let failure = power_failure(conduct, from, to);
     let (class, meaning) = match (found.anomaly, diverged, failure) {
         // Replicas that hold different things explain every answer that fits no single store. What was done twice,
         // or compared badly, made them differ, and says more.
         (Anomaly::Duplicate | Anomaly::NonAtomicCas | Anomaly::Isolation(_), ..) => (None, None),
-        (_, Some(diverged), _) => (
-            Some("divergence"),
-            Some(format!(
-                "the replicas hold different things: {}",
-                diverged.sentence
-            )),
-        ),
+        (_, true, _) => (Some("divergence"), Some(DIVERGED.to_owned())),
         (Anomaly::LostWrite | Anomaly::ResurrectedValue | Anomaly::ReadsGoBackwards, _, Some(failure)) => (
             Some("lost-after-power-failure"),
             Some(format!(
-                "what had been acknowledged was not on disk: between the two answers came {}",
-                told(failure)
+                "a write was acknowledged before it was synced to disk, and the power failure at {} erased it",
+                Nanos(failure.from_ns)
             )),
         ),
         // An answer of the one log is old in the light of the other; what only one of them has will be gone. A node
@@ -91,11 +85,9 @@ pub fn cause(
         }
         _ => (None, None),
     };
-    let class = class.map_or_else(|| name(found.anomaly), str::to_owned);
-    let meaning = meaning.unwrap_or_else(|| meaning_of(found.anomaly).to_owned());
     Some(Cause {
-        class,
-        sentence: format!("{meaning}{on}"),
+        class: class.map_or_else(|| anomaly_name(found.anomaly), str::to_owned),
+        sentence: meaning.unwrap_or_else(|| usual_cause(found.anomaly).to_owned()),
     })
 }
 
@@ -103,7 +95,7 @@ pub fn cause(
 fn stopped(conduct: &Conduct) -> Option<String> {
     let (node, how) = conduct.died_by_themselves().next()?;
     Some(format!(
-        "an answer was old, and {node} stopped by itself ({how}), which a store does when it finds what cannot be"
+        "the bug that also made {node} exit unexpectedly ({how}), often a failed assertion. See its log"
     ))
 }
 
@@ -125,7 +117,7 @@ fn one_log_left_out<'a>(history: &'a History, conduct: &Conduct) -> Option<LeftO
 /// What it means that a revision was given twice.
 fn two_logs(first: Operation<'_>, second: Operation<'_>) -> String {
     format!(
-        "there were two logs, of which one is gone: revision {} was told to {}, and to {}",
+        "the cluster had two logs and discarded one: revision {} was returned to both {} and {}",
         first.told_rev().unwrap_or_default(),
         what(first),
         what(second)
@@ -136,8 +128,7 @@ fn two_logs(first: Operation<'_>, second: Operation<'_>) -> String {
 fn not_behind(found: &LeftOut<'_>) -> String {
     let (shown, revision) = found.shown;
     format!(
-        "a node has left out a write that it must have come by: {} does not show {}, revision {}, but {} had shown \
-         revision {revision} before",
+        "a node skipped a write: {} missed {} (revision {}), although {} had already returned revision {revision}",
         what(found.read),
         what(found.write),
         found.write.told_rev().unwrap_or_default(),
@@ -152,12 +143,12 @@ fn what(operation: Operation<'_>) -> String {
         .map_or_else(String::new, |key| format!(" of key {key}"));
     let node = operation
         .node()
-        .map_or_else(String::new, |node| format!(" through {node}"));
+        .map_or_else(String::new, |node| format!(" via {node}"));
     format!("the {}{key}{node} at {}", operation.f(), operation.invoked_at())
 }
 
 /// The name that results carry.
-fn name(anomaly: Anomaly) -> String {
+pub(crate) fn anomaly_name(anomaly: Anomaly) -> String {
     let name = serde_json::to_value(anomaly).ok();
     name.as_ref()
         .and_then(|name| name.as_str())
@@ -165,44 +156,48 @@ fn name(anomaly: Anomaly) -> String {
         .to_owned()
 }
 
-/// What a kind of violation says of a store, in plain words.
-fn meaning_of(anomaly: Anomaly) -> &'static str {
+/// The bug that is usually behind a kind of violation.
+fn usual_cause(anomaly: Anomaly) -> &'static str {
+    use AnomalyKind as Kind;
     match anomaly {
-        Anomaly::StaleRead => {
-            "a read missed an acknowledged write: either the node answered from an old state, or the write was lost before anybody read it"
-        }
-        Anomaly::ReadsGoBackwards => {
-            "a later read showed an older state: either it was answered from an old state, or what was seen got lost"
+        Anomaly::StaleRead
+        | Anomaly::ReadsGoBackwards
+        | Anomaly::Isolation(
+            Kind::StaleRead
+            | Kind::NonMonotonic
+            | Kind::Cycle(Shape::GSingle, Evidence::Process | Evidence::Realtime),
+        ) => {
+            "a node served the read from outdated state, such as a deposed leader or a lagging follower; or the write was lost"
         }
         Anomaly::LostWrite => {
-            "a write that was acknowledged, or seen, is gone: it was not safe when it was acknowledged, or was overwritten by what came from elsewhere"
+            "the write was lost because it was not yet durable or replicated, or a node served an outdated state"
         }
-        Anomaly::Duplicate => "one request took effect more than once: a repetition was not recognised",
+        Anomaly::Duplicate | Anomaly::Isolation(Kind::DuplicateElements) => {
+            "a retried or replayed request was not deduplicated"
+        }
         Anomaly::ResurrectedValue => {
-            "what had been deleted or replaced came back: somebody brought in an old state"
+            "a node restored an old snapshot or log, or applied a delayed write late"
         }
-        Anomaly::FailedWriteVisible => {
-            "a request that was answered with a certain failure took effect: the failure should have been called unknown"
+        Anomaly::FailedWriteVisible | Anomaly::Isolation(Kind::G1a | Kind::DirtyUpdate) => {
+            "a request whose outcome was unknown was reported as failed, by the system or by a rule of the system file"
         }
-        Anomaly::Divergence => {
-            "nodes went through different changes: one of them left some out, or took them in another order"
+        Anomaly::Divergence | Anomaly::Isolation(Kind::IncompatibleOrder) => DIVERGED,
+        Anomaly::PhantomValue | Anomaly::Isolation(Kind::GarbageRead) => {
+            "data was corrupted, or mixed up with another key's"
         }
-        Anomaly::PhantomValue => {
-            "a value was read that nobody had asked for: something was corrupted or mixed up"
-        }
-        Anomaly::ReadFromTheFuture => {
-            "a value was read before anybody had asked for it: the answer belongs to another question"
-        }
+        Anomaly::ReadFromTheFuture => "a response was matched to the wrong request",
         Anomaly::NonAtomicCas => {
-            "a compare-and-set compared and wrote at two moments, and something came between"
+            "the comparison and the write are separate steps, and another write came between them"
         }
-        Anomaly::WrongCas => {
-            "a compare-and-set succeeded on a value that was not there: it compared with an old state"
+        Anomaly::WrongCas | Anomaly::WrongMismatch => "the comparison was made against outdated state",
+        Anomaly::Isolation(
+            Kind::WatchGap | Kind::WatchDuplicate | Kind::WatchOrder | Kind::WatchDisagreement,
+        ) => "a watch resumed from the wrong revision, or is not fed from the committed log",
+        Anomaly::Isolation(Kind::RevisionOrder) => "revisions are assigned before writes are committed",
+        Anomaly::Isolation(_) => {
+            "transactions are not atomic, or run at a weaker isolation level than the one checked"
         }
-        Anomaly::WrongMismatch => {
-            "a compare-and-set was refused although the value was the expected one: it compared with an old state"
-        }
-        _ => "no order of the operations explains the answers",
+        _ => NO_PATTERN,
     }
 }
 
@@ -213,46 +208,6 @@ fn power_failure(conduct: &Conduct, from: Nanos, to: Nanos) -> Option<&FaultReco
         .iter()
         .filter(|fault| fault.kind == "power-failure" && fault.bit);
     failures.rfind(|fault| fault.to_ns.is_none_or(|end| end >= from.0) && fault.from_ns <= to.0)
-}
-
-/// What was on between two moments, or had just been.
-fn during(conduct: &Conduct, from: u64, to: u64) -> String {
-    let bit = conduct
-        .faults
-        .iter()
-        .filter(|fault| fault.bit && fault.from_ns <= to);
-    let (on, over): (Vec<_>, Vec<_>) = bit.partition(|fault| fault.to_ns.is_none_or(|end| end >= from));
-    match (&on[..], over.last()) {
-        ([], Some(last)) if last.to_ns.is_some_and(|end| from - end <= AFTERMATH_NS) => {
-            format!("; just before, there was {}", told(last))
-        }
-        ([], _) => "; no fault was on at the time".to_owned(),
-        (on, _) => {
-            let shown = on.iter().rev().take(MOST).rev().map(|fault| told(fault));
-            let more = on.len().saturating_sub(MOST);
-            let more = if more > 0 {
-                format!(" ({more} before that)")
-            } else {
-                String::new()
-            };
-            format!(
-                "; at the time there was {}{more}",
-                shown.collect::<Vec<_>>().join(", then ")
-            )
-        }
-    }
-}
-
-/// How many faults are told.
-const MOST: usize = 3;
-
-fn told(fault: &FaultRecord) -> String {
-    let from = Nanos(fault.from_ns);
-    match fault.to_ns {
-        Some(to) if to > fault.from_ns => format!("{} from {from} to {}", fault.description, Nanos(to)),
-        Some(_) => format!("{} at {from}", fault.description),
-        None => format!("{} from {from} on", fault.description),
-    }
 }
 
 #[cfg(test)]
@@ -331,27 +286,23 @@ mod tests {
         is(
             lost(fault("power-failure", 30, 50)),
             "lost-after-power-failure",
-            "power-failure of n1 from 0.030 s",
+            "the power failure at 0.030 s",
         );
         // Before the write, after the read, or of another kind, it is no excuse.
         is(
             lost(fault("power-failure", 0, 2)),
             "lost-write",
-            "just before, there was power-failure",
+            "not yet durable",
         );
         is(
             lost(fault("power-failure", 120, 130)),
             "lost-write",
-            "no fault was on",
+            "not yet durable",
         );
-        is(
-            lost(fault("kill", 30, 50)),
-            "lost-write",
-            "at the time there was kill of n1",
-        );
+        is(lost(fault("kill", 30, 50)), "lost-write", "not yet durable");
         let mut unbitten = fault("power-failure", 30, 50);
         unbitten.faults[0].bit = false;
-        is(lost(unbitten), "lost-write", "no fault was on");
+        is(lost(unbitten), "lost-write", "not yet durable");
     }
 
     #[test]
@@ -360,13 +311,9 @@ mod tests {
         is(
             caused(4, &Conduct::default(), &apart),
             "divergence",
-            "a divergence it was",
+            "a replica skipped",
         );
-        is(
-            caused(9, &Conduct::default(), &[]),
-            "phantom-value",
-            "nobody had asked for",
-        );
+        is(caused(9, &Conduct::default(), &[]), "phantom-value", "corrupted");
     }
 
     #[test]
@@ -375,13 +322,22 @@ mod tests {
         is(
             caused(5, &Conduct::default(), &[finding("crash")]),
             "crash",
-            "exited unexpectedly",
+            "failed assertion",
         );
         is(
             caused(5, &Conduct::default(), &[finding("divergence")]),
             "divergence",
-            "a divergence it was",
+            "a replica skipped",
         );
+    }
+
+    #[test]
+    fn the_cause_of_a_finding_does_not_repeat_it() {
+        for kind in ["crash", "divergence", "data-lost", "no-recovery", "violation"] {
+            let found = caused(5, &Conduct::default(), &[finding(kind)]).expect("a cause");
+            assert_eq!(found.class, kind);
+            assert!(!found.sentence.contains("it was"), "{}", found.sentence);
+        }
     }
 
     /// An old answer, whose new value turns up after all, while writes of another key are told these revisions: one
@@ -452,15 +408,15 @@ mod tests {
         is(
             stale_in([7, 8, 9], 500, &calm),
             "divergence",
-            "the get of key k through n1 at 0.040 s does not show the set of key k through n1 at 0.002 s, revision 2, \
-             but the get of key other through n1 at 0.032 s had shown revision 7 before",
+            "the get of key k via n1 at 0.040 s missed the set of key k via n1 at 0.002 s (revision 2), \
+             although the get of key other via n1 at 0.032 s had already returned revision 7",
         );
         // In a store of many logs, or of which nobody knows, it says nothing; nor does it where nodes were hit.
-        is(stale_while([7, 8, 9], 500), "stale-read", "missed an");
+        is(stale_while([7, 8, 9], 500), "stale-read", "outdated state");
         let hit = one_log(fault("kill", 35, 38).faults);
-        is(stale_in([7, 8, 9], 500, &hit), "stale-read", "missed an");
+        is(stale_in([7, 8, 9], 500, &hit), "stale-read", "outdated state");
         let later = one_log(fault("kill", 600, 700).faults);
-        is(stale_in([7, 8, 9], 500, &later), "divergence", "has left out");
+        is(stale_in([7, 8, 9], 500, &later), "divergence", "skipped a write");
     }
 
     #[test]
@@ -473,29 +429,33 @@ mod tests {
         is(
             stale(crashed("exit code 255")),
             "crash",
-            "n3 stopped by itself (exit code 255)",
+            "n3 exit unexpectedly (exit code 255)",
         );
         // Whoever was killed has found nothing.
-        is(stale(crashed("signal SIGKILL")), "stale-read", "missed an");
+        is(stale(crashed("signal SIGKILL")), "stale-read", "outdated state");
         // What was lost is lost, whatever came of it.
         is(
             stale_in([7, 7, 8], 500, &crashed("exit code 255")),
             "lost-write",
             "two logs",
         );
-        is(caused(4, &crashed("exit code 255"), &[]), "lost-write", "gone");
+        is(
+            caused(4, &crashed("exit code 255"), &[]),
+            "lost-write",
+            "not yet durable",
+        );
     }
 
     #[test]
     fn a_revision_that_is_given_twice_tells_of_two_logs() {
-        is(stale_while([7, 8, 9], 500), "stale-read", "missed an");
+        is(stale_while([7, 8, 9], 500), "stale-read", "outdated state");
         is(
             stale_while([7, 7, 8], 500),
             "lost-write",
-            "revision 7 was told to the set of key other through n1 at 0.020 s, and to the set of key other through n1 at 0.500 s",
+            "revision 7 was returned to both the set of key other via n1 at 0.020 s and the set of key other via n1 at 0.500 s",
         );
         is(stale_while([7, 8, 7], 500), "lost-write", "two logs");
         // Two that race may be told what was expected of one of them.
-        is(stale_while([7, 7, 8], 120), "stale-read", "missed an");
+        is(stale_while([7, 7, 8], 120), "stale-read", "outdated state");
     }
 }

@@ -1,49 +1,28 @@
-//! What a run did, read from its history.
+//! Summary of a run: operation counts, faults, crashes and phases, read from its history.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::time::Duration;
 
-use checker::history::{Event, History, Nanos, Operation, Outcome, Value};
+use checker::history::{Event, History, Nanos, Operation, Outcome};
 use nemesis::effect::{Effect, ProcessChange};
 use nemesis::fault::MembershipChange;
 use nemesis::grudge::ShapeError;
-use nemesis::probe::Probe;
-use nemesis::{Fault, FaultId, LinkMatrix, NodeId, Record};
-use serde::{Deserialize, Serialize};
+use nemesis::{Fault, LinkMatrix, NodeId, Record};
+use serde::Serialize;
 
-use super::coverage::{Isolation, Measurements, is_mutation};
+use super::coverage::is_mutation;
+use super::events::{Entry, Note, Role, Standing, Violated};
+use super::faults::{FaultLog, FaultRecord};
 use super::reach::{Availability, Reach};
 use super::{FINAL, LOAD};
 use crate::cluster::ReplicaState;
-use crate::recorder::{REQUEST, Recorder};
+use crate::recorder::REQUEST;
 use crate::system::is_write;
 
-/// One fault as it went.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct FaultRecord {
-    /// What kind it is: `partition`, `kill`, ...
-    pub kind: String,
-    /// The same by what it was asked for as: `loss`, `torn-write`.
-    #[serde(skip)]
-    pub family: String,
-    /// What was done, in words.
-    pub description: String,
-    /// When it was begun, in nanoseconds on the run's clock.
-    pub from_ns: u64,
-    /// When it was undone; none where it never was.
-    pub to_ns: Option<u64>,
-    /// Whether it could be applied at all: while nobody leads there is no leader to kill, nor can the dead be.
-    pub applied: bool,
-    /// Whether a probe saw it bite.
-    pub bit: bool,
-    /// What the probes saw when it was on.
-    pub seen: String,
-    /// Whether a probe saw everything well again after the undo.
-    pub healed: bool,
-    /// What the probes saw after the undo.
-    pub seen_healed: String,
-}
+/// Why a leader fault was refused, as histories of the first release record it.
+const NO_LEADER: &str = "no leader is known right now: try again, or name a node";
+/// How a node exited, where that was not recorded.
+const NO_STATUS: &str = "exit status unknown";
 
 /// What a run did.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
@@ -113,108 +92,6 @@ pub struct Conduct {
     pub end_ns: u64,
 }
 
-/// A violation as it is seen while the history is made: a sign, for the final check to prove.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Violated {
-    /// The key, in histories with keys.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    key: Option<serde_json::Value>,
-    /// When it was seen, in nanoseconds on the run's clock.
-    at_ns: u64,
-}
-
-impl Violated {
-    pub(crate) fn new(key: Option<Value>, at: Nanos) -> Self {
-        Self {
-            key: key.map(|key| key.to_json()),
-            at_ns: at.0,
-        }
-    }
-
-    /// The key, in histories with keys.
-    pub(crate) fn key(&self) -> Option<Value> {
-        self.key.clone().map(Value::from)
-    }
-
-    /// ` on key k3`, or nothing.
-    pub(crate) fn on_key(&self) -> String {
-        self.key()
-            .map_or_else(String::new, |key| format!(" on key {key}"))
-    }
-
-    /// When it was seen.
-    pub(crate) fn at(&self) -> Nanos {
-        Nanos(self.at_ns)
-    }
-}
-
-impl fmt::Display for Violated {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a violation was found{}", self.on_key())
-    }
-}
-
-/// What a node says about who leads, from some moment on.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
-    /// The node.
-    pub node: String,
-    /// What it is.
-    pub role: Role,
-    /// The term or epoch that it is in, where it tells.
-    pub term: Option<u64>,
-}
-
-/// What a node is in its cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Role {
-    /// It leads.
-    Leader,
-    /// It follows, or seeks a leader.
-    Follower,
-    /// It does not answer.
-    Silent,
-}
-
-/// What the runner writes down between the events of the nemesis.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[serde(tag = "event", rename_all = "kebab-case")]
-pub(crate) enum Note {
-    /// A fault is about to be applied.
-    Begin {},
-    /// A fault could not be applied.
-    Refused { fault: Fault, why: String },
-    /// A node says something else about who leads than before.
-    Standing(Standing),
-    /// Every node is ready again after a fault.
-    Ready {},
-    /// A fault that isolated the leader is about to end.
-    Isolation(Isolation),
-    /// What the runner measured while the load was on.
-    Measured(Measurements),
-    /// The load is over, and why if it was cut short.
-    LoadOver { cut_short: Option<String> },
-    /// The judge found a violation while the history was made.
-    Violated(Violated),
-    /// Somebody ended the run before it was over.
-    CutShort { by: String },
-    /// What is not well after the final heal.
-    Healed { not_ready: Vec<String> },
-    /// The run is over.
-    Over {
-        unread: u64,
-        replicas: Vec<ReplicaState>,
-    },
-}
-
-impl Note {
-    /// Records the note as an event called `f`.
-    pub(crate) fn record(&self, recorder: &Recorder, f: &str) -> Nanos {
-        recorder.nemesis(f, serde_json::to_value(self).expect("a note is plain data"))
-    }
-}
-
 impl Conduct {
     /// Reads a run's conduct from its history.
     #[must_use]
@@ -272,14 +149,12 @@ pub(crate) const READ_TOGETHER: &str = "read of several keys";
 struct Reader {
     conduct: Conduct,
     nodes: Vec<NodeId>,
-    /// Faults in force and where their records are.
-    active: BTreeMap<FaultId, (usize, Effect)>,
+    faults: FaultLog,
     /// Effects on processes that are undone, whose nodes are not ready yet.
     recovering: Vec<Effect>,
     reach: Reach,
     /// The same by what is certainly gone: who is dead, stands still or is cut off. Who is slow may lead on.
     gone: Reach,
-    begun: Option<Nanos>,
     /// When the first fault had bitten.
     struck: Option<Nanos>,
     /// Whether a fault that wants a leader found one.
@@ -299,11 +174,10 @@ impl Reader {
         let mut reader = Self {
             conduct: Conduct::default(),
             nodes,
-            active: BTreeMap::new(),
+            faults: FaultLog::default(),
             recovering: Vec::new(),
             reach: Reach::default(),
             gone: Reach::default(),
-            begun: None,
             struck: None,
             led: false,
             load_over: false,
@@ -314,23 +188,29 @@ impl Reader {
     }
 
     fn read(&mut self, event: &Event) {
-        let json = event.value.to_json();
-        if let Ok(record) = serde_json::from_value::<Record>(json.clone()) {
-            self.record(event.time, record);
-        } else if let Ok(note) = serde_json::from_value::<Note>(json.clone()) {
-            self.note(event.time, note);
-        } else if json.get("event").is_some() {
-            // Others write what they like as events of a nemesis.
-            self.conduct.unknown_events += 1;
+        let (at, entry) = (event.time, Entry::of(event));
+        if let Some(fault) = self.faults.read(at, &entry) {
+            let ended = fault.record.to_ns.is_some();
+            if ended && !fault.effect.processes.is_empty() {
+                self.recovering.push(fault.effect.clone());
+            }
+            let since = match ended && !fault.instant {
+                true => at,
+                false => Nanos(fault.record.from_ns),
+            };
+            self.changed(since);
+        }
+        match entry {
+            Entry::Record(record) => self.record(at, record),
+            Entry::Note(note) => self.note(at, note),
+            Entry::Unknown => self.conduct.unknown_events += 1,
+            Entry::Foreign => {}
         }
     }
 
     fn record(&mut self, at: Nanos, record: Record) {
         match record {
             Record::Applied(applied) => {
-                // Of a fault by hand it is told only once it was looked at.
-                let struck_at = Nanos(at.0.saturating_sub(applied.took_ms.saturating_mul(1_000_000)));
-                let from = self.begun.take().unwrap_or(struck_at);
                 if applied.bit {
                     self.struck.get_or_insert(at);
                 }
@@ -339,42 +219,10 @@ impl Reader {
                 if let Fault::Membership { change, .. } = applied.fault {
                     self.conduct.member_changes += u64::from(applied.bit && !stays(change));
                 }
-                let record = FaultRecord {
-                    kind: applied.fault.name().to_owned(),
-                    family: applied.fault.family().to_owned(),
-                    description: format!("{}: {}", applied.fault, applied.description),
-                    from_ns: from.0,
-                    to_ns: applied.over.then_some(at.0),
-                    applied: !applied.idle,
-                    bit: applied.bit,
-                    seen: said(&applied.seen),
-                    healed: applied.over,
-                    seen_healed: String::new(),
-                };
-                if applied.over {
-                    self.recovering.push(applied.effect);
-                } else {
-                    self.active
-                        .insert(applied.id, (self.conduct.faults.len(), applied.effect));
-                }
-                self.conduct.faults.push(record);
-                self.changed(from);
             }
-            Record::Undone(undone) => {
-                let Some((fault, effect)) = self.active.remove(&undone.id) else {
-                    return;
-                };
-                let fault = &mut self.conduct.faults[fault];
-                fault.to_ns = Some(at.0);
-                fault.healed = undone.healed;
-                fault.seen_healed = said(&undone.seen);
-                if !effect.processes.is_empty() {
-                    self.recovering.push(effect);
-                }
-                self.changed(at);
-            }
+            Record::Undone(_) => {}
             Record::Crashed { node, status } => {
-                let status = status.map_or_else(|| "nobody saw how".to_owned(), |status| status.to_string());
+                let status = status.map_or_else(|| NO_STATUS.to_owned(), |status| status.to_string());
                 self.conduct.crashes.push((node.to_string(), status));
             }
             Record::Ended {
@@ -386,7 +234,7 @@ impl Reader {
                 if !certain {
                     let how = status.map_or_else(String::new, |status| format!(" with {status}"));
                     let suspect = format!(
-                        "{node} ended{how} after {reason}: that may be why, or it crashed; its log may tell"
+                        "{node} exited{how} after {reason}, which may explain it; check its log for a crash"
                     );
                     // It ends again whenever it is started.
                     if !self.conduct.suspect.contains(&suspect) {
@@ -403,25 +251,12 @@ impl Reader {
 
     fn note(&mut self, at: Nanos, note: Note) {
         match note {
-            Note::Begin {} => self.begun = Some(at),
-            Note::Refused { fault, why } => {
-                self.begun = None;
-                self.conduct.leaderless += usize::from(why == ShapeError::NoLeader.to_string());
-                self.conduct.faults.push(FaultRecord {
-                    kind: fault.name().to_owned(),
-                    family: fault.family().to_owned(),
-                    description: fault.to_string(),
-                    from_ns: at.0,
-                    to_ns: Some(at.0),
-                    applied: false,
-                    bit: false,
-                    seen: why,
-                    healed: true,
-                    seen_healed: String::new(),
-                });
+            Note::Refused { why, .. } => {
+                let no_leader = why == NO_LEADER || why == ShapeError::NoLeader.to_string();
+                self.conduct.leaderless += usize::from(no_leader);
             }
             Note::Standing(standing) => self.conduct.standings.push((at.0, standing)),
-            Note::Isolation(_) | Note::Measured(_) => {}
+            Note::Begin {} | Note::Isolation(_) | Note::Measured(_) => {}
             Note::Ready {} => {
                 self.recovering.clear();
                 self.changed(at);
@@ -447,29 +282,25 @@ impl Reader {
     fn changed(&mut self, at: Nanos) {
         let Self {
             nodes,
-            active,
+            faults,
             recovering,
             reach,
             gone,
             ..
         } = self;
+        let active = || faults.active().map(|fault| &fault.effect);
         let mut links = LinkMatrix::good(nodes);
-        for (_, effect) in active.values() {
+        for effect in active() {
             effect.worsen(&mut links, Duration::ZERO);
         }
         let down = |node: &NodeId| {
-            let effects = active.values().map(|(_, effect)| effect).chain(recovering.iter());
-            effects
-                .into_iter()
-                .any(|effect| effect.processes.contains_key(node))
+            let mut effects = active().chain(recovering.iter());
+            effects.any(|effect| effect.processes.contains_key(node))
         };
         let up = |node: usize| !down(&nodes[node]);
         reach.change(at, nodes.len(), up, |from, to| links.at(from, to).is_good());
         // What comes and goes leaves nobody the time to take over.
-        let steady = || {
-            let effects = active.values().map(|(_, effect)| effect);
-            effects.filter(|effect| effect.rhythm.is_none())
-        };
+        let steady = || active().filter(|effect| effect.rhythm.is_none());
         let mut links = LinkMatrix::good(nodes);
         steady().for_each(|effect| effect.worsen(&mut links, Duration::ZERO));
         let stands = |node: usize| {
@@ -497,7 +328,7 @@ impl Reader {
             self.conduct.end_ns = last.0;
             self.conduct
                 .cut_short
-                .get_or_insert_with(|| "its history has no end: was the runner killed?".to_owned());
+                .get_or_insert_with(|| "the history has no end marker: was the runner killed?".to_owned());
         }
         if !self.load_over {
             self.conduct.load_end_ns = last.0;
@@ -506,6 +337,8 @@ impl Reader {
         if self.led || self.conduct.standings.iter().any(said_to_lead) {
             self.conduct.leaderless = 0;
         }
+        let faults = self.faults.intervals().iter();
+        self.conduct.faults = faults.map(|fault| fault.record.clone()).collect();
         let struck = self.struck.unwrap_or_default();
         let load_end = Nanos(self.conduct.load_end_ns);
         let names: Vec<String> = self.nodes.iter().map(ToString::to_string).collect();
@@ -564,16 +397,6 @@ impl Reader {
         }
         self.conduct
     }
-}
-
-/// What probes saw, those first that were not as wanted.
-fn said(probes: &[Probe]) -> String {
-    let (good, bad): (Vec<&Probe>, Vec<&Probe>) = probes.iter().partition(|probe| probe.as_wanted());
-    bad.into_iter()
-        .chain(good)
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join("; ")
 }
 
 #[cfg(test)]
@@ -688,6 +511,7 @@ mod tests {
         };
         let nobody = refused(ShapeError::NoLeader.to_string());
         assert_eq!(leaderless(&[&nobody, &nobody]), 2);
+        assert_eq!(leaderless(&[&refused(NO_LEADER.to_owned())]), 1);
         assert_eq!(leaderless(&[&refused("the disk is full".to_owned())]), 0);
         let leads = Note::Standing(Standing {
             node: "n1".to_owned(),

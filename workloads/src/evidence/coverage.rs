@@ -1,14 +1,13 @@
-//! What a run put to the test, counted from its history.
-
-use std::collections::BTreeMap;
+//! Coverage: what a run tested, counted from its history.
 
 use checker::history::{History, Nanos, Operation, Outcome, Value};
 use nemesis::effect::{Effect, ProcessChange};
-use nemesis::{FaultId, Record};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use super::{LOAD, Note, Plan};
-use crate::report::{count, percent};
+use super::events::{Entry, Isolation, Measurements, Note};
+use super::faults::FaultLog;
+use super::numbers::{count, percent, seconds};
+use super::{LOAD, Plan};
 use crate::system::{is_elsewhere, is_read};
 
 /// How a note in a history's header starts if it is about a fault that the run leaves out.
@@ -17,30 +16,6 @@ pub(crate) const SKIPPED: &str = "skipped, not passed: ";
 pub(crate) const FEWEST_OPERATIONS: u64 = 5;
 /// What a run needs beside one fault of full length, in seconds.
 const AROUND_A_FAULT_S: u64 = 10;
-
-/// A fault isolated the node that the others depend on.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Isolation {
-    /// Whether the fault was aimed at the leader.
-    pub(crate) aimed: bool,
-    pub(crate) lasted_ms: u64,
-    /// When the others had taken over, from the start of the fault; none if they never did.
-    pub(crate) failover_ms: Option<u64>,
-    /// The longest that this run waits for a failover.
-    pub(crate) limit_ms: u64,
-}
-
-/// The pace of the system, as the runner measured it.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Measurements {
-    pub(crate) startup_ms: u64,
-    /// The longest time from a heal to an acknowledged write.
-    pub(crate) recovery_ms: Option<u64>,
-    /// How long after the last heal errors are a finding.
-    pub(crate) recovery_limit_ms: u64,
-    /// The operations a second from which the minimums of the run's [`Plan`] were computed.
-    pub(crate) planned_rate: u64,
-}
 
 /// `coverage` in `results.json`; `docs/results.md` describes the fields.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
@@ -111,40 +86,33 @@ impl Coverage {
 
     /// Returns the disjoint intervals in which some fault was active, and when the first fault started or the load ended.
     fn count_faults(&mut self, history: &History) -> (Vec<(Nanos, Nanos)>, Option<Nanos>) {
-        let mut active = BTreeMap::<FaultId, u64>::new();
-        let (mut faulty, mut calm_until) = (Vec::new(), None);
+        let (mut log, mut calm_until) = (FaultLog::default(), None);
         for event in history.nemesis_events() {
-            let json = event.value.to_json();
-            match (Record::deserialize(&json), Note::deserialize(&json)) {
-                (Ok(Record::Applied(applied)), _) if applied.idle => {
-                    self.skipped
-                        .push(format!("{} (its nodes were already down)", applied.fault));
-                }
-                (Ok(Record::Applied(applied)), _) => {
-                    self.faults_applied += 1;
-                    if applied.over {
-                        self.restarts += killed(&applied.effect);
-                    } else if applied.bit {
-                        faulty.extend(active.is_empty().then_some((event.time, Nanos(u64::MAX))));
-                        active.insert(applied.id, killed(&applied.effect));
-                    }
-                }
-                (Ok(Record::Undone(undone)), _) => {
-                    let Some(killed) = active.remove(&undone.id) else {
-                        continue;
-                    };
-                    self.restarts += if undone.healed { killed } else { 0 };
-                    if let Some((_, end)) = faulty.last_mut().filter(|_| active.is_empty()) {
-                        *end = event.time;
-                    }
-                }
-                (_, Ok(Note::Refused { fault, why })) => self.skipped.push(format!("{fault} ({why})")),
-                (_, Ok(Note::Isolation(isolation))) => self.isolations.push((event.time, isolation)),
-                (_, Ok(Note::Measured(measured))) => self.measured = Some(measured),
-                (_, Ok(Note::Begin {} | Note::LoadOver { .. })) => {
+            let entry = Entry::of(event);
+            log.read(event.time, &entry);
+            match entry {
+                Entry::Note(Note::Isolation(isolation)) => self.isolations.push((event.time, isolation)),
+                Entry::Note(Note::Measured(measured)) => self.measured = Some(measured),
+                Entry::Note(Note::Begin {} | Note::LoadOver { .. }) => {
                     calm_until = calm_until.or(Some(event.time));
                 }
                 _ => {}
+            }
+        }
+        let mut faulty: Vec<(Nanos, Nanos)> = Vec::new();
+        for fault in log.intervals() {
+            let record = &fault.record;
+            self.skipped.extend(fault.skipped.clone());
+            self.faults_applied += u64::from(record.applied);
+            if record.applied && record.healed && (record.bit || fault.instant) {
+                self.restarts += killed(&fault.effect);
+            }
+            if record.applied && record.bit && !fault.instant {
+                let to = Nanos(record.to_ns.unwrap_or(u64::MAX));
+                match faulty.last_mut() {
+                    Some((_, end)) if fault.confirmed < *end => *end = to.max(*end),
+                    _ => faulty.push((fault.confirmed, to)),
+                }
             }
         }
         (faulty, calm_until)
@@ -205,13 +173,13 @@ impl Coverage {
             (Some(number), Some(slowest), _) => format!("{number} (the slowest took {})", seconds(slowest)),
             (_, None, Some(longest)) if self.never_failed_over => {
                 format!(
-                    "0 (the system never failed over, not even in {})",
+                    "0 (the system never failed over, even after {})",
                     seconds(longest)
                 )
             }
             (_, None, Some(longest)) => {
                 format!(
-                    "0 (no node took over, but none had more than {} to do so)",
+                    "0 (no node took over, but the leader was never gone for more than {})",
                     seconds(longest)
                 )
             }
@@ -259,9 +227,8 @@ impl Coverage {
         let (ended, first) = aimed().next()?;
         let started_ms = (ended.0 / 1_000_000).saturating_sub(first.lasted_ms);
         Some(format!(
-            "no failover was seen: the faults aimed at the leader lasted at most {}, and a failover may take {limit}. \
-             Omit --time-limit or give at least {}s; under --ops the load must last as long, and a --plan needs such a \
-             fault of {limit}",
+            "no failover was seen: leader faults lasted at most {}, and a failover may take {limit}. Omit --time-limit \
+             or give at least {}s. With --ops the load must last that long; a --plan needs a leader fault of {limit}",
             seconds(aimed().map(|(_, it)| it.lasted_ms).max()?),
             (started_ms + first.limit_ms).div_ceil(1000) + AROUND_A_FAULT_S,
             limit = seconds(first.limit_ms),
@@ -278,8 +245,4 @@ fn killed(effect: &Effect) -> u64 {
         _ => true,
     };
     effect.processes.values().filter(is_kill).count() as u64
-}
-
-pub(super) fn seconds(millis: u64) -> String {
-    format!("{:.1} s", millis as f64 / 1e3)
 }

@@ -1,26 +1,33 @@
-//! Was the run evidence at all? A green run that tested nothing is worse than none.
+//! Analysis of a run beyond the checker's verdict: what it tested, other findings, and the likely cause.
 //!
-//! Everything here is computed from the history alone, so that a run can be judged again later, and a run
-//! that was killed half-way can be judged at all: the runner writes down, as events of the nemesis, what it
-//! is about to do to the cluster, what the probes saw, and where its phases begin and end.
+//! Everything here is computed from the history alone, so a run can be analyzed again later, even one that was
+//! killed half-way. The runner records, as nemesis events, each fault, what the probes saw, and where its phases end.
 //!
-//! A run that did too little is Unknown, never valid: fewer `ok` operations than the plan's minimum for an
-//! operation or in a phase, a planned fault that was not seen to bite or was not healed, no `ok` operation
-//! after the final heal, no member that came or went where the load is about that.
+//! A run that tested too little is unknown, never valid: [`doubts`] lists the reasons.
 
 mod cause;
 mod conduct;
 mod coverage;
+mod events;
+mod faults;
+mod numbers;
 mod reach;
 mod recovery;
 mod revisions;
 
+pub(crate) use cause::anomaly_name;
 pub use cause::{Cause, cause};
-pub use conduct::{Conduct, FaultRecord, Role, Standing, Violated};
-pub(crate) use conduct::{Note, READ_TOGETHER, READING_TXN, REPEATED_APPEND, WRITING_TXN};
-pub(crate) use coverage::{Coverage, FEWEST_OPERATIONS, Isolation, Measurements, SKIPPED, is_mutation};
+pub use conduct::Conduct;
+pub(crate) use conduct::{READ_TOGETHER, READING_TXN, REPEATED_APPEND, WRITING_TXN};
+pub(crate) use coverage::{Coverage, FEWEST_OPERATIONS, SKIPPED, is_mutation};
+pub(crate) use events::{Entry, Isolation, Measurements, Note};
+pub use events::{Role, Standing, Violated};
+pub(crate) use faults::FaultLog;
+pub use faults::FaultRecord;
+pub(crate) use numbers::{count, percent};
 pub use reach::{Availability, Reach};
-pub(crate) use recovery::lost_data;
+pub use recovery::Finding;
+pub(crate) use recovery::incidents;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -69,7 +76,7 @@ pub struct Minimum {
     pub ok: u64,
 }
 
-/// Why the run is no evidence, one line a reason; empty where it is.
+/// Why the run is inconclusive, one line a reason; empty if it tested what it planned to.
 #[must_use]
 pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
     let mut doubts = Vec::new();
@@ -92,10 +99,10 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
         let done = counted.or(part).copied().unwrap_or(0);
         if done < minimum.ok {
             doubts.push(format!(
-                "too few {} operations in the {} phase{}: {done} were ok, the plan wants at least {}{}",
+                "too few {} operations in the {} phase{}: {done} succeeded, and at least {} are required{}",
                 minimum.f,
                 minimum.phase,
-                if struck { ", from the first fault on" } else { "" },
+                if struck { " after the first fault" } else { "" },
                 minimum.ok,
                 excuse(conduct, &minimum.phase, &minimum.f)
             ));
@@ -103,8 +110,8 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
     }
     for (node, how) in conduct.killed_by_others() {
         doubts.push(format!(
-            "{node} was ended by {how}, and not by us: was it out of memory? `dmesg` tells what the kernel killed; give \
-             it more, or run fewer nodes"
+            "{node} was killed ({how}), but not by Ordeal: it may have run out of memory. Check `dmesg`, then give it \
+             more memory or run fewer nodes"
         ));
     }
     doubts.extend(unserved(conduct).filter(|_| plan.everywhere));
@@ -115,10 +122,8 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
         false => conduct.changes_struck,
     };
     if !plan.minimum.is_empty() && changes == 0 {
-        doubts.push(
-            "nothing was written while the load and its faults were on: what was read could not be wrong"
-                .to_owned(),
-        );
+        doubts
+            .push("no write succeeded during the load and its faults, so no read could be wrong".to_owned());
     }
     // A run that was cut short may not have come to all of its faults; that it was cut short is said already.
     if conduct.cut_short.is_none() {
@@ -128,21 +133,20 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
                 .iter()
                 .any(|fault| (fault.family == *kind || fault.kind == *kind) && fault.bit)
             {
-                doubts.push(format!("no {kind} was seen to bite, though the plan has some"));
+                doubts.push(format!("{kind} faults were planned, but none took effect"));
             }
         }
         if conduct.leaderless > 0 {
             doubts.push(format!(
-                "nobody ever said who leads, so that no fault that aims at the leader struck, though {} should have \
-                 (`workloads doctor` tells whether the system file reads rightly what its store says of that)",
+                "no node reported a leader, so {} leader faults were skipped. Check [leader] with `workloads doctor`",
                 conduct.leaderless
             ));
         }
         doubts.extend(all_lead(conduct).filter(|_| !plan.faults.is_empty()));
         if plan.churn && conduct.member_changes == 0 {
             doubts.push(
-                "no member was seen to come or go, and that is what the workload is about: it wants `membership` among \
-                 its faults, and time for them"
+                "the workload requires membership changes, and none took effect. Add `membership` to --nemesis, or increase \
+                 --time-limit"
                     .to_owned(),
             );
         }
@@ -151,11 +155,11 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
         // One that found nobody to strike is missed only where no other of its family struck.
         let made_up_for = |other: &FaultRecord| other.family == fault.family && other.bit;
         if !fault.bit && (fault.applied || !conduct.faults.iter().any(made_up_for)) {
-            doubts.push(format!("{} did not bite: {}", fault.description, fault.seen));
+            doubts.push(format!("{} had no effect: {}", fault.description, fault.seen));
         }
         if !fault.healed {
             let seen = if fault.seen_healed.is_empty() {
-                "nobody looked"
+                "no probe confirmed it"
             } else {
                 &fault.seen_healed
             };
@@ -163,14 +167,16 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
         }
     }
     for what in &conduct.not_ready {
-        doubts.push(format!("not well after the final heal: {what}"));
+        doubts.push(format!("the cluster was not ready after the final heal: {what}"));
     }
     if conduct.unread > 0 {
         let most = conduct.final_excuses.values().max_by_key(|(_, count)| *count);
         doubts.push(format!(
-            "{} final reads got no answer that says what is there{}",
+            "{} final reads did not succeed{}",
             conduct.unread,
-            most.map_or_else(String::new, |(error, count)| format!("; {count} said: {error}"))
+            most.map_or_else(String::new, |(error, count)| format!(
+                "; {count} failed with: {error}"
+            ))
         ));
     }
     doubts.extend(conduct.suspect.iter().cloned());
@@ -179,8 +185,7 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
     }
     if conduct.unknown_events > 0 {
         doubts.push(format!(
-            "{} events of the nemesis are unknown to this version, and may tell of anything: judge the history with the \
-             one that wrote it",
+            "{} nemesis events are unknown to this version of Ordeal. Analyze the history with the version that wrote it",
             conduct.unknown_events
         ));
     }
@@ -193,7 +198,7 @@ fn unserved(conduct: &Conduct) -> Option<String> {
     let silent: Vec<&str> = silent.map(|(node, _)| node.as_str()).collect();
     (!silent.is_empty()).then(|| {
         format!(
-            "no operation succeeded at {} while the load was on: what is wrong there nobody would have seen",
+            "no operation succeeded at {} during the load, so a bug there would not show",
             silent.join(" and ")
         )
     })
@@ -219,8 +224,8 @@ fn all_lead(conduct: &Conduct) -> Option<String> {
     }
     (alike && at_once).then(|| {
         format!(
-            "{} all said that they lead, all the time: faults that aim at the leader struck whoever comes first. Have the \
-             rule of [leader] match on the one that leads only",
+            "{} all reported being the leader throughout, so leader faults hit an arbitrary node. Make the [leader] rule \
+             match only the leader",
             nodes.into_iter().collect::<Vec<_>>().join(" and ")
         )
     })
@@ -233,8 +238,8 @@ const TAKEN_OVER: Duration = Duration::from_secs(3);
 fn never_replaced(conduct: &Conduct) -> Option<String> {
     let (node, gone) = conduct.alone.as_ref().filter(|(_, gone)| *gone >= TAKEN_OVER)?;
     Some(format!(
-        "nothing was ever written but at {node}: without it the others were a majority for {:.1} s, and none took over. Are \
-         they members of its cluster? If they only need longer, give a plan with longer faults",
+        "only {node} ever accepted writes: the other nodes had a majority without it for {:.1} s, and none took over. \
+         Check that they joined its cluster; if they need more time, use a plan with longer faults",
         gone.as_secs_f64()
     ))
 }
@@ -251,9 +256,9 @@ fn uncompared(conduct: &Conduct, wanted: usize) -> Option<String> {
         .map(|replica| format!("{} at {}", replica.node, replica.applied))
         .collect();
     Some(format!(
-        "what the replicas hold was not compared: {} of {wanted} said where they stand{}{}",
+        "replicas were not compared: all must report the same applied index, and {} of {wanted} reported one{}{}",
         told.len(),
-        if stand.is_empty() { "" } else { ", " },
+        if stand.is_empty() { "" } else { ": " },
         stand.join(", ")
     ))
 }
@@ -266,7 +271,7 @@ fn excuse(conduct: &Conduct, phase: &str, f: &str) -> String {
         &conduct.final_excuses
     };
     excuses.get(f).map_or_else(String::new, |(error, count)| {
-        format!("; {count} said: {error} (`workloads doctor` tells whether the system file reads its store rightly)")
+        format!("; {count} failed with: {error} (check the system file with `workloads doctor`)")
     })
 }
 
@@ -339,7 +344,10 @@ mod tests {
             leads("n2", None),
         ];
         let said = doubts(&conduct, &plan);
-        assert!(said[0].contains("n1 and n2 all said that they lead"), "{said:?}");
+        assert!(
+            said[0].contains("n1 and n2 all reported being the leader"),
+            "{said:?}"
+        );
         for innocent in [
             vec![leads("n1", Some(1)), leads("n2", Some(2))],
             vec![
@@ -366,7 +374,9 @@ mod tests {
         for (gone, doubted) in [(2, false), (4, true)] {
             conduct.alone = Some(("n1".to_owned(), Duration::from_secs(gone)));
             let said = doubts(&conduct, &plan);
-            let told = said.iter().any(|said| said.contains("but at n1"));
+            let told = said
+                .iter()
+                .any(|said| said.contains("only n1 ever accepted writes"));
             assert_eq!(told, doubted, "{said:?}");
         }
     }
@@ -386,7 +396,7 @@ mod tests {
         assert_eq!(doubts(&conduct, &plan), Vec::<String>::new());
         conduct.faults[1].applied = true;
         let said = doubts(&conduct, &plan);
-        assert!(said[0].contains("did not bite: nobody leads"), "{said:?}");
+        assert!(said[0].contains("had no effect: nobody leads"), "{said:?}");
         conduct.faults.remove(0);
         conduct.faults[0].applied = false;
         assert_eq!(doubts(&conduct, &plan).len(), 2, "no partition at all");
@@ -397,7 +407,7 @@ mod tests {
         let (mut conduct, mut plan) = good();
         conduct.done_struck.clear();
         let said = doubts(&conduct, &plan);
-        assert!(said[0].contains("from the first fault on: 0 were ok"), "{said:?}");
+        assert!(said[0].contains("after the first fault: 0 succeeded"), "{said:?}");
         plan.faults.clear();
         assert_eq!(doubts(&conduct, &plan), Vec::<String>::new());
     }
@@ -424,23 +434,29 @@ mod tests {
         let cases: [(Spoil, &str); 16] = [
             (
                 |c, _| c.done_struck.clear(),
-                "too few get operations in the load phase, from the first fault on: 0",
+                "too few get operations in the load phase after the first fault: 0",
             ),
             (
                 |c, _| c.crashes.push(("n2".into(), "SIGKILL".into())),
-                "n2 was ended by SIGKILL, and not by us: was it out of memory?",
+                "n2 was killed (SIGKILL), but not by Ordeal: it may have run out of memory",
             ),
             (
                 |c, _| c.leaderless = 3,
-                "nobody ever said who leads, so that no fault that aims at the leader struck, though 3 should",
+                "no node reported a leader, so 3 leader faults were skipped",
             ),
             (
                 |_, p| p.minimum[0].ok = 11,
-                "10 were ok, the plan wants at least 11",
+                "10 succeeded, and at least 11 are required",
             ),
-            (|_, p| p.faults.push("kill".into()), "no kill was seen to bite"),
-            (|_, p| p.churn = true, "no member was seen to come or go"),
-            (|c, _| c.faults[0].bit = false, "did not bite: n1 cannot reach n2"),
+            (
+                |_, p| p.faults.push("kill".into()),
+                "kill faults were planned, but none took effect",
+            ),
+            (|_, p| p.churn = true, "requires membership changes"),
+            (
+                |c, _| c.faults[0].bit = false,
+                "had no effect: n1 cannot reach n2",
+            ),
             (|c, _| c.faults[0].healed = false, "was not healed: all reach all"),
             (|c, _| c.cut_short = Some("Ctrl-C".into()), "cut short: Ctrl-C"),
             (
@@ -448,14 +464,14 @@ mod tests {
                 "after the final heal: n3 is dead",
             ),
             (|c, _| c.unread = 2, "2 final reads"),
-            (|c, _| c.changes_struck = 0, "nothing was written"),
-            (|_, p| p.replicas = 3, "0 of 3 said where they stand"),
+            (|c, _| c.changes_struck = 0, "no write succeeded"),
+            (|_, p| p.replicas = 3, "0 of 3 reported one"),
             (
                 |c, p| {
                     p.replicas = 2;
                     c.replicas = vec![replica(5), replica(7)];
                 },
-                "was not compared: 2 of 2 said where they stand, n1 at 5, n1 at 7",
+                "2 of 2 reported one: n1 at 5, n1 at 7",
             ),
             (|c, _| c.suspect.push("n2 ended".into()), "n2 ended"),
             (|c, _| c.unknown_events = 1, "unknown to this version"),

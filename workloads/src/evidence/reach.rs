@@ -1,4 +1,4 @@
-//! Which nodes stood in a connected majority, and when: availability is owed only there.
+//! Availability: how operations fared at nodes that were in a connected majority.
 
 use std::time::Duration;
 

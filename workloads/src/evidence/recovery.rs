@@ -1,12 +1,16 @@
-//! Findings about data that is gone: the system says so, or never serves again.
+//! Findings beyond the checker: crashed nodes, diverged replicas, lost data and failure to recover.
 
 use std::collections::BTreeSet;
 
 use checker::history::{History, Nanos, Operation, Outcome};
+use nemesis::Record;
 
-use super::coverage::{Coverage, is_mutation, seconds};
-use super::{Conduct, FaultRecord};
-use crate::report::Finding;
+use super::conduct::Conduct;
+use super::coverage::{Coverage, is_mutation};
+use super::events::Entry;
+use super::faults::FaultRecord;
+use super::numbers::seconds;
+use crate::cluster::divergences;
 use crate::system::{is_lost, is_reply};
 
 /// Families of faults after which a correct system may refuse to serve until it is repaired.
@@ -16,12 +20,91 @@ const SHORTEST_OUTAGE_MS: u64 = 10_000;
 /// Nor does one that is shorter than this multiple of the slowest recovery.
 const OUTAGE_FACTOR: u64 = 3;
 
-/// The anomalies `data-lost` and `no-recovery`, and a doubt where a system may just not have had the time to recover.
-pub(crate) fn lost_data(
+/// Something found outside the history.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+pub struct Finding {
+    /// One word: `crash`, `divergence`.
+    pub kind: String,
+    /// What was found, for a person.
+    pub sentence: String,
+}
+
+/// A finding with what a report shows of it.
+pub(crate) struct Incident {
+    pub(crate) finding: Finding,
+    /// A few words that name it.
+    pub(crate) headline: String,
+    /// What was observed, in time order.
+    pub(crate) facts: Vec<(Nanos, String)>,
+}
+
+impl Incident {
+    fn new(kind: &str, headline: String, sentence: String, facts: Vec<(Nanos, String)>) -> Self {
+        let kind = kind.to_owned();
+        Self {
+            finding: Finding { kind, sentence },
+            headline,
+            facts,
+        }
+    }
+}
+
+/// Everything that makes a run invalid whatever the checker says, and a reason to call it unknown if the system may not
+/// have had the time to recover. `last_log_line` looks one up by the node's name.
+pub(crate) fn incidents(
     history: &History,
     conduct: &Conduct,
     coverage: &Coverage,
-) -> (Vec<Finding>, Option<String>) {
+    last_log_line: impl Fn(&str) -> Option<String>,
+) -> (Vec<Incident>, Option<String>) {
+    let crashes = conduct.died_by_themselves();
+    let crashes = crashes.map(|(node, how)| crash(history, node, how, last_log_line(node)));
+    let diverged = divergences(&conduct.replicas).into_iter();
+    let diverged = diverged.map(|(index, hashes)| divergence(Nanos(conduct.end_ns), index, &hashes));
+    let (lost, doubt) = lost_data(history, conduct, coverage);
+    (crashes.chain(diverged).chain(lost).collect(), doubt)
+}
+
+fn crash(history: &History, node: &str, how: &str, last_line: Option<String>) -> Incident {
+    let last_line = last_line.map_or_else(String::new, |line| format!("; last log line: {line}"));
+    let sentence = format!("{node} exited unexpectedly ({how}){last_line}");
+    let times = history
+        .nemesis_events()
+        .iter()
+        .filter_map(|event| match Entry::of(event) {
+            Entry::Record(Record::Crashed {
+                node: crashed,
+                status,
+            }) => {
+                let same =
+                    crashed.to_string() == node && status.is_none_or(|status| status.to_string() == how);
+                same.then(|| (event.time, sentence.clone()))
+            }
+            _ => None,
+        });
+    let facts = times.take(1).collect();
+    Incident::new("crash", format!("Node {node} crashed"), sentence, facts)
+}
+
+fn divergence(at: Nanos, index: u64, hashes: &[(String, String)]) -> Incident {
+    let each = hashes.iter().map(|(node, hash)| format!("{node} has {hash}"));
+    let each = each.collect::<Vec<_>>().join(", ");
+    let facts = hashes.iter().map(|(node, hash)| {
+        (
+            at,
+            format!("{node} reported state hash {hash} at applied index {index}"),
+        )
+    });
+    Incident::new(
+        "divergence",
+        format!("Replicas differ at log index {index}"),
+        format!("the replicas have different state hashes at applied index {index}: {each}"),
+        facts.collect(),
+    )
+}
+
+/// The findings `data-lost` and `no-recovery`.
+fn lost_data(history: &History, conduct: &Conduct, coverage: &Coverage) -> (Vec<Incident>, Option<String>) {
     let writes = history
         .operations()
         .filter(|it| is_write(*it) && it.outcome() == Outcome::Ok);
@@ -30,7 +113,7 @@ pub(crate) fn lost_data(
         return (Vec::new(), None);
     };
     let outage = Outage::of(history, conduct, coverage, first_write);
-    let no_recovery = outage.as_ref().and_then(Outage::finding);
+    let no_recovery = outage.as_ref().and_then(|outage| outage.incident(history));
     let doubt = outage.filter(|_| no_recovery.is_none()).and_then(|it| it.doubt());
     (
         reported(history, first_write)
@@ -45,20 +128,41 @@ fn is_write(operation: Operation<'_>) -> bool {
     is_mutation(operation.f(), &operation.input())
 }
 
+/// The last write that was acknowledged before `until`, as a fact.
+fn last_write(history: &History, until: Nanos) -> Option<(Nanos, String)> {
+    let writes = history
+        .operations()
+        .filter(|it| it.outcome() == Outcome::Ok && is_write(*it));
+    let writes = writes.filter_map(|it| Some((it.completed_at().filter(|at| *at < until)?, it)));
+    let (at, write) = writes.max_by_key(|(at, _)| *at)?;
+    Some((
+        at,
+        format!("{} acknowledged a write ({})", node_of(write), write.f()),
+    ))
+}
+
+/// The error that an operation got, as a fact.
+fn error_of(operation: Operation<'_>) -> Option<(Nanos, String)> {
+    let (node, f, error) = (node_of(operation), operation.f(), operation.error()?);
+    let at = operation.completed_at().unwrap_or(operation.invoked_at());
+    Some((at, format!("{node} returned an error to a {f}: {error}")))
+}
+
+fn node_of(operation: Operation<'_>) -> &str {
+    operation.node().unwrap_or("a node")
+}
+
 /// The first reply that a `lost` rule matched.
-fn reported(history: &History, first_write: Nanos) -> Option<Finding> {
+fn reported(history: &History, first_write: Nanos) -> Option<Incident> {
     let mut later = history.operations().filter(|it| it.invoked_at() > first_write);
     let operation = later.find(|it| it.error().is_some_and(is_lost))?;
-    Some(Finding {
-        kind: "data-lost".to_owned(),
-        sentence: format!(
-            "after writes had been acknowledged, {} answered a {} at {:.1} s with {}",
-            operation.node().unwrap_or("a node"),
-            operation.f(),
-            operation.invoked_at().as_seconds(),
-            operation.error()?
-        ),
-    })
+    let (at, error) = error_of(operation)?;
+    Some(Incident::new(
+        "data-lost",
+        format!("Data loss reported by {}", node_of(operation)),
+        format!("at {at}, after writes had been acknowledged, {error}"),
+        vec![last_write(history, operation.invoked_at())?, (at, error)],
+    ))
 }
 
 /// The system served before the faults, and has acknowledged no write since the last heal.
@@ -100,7 +204,7 @@ impl<'a> Outage<'a> {
     }
 
     /// Every node that clients use still returns errors after the limit: to writes, or to everything.
-    fn finding(&self) -> Option<Finding> {
+    fn incident(&self, history: &History) -> Option<Incident> {
         let nothing_works = self.operations.iter().all(|it| it.outcome() != Outcome::Ok);
         let mut errors = self.operations.iter().filter(|it| {
             self.since_heal_ms(it) >= self.limit_ms
@@ -112,18 +216,23 @@ impl<'a> Outage<'a> {
         let last = errors
             .next_back()
             .filter(|_| answering == asked && !self.excused)?;
-        Some(Finding {
-            kind: "no-recovery".to_owned(),
-            sentence: format!(
-                "the system served before the faults, but {} after the last heal its nodes are up and still return \
-                 errors (its slowest start or recovery took {}); {} answered a {} with {}",
-                seconds(self.since_heal_ms(last)),
-                seconds(self.slowest_ms),
-                last.node().unwrap_or("a node"),
-                last.f(),
-                last.error()?
-            ),
-        })
+        let (at, error) = error_of(*last)?;
+        let outage = format!(
+            "{} after the last heal, every node that clients use still returned errors (the slowest start or \
+             recovery took {})",
+            seconds(self.since_heal_ms(last)),
+            seconds(self.slowest_ms),
+        );
+        let sentence = format!("the system worked before the faults, but {outage}; {error}");
+        let mut facts = Vec::from_iter(last_write(history, at));
+        facts.extend([
+            (self.healed, "the last fault was healed".to_owned()),
+            (at, error),
+            (at, outage),
+        ]);
+        facts.sort_by_key(|(at, _)| *at);
+        let headline = "No recovery after the faults were healed".to_owned();
+        Some(Incident::new("no-recovery", headline, sentence, facts))
     }
 
     fn doubt(&self) -> Option<String> {
@@ -131,8 +240,8 @@ impl<'a> Outage<'a> {
         let outage_ms = self.since_heal_ms(self.operations.iter().rfind(failed)?);
         (outage_ms >= SHORTEST_OUTAGE_MS.max(self.slowest_ms * OUTAGE_FACTOR).min(self.limit_ms)).then(|| {
             format!(
-                "no write was acknowledged in the {} after the last heal; errors from every node after {} would be a \
-                 finding",
+                "no write was acknowledged in the {} after the last heal; the run would be invalid if every node still \
+                 returned errors after {}",
                 seconds(outage_ms),
                 seconds(self.limit_ms)
             )
@@ -185,7 +294,15 @@ mod tests {
         std::fs::write(&file, text).expect("written");
         let history = History::open(file.path(), &Default::default()).expect("a history");
         let (findings, doubt) = lost_data(&history, &Conduct::of(&history), &Coverage::of(&history));
-        (findings.into_iter().map(|it| it.kind).collect(), doubt.is_some())
+        for found in &findings {
+            let (first, last) = (&found.facts[0], &found.facts[found.facts.len() - 1]);
+            assert_eq!(first.1, "n1 acknowledged a write (set)");
+            assert!(first.0 < last.0 && found.facts.is_sorted_by_key(|(at, _)| *at));
+        }
+        (
+            findings.into_iter().map(|it| it.finding.kind).collect(),
+            doubt.is_some(),
+        )
     }
 
     #[test]

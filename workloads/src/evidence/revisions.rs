@@ -1,5 +1,4 @@
-//! What revisions tell of a store that gives every write its place in one order: whether there was one order, and
-//! whether a node that answered was behind or had left something out.
+//! Revision numbers as evidence: of two diverging logs, or of a node that skipped a write.
 //!
 //! The checker judges one key at a time and knows no revisions. For a name to what it found they are worth more than
 //! the values: an old answer is only old where the node was behind with everything.

@@ -1,5 +1,4 @@
-//! The page in a real browser: it must run without a word on the console, its keys must work, and it must fit
-//! whatever it is read on.
+//! Tests of the page in a real browser: no console errors, working keys, and a layout that fits every screen.
 //!
 //! Pages and pictures stay beside the test's binary, in `report-samples/`, to be looked at.
 

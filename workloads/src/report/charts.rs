@@ -1,4 +1,4 @@
-//! The whole run on one axis: faults, what the nodes were, operations a second by outcome, latencies.
+//! The chart of a whole run: faults, node roles, throughput by outcome, and latencies.
 //!
 //! Drawn as plain SVG whose colours are the page's, so that one drawing serves light, dark and paper.
 
@@ -7,9 +7,9 @@ use std::fmt::Write;
 use checker::history::Nanos;
 
 use super::escape::{Escaped, script_json, shortened};
-use super::scale::{LogScale, TimeScale, clock, count, duration, ticks, time_ticks};
+use super::scale::{LogScale, TimeScale, clock, duration, ticks, time_ticks};
 use super::series::{Counts, Series, Timed};
-use super::{FaultSpan, NodeState, Outcome, Role};
+use super::{FaultSpan, NodeState, Outcome, Role, count};
 
 const WIDTH: f64 = 1080.0;
 const LEFT: f64 = 66.0;
@@ -22,7 +22,7 @@ const BETWEEN: f64 = 34.0;
 /// Advance of a character of the small labels.
 const CHARACTER: f64 = 6.2;
 /// The names of the drawn latencies, in the order of [`super::series::Bucket::latency`].
-const LATENCIES: [(&str, &str); 4] = [("p50", "p50"), ("p95", "p95"), ("p99", "p99"), ("max", "highest")];
+const LATENCIES: [(&str, &str); 4] = [("p50", "p50"), ("p95", "p95"), ("p99", "p99"), ("max", "max")];
 
 /// What the overview shows beside the numbers.
 pub(super) struct Overview<'a> {
@@ -67,7 +67,7 @@ fn drawn(series: &Series, what: &Overview<'_>, keys: &[Key]) -> String {
     let height = bottom + 24.0 + ROW * rows_of_keys as f64;
     let mut svg = format!(
         "<svg class=\"{class}\" viewBox=\"0 0 {WIDTH} {height:.0}\" role=\"img\" \
-         aria-label=\"Faults, operations a second and latencies over the run\" data-left=\"{LEFT}\" data-right=\"{RIGHT}\">\n",
+         aria-label=\"Faults, throughput and latencies over the run\" data-left=\"{LEFT}\" data-right=\"{RIGHT}\">\n",
         class = what.class,
     );
     draw_time_grid(&mut svg, &time, rate_top, bottom);
@@ -292,9 +292,9 @@ fn keys(series: &Series, what: &Overview<'_>) -> Vec<Key> {
             name,
         });
     let roles = [
-        (Role::Leader, "leader", "node that leads"),
-        (Role::Follower, "follower", "follows"),
-        (Role::Silent, "silent", "does not answer"),
+        (Role::Leader, "leader", "leader"),
+        (Role::Follower, "follower", "follower"),
+        (Role::Silent, "silent", "no response"),
     ];
     let roles = roles
         .into_iter()
@@ -388,7 +388,7 @@ fn draw_rate(svg: &mut String, series: &Series, time: &TimeScale, top: f64) {
     let marks = ticks(highest, 4);
     let most = marks.last().copied().unwrap_or(1.0);
     let y = |rate: f64| bottom - (rate / most).min(1.0) * RATE;
-    heading(svg, top, "operations a second, by when they ended");
+    heading(svg, top, "operations per second, by completion time");
     for mark in &marks {
         value_line(svg, y(*mark), &count(*mark as u64));
     }
@@ -458,15 +458,11 @@ fn draw_latency(svg: &mut String, series: &Series, timed: Timed, time: &TimeScal
         Timed::Answers => "ok and mismatch",
         Timed::Only(outcome) => outcome.word(),
     };
-    heading(
-        svg,
-        top,
-        &format!("latency of {whose}, by when they were asked, logarithmic"),
-    );
+    heading(svg, top, &format!("latency of {whose}, by start time, log scale"));
     let (Some(lowest), Some(highest)) = (lowest, highest) else {
         let _ = writeln!(
             svg,
-            "<text class=\"axis none\" x=\"{:.0}\" y=\"{:.0}\">no operation was answered</text>",
+            "<text class=\"axis none\" x=\"{:.0}\" y=\"{:.0}\">no operation completed</text>",
             LEFT + 8.0,
             top + 40.0
         );
@@ -533,10 +529,10 @@ pub(super) fn legend(series: &Series) -> String {
     for (outcome, number) in series.all.counts.each() {
         if number > 0 {
             let meaning = match outcome {
-                Outcome::Ok => "happened",
+                Outcome::Ok => "took effect",
                 Outcome::Mismatch => "cas that found another value",
-                Outcome::Fail => "certainly did nothing",
-                Outcome::Unknown => "may or may not have happened",
+                Outcome::Fail => "had no effect",
+                Outcome::Unknown => "may or may not have taken effect",
             };
             let _ = write!(
                 html,

@@ -1,4 +1,4 @@
-//! The one door through which text from outside reaches a page.
+//! Escaping of untrusted text for HTML, XML, Markdown and scripts.
 //!
 //! Values, error messages and node logs are whatever a store made of them; one of them may be `<script>`.
 

@@ -1,4 +1,4 @@
-//! The few numbers of a run that others compare: counts, rate and latencies, for `results.json`.
+//! Counts and latencies of a run, for `results.json`.
 
 use std::collections::BTreeMap;
 

@@ -1,18 +1,14 @@
-//! The page: one file, nothing outside it, readable without its script.
+//! `report.html`: one self-contained file, readable without its script.
 
 use std::fmt::Write;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use sha2::{Digest, Sha256};
-
 use super::charts::{self, Overview};
+use super::counterexample::{ProofOperation, counterexample, moments, operations};
 use super::escape::{Escaped, shortened};
 use super::series::{Series, Timed};
+use super::shell::{STYLE, document, hash_source};
 use super::{ReportInput, RunOutcome, proof, sections, verdict};
 
-/// How every page of ours looks.
-pub(crate) const STYLE: &str = include_str!("page.css");
 const SCRIPT: &str = include_str!("page.js");
 
 /// Kinds of operations that are drawn by themselves; the table has them all.
@@ -24,23 +20,20 @@ const OPERATIONS_SHOWN: usize = 8;
 #[must_use]
 pub fn html(input: &ReportInput<'_>) -> String {
     let series = input.series();
-    let proof = verdict::counterexample(input)
-        .map(proof::operations)
-        .unwrap_or_default();
+    let proof = counterexample(input).map(operations).unwrap_or_default();
     let overview = overview(input, &proof);
     let outcome = input.outcome();
     let mut page = String::with_capacity(256 * 1024);
-    head(&mut page, input, outcome);
     navigation(&mut page, input, outcome, !proof.is_empty());
     page.push_str("<main id=\"top\">\n");
-    page.push_str(&verdict::verdict(input, outcome));
+    page.push_str(&verdict::verdict(input));
     page.push_str(&verdict::tiles(input, &series));
     page.push_str(&verdict::again(input));
     page.push_str(&proof::section(input, &proof));
     page.push_str("<section id=\"time\"><h2>The run over time</h2>\n");
-    page.push_str("<div class=\"drawing\" tabindex=\"0\" aria-label=\"The run over time; arrow keys move the reading\">\n");
+    page.push_str("<div class=\"drawing\" tabindex=\"0\" aria-label=\"The run over time; arrow keys move the cursor\">\n");
     page.push_str(&charts::overview(&series, &overview));
-    page.push_str("</div>\n<p id=\"readout\" aria-live=\"polite\">Point at the drawing, or focus it and use the arrow keys, to read its numbers.</p>\n");
+    page.push_str("</div>\n<p id=\"readout\" aria-live=\"polite\">Point at the chart, or focus it and use the arrow keys, to read its numbers.</p>\n");
     page.push_str(&charts::legend(&series));
     by_operation(&mut page, input, &series, &overview);
     page.push_str("</section>\n");
@@ -50,20 +43,23 @@ pub fn html(input: &ReportInput<'_>) -> String {
     page.push_str(&sections::settings(input));
     let _ = writeln!(
         page,
-        "<footer>Written by Ordeal {version}. This page refers to nothing outside itself; the files named above lie beside it.</footer>\n\
-         </main>\n{HELP}<script type=\"application/json\" id=\"data\">{data}</script>\n<script>{SCRIPT}</script>\n</body>\n</html>",
+        "<footer>Written by Ordeal {version}. This page is self-contained; the linked files are in the same directory.</footer>\n\
+         </main>\n{HELP}<script type=\"application/json\" id=\"data\">{data}</script>\n<script>{SCRIPT}</script>",
         version = env!("CARGO_PKG_VERSION"),
         data = charts::data(&series, &input.run.faults),
     );
-    page
+    let seed = input
+        .run
+        .seed
+        .map_or_else(String::new, |seed| format!(", seed {seed}"));
+    let title = format!("{} {}{seed}", outcome.mark(), input.run.name);
+    document(&title, STYLE, &head(), &page)
 }
 
 /// The run over time as one SVG file, for a wiki or an issue: what the page shows under that heading.
 #[must_use]
 pub fn plot(input: &ReportInput<'_>) -> String {
-    let proof = verdict::counterexample(input)
-        .map(proof::operations)
-        .unwrap_or_default();
+    let proof = counterexample(input).map(operations).unwrap_or_default();
     let drawing = charts::explained(&input.series(), &overview(input, &proof));
     drawing
         .replacen("<svg ", "<svg xmlns=\"http://www.w3.org/2000/svg\" ", 1)
@@ -77,11 +73,11 @@ pub fn plot(input: &ReportInput<'_>) -> String {
         )
 }
 
-fn overview<'a>(input: &ReportInput<'a>, proof: &[proof::ProofOperation]) -> Overview<'a> {
+fn overview<'a>(input: &ReportInput<'a>, proof: &[ProofOperation]) -> Overview<'a> {
     Overview {
         faults: &input.run.faults,
         node_states: &input.run.node_states,
-        violation: proof::moments(proof),
+        violation: moments(proof),
         timed: &[Timed::Answers],
         class: "overview",
     }
@@ -113,45 +109,30 @@ fn by_operation(page: &mut String, input: &ReportInput<'_>, series: &Series, ove
     }
 }
 
-const HELP: &str = "<dialog id=\"help\"><h3>Keys</h3><table class=\"plain\"><tbody>\
+const HELP: &str = "<dialog id=\"help\"><h3>Keyboard shortcuts</h3><table class=\"plain\"><tbody>\
     <tr><td><kbd>n</kbd> <kbd>p</kbd></td><td>next, previous operation of the proof</td></tr>\
-    <tr><td><kbd>←</kbd> <kbd>→</kbd></td><td>read the run over time, once it has the focus</td></tr>\
-    <tr><td><kbd>c</kbd></td><td>copy the command that repeats the run</td></tr>\
+    <tr><td><kbd>←</kbd> <kbd>→</kbd></td><td>move the cursor of the chart, when it has the focus</td></tr>\
+    <tr><td><kbd>c</kbd></td><td>copy the command that reproduces the run</td></tr>\
     <tr><td><kbd>t</kbd></td><td>light or dark</td></tr>\
-    <tr><td><kbd>?</kbd></td><td>this</td></tr></tbody></table></dialog>\n";
+    <tr><td><kbd>?</kbd></td><td>show this help</td></tr></tbody></table></dialog>\n";
 
-fn head(page: &mut String, input: &ReportInput<'_>, outcome: RunOutcome) {
-    let mark = match outcome {
-        RunOutcome::Valid => "✓",
-        RunOutcome::Invalid => "✗",
-        RunOutcome::Unknown => "?",
-    };
-    let _ = writeln!(
-        page,
-        "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
-         <meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src '{style}'; script-src '{script}'; img-src data:\">\n\
-         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
-         <meta name=\"generator\" content=\"Ordeal {version}\">\n\
-         <title>{mark} {name}{seed}</title>\n<link rel=\"icon\" href=\"data:,\">\n<style>{STYLE}</style>\n</head>\n<body>",
+fn head() -> String {
+    format!(
+        "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src '{style}'; script-src '{script}'; img-src data:\">\n\
+         <meta name=\"generator\" content=\"Ordeal {version}\">\n",
         style = hash_source(STYLE),
         script = hash_source(SCRIPT),
         version = env!("CARGO_PKG_VERSION"),
-        name = Escaped(&input.run.name),
-        seed = input
-            .run
-            .seed
-            .map(|seed| format!(", seed {seed}"))
-            .unwrap_or_default(),
-    );
+    )
 }
 
 fn navigation(page: &mut String, input: &ReportInput<'_>, outcome: RunOutcome, has_proof: bool) {
     let _ = write!(
         page,
-        "<a class=\"skip\" href=\"#top\">To the verdict</a>\n<nav aria-label=\"Sections\"><div><span class=\"name\">{}</span>\
+        "<a class=\"skip\" href=\"#top\">Skip to the verdict</a>\n<nav aria-label=\"Sections\"><div><span class=\"name\">{}</span>\
          <a href=\"#top\">{}</a>",
         Escaped(&input.run.name),
-        verdict::word(outcome),
+        outcome.word(),
     );
     let links = [
         ("proof", "proof", has_proof),
@@ -164,11 +145,5 @@ fn navigation(page: &mut String, input: &ReportInput<'_>, outcome: RunOutcome, h
     for (id, name, _) in links.iter().filter(|link| link.2) {
         let _ = write!(page, "<a href=\"#{id}\">{name}</a>");
     }
-    page.push_str("<button id=\"theme\" type=\"button\">light / dark</button><button id=\"keys\" type=\"button\">keys</button></div></nav>\n");
-}
-
-/// How a content security policy names a script or style that it lets in: only this very text may run, so that
-/// even a hole in the escaping would not let a store's answer act.
-pub(crate) fn hash_source(text: &str) -> String {
-    format!("sha256-{}", STANDARD.encode(Sha256::digest(text.as_bytes())))
+    page.push_str("<button id=\"theme\" type=\"button\">light / dark</button><button id=\"keys\" type=\"button\">shortcuts</button></div></nav>\n");
 }

@@ -1,14 +1,14 @@
-//! The report for machines that count tests: `junit.xml`.
+//! `junit.xml`: the verdict for CI systems that count tests.
 
 use std::fmt::Write;
 
 use checker::Verdict;
 
 use super::escape::Escaped;
+use super::headline::{Brief, NOT_CHECKED, gave_up};
 use super::promise::promise;
-use super::verdict::{counterexample, headline};
-use super::{ReportInput, RunOutcome, proof};
-use crate::evidence::Coverage;
+use super::{ReportInput, RunOutcome};
+use crate::evidence::{Coverage, anomaly_name};
 
 /// The run as a JUnit test suite: a case for the verdict, one for each kind of anomaly looked for outside the
 /// history, one for whether the run was evidence.
@@ -123,39 +123,19 @@ fn verdict_case(input: &ReportInput<'_>) -> Case {
     let seconds = input
         .analysis
         .map_or(0.0, |analysis| analysis.elapsed.as_secs_f64());
+    let unknown = |why: String| Some(("error", "unknown".to_owned(), why.clone(), why));
     let problem = match input.analysis.map(|analysis| &analysis.verdict) {
         Some(Verdict::Linearizable(_)) => None,
         Some(Verdict::Illegal(found)) => {
-            let kind = serde_json::to_value(found.anomaly)
-                .ok()
-                .and_then(|name| name.as_str().map(str::to_owned));
-            let core = counterexample(input).map(proof::operations).unwrap_or_default();
-            let lines: Vec<String> = core
-                .iter()
-                .map(|operation| {
-                    format!(
-                        "process {}: {} from {} to {}",
-                        operation.process,
-                        operation.said,
-                        operation.invoked,
-                        operation
-                            .completed
-                            .map_or("unknown".to_owned(), |to| to.to_string())
-                    )
-                })
-                .collect();
-            Some((
-                "failure",
-                kind.unwrap_or_default(),
-                found.sentence.clone(),
-                format!("{}\n\n{}", found.sentence, lines.join("\n")),
-            ))
+            let brief = Brief::of(input);
+            let text = brief.lines().join("\n");
+            Some(("failure", anomaly_name(found.anomaly), brief.headline, text))
         }
-        // The same words as on the page: the headline of an unknown verdict says what ran out.
-        Some(Verdict::Unknown(_)) | None => {
-            let why = headline(input);
-            Some(("error", "unknown".to_owned(), why.clone(), why))
-        }
+        Some(Verdict::Unknown(limit)) => unknown(match gave_up(limit) {
+            (headline, Some(explanation)) => format!("{headline}: {explanation}"),
+            (headline, None) => headline.to_owned(),
+        }),
+        None => unknown(NOT_CHECKED.to_owned()),
     };
     Case {
         name: input.analysis.map_or_else(|| "linearizable".to_owned(), promise),

@@ -1,4 +1,4 @@
-//! The operations that prove a violation, drawn: a lane a process, a bar an operation, the faults behind them.
+//! The drawing of a counterexample: a lane for each process, a bar for each operation, the faults behind them.
 //!
 //! The operations of a proof may lie seconds apart and last microseconds. On a straight axis all would be
 //! hairlines, so the axis keeps the order and says the distances: each gap between two neighbouring moments is
@@ -12,8 +12,8 @@ use checker::CycleEdge;
 use checker::history::{Nanos, OpId};
 
 use super::FaultSpan;
+use super::counterexample::{Look, ProofOperation, reach};
 use super::escape::{Escaped, shortened};
-use super::proof::{Look, ProofOperation};
 use super::scale::{duration, seconds};
 
 /// Advance of a character of the labels: monospace at 12 units.
@@ -57,7 +57,7 @@ impl Axis {
 
 /// Draws the proof as an `<svg>` element. `operations` come by invocation; edges name them by id.
 pub(super) fn draw(operations: &[ProofOperation], edges: &[CycleEdge], faults: &[FaultSpan]) -> String {
-    let Some((from, to)) = super::proof::reach(operations) else {
+    let Some((from, to)) = reach(operations) else {
         return String::new();
     };
     let faults: Vec<&FaultSpan> = faults.iter().filter(|fault| fault.touches(from, to)).collect();
@@ -266,7 +266,7 @@ fn draw_grid(
         if let Some(node) = node {
             let _ = write!(
                 svg,
-                "<text class=\"muted\" x=\"4\" y=\"{:.0}\">asks {}</text>",
+                "<text class=\"muted\" x=\"4\" y=\"{:.0}\">via {}</text>",
                 y + 13.0,
                 Escaped(shortened(node, 12))
             );

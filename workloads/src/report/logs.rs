@@ -1,4 +1,4 @@
-//! The few lines of a node's log that a reader wants first: those around the violation, and the last ones.
+//! Node log excerpts: the lines around the violation, and the last ones.
 
 use std::collections::VecDeque;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};

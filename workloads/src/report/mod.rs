@@ -1,9 +1,8 @@
-//! What a run leaves for people: one page, one line for machines, one summary for a pull request.
+//! Reports of a run: `report.html`, `summary.md`, `junit.xml`, and the verdict for the terminal.
 //!
-//! [`html`] is made to be read at three in the morning by somebody who did not write the test: the verdict and
-//! why, in a sentence; the few operations that prove it, drawn; what was broken at the time; how the store did
-//! throughout; what its nodes said; how to see it again. It is one file without references to anything outside,
-//! so that it can be mailed, attached to a build, and opened from `file://`.
+//! All of them open with the same headline, facts and faults, which `headline.rs` words. [`html`] adds the drawn
+//! counterexample, charts, node logs and settings. It is one self-contained file, so it can be mailed, attached to a
+//! build, and opened from `file://`.
 //!
 //! Everything here is a function from one value, [`ReportInput`], to text. Nothing is measured, no file is
 //! opened and no clock is read, with one exception: [`LogExcerpt::read`] takes the few lines that matter out of a
@@ -16,8 +15,10 @@
 //! - What a page calls valid, its `junit.xml` and its summary call valid: all three ask [`ReportInput::outcome`].
 
 mod charts;
+mod counterexample;
 mod escape;
 mod figures;
+mod headline;
 mod html;
 mod junit;
 mod lanes;
@@ -27,6 +28,7 @@ mod proof;
 mod scale;
 mod sections;
 mod series;
+mod shell;
 mod summary;
 mod verdict;
 
@@ -42,14 +44,15 @@ use checker::{Analysis, Verdict};
 
 use crate::evidence::{Availability, Cause};
 
+pub use crate::evidence::Finding;
+pub(crate) use crate::evidence::{count, percent};
 pub(crate) use escape::{Escaped, markdown};
 pub use figures::{Figure, Figures, figures};
-pub(crate) use html::{STYLE, hash_source};
+pub(crate) use headline::Brief;
 pub use html::{html, plot};
 pub use junit::junit;
 pub use logs::LogExcerpt;
-pub(crate) use promise::{capital, promise};
-pub(crate) use scale::{count, percent};
+pub(crate) use shell::{STYLE, hash_source};
 pub use summary::summary;
 
 /// All that a report needs to know.
@@ -100,15 +103,6 @@ pub struct RunInfo {
     pub notes: Vec<String>,
     /// Files beside the report, by their names: `history.jsonl`, `results.json`.
     pub files: Vec<String>,
-}
-
-/// Something found outside the history.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
-pub struct Finding {
-    /// One word: `crash`, `divergence`.
-    pub kind: String,
-    /// What was found, for a person.
-    pub sentence: String,
 }
 
 /// One node.
@@ -244,6 +238,24 @@ impl ReportInput<'_> {
     }
 }
 
+impl RunOutcome {
+    fn word(self) -> &'static str {
+        match self {
+            Self::Valid => "Valid",
+            Self::Invalid => "Invalid",
+            Self::Unknown => "Unknown",
+        }
+    }
+
+    fn mark(self) -> &'static str {
+        match self {
+            Self::Valid => "✓",
+            Self::Invalid => "✗",
+            Self::Unknown => "?",
+        }
+    }
+}
+
 impl Outcome {
     /// The word in tables and legends.
     fn word(self) -> &'static str {
@@ -272,15 +284,6 @@ impl FaultSpan {
     /// Whether it was on at some time of this stretch.
     fn touches(&self, from: Nanos, to: Nanos) -> bool {
         self.from <= to && self.to.is_none_or(|end| end >= from)
-    }
-}
-
-/// What people are told against the run's being evidence. Nothing where it is invalid: one violation suffices, and a
-/// run that ended at it has of course done too little to be called valid.
-fn doubts<'a>(input: &ReportInput<'a>) -> &'a [String] {
-    match input.outcome() {
-        RunOutcome::Invalid => &[],
-        RunOutcome::Valid | RunOutcome::Unknown => &input.run.doubts,
     }
 }
 

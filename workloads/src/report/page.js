@@ -59,7 +59,7 @@
       const [counts, latency] = data.buckets[at];
       const parts = [`${(from / 1e9).toFixed(2)} to ${(to / 1e9).toFixed(2)} s`];
       ['ok', 'mismatch', 'fail', 'unknown'].forEach((name, i) => { if (counts[i]) parts.push(`${name} ${Math.round(counts[i] / (to - from) * 1e9)}/s`); });
-      if (latency) parts.push(`p50 ${span(latency[0])}, p95 ${span(latency[1])}, p99 ${span(latency[2])}, highest ${span(latency[3])}`);
+      if (latency) parts.push(`p50 ${span(latency[0])}, p95 ${span(latency[1])}, p99 ${span(latency[2])}, max ${span(latency[3])}`);
       const active = data.faults.filter((f) => f[0] < to && f[1] > from).map((f) => f[2]);
       parts.push(active.length ? active.join('; ') : 'no fault');
       readout.textContent = parts.join('  ·  ');

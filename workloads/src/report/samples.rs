@@ -1,4 +1,4 @@
-//! Runs made up for tests: a simulated store under a simulated load, right or wrong as asked.
+//! Sample runs for the tests of the reports.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use checker::{
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use crate::evidence::Availability;
+use crate::evidence::{Availability, Cause};
 
 use super::{FaultSpan, Finding, LogExcerpt, NodeReport, NodeState, ReportInput, Role, RunInfo};
 
@@ -83,8 +83,8 @@ pub(super) fn invalid(operations: usize) -> Sample {
 pub(super) fn unknown() -> Sample {
     let mut run = run();
     run.doubts = vec![
-        "no kill was seen to bite, though the plan has some".into(),
-        "3 final reads got no answer".into(),
+        "kill faults were planned, but none took effect".into(),
+        "3 final reads did not succeed".into(),
     ];
     run.faults[1].bit = false;
     run.faults[1].seen = "n2 is still alive".into();
@@ -120,6 +120,10 @@ pub(super) fn hostile() -> Sample {
         kind: evil.into(),
         sentence: evil.into(),
     }];
+    run.cause = Some(Cause {
+        class: evil.into(),
+        sentence: evil.into(),
+    });
     for list in [&mut run.doubts, &mut run.notes, &mut run.files] {
         *list = vec![evil.into()];
     }

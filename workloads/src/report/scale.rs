@@ -1,4 +1,4 @@
-//! From quantities to places on a page, and the few round numbers written beside them.
+//! Chart scales, tick marks and time formats.
 
 /// A stretch of the run's clock laid over a stretch of the page.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -144,39 +144,6 @@ pub(super) fn duration(nanos: u64) -> String {
     }
 }
 
-/// A count with its thousands apart: `12 345`.
-pub(crate) fn count(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::new();
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            // A narrow space that no line breaks at.
-            text.push('\u{202f}');
-        }
-        text.push(digit);
-    }
-    text
-}
-
-/// A share in per cent that never rounds up to all or down to none.
-pub(crate) fn percent(part: u64, whole: u64) -> String {
-    match (part, whole) {
-        (_, 0) => "–".to_owned(),
-        (0, _) => "0%".to_owned(),
-        (part, whole) if part == whole => "100%".to_owned(),
-        (part, whole) => {
-            let share = part as f64 / whole as f64 * 100.0;
-            if share > 99.9 {
-                ">99.9%".to_owned()
-            } else if share < 0.1 {
-                "<0.1%".to_owned()
-            } else {
-                format!("{share:.1}%")
-            }
-        }
-    }
-}
-
 fn three_digits(number: f64) -> String {
     let digits = if number < 9.995 {
         2
@@ -256,9 +223,5 @@ mod tests {
             "12.999",
             "cut, so that it stays before 13"
         );
-        assert_eq!(count(1_234_567), "1\u{202f}234\u{202f}567");
-        assert_eq!(percent(999_999, 1_000_000), ">99.9%");
-        assert_eq!(percent(1, 1_000_000), "<0.1%");
-        assert_eq!(percent(7, 7), "100%");
     }
 }

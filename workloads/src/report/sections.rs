@@ -1,13 +1,12 @@
-//! The rest of the page: faults, numbers, node logs, settings.
+//! The page's lower sections: faults, numbers, node logs, settings.
 
 use std::fmt::Write;
 
 use super::charts::share_bar;
 use super::escape::{Escaped, shortened};
-use super::proof::shown;
-use super::scale::{clock, count, duration, percent, seconds};
+use super::scale::{clock, duration, seconds};
 use super::series::{Group, Series};
-use super::{LogExcerpt, NodeReport, ReportInput, RunOutcome};
+use super::{LogExcerpt, NodeReport, ReportInput, RunOutcome, count, percent};
 
 /// Longer texts in the table of faults are folded.
 const FOLDED_BEYOND: usize = 160;
@@ -18,12 +17,12 @@ const REASONS_SHOWN: usize = 12;
 pub(super) fn faults(input: &ReportInput<'_>) -> String {
     let mut html = String::from("<section id=\"faults\"><h2>Faults</h2>\n");
     if input.run.faults.is_empty() {
-        html.push_str("<p>None: the cluster was left in peace.</p>\n</section>\n");
+        html.push_str("<p>No faults were injected.</p>\n</section>\n");
         return html;
     }
     html.push_str(
-        "<div class=\"scroll\"><table><thead><tr><th class=\"n\">from</th><th class=\"n\">to</th><th>what, whom</th>\
-         <th>what was seen while it was on</th><th>after it was undone</th></tr></thead><tbody>\n",
+        "<div class=\"scroll\"><table><thead><tr><th class=\"n\">from</th><th class=\"n\">to</th><th>fault</th>\
+         <th>probes while active</th><th>probes after healing</th></tr></thead><tbody>\n",
     );
     for fault in &input.run.faults {
         let to = fault
@@ -45,7 +44,7 @@ pub(super) fn faults(input: &ReportInput<'_>) -> String {
             family = fault.family(),
             from = seconds(fault.from.0, 2),
             what = Escaped(&fault.description),
-            seen = seen(fault.bit, &fault.seen, "did not bite"),
+            seen = seen(fault.bit, &fault.seen, "had no effect"),
         );
     }
     html.push_str("</tbody></table></div>\n</section>\n");
@@ -86,7 +85,7 @@ pub(super) fn numbers(series: &Series) -> String {
     if let Some((from, to)) = series.longest_silence {
         let _ = writeln!(
             html,
-            "<p>Longest stretch without an ok: {}, from {} to {}.</p>",
+            "<p>Longest time without an ok: {}, from {} to {}.</p>",
             duration(to - from),
             clock(from / 1_000_000 * 1_000_000),
             clock(to / 1_000_000 * 1_000_000)
@@ -101,7 +100,7 @@ fn groups<'a>(html: &mut String, what: &str, groups: impl Iterator<Item = (&'a s
     let _ = writeln!(
         html,
         "<div class=\"scroll\"><table><thead><tr><th>{what}</th><th></th><th class=\"n\">total</th><th class=\"n\">ok</th><th class=\"n\">mismatch</th>\
-         <th class=\"n\">fail</th><th class=\"n\">unknown</th><th class=\"n\">answered</th><th class=\"n\">p50</th><th class=\"n\">p95</th><th class=\"n\">p99</th><th class=\"n\">highest</th></tr></thead><tbody>"
+         <th class=\"n\">fail</th><th class=\"n\">unknown</th><th class=\"n\">succeeded</th><th class=\"n\">p50</th><th class=\"n\">p95</th><th class=\"n\">p99</th><th class=\"n\">max</th></tr></thead><tbody>"
     );
     for (name, group) in groups {
         let _ = write!(
@@ -144,7 +143,7 @@ fn reasons(html: &mut String, series: &Series) {
         return;
     }
     html.push_str(
-        "<h3>Why operations were not ok</h3>\n<div class=\"scroll\"><table><thead><tr><th class=\"n\">times</th><th>operation</th><th>outcome</th><th class=\"n\">said after, mean</th><th class=\"n\">highest</th><th>reason</th></tr></thead><tbody>\n",
+        "<h3>Why operations were not ok</h3>\n<div class=\"scroll\"><table><thead><tr><th class=\"n\">count</th><th>operation</th><th>outcome</th><th class=\"n\">mean latency</th><th class=\"n\">max</th><th>reason</th></tr></thead><tbody>\n",
     );
     for reason in series.errors.iter().take(REASONS_SHOWN) {
         let _ = writeln!(
@@ -179,7 +178,7 @@ pub(super) fn logs(input: &ReportInput<'_>, outcome: RunOutcome) -> String {
     if input.run.nodes.is_empty() {
         return String::new();
     }
-    let mut html = String::from("<section id=\"logs\"><h2>What the nodes said</h2>\n");
+    let mut html = String::from("<section id=\"logs\"><h2>Node logs</h2>\n");
     for node in &input.run.nodes {
         let open = if outcome == RunOutcome::Invalid && !node.log.around.is_empty() {
             " open"
@@ -212,19 +211,19 @@ fn node_log(html: &mut String, node: &NodeReport) {
         if *around_left_out > 0 {
             let _ = writeln!(
                 html,
-                "<p class=\"muted\">after {} lines not shown here</p>",
+                "<p class=\"muted\">{} earlier lines are not shown</p>",
                 count(*around_left_out)
             );
         }
     }
     if tail.is_empty() {
-        html.push_str("<p class=\"muted\">It wrote nothing.</p>\n");
+        html.push_str("<p class=\"muted\">The log is empty.</p>\n");
     } else {
         let _ = match before_tail {
-            0 => writeln!(html, "<h3>All of its log</h3>"),
+            0 => writeln!(html, "<h3>Whole log</h3>"),
             before => writeln!(
                 html,
-                "<h3>The end of its log</h3>\n<p class=\"muted\">after {} lines not shown here</p>",
+                "<h3>End of the log</h3>\n<p class=\"muted\">{} earlier lines are not shown</p>",
                 count(*before)
             ),
         };
@@ -233,7 +232,7 @@ fn node_log(html: &mut String, node: &NodeReport) {
     if !node.log_path.is_empty() {
         let _ = writeln!(
             html,
-            "<p>The whole log: <a href=\"./{path}\">{path}</a></p>",
+            "<p>Log file: <a href=\"./{path}\">{path}</a></p>",
             path = Escaped(&node.log_path)
         );
     }
@@ -262,7 +261,7 @@ pub(super) fn settings(input: &ReportInput<'_>) -> String {
                 "initial value".to_owned(),
                 format!(
                     "{}{}",
-                    shown(&analysis.init),
+                    analysis.init,
                     if analysis.init_guessed {
                         " (guessed from the history)"
                     } else {
@@ -272,7 +271,7 @@ pub(super) fn settings(input: &ReportInput<'_>) -> String {
             ),
             ("operations".to_owned(), count(analysis.operations as u64)),
             (
-                "judged apart".to_owned(),
+                "checked as".to_owned(),
                 format!("{} subhistories", count(analysis.subhistories as u64)),
             ),
             (
@@ -281,18 +280,26 @@ pub(super) fn settings(input: &ReportInput<'_>) -> String {
             ),
         ];
         if analysis.illegal_keys.len() > 1 {
-            let keys: Vec<String> = analysis.illegal_keys.iter().take(20).map(shown).collect();
+            let keys: Vec<String> = analysis
+                .illegal_keys
+                .iter()
+                .take(20)
+                .map(ToString::to_string)
+                .collect();
             let more = if analysis.illegal_keys.len() > 20 {
                 ", …"
             } else {
                 ""
             };
-            rows.push(("illegal keys".to_owned(), format!("{}{more}", keys.join(", "))));
+            rows.push((
+                "keys with violations".to_owned(),
+                format!("{}{more}", keys.join(", ")),
+            ));
         }
         pairs(&mut html, "The check", &rows);
     }
     pairs(&mut html, "Settings", &run.settings);
-    pairs(&mut html, "Who took part", &run.versions);
+    pairs(&mut html, "Versions", &run.versions);
     html.push_str("</div>\n");
     if !run.files.is_empty() {
         html.push_str("<h3>Files</h3>\n<p>");

@@ -1,4 +1,4 @@
-//! A run in numbers: how many, how fast, and when, in one pass over the operations.
+//! Time series of a run: counts and latencies, gathered in one pass over the operations.
 
 use std::collections::BTreeMap;
 

@@ -1,62 +1,28 @@
-//! The report in a screenful of Markdown, for the summary of a CI job or a comment on a pull request.
+//! `summary.md`: the report in one screen of Markdown, for a CI job or a pull request.
 
 use std::fmt::Write;
 
 use super::escape::{markdown, shortened};
-use super::proof;
-use super::scale::{count, duration, percent, seconds};
-use super::verdict::{counterexample, headline, where_from, word};
-use super::{ReportInput, RunOutcome, doubts};
+use super::headline::{Brief, LIKELY_CAUSE, Section};
+use super::scale::{duration, seconds};
+use super::verdict::where_from;
+use super::{ReportInput, RunOutcome, count, percent};
 use crate::evidence::Coverage;
 
-/// Operations and faults listed; the page has them all.
+/// Faults listed; the page has them all.
 const ROWS: usize = 20;
 
 /// The run in Markdown as GitHub and GitLab render it.
 #[must_use]
 pub fn summary(input: &ReportInput<'_>) -> String {
     let run = input.run;
-    let outcome = input.outcome();
     let series = input.series();
-    let mark = match outcome {
-        RunOutcome::Valid => "✅",
-        RunOutcome::Invalid => "❌",
-        RunOutcome::Unknown => "⚠️",
-    };
-    let mut text = format!(
-        "### {mark} {}: {}\n\n{}\n\n",
-        word(outcome),
-        markdown(&run.name),
-        markdown(&headline(input))
-    );
-    if let Some(cause) = &run.cause {
-        let _ = writeln!(
-            text,
-            "Likely cause (not proved): **{}**: {}\n",
-            markdown(&cause.class.replace('-', " ")),
-            markdown(&cause.sentence)
-        );
-    }
-    for anomaly in &run.anomalies {
-        let _ = writeln!(
-            text,
-            "- **{}**: {}",
-            markdown(&anomaly.kind),
-            markdown(&anomaly.sentence)
-        );
-    }
-    for doubt in doubts(input) {
-        let _ = writeln!(text, "- no evidence: {}", markdown(doubt));
-    }
-    if !run.anomalies.is_empty() || !doubts(input).is_empty() {
-        text.push('\n');
-    }
-    proof_rows(&mut text, input);
+    let mut text = verdict(&Brief::of(input), &run.name);
     for line in Coverage::of(input.history).summary() {
         let _ = writeln!(text, "- {}", markdown(line));
     }
     text.push('\n');
-    text.push_str("| operation | total | ok | mismatch | fail | unknown | answered | p50 | p99 |\n|---|--:|--:|--:|--:|--:|--:|--:|--:|\n");
+    text.push_str("| operation | total | ok | mismatch | fail | unknown | succeeded | p50 | p99 |\n|---|--:|--:|--:|--:|--:|--:|--:|--:|\n");
     let all = ("all".to_owned(), series.all.clone());
     for (name, group) in series.by_f.iter().chain([(&all.0, &all.1)]) {
         let counts = &group.counts;
@@ -88,30 +54,46 @@ pub fn summary(input: &ReportInput<'_>) -> String {
     text
 }
 
-fn proof_rows(text: &mut String, input: &ReportInput<'_>) {
-    let Some(found) = counterexample(input) else {
-        return;
+fn verdict(brief: &Brief, name: &str) -> String {
+    let mark = match brief.outcome {
+        RunOutcome::Valid => "✅",
+        RunOutcome::Invalid => "❌",
+        RunOutcome::Unknown => "⚠️",
     };
-    let operations = proof::operations(found);
-    text.push_str("| # | process | node | did | from | to |\n|--:|--:|---|---|--:|--:|\n");
-    for (at, operation) in operations.iter().take(ROWS).enumerate() {
-        let _ = writeln!(
-            text,
-            "| {} | {} | {} | {} | {} s | {} |",
-            at + 1,
-            operation.process,
-            markdown(operation.node.as_deref().unwrap_or("–")),
-            markdown(&shortened(&operation.said, 120)),
-            seconds(operation.invoked.0, 6),
-            operation
-                .completed
-                .map_or("unknown".to_owned(), |to| format!("{} s", seconds(to.0, 6))),
-        );
+    let model = brief
+        .model
+        .as_ref()
+        .map_or_else(String::new, |model| format!(" ({model})"));
+    let mut text = format!(
+        "### {mark} {}: {}\n\n**{}**{}\n\n",
+        brief.outcome.word(),
+        markdown(name),
+        markdown(&brief.headline),
+        markdown(&model)
+    );
+    if !brief.facts.is_empty() {
+        // A table keeps the numbers where operations are left out; a list would be numbered anew.
+        text.push_str("| # | time | what happened |\n|--:|---|---|\n");
+        for fact in &brief.facts {
+            let _ = writeln!(
+                text,
+                "| {} | {} | {} |",
+                fact.number,
+                fact.time,
+                markdown(&fact.text)
+            );
+        }
+        text.push('\n');
     }
-    if operations.len() > ROWS {
-        let _ = writeln!(text, "\nand {} more operations", operations.len() - ROWS);
+    for Section { label, lines } in &brief.sections {
+        let before = if lines.len() == 1 { " " } else { "\n- " };
+        let lines = lines.iter().map(|line| format!("{before}{}", markdown(line)));
+        let _ = writeln!(text, "**{label}:**{}\n", String::from_iter(lines));
     }
-    text.push('\n');
+    if let Some(cause) = &brief.cause {
+        let _ = writeln!(text, "> **{LIKELY_CAUSE}:** {}\n", markdown(cause));
+    }
+    text + "**Coverage:**\n"
 }
 
 fn fault_rows(text: &mut String, input: &ReportInput<'_>) {
@@ -123,7 +105,7 @@ fn fault_rows(text: &mut String, input: &ReportInput<'_>) {
     let bit = faults.iter().filter(|fault| fault.bit).count();
     let _ = writeln!(
         text,
-        "\n<details><summary>{} faults, {bit} seen to bite</summary>\n\n| from | to | what | bit | healed |\n|--:|--:|---|---|---|",
+        "\n<details><summary>{} faults, {bit} took effect</summary>\n\n| from | to | fault | took effect | healed |\n|--:|--:|---|---|---|",
         faults.len()
     );
     for fault in faults.iter().take(ROWS) {

@@ -1,12 +1,14 @@
-//! What a report must show, whatever the run.
+//! Tests of the reports.
 
 use checker::history::{Header, History, Nanos, OpId};
+use checker::transactions::{AnomalyKind, Evidence, Shape};
+use checker::{Anomaly, Counterexample, Verdict};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use super::proof::{Look, ProofOperation};
+use super::counterexample::{Look, ProofOperation};
 use super::samples::{self, MS, Sample};
-use super::{ReportInput, RunInfo, RunOutcome, html, junit, lanes, plot, summary};
+use super::{Brief, ReportInput, RunInfo, RunOutcome, html, junit, lanes, plot, summary};
 
 fn each() -> [(Sample, RunOutcome); 4] {
     [
@@ -86,9 +88,141 @@ fn the_verdict_and_its_reason_come_first() {
     }
     let sample = samples::invalid(600);
     let page = html(&sample.input());
-    assert!(between(&page, "<h1>", "</h1>").starts_with("process 33 read 4187 of key 17"));
-    assert!(page.contains("not linearizable: stale read, key 17"));
+    assert_eq!(between(&page, "<h1>", "</h1>"), "Stale read on key 17");
+    let header = between(&page, "<header", "</header>");
+    assert!(header.contains("<small>not linearizable</small>"));
+    assert_eq!(between(header, "<ol", "</ol>").matches("<li").count(), 4);
+    assert!(
+        header.contains("<dt>Active faults</dt><dd>partition n1, n3 | n2, n4, n5 (10.000 to 12.600 s)</dd>")
+    );
+    assert!(header.contains("<dt>Explanation</dt><dd>process 33 read 4187 of key 17"));
     assert!(between(&page, "id=\"again\">", "<").contains("--seed 42"));
+}
+
+fn lines(sample: &Sample) -> Vec<String> {
+    Brief::of(&sample.input()).lines()
+}
+
+fn found(sample: &mut Sample) -> &mut Counterexample {
+    match sample.analysis.as_mut().map(|analysis| &mut analysis.verdict) {
+        Some(Verdict::Illegal(found)) => found,
+        _ => panic!("not invalid"),
+    }
+}
+
+#[test]
+fn a_violation_is_a_headline_then_facts_in_time_order_then_faults() {
+    let mut sample = samples::invalid(600);
+    found(&mut sample).sentence = "why".into();
+    assert_eq!(
+        lines(&sample),
+        [
+            "Invalid: Stale read on key 17 (not linearizable)",
+            "  1. 9.420 to 9.421 s    process 2 via n2: write 4187",
+            "  2. 10.450 s onward     process 19 via n1: write 4199 (outcome unknown)",
+            "  3. 10.899 to 10.902 s  process 4 via n2: write 4203",
+            "  4. 12.310 to 12.311 s  process 33 via n3: read 4187",
+            "Active faults: partition n1, n3 | n2, n4, n5 (10.000 to 12.600 s)",
+            "Explanation: why",
+        ]
+    );
+    let text = summary(&sample.input());
+    let places = [
+        "**Stale read on key 17**",
+        "| 1 | 9.420",
+        "| 4 | 12.310",
+        "**Active faults:** partition",
+    ];
+    let places = places.map(|part| text.find(part).expect(part));
+    assert!(places.is_sorted(), "{text}");
+
+    // The order of two operations shows even within a millisecond.
+    found(&mut sample).operations[3].invoked_at = Nanos(10_902_200_000);
+    assert!(lines(&sample)[3].contains("to 10.902104 s") && lines(&sample)[4].contains("10.902200 to"));
+    // Of a long counterexample, the last operations are kept, with their numbers.
+    let last = found(&mut sample).operations[3].clone();
+    found(&mut sample).operations.extend(vec![last; 20]);
+    assert!(lines(&sample)[10].starts_with(" 24. ") && lines(&sample)[11].contains("14 more operations"));
+}
+
+#[test]
+fn a_headline_claims_only_what_was_observed() {
+    let cycle = |shape, evidence| Anomaly::Isolation(AnomalyKind::Cycle(shape, evidence));
+    for (anomaly, headline) in [
+        (Anomaly::LostWrite, "Missing write"),
+        (Anomaly::NoOrder, "No valid order of operations"),
+        (cycle(Shape::G2Item, Evidence::Data), "Write skew (G2-item)"),
+        (
+            cycle(Shape::G0, Evidence::Realtime),
+            "Dependency cycle (G0-realtime)",
+        ),
+        (Anomaly::Isolation(AnomalyKind::WrongTotal), "Wrong total"),
+    ] {
+        let mut sample = samples::invalid(60);
+        (found(&mut sample).anomaly, found(&mut sample).key) = (anomaly, None);
+        assert_eq!(Brief::of(&sample.input()).headline, headline);
+    }
+}
+
+#[test]
+fn only_faults_that_were_injected_at_the_time_are_active() {
+    for (from, to, bit, expected) in [
+        (11_000, 11_500, true, "kill n2 (leader) (11.000 to 11.500 s)"),
+        (
+            11_000,
+            11_500,
+            false,
+            "kill n2 (leader) (11.000 to 11.500 s, no effect seen)",
+        ),
+        (11_000, 11_000, false, "none"),
+        (13_000, 14_000, true, "none"),
+        (
+            8000,
+            9000,
+            true,
+            "none; the last one was kill n2 (leader) (8.000 to 9.000 s)",
+        ),
+    ] {
+        let mut sample = samples::invalid(60);
+        let mut fault = sample.run.faults.remove(1);
+        (fault.from, fault.to, fault.bit) = (Nanos(from * MS), Some(Nanos(to * MS)), bit);
+        sample.run.faults = vec![fault];
+        assert_eq!(lines(&sample)[5], format!("Active faults: {expected}"));
+    }
+}
+
+#[test]
+fn a_crash_and_diverged_replicas_have_headlines_and_facts() {
+    let text = br#"{"ordeal":1,"model":"register"}
+{"index":0,"time":11000000000,"process":"nemesis","type":"info","f":"x","value":{"event":"crashed","node":"n2","status":null}}
+{"index":1,"time":31000000000,"process":"nemesis","type":"info","f":"x","value":{"event":"over","unread":0,"replicas":[{"node":"n1","applied":7,"hash":"a"},{"node":"n3","applied":7,"hash":"b"}]}}
+"#;
+    let mut sample = samples::valid(60);
+    sample.history = History::read(text, None, &Default::default()).expect("a history");
+    let finding = |kind: &str| super::Finding {
+        kind: kind.into(),
+        sentence: format!("a {kind}"),
+    };
+    sample.run.anomalies = vec![finding("crash"), finding("divergence")];
+    assert_eq!(
+        lines(&sample),
+        [
+            "Invalid: Node n2 crashed",
+            "  1. 11.000 s  n2 exited unexpectedly (exit status unknown); last log line: 2026-11-20T22:40:35.000000Z  INFO kvnode: line 5 of n2",
+            "Active faults: partition n1, n3 | n2, n4, n5 (10.000 to 12.600 s)",
+            "Also found: a divergence",
+        ]
+    );
+    sample.run.anomalies.remove(0);
+    assert_eq!(
+        lines(&sample),
+        [
+            "Invalid: Replicas differ at log index 7",
+            "  1. 31.000 s  n1 reported state hash a at applied index 7",
+            "  2. 31.000 s  n3 reported state hash b at applied index 7",
+            "Active faults: none; the last one was pause n4 (25.000 to 27.200 s)",
+        ]
+    );
 }
 
 #[test]
@@ -101,7 +235,7 @@ fn a_proof_is_drawn_and_listed_with_the_faults_of_its_time() {
     assert_eq!(drawing.matches("<path class=\"edge\"").count(), 2);
     for part in [
         "process 33",
-        "asks n3",
+        "via n3",
         "4 read 4187",
         "op observation",
         "op unknown weakened",
@@ -112,7 +246,6 @@ fn a_proof_is_drawn_and_listed_with_the_faults_of_its_time() {
     }
     assert!(drawing.contains("partition n1, n3 | n2, n4, n5"));
     assert!(!drawing.contains("kill n2"), "a fault of another time");
-    assert!(proof.contains("On at the time: partition n1, n3 | n2, n4, n5 (10.00 s to 12.60 s)."));
     assert_eq!(proof.matches("<tr data-op=").count(), 4);
     assert!(proof.contains("3 before 4: it completed before the read was invoked"));
     let overview = between(&page, "<svg class=\"overview\"", "</svg>");
@@ -199,8 +332,8 @@ fn an_empty_run_has_a_page_that_claims_nothing() {
     };
     assert_eq!(input.outcome(), RunOutcome::Unknown);
     let page = html(&input);
-    assert!(page.contains("The history could not be checked.") && page.contains("no operation was answered"));
-    assert!(page.contains("None: the cluster was left in peace."));
+    assert!(page.contains("The history could not be checked") && page.contains("no operation completed"));
+    assert!(page.contains("No faults were injected."));
     assert_well_formed(&junit(&input));
     assert!(summary(&input).contains("No faults."));
 }
@@ -208,9 +341,9 @@ fn an_empty_run_has_a_page_that_claims_nothing() {
 #[test]
 fn doubts_and_anomalies_outweigh_a_legal_history() {
     let mut sample = samples::valid(600);
-    sample.run.doubts = vec!["no kill was seen to bite".into()];
+    sample.run.doubts = vec!["no kill took effect".into()];
     assert_eq!(sample.input().outcome(), RunOutcome::Unknown);
-    assert!(html(&sample.input()).contains("No evidence: no kill was seen to bite"));
+    assert!(html(&sample.input()).contains("Inconclusive because</dt><dd>no kill took effect"));
     assert!(junit(&sample.input()).contains("failures=\"0\" errors=\"1\""));
     sample.run.anomalies = vec![super::Finding {
         kind: "divergence".into(),
@@ -218,14 +351,17 @@ fn doubts_and_anomalies_outweigh_a_legal_history() {
     }];
     assert_eq!(sample.input().outcome(), RunOutcome::Invalid);
     assert_eq!(
-        between(&html(&sample.input()), "<h1>", "</h1>"),
-        "n1 and n3 differ at index 812"
+        Brief::of(&sample.input()).lines(),
+        [
+            "Invalid: Divergence",
+            "Explanation: n1 and n3 differ at index 812"
+        ]
     );
     assert!(junit(&sample.input()).contains("failures=\"1\" errors=\"0\" skipped=\"1\""));
     assert!(summary(&sample.input()).starts_with("### ❌ Invalid"));
     // It takes no evidence of having done enough to be found wrong.
     for text in [html(&sample.input()), summary(&sample.input())] {
-        assert!(!text.to_lowercase().contains("no evidence: "), "{text}");
+        assert!(!text.to_lowercase().contains("inconclusive"), "{text}");
     }
 }
 
@@ -258,21 +394,19 @@ fn machines_read_the_same_verdict() {
     );
     let failure = junit(&samples::invalid(600).input());
     assert!(
-        failure.contains("<failure type=\"stale-read\" message=\"process 33 read 4187"),
+        failure.contains("<failure type=\"stale-read\" message=\"Stale read on key 17\""),
         "{failure}"
     );
-    assert!(failure.contains("process 19: write 4199 from 10.450 s to unknown"));
+    assert!(failure.contains("process 19 via n1: write 4199 (outcome unknown)"));
     assert!(
-        between(&failure, "<failure", "</failure>")
-            .matches("process 33 read 4187")
-            .count()
-            >= 2,
+        between(&failure, "17\">", "</failure>").starts_with("Invalid: Stale read on key 17")
+            && failure.contains("Explanation: process 33 read 4187"),
         "who sees no attributes reads the sentence too: {failure}"
     );
     let text = summary(&samples::unknown().input());
     assert!(text.starts_with("### ⚠️ Unknown: kvnode register\n"), "{text}");
     assert!(
-        text.contains("120 of 400 completed operations of key 4 explained"),
+        text.contains("120 of 400 completed operations on key 4 ordered"),
         "{text}"
     );
     assert!(text.contains("| all |"), "{text}");
@@ -322,7 +456,7 @@ fn each_kind_of_operation_is_drawn_by_itself_and_the_whole_is_a_file() {
         .split("<g class=\"key\" transform=\"translate(")
         .skip(1)
         .collect();
-    for name in ["ok", "p50", "p99", "highest"] {
+    for name in ["ok", "p50", "p99", "max"] {
         let named = format!(">{name}</text>");
         assert!(keys.iter().any(|key| key.contains(&named)), "no key for {name}");
     }
@@ -344,24 +478,22 @@ fn each_kind_of_operation_is_drawn_by_itself_and_the_whole_is_a_file() {
 fn availability_is_what_was_owed_and_a_quiet_run_claims_no_faults() {
     let mut sample = samples::valid(600);
     let page = html(&sample.input());
-    assert!(page.contains("<b>99.5%</b><span>available at nodes of a majority"));
-    assert!(page.contains("the faults were seen to bite"));
+    assert!(page.contains("<b>99.5%</b><span>available at majority nodes"));
+    assert!(page.contains("linearizable, under faults"));
     sample.run.faults.clear();
     sample.run.available = crate::evidence::Availability::default();
     sample.run.started = "2026-11-20T22:40:00.123456789Z".into();
     let page = html(&sample.input());
-    assert!(page.contains("ok or a definite mismatch") && !page.contains("available at"));
-    assert!(
-        page.contains("linearizable, with no fault made") && page.contains("<b>none</b><span>faults</span>")
-    );
+    assert!(page.contains("ok or cas mismatch") && !page.contains("available at"));
+    assert!(page.contains("linearizable, without faults") && page.contains("<b>none</b><span>faults</span>"));
     assert!(page.contains("started 2026-11-20T22:40:00Z"));
 }
 
 #[test]
 fn faults_that_did_not_bite_stand_out() {
     let page = html(&samples::unknown().input());
-    assert!(page.contains("<span class=\"bad\">did not bite:</span> n2 is still alive"));
-    assert!(page.contains("3 of 4</b><span>faults seen to bite"));
+    assert!(page.contains("<span class=\"bad\">had no effect:</span> n2 is still alive"));
+    assert!(page.contains("3 of 4</b><span>faults took effect"));
 }
 
 /// Attributes of elements of a class, as numbers.
@@ -404,6 +536,7 @@ fn lanes_keep_the_order_of_time_and_labels_apart() {
                 invoked: Nanos(now),
                 completed: Some(Nanos(now + taken)),
                 look: Look::Effect,
+                failed: false,
                 weakened: false,
             });
         }

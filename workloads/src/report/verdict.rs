@@ -1,159 +1,49 @@
-//! The top of the page: the verdict, the sentence that gives the reason, and the figures that everybody asks for.
+//! The top of the page: the verdict box, the key figures, and the command that reproduces the run.
 
 use std::fmt::Write;
 
-use checker::{Asked, Counterexample, Limit, Verdict};
-
 use super::escape::Escaped;
-use super::promise::{kept, promise};
-use super::proof::shown;
-use super::scale::{clock, count, duration, percent};
+use super::headline::{Brief, LIKELY_CAUSE, Section};
+use super::scale::duration;
 use super::series::{Counts, Series};
-use super::{ReportInput, RunOutcome, doubts};
+use super::{ReportInput, count, percent};
 use crate::evidence::{Availability, Coverage};
 
-/// The verdict in a word.
-pub(super) fn word(outcome: RunOutcome) -> &'static str {
-    match outcome {
-        RunOutcome::Valid => "Valid",
-        RunOutcome::Invalid => "Invalid",
-        RunOutcome::Unknown => "Unknown",
-    }
-}
-
-/// The counterexample, where the verdict has one.
-pub(super) fn counterexample<'a>(input: &ReportInput<'a>) -> Option<&'a Counterexample> {
-    match input.analysis.map(|analysis| &analysis.verdict) {
-        Some(Verdict::Illegal(found)) => Some(found),
-        _ => None,
-    }
-}
-
-/// What everybody wants to know, in one sentence of plain text: it heads the page and the summary alike.
-pub(super) fn headline(input: &ReportInput<'_>) -> String {
-    if let Some(found) = counterexample(input) {
-        return found.sentence.clone();
-    }
-    if let Some(anomaly) = input.run.anomalies.first() {
-        return anomaly.sentence.clone();
-    }
-    match input.analysis {
-        None => "The history could not be checked.".to_owned(),
-        Some(analysis) => match &analysis.verdict {
-            Verdict::Unknown(limit) => said(limit),
-            _ => match input.run.doubts.first() {
-                Some(_) => "Nothing wrong was found, but the run is no evidence that nothing is.".to_owned(),
-                None => kept(analysis),
-            },
-        },
-    }
-}
-
-/// What ran out, and how far the checker had come.
-fn said(limit: &Limit) -> String {
-    let (what, stand) = match limit {
-        Limit::Time { allowed, stand } => (
-            format!(
-                "The checker gave up after the {} that it was allowed",
-                clock(allowed.as_nanos() as u64)
-            ),
-            stand,
-        ),
-        Limit::Memory { allowed, stand } => (
-            format!(
-                "The checker gave up at the {} MiB of memory that it was allowed",
-                allowed >> 20
-            ),
-            stand,
-        ),
-        Limit::ModelPanicked { message, stand } => (format!("The model itself failed ({message})"), stand),
-        Limit::NoEvidence { why } => return format!("The history is no evidence: {why}."),
-        Limit::GivenUp { why } => return format!("The check has no answer: {why}."),
-        Limit::Stopped => return "The check was stopped before it had an answer.".to_owned(),
-    };
-    let key = stand
-        .key
-        .as_ref()
-        .map(|key| format!(" of key {}", shown(key)))
-        .unwrap_or_default();
-    format!(
-        "{what}, with {} of {} completed operations{key} explained.",
-        stand.explained, stand.of
-    )
-}
-
-/// What runs are usually called by: an anomaly's name, or what is missing.
-fn kind(input: &ReportInput<'_>, outcome: RunOutcome) -> String {
-    let asked = input.analysis.map_or_else(String::new, promise);
-    match (outcome, counterexample(input)) {
-        (RunOutcome::Valid, _) if input.run.faults.is_empty() => format!("{asked}, with no fault made"),
-        (RunOutcome::Valid, _) => format!("{asked}, and the faults were seen to bite"),
-        (RunOutcome::Unknown, _) => "neither shown to be right nor wrong".to_owned(),
-        (RunOutcome::Invalid, Some(found)) => {
-            // The name that machines read, made readable: `stale-read`.
-            let name = serde_json::to_value(found.anomaly).ok();
-            let name = name
-                .as_ref()
-                .and_then(|name| name.as_str())
-                .unwrap_or("no-order")
-                .replace('-', " ");
-            let key = found
-                .key
-                .as_ref()
-                .map(|key| format!(", key {}", shown(key)))
-                .unwrap_or_default();
-            match input.analysis.map(|analysis| analysis.question) {
-                Some(Asked::Transactions) => format!("{name}{key}"),
-                Some(Asked::Sequential) => format!("not sequentially consistent: {name}{key}"),
-                _ => format!("not linearizable: {name}{key}"),
-            }
-        }
-        (RunOutcome::Invalid, None) => input
-            .run
-            .anomalies
-            .first()
-            .map(|a| a.kind.clone())
-            .unwrap_or_default(),
-    }
-}
-
-pub(super) fn verdict(input: &ReportInput<'_>, outcome: RunOutcome) -> String {
-    let class = word(outcome).to_lowercase();
-    let mark = match outcome {
-        RunOutcome::Valid => "✓",
-        RunOutcome::Invalid => "✗",
-        RunOutcome::Unknown => "?",
-    };
+pub(super) fn verdict(input: &ReportInput<'_>) -> String {
+    let brief = Brief::of(input);
     let mut html = format!(
-        "<header class=\"verdict {class}\" role=\"alert\">\n<p class=\"word\">{mark} {word} <small>{kind}</small></p>\n<h1>{headline}</h1>\n",
-        word = word(outcome),
-        kind = Escaped(kind(input, outcome)),
-        headline = Escaped(headline(input)),
+        "<header class=\"verdict {class}\" role=\"alert\">\n<p class=\"word\">{mark} {word} <small>{model}</small></p>\n<h1>{headline}</h1>\n",
+        class = brief.outcome.word().to_lowercase(),
+        mark = brief.outcome.mark(),
+        word = brief.outcome.word(),
+        model = Escaped(brief.model.as_deref().unwrap_or_default()),
+        headline = Escaped(&brief.headline),
     );
-    let others = input
-        .run
-        .anomalies
-        .iter()
-        .skip(usize::from(counterexample(input).is_none()));
-    let others: Vec<String> = others
-        .map(|anomaly| format!("{}: {}", anomaly.kind, anomaly.sentence))
-        .chain(doubts(input).iter().map(|doubt| format!("No evidence: {doubt}")))
-        .collect();
-    if let Some(cause) = &input.run.cause {
-        let class = cause.class.replace('-', " ");
+    if !brief.facts.is_empty() {
+        html.push_str("<ol class=\"facts\">\n");
+        for fact in &brief.facts {
+            let (number, time, text) = (fact.number, &fact.time, Escaped(&fact.text));
+            let _ = writeln!(
+                html,
+                "<li value=\"{number}\"><span class=\"when\">{time}</span> {text}</li>"
+            );
+        }
+        html.push_str("</ol>\n");
+    }
+    html.push_str("<dl>\n");
+    for Section { label, lines } in &brief.sections {
+        let _ = write!(html, "<dt>{label}</dt>");
+        for line in lines {
+            let _ = writeln!(html, "<dd>{}</dd>", Escaped(line));
+        }
+    }
+    html.push_str("</dl>\n");
+    if let Some(cause) = &brief.cause {
         let _ = writeln!(
             html,
-            "<p class=\"cause\">Likely cause (not proved): <b>{}</b>: {}</p>",
-            Escaped(class),
-            Escaped(&cause.sentence)
+            "<p class=\"cause\"><b>{LIKELY_CAUSE}:</b> {}</p>",
+            Escaped(cause)
         );
-    }
-    if !others.is_empty() {
-        html.push_str("<ul>");
-        for other in others {
-            let _ = write!(html, "<li>{}</li>", Escaped(other));
-        }
-        html.push_str("</ul>\n");
     }
     let _ = writeln!(
         html,
@@ -200,12 +90,12 @@ pub(super) fn tiles(input: &ReportInput<'_>, series: &Series) -> String {
             format!("operations in {}", duration(series.end).replace(' ', "\u{a0}")),
         ),
         available(input, counts),
-        (count(counts.unknown), "of unknown outcome".to_owned()),
+        (count(counts.unknown), "indeterminate".to_owned()),
         (quantile(0.99), format!("latency p99, p50 {}", quantile(0.5))),
-        (silence, "longest without an ok".to_owned()),
+        (silence, "longest time without an ok".to_owned()),
         match input.run.faults.len() {
             0 => ("none".to_owned(), "faults".to_owned()),
-            all => (format!("{bit} of {all}"), "faults seen to bite".to_owned()),
+            all => (format!("{bit} of {all}"), "faults took effect".to_owned()),
         },
         (
             input.analysis.map_or("–".to_owned(), |analysis| {
@@ -237,15 +127,11 @@ fn available(input: &ReportInput<'_>, counts: &Counts) -> (String, String) {
     match owed {
         0 => (
             percent(counts.answered(), counts.total()),
-            "ok or a definite mismatch".to_owned(),
+            "ok or cas mismatch".to_owned(),
         ),
         _ => (
             percent(kept, owed),
-            format!(
-                "available at nodes of a majority, which got {} of {} operations",
-                count(owed),
-                count(counts.total())
-            ),
+            format!("available at majority nodes ({} operations)", count(owed)),
         ),
     }
 }
@@ -256,7 +142,7 @@ pub(super) fn again(input: &ReportInput<'_>) -> String {
         return String::new();
     }
     format!(
-        "<div class=\"again\"><span>to repeat it</span><code id=\"again\">{}</code><button id=\"copy\" type=\"button\">copy</button></div>\n",
+        "<div class=\"again\"><span>reproduce with</span><code id=\"again\">{}</code><button id=\"copy\" type=\"button\">copy</button></div>\n",
         Escaped(&input.run.command)
     )
 }

@@ -1,4 +1,4 @@
-//! From a folder with a history to a verdict, the files that carry it, and an exit code.
+//! The end of a run: checks its history, prints the verdict, writes the reports, and picks the exit code.
 //!
 //! A run that has just ended and one that is judged again years later go the same way: everything comes
 //! from `history.jsonl` and the logs beside it.
@@ -21,11 +21,10 @@ use serde::{Deserialize, Serialize};
 use super::json;
 use super::signals::Signals;
 use super::suspicion;
-use crate::cluster::divergences;
 use crate::consistency;
-use crate::evidence::{Cause, Conduct, Coverage, Plan, Role, cause, doubts, lost_data};
+use crate::evidence::{Cause, Conduct, Coverage, Finding, Plan, Role, cause, doubts, incidents};
 use crate::report::{
-    self, FaultSpan, Finding, LogExcerpt, NodeReport, NodeState, ReportInput, RunInfo, RunOutcome,
+    self, Brief, FaultSpan, LogExcerpt, NodeReport, NodeState, ReportInput, RunInfo, RunOutcome,
 };
 use crate::store::write_whole;
 
@@ -81,7 +80,7 @@ impl Particulars {
             Err(error) => (
                 Self::default(),
                 Some(format!(
-                    "the history's header does not say what the run must have done in a form known here: {error}"
+                    "cannot read the run's plan from the history's header: {error}"
                 )),
             ),
         }
@@ -136,48 +135,85 @@ impl Violation {
     }
 }
 
-/// Judges the run in `dir`, prints the verdict and writes `results.json`, `report.html`, `junit.xml` and `summary.md`
-/// there. Returns the exit code: 0 valid, 1 illegal, 2 unknown.
+/// Everything that is concluded from a history.
+struct Assessment {
+    particulars: Particulars,
+    analysis: Analysis,
+    conduct: Conduct,
+    coverage: Coverage,
+    anomalies: Vec<Finding>,
+    doubts: Vec<String>,
+    cause: Option<Cause>,
+}
+
+/// Checks the run in `dir`, prints the verdict and writes `results.json` and the reports there. Returns the exit code:
+/// 0 valid, 1 invalid, 2 unknown.
 ///
 /// # Errors
-/// When the history cannot be read, or the files of a run cannot be written that is not invalid: that one is stays
-/// true wherever it is written.
+/// When the history cannot be read, or the files cannot be written. An invalid run stays invalid without its files.
 pub(super) fn conclude(dir: &Path, check_limit: Duration, signals: Option<&Signals>) -> Result<u8> {
-    let path = dir.join("history.jsonl");
-    let history = Arc::new(History::open(&path, &Default::default())?);
-    let options = CheckOptions {
-        time_limit: Some(check_limit),
+    let history = Arc::new(History::open(dir.join("history.jsonl"), &Default::default())?);
+    let assessment = assess(dir, &history, check_limit, signals)?;
+    let run = run_info(dir, &history, &assessment);
+    let input = ReportInput {
+        history: &history,
+        analysis: Some(&assessment.analysis),
+        run: &run,
+    };
+    let (outcome, brief) = (input.outcome(), Brief::of(&input));
+    // Before anything is written: a full disk must not keep the verdict back.
+    print(&brief, outcome, &assessment);
+    match save(dir, input, &assessment, brief.sentence()) {
+        Err(error) if outcome == RunOutcome::Invalid => complain_unsaved(dir, &error),
+        saved => saved?,
+    }
+    Ok(match outcome {
+        RunOutcome::Valid => 0,
+        RunOutcome::Invalid => 1,
+        RunOutcome::Unknown => 2,
+    })
+}
+
+/// Checks the history, then looks for what else makes the run invalid or inconclusive, and for a cause.
+fn assess(
+    dir: &Path,
+    history: &Arc<History>,
+    check_limit: Duration,
+    signals: Option<&Signals>,
+) -> Result<Assessment> {
+    let options = |limit| CheckOptions {
+        time_limit: Some(limit),
         ..CheckOptions::default()
     };
-    let (analysis, interrupted) = checked(&history, options.clone(), signals)?;
-    let history = &*history;
+    let (analysis, interrupted) = checked(history, options(check_limit), signals)?;
     let (particulars, unread) = Particulars::of(history.header());
     let conduct = Conduct::of(history);
     let coverage = Coverage::of(history);
-    let (lost, unrecovered) = lost_data(history, &conduct, &coverage);
+    let last_log_line = |node: &str| excerpt(&dir.join(node).join("node.log"), None).tail.pop();
+    let (incidents, unrecovered) = incidents(history, &conduct, &coverage, last_log_line);
+    let mut anomalies: Vec<Finding> = incidents.into_iter().map(|incident| incident.finding).collect();
+
     let mut doubts = doubts(&conduct, &coverage.adjust(&particulars.plan));
     doubts.extend(coverage.doubt().filter(|_| conduct.cut_short.is_none()));
     doubts.extend(unrecovered);
     doubts.extend(unread);
     if history.operations().len() == 0 && doubts.is_empty() {
-        doubts.push("the history holds no operation".to_owned());
+        doubts.push("the history has no operations".to_owned());
     }
     if let Some(name) = &interrupted {
         doubts.push(format!(
-            "the check was cut short: {name}; `workloads analyze {}` does it again",
+            "the check was cut short: {name}. Repeat it with `workloads analyze {}`",
             dir.display()
         ));
     }
-    let mut anomalies = anomalies(&conduct, dir);
-    anomalies.extend(lost);
+
     if let Some(violated) = &conduct.violated {
-        let mut options = options;
-        if interrupted.is_some() {
-            options.time_limit = Some(GLANCE);
-        }
-        // Who pressed Ctrl-C before waits for no more than a glance; who presses it now, neither.
-        let signals = signals.filter(|_| interrupted.is_none());
-        let check = |part| Some(checked(&Arc::new(part), options, signals).ok()?.0);
+        // A user who has pressed Ctrl-C waits for no more than a glance.
+        let (limit, signals) = match interrupted {
+            Some(_) => (GLANCE, None),
+            None => (check_limit, signals),
+        };
+        let check = |part| Some(checked(&Arc::new(part), options(limit), signals).ok()?.0);
         match suspicion::proved(history, &analysis, violated, check) {
             Some(sentence) => anomalies.push(Finding {
                 kind: "violation".into(),
@@ -186,31 +222,41 @@ pub(super) fn conclude(dir: &Path, check_limit: Duration, signals: Option<&Signa
             None => doubts.extend(suspicion::left(&analysis, violated)),
         }
     }
-    let cause = cause(history, &analysis, &conduct, &anomalies);
-    let run = RunInfo {
-        cause: cause.clone(),
-        ..run_info(
-            dir,
-            history,
-            &analysis,
-            &particulars,
-            &conduct,
-            &anomalies,
-            &doubts,
-        )
-    };
-    let input = ReportInput {
-        history,
-        analysis: Some(&analysis),
-        run: &run,
-    };
-    let outcome = input.outcome();
-    let sentence = match (&interrupted, &analysis.verdict) {
-        (Some(name), Verdict::Unknown(_)) if anomalies.is_empty() => {
-            format!("Unknown: {name} while the history was checked")
-        }
-        _ => sentence(history, &analysis, &anomalies, &doubts, outcome),
-    };
+    Ok(Assessment {
+        cause: cause(history, &analysis, &conduct, &anomalies),
+        particulars,
+        analysis,
+        conduct,
+        coverage,
+        anomalies,
+        doubts,
+    })
+}
+
+fn print(brief: &Brief, outcome: RunOutcome, assessment: &Assessment) {
+    nemesis::say!("");
+    for line in brief.lines() {
+        nemesis::say!("{}", one_line(&line));
+    }
+    nemesis::say!("\n{}", assessment.coverage.summary().join("\n"));
+    let again = &assessment.particulars.again;
+    if !again.is_empty() && outcome != RunOutcome::Valid {
+        nemesis::say!("reproduce with: {again}");
+    }
+}
+
+/// Writes `results.json` and the reports.
+fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, sentence: String) -> Result<()> {
+    let Assessment {
+        particulars,
+        analysis,
+        conduct,
+        coverage,
+        anomalies,
+        doubts,
+        cause,
+    } = assessment;
+    let (history, outcome) = (input.history, input.outcome());
     let header = history.header();
     let results = Results {
         ordeal: RESULTS_VERSION,
@@ -225,55 +271,31 @@ pub(super) fn conclude(dir: &Path, check_limit: Duration, signals: Option<&Signa
         seed: header.seed,
         settings: by_name(&particulars.settings),
         versions: by_name(&particulars.versions),
-        anomalies: &anomalies,
-        doubts: &doubts,
-        violation: Violation::of(&analysis, &conduct),
+        anomalies,
+        doubts,
+        violation: Violation::of(analysis, conduct),
         cause: cause.as_ref(),
-        analysis: &analysis,
-        conduct: &conduct,
-        coverage: &coverage,
+        analysis,
+        conduct,
+        coverage,
         figures: report::figures(&input),
         again: &particulars.again,
     };
-    // Before anything is written: a full disk must not keep it back.
-    nemesis::say!("\n{}", one_line(&sentence));
-    if let Some(cause) = &cause {
-        nemesis::say!(
-            "Likely cause (not proved): {}: {}",
-            cause.class.replace('-', " "),
-            one_line(&cause.sentence)
-        );
-    }
-    if outcome == RunOutcome::Unknown {
-        doubts
-            .iter()
-            .for_each(|doubt| nemesis::say!("  - {}", one_line(doubt)));
-    }
-    for line in coverage.summary() {
-        nemesis::say!("{line}");
-    }
-    if !particulars.again.is_empty() && outcome != RunOutcome::Valid {
-        nemesis::say!("again: {}", particulars.again);
-    }
-    match (write(dir, &results, &input), outcome) {
-        (Err(error), RunOutcome::Invalid) => {
-            let full = |cause: &(dyn std::error::Error + 'static)| {
-                let cause = cause.downcast_ref::<std::io::Error>();
-                cause.is_some_and(|error| error.kind() == ErrorKind::StorageFull)
-            };
-            let mend = match error.chain().any(full) {
-                true => "make room, then ",
-                false => "",
-            };
-            nemesis::complain!("{error:#}; {mend}`workloads analyze {}` writes it", dir.display());
-        }
-        (written, _) => written?,
-    }
-    Ok(match outcome {
-        RunOutcome::Valid => 0,
-        RunOutcome::Invalid => 1,
-        RunOutcome::Unknown => 2,
-    })
+    write(dir, &results, &input)
+}
+
+fn complain_unsaved(dir: &Path, error: &anyhow::Error) {
+    let causes = error
+        .chain()
+        .filter_map(|cause| cause.downcast_ref::<std::io::Error>());
+    let fix = match causes
+        .map(std::io::Error::kind)
+        .any(|kind| kind == ErrorKind::StorageFull)
+    {
+        true => "make room",
+        false => "fix that",
+    };
+    nemesis::complain!("{error:#}; {fix}, then run `workloads analyze {}`", dir.display());
 }
 
 /// Writes everything that is said about a run.
@@ -302,7 +324,7 @@ fn checked(
     thread::Builder::new()
         .name("check".into())
         .spawn(work)
-        .context("a thread to check the history")?;
+        .context("cannot start the checker")?;
     let mut give_up = None;
     loop {
         match found.recv_timeout(LOOK_UP) {
@@ -320,7 +342,11 @@ fn checked(
                 explain: Explain::Prefix,
                 ..options
             };
-            return Ok((consistency::check(history, &options)?, Some(name)));
+            let mut analysis = consistency::check(history, &options)?;
+            if let Verdict::Unknown(limit @ Limit::Time { .. }) = &mut analysis.verdict {
+                *limit = Limit::Stopped;
+            }
+            return Ok((analysis, Some(name)));
         }
     }
 }
@@ -354,7 +380,7 @@ pub fn analyze(path: &Path, check_limit: Duration) -> Result<u8> {
     };
     if !dir.join("history.jsonl").is_file() || (path.is_file() && !path.ends_with("history.jsonl")) {
         bail!(
-            "{}: no run is there (wanted: a folder with a history.jsonl)",
+            "{} is not a run: give a run directory or its history.jsonl",
             path.display()
         );
     }
@@ -372,91 +398,13 @@ pub(super) fn report_is_in(folder: &Path) {
     }
 }
 
-fn anomalies(conduct: &Conduct, dir: &Path) -> Vec<Finding> {
-    let crashed = conduct.died_by_themselves().map(|(node, how)| {
-        let excerpt = excerpt(&dir.join(node).join("node.log"), None);
-        let last = excerpt
-            .tail
-            .last()
-            .map_or(String::new(), |line| format!("; its last words: {line}"));
-        Finding {
-            kind: "crash".into(),
-            sentence: format!("{node} died without being told to: {how}{last}"),
-        }
-    });
-    let diverged = divergences(&conduct.replicas)
-        .into_iter()
-        .map(|(applied, hashes)| {
-            let hashes = hashes
-                .iter()
-                .map(|(node, hash)| format!("{node} has {hash}"))
-                .collect::<Vec<_>>()
-                .join(", ");
-            let sentence =
-                format!("after applying the same log up to index {applied} the replicas differ: {hashes}");
-            Finding {
-                kind: "divergence".into(),
-                sentence,
-            }
-        });
-    crashed.chain(diverged).collect()
-}
-
-/// The verdict in one sentence.
-fn sentence(
-    history: &History,
-    analysis: &Analysis,
-    anomalies: &[Finding],
-    doubts: &[String],
-    outcome: RunOutcome,
-) -> String {
-    let counted = match analysis.subhistories {
-        // What is judged as a whole may have any number of keys.
-        0 | 1 => format!("{} operations", history.len()),
-        keys => format!("{} operations on {keys} keys", history.len()),
-    };
-    match (&analysis.verdict, anomalies) {
-        (Verdict::Illegal(found), _) => format!("Illegal: {}", found.sentence),
-        (_, [first, ..]) => format!("Invalid: {}", first.sentence),
-        (Verdict::Unknown(limit), _) => format!("Unknown: {}", ran_out(limit)),
-        (Verdict::Linearizable(_), []) if outcome == RunOutcome::Unknown => {
-            format!(
-                "Unknown: nothing is wrong with {counted}, but the run is no evidence ({} reasons)",
-                doubts.len()
-            )
-        }
-        (Verdict::Linearizable(_), []) => {
-            let kept = report::capital(&report::promise(analysis));
-            format!("{kept}: {counted}, checked in {:.2?}", analysis.elapsed)
-        }
-    }
-}
-
-fn ran_out(limit: &Limit) -> String {
-    match limit {
-        Limit::Time { allowed, stand } => format!(
-            "the checker ran out of time after {allowed:?}, at {} of {} operations{}; give it more with --check-limit",
-            stand.explained,
-            stand.of,
-            stand
-                .key
-                .as_ref()
-                .map_or(String::new(), |key| format!(" on key {key}"))
-        ),
-        Limit::NoEvidence { why } => format!("the history is no evidence: {why}"),
-        other => format!("the checker gave up: {other}"),
-    }
-}
-
-fn run_info(
-    dir: &Path,
-    history: &History,
-    analysis: &Analysis,
-    particulars: &Particulars,
-    conduct: &Conduct,
-    anomalies: &[Finding],
-    doubts: &[String],
-) -> RunInfo {
+fn run_info(dir: &Path, history: &History, assessment: &Assessment) -> RunInfo {
+    let Assessment {
+        particulars,
+        analysis,
+        conduct,
+        ..
+    } = assessment;
     let header = history.header();
     let started = header.started.clone().unwrap_or_default();
     let window = violation(analysis).and_then(|(from, to)| {
@@ -490,15 +438,13 @@ fn run_info(
     let mut notes = particulars.notes.clone();
     if let Some(why) = &conduct.cut_short {
         let load_end = Nanos(conduct.load_end_ns);
-        notes.push(format!(
-            "the run was cut short, its load ended at {load_end}: {why}"
-        ));
+        notes.push(format!("The run was cut short at {load_end}: {why}"));
     }
     notes.extend(conduct.troubles.iter().cloned());
     let refused = conduct.faults.iter().filter(|fault| !fault.applied);
     notes.extend(refused.map(|fault| {
         let at = Nanos(fault.from_ns);
-        format!("{} did nothing at {at}: {}", fault.description, fault.seen)
+        format!("{} was skipped at {at}: {}", fault.description, fault.seen)
     }));
     let mut files = vec![
         "history.jsonl".to_owned(),
@@ -523,11 +469,11 @@ fn run_info(
         nodes: nodes.collect(),
         node_states: node_states(conduct),
         faults: faults.collect(),
-        anomalies: anomalies.to_vec(),
-        doubts: doubts.to_vec(),
+        anomalies: assessment.anomalies.clone(),
+        cause: assessment.cause.clone(),
+        doubts: assessment.doubts.clone(),
         notes,
         files,
-        ..RunInfo::default()
     }
 }
 
@@ -623,7 +569,7 @@ mod tests {
         let (analysis, name) = checked(&history, options, Some(&Signals::after("Ctrl-C"))).expect("checked");
         assert_eq!(name.as_deref(), Some("Ctrl-C"));
         assert!(
-            matches!(analysis.verdict, Verdict::Unknown(_)),
+            matches!(analysis.verdict, Verdict::Unknown(Limit::Stopped)),
             "{:?}",
             analysis.verdict
         );

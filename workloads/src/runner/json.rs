@@ -1,5 +1,6 @@
-//! How `results.json` is written: a field a line for people, but a list on one. The proof of a large run is an order of a
-//! million operations.
+//! JSON formatting for `results.json`: one field a line, but each list on one line.
+//!
+//! The linearization of a large run lists a million operations.
 
 use std::io::{self, Write};
 

@@ -1,4 +1,4 @@
-//! Judges the history while it is being made, so that a run ends at the first violation.
+//! The online checker: checks the history as it is recorded, so that a run stops at the first violation.
 //!
 //! What it says is a sign to stop, never the verdict: that is for the checker, which reads the file.
 
@@ -57,8 +57,8 @@ pub(super) fn judge(header: &Header, stop: Option<watch::Sender<bool>>, live: &A
                     Ok(status) => status,
                     // The recorder wrote what the checker does not accept: the final check says what.
                     Err(error) => {
-                        tracing::error!("the history cannot be judged while it is made: {error}");
-                        live.judged(format!("not judged after {:.1} s", at.as_seconds()));
+                        tracing::error!("the online checker stopped: {error}");
+                        live.judged(format!("not checked after {:.1} s", at.as_seconds()));
                         return;
                     }
                 };
@@ -92,7 +92,7 @@ pub(super) fn judge(header: &Header, stop: Option<watch::Sender<bool>>, live: &A
     thread::Builder::new()
         .name("judge".into())
         .spawn(work)
-        .context("a thread to judge the history")?;
+        .context("cannot start the online checker")?;
     Ok(Judge { events, violated })
 }
 

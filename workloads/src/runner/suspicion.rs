@@ -1,4 +1,4 @@
-//! A violation that the judge saw while the history was made, and what the final check makes of it.
+//! Reconciles a violation that the online checker reported with the final check.
 //!
 //! The judge's word is a sign and no verdict; but a run that it was said of is never valid without a word about it.
 
@@ -34,12 +34,16 @@ pub(super) fn proved(
 
 /// Why a verdict cannot stand beside what the judge found while the history was made.
 pub(super) fn left(analysis: &Analysis, violated: &Violated) -> Option<String> {
-    let found = format!("{violated} while the run went on, at {}", violated.at());
+    let found = format!(
+        "the online checker reported a violation{} at {}",
+        violated.on_key(),
+        violated.at()
+    );
     match &analysis.verdict {
         Verdict::Illegal(_) => None,
-        Verdict::Unknown(_) => Some(format!("{found}, and the check gave up before it could prove it")),
+        Verdict::Unknown(_) => Some(format!("{found}, but the final check gave up before proving it")),
         Verdict::Linearizable(_) => Some(format!(
-            "{found}, and the check finds none: one of them is mistaken; please report it, with history.jsonl"
+            "{found}, but the final check found none. This is a bug in Ordeal: please report it with history.jsonl"
         )),
     }
 }
@@ -89,7 +93,7 @@ mod tests {
         let mut analysis = checker::check(&legal.expect("a history"), &options).expect("checked");
         let said = left(&analysis, &violated).expect("they disagree");
         assert!(
-            said.starts_with("a violation was found on key k1 while"),
+            said.starts_with("the online checker reported a violation on key k1 at"),
             "{said}"
         );
         analysis.verdict = Verdict::Unknown(Limit::Stopped);

@@ -1,16 +1,16 @@
-//! A run under way, from its growing history: rate, outcomes, faults that are on, the verdict so far.
+//! Live view of a running test, read from its growing history: rate, outcomes, active faults, verdict so far.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::fs::File;
 use std::io::{self, Read};
 
 use checker::history::{Event, EventKind, Header, Process, ProcessId};
 use checker::{CheckOptions, Monitor, Status};
 use hdrhistogram::Histogram;
-use nemesis::{FaultId, Record};
+use nemesis::Record;
 use serde::Serialize;
 
-use crate::evidence::Note;
+use crate::evidence::{Entry, FaultLog, Note};
 use crate::live::{Counts, NOT_JUDGED, nothing_found};
 
 /// How far back the rate and the latencies look, on the run's clock.
@@ -57,7 +57,7 @@ pub(super) struct Tail {
     open: HashMap<ProcessId, u64>,
     counts: Counts,
     recent: VecDeque<(u64, u64)>,
-    faults: BTreeMap<FaultId, String>,
+    faults: FaultLog,
     now: u64,
     phase: &'static str,
 }
@@ -74,7 +74,7 @@ impl Tail {
             open: HashMap::new(),
             counts: Counts::default(),
             recent: VecDeque::new(),
-            faults: BTreeMap::new(),
+            faults: FaultLog::default(),
             now: 0,
             phase: "load",
         }
@@ -101,7 +101,7 @@ impl Tail {
             }
             self.rest = bytes[from..].to_vec();
             if self.rest.len() > LONGEST_LINE {
-                return Err(io::Error::other("a line without an end"));
+                return Err(io::Error::other("the history has a line longer than 16 MiB"));
             }
         }
     }
@@ -115,7 +115,7 @@ impl Tail {
             let is_header = header.is_some();
             match Monitor::new(&header.unwrap_or_default(), &CheckOptions::default()) {
                 Ok(monitor) => self.monitor = Some(monitor),
-                Err(error) => self.verdict = Some(format!("not judged while it runs: {error}")),
+                Err(error) => self.verdict = Some(format!("checked only at the end: {error}")),
             }
             if is_header {
                 return Ok(());
@@ -138,7 +138,7 @@ impl Tail {
         match monitor.push(event) {
             Ok(status) => self.judged(&status),
             Err(error) => {
-                self.verdict = Some(format!("not judged any further: {error}"));
+                self.verdict = Some(format!("the online checker stopped: {error}"));
                 self.monitor = None;
             }
         }
@@ -189,25 +189,16 @@ impl Tail {
     }
 
     fn nemesis(&mut self, event: &Event) {
-        let json = event.value.to_json();
-        match serde_json::from_value::<Record>(json.clone()) {
-            Ok(Record::Applied(applied)) if !applied.over => {
-                let text = format!("{}: {}", applied.fault, applied.description);
-                self.faults.insert(applied.id, text);
-            }
-            Ok(Record::Undone(undone)) => {
-                self.faults.remove(&undone.id);
-            }
-            Ok(Record::Crashed { node, .. }) => {
-                self.verdict = Some(format!("{node} died without being told to"));
+        let entry = Entry::of(event);
+        self.faults.read(event.time, &entry);
+        match entry {
+            Entry::Record(Record::Crashed { node, .. }) => {
+                self.verdict = Some(format!("{node} exited unexpectedly"));
                 self.violated = true;
             }
-            Ok(_) => {}
-            Err(_) => match serde_json::from_value::<Note>(json) {
-                Ok(Note::LoadOver { .. }) => self.phase = "healing and final reads",
-                Ok(Note::Over { .. }) => self.phase = "over",
-                _ => {}
-            },
+            Entry::Note(Note::LoadOver { .. }) => self.phase = "healing and final reads",
+            Entry::Note(Note::Over { .. }) => self.phase = "over",
+            _ => {}
         }
     }
 
@@ -236,7 +227,11 @@ impl Tail {
             rate: self.recent.len() as f64 / window,
             p50_ms: at(0.5),
             p99_ms: at(0.99),
-            faults: self.faults.values().cloned().collect(),
+            faults: self
+                .faults
+                .active()
+                .map(|fault| fault.record.description.clone())
+                .collect(),
             verdict: said.unwrap_or_else(|| NOT_JUDGED.to_owned()),
             violated: self.violated,
             over: self.phase == "over",

@@ -1,6 +1,4 @@
-//! Faults that need the store's own words, on a live kvnode cluster: members that come
-//! and go, leadership handed over, an election struck in its midst. And the same
-//! cluster over both networks of the lab.
+//! Membership, leadership transfer and election faults on a live kvnode cluster, and the lab's two networks.
 
 use std::path::PathBuf;
 
@@ -43,7 +41,7 @@ impl Cluster {
         let fault: Fault = serde_json::from_str(json).expect("a fault");
         match self.ask(&Question::Apply { fault, lasting: None }) {
             Answer::Applied(applied) => {
-                assert!(applied.bit, "{json} did not bite: {applied:?}");
+                assert!(applied.bit, "{json} had no effect: {applied:?}");
                 applied
             }
             other => panic!("{json}: {other:?}"),

@@ -164,16 +164,27 @@ fn faults_last_as_long_as_a_load_that_is_slower_than_its_rate() {
 
 #[test]
 fn lost_data_is_a_finding_whether_the_store_says_so_or_only_returns_errors() {
-    let case = |variant: &str, anomaly: &str| {
+    let case = |variant: &str, anomaly: &str, headline: &str| {
         let dir = folder();
         let flags =
             format!("{FRAGILE}:{variant} --nemesis kill-one --recovery 200ms..2s --time-limit 3s --seed 1");
         let lost = run(dir.path(), &format!("{flags} --rate 100 --discard-data"), 1);
         assert_eq!(lost.results["anomalies"][0]["kind"], anomaly, "{}", lost.out);
+        assert_eq!(lost.results["sentence"], headline);
+        let facts = format!("\n{headline}\n  1. ");
+        assert!(
+            lost.out.contains(&facts) && lost.out.contains("kill one: n1 ("),
+            "{}",
+            lost.out
+        );
         assert!(dir.path().join("store/latest/n1/data").exists());
     };
     std::thread::scope(|scope| {
-        scope.spawn(|| case("forgetful", "data-lost"));
-        case("wedged", "no-recovery");
+        scope.spawn(|| case("forgetful", "data-lost", "Invalid: Data loss reported by n1"));
+        case(
+            "wedged",
+            "no-recovery",
+            "Invalid: No recovery after the faults were healed",
+        );
     });
 }

@@ -1,4 +1,4 @@
-//! Waiting for what must come, and giving up on what does not.
+//! Waiting for a condition, with a timeout.
 
 use std::time::{Duration, Instant};
 

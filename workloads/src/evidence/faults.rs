@@ -1,0 +1,155 @@
+//! Fault intervals: pairs the event that injects a fault with the one that heals it.
+
+use std::collections::BTreeMap;
+
+use checker::history::Nanos;
+use nemesis::effect::Effect;
+use nemesis::probe::Probe;
+use nemesis::{Applied, Fault, FaultId, Record};
+use serde::Serialize;
+
+use super::events::{Entry, Note};
+
+/// One fault as it went.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct FaultRecord {
+    /// What kind it is: `partition`, `kill`, ...
+    pub kind: String,
+    /// The same by what it was asked for as: `loss`, `torn-write`.
+    #[serde(skip)]
+    pub family: String,
+    /// What was done, in words.
+    pub description: String,
+    /// When it was begun, in nanoseconds on the run's clock.
+    pub from_ns: u64,
+    /// When it was undone; none where it never was.
+    pub to_ns: Option<u64>,
+    /// Whether it could be applied at all: while nobody leads there is no leader to kill, nor can the dead be.
+    pub applied: bool,
+    /// Whether a probe saw it bite.
+    pub bit: bool,
+    /// What the probes saw when it was on.
+    pub seen: String,
+    /// Whether a probe saw everything well again after the undo.
+    pub healed: bool,
+    /// What the probes saw after the undo.
+    pub seen_healed: String,
+}
+
+/// A fault from its injection to its healing.
+pub(crate) struct Interval {
+    pub(crate) record: FaultRecord,
+    pub(super) effect: Effect,
+    /// When the probes had looked at it.
+    pub(super) confirmed: Nanos,
+    /// Whether it left nothing to heal, like a restart.
+    pub(super) instant: bool,
+    /// The fault and the reason, if it was not applied.
+    pub(super) skipped: Option<String>,
+}
+
+/// The faults of a history, which may still be growing.
+#[derive(Default)]
+pub(crate) struct FaultLog {
+    intervals: Vec<Interval>,
+    active: BTreeMap<FaultId, usize>,
+    /// When the runner announced the next fault.
+    begun: Option<Nanos>,
+}
+
+impl FaultLog {
+    /// Reads the next nemesis event. Returns the fault that it injects or heals.
+    pub(crate) fn read(&mut self, at: Nanos, entry: &Entry) -> Option<&Interval> {
+        match entry {
+            Entry::Record(Record::Applied(applied)) => {
+                if !applied.over {
+                    self.active.insert(applied.id, self.intervals.len());
+                }
+                let interval = Interval::applied(self.begun.take(), at, applied);
+                self.intervals.push(interval);
+                return self.intervals.last();
+            }
+            Entry::Record(Record::Undone(undone)) => {
+                let interval = &mut self.intervals[self.active.remove(&undone.id)?];
+                interval.record.to_ns = Some(at.0);
+                interval.record.healed = undone.healed;
+                interval.record.seen_healed = said(&undone.seen);
+                return Some(interval);
+            }
+            Entry::Note(Note::Begin {}) => self.begun = Some(at),
+            Entry::Note(Note::Refused { fault, why }) => {
+                self.begun = None;
+                self.intervals.push(Interval::refused(at, fault, why));
+            }
+            _ => {}
+        }
+        None
+    }
+
+    /// Every fault so far, in the order of the history.
+    pub(super) fn intervals(&self) -> &[Interval] {
+        &self.intervals
+    }
+
+    /// The faults that are not healed yet.
+    pub(crate) fn active(&self) -> impl Iterator<Item = &Interval> {
+        self.active.values().map(|&at| &self.intervals[at])
+    }
+}
+
+impl Interval {
+    fn applied(begun: Option<Nanos>, at: Nanos, applied: &Applied) -> Self {
+        // A manual fault is not announced, and is recorded only after its probes.
+        let injected = Nanos(at.0.saturating_sub(applied.took_ms.saturating_mul(1_000_000)));
+        let fault = &applied.fault;
+        Self {
+            record: FaultRecord {
+                kind: fault.name().to_owned(),
+                family: fault.family().to_owned(),
+                description: format!("{fault}: {}", applied.description),
+                from_ns: begun.unwrap_or(injected).0,
+                to_ns: applied.over.then_some(at.0),
+                applied: !applied.idle,
+                bit: applied.bit,
+                seen: said(&applied.seen),
+                healed: applied.over,
+                seen_healed: String::new(),
+            },
+            effect: applied.effect.clone(),
+            confirmed: at,
+            instant: applied.over,
+            skipped: (applied.idle).then(|| format!("{fault} (its nodes were already down)")),
+        }
+    }
+
+    fn refused(at: Nanos, fault: &Fault, why: &str) -> Self {
+        Self {
+            record: FaultRecord {
+                kind: fault.name().to_owned(),
+                family: fault.family().to_owned(),
+                description: fault.to_string(),
+                from_ns: at.0,
+                to_ns: Some(at.0),
+                applied: false,
+                bit: false,
+                seen: why.to_owned(),
+                healed: true,
+                seen_healed: String::new(),
+            },
+            effect: Effect::default(),
+            confirmed: at,
+            instant: true,
+            skipped: Some(format!("{fault} ({why})")),
+        }
+    }
+}
+
+/// What probes saw, those first that were not as wanted.
+fn said(probes: &[Probe]) -> String {
+    let (good, bad): (Vec<&Probe>, Vec<&Probe>) = probes.iter().partition(|probe| probe.as_wanted());
+    bad.into_iter()
+        .chain(good)
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join("; ")
+}

@@ -1,0 +1,52 @@
+//! Number formats shared by the analysis and the reports.
+
+/// A count with its thousands apart: `12 345`.
+pub(crate) fn count(number: u64) -> String {
+    let digits = number.to_string();
+    let mut text = String::new();
+    for (at, digit) in digits.chars().enumerate() {
+        if at > 0 && (digits.len() - at).is_multiple_of(3) {
+            // A narrow space that no line breaks at.
+            text.push('\u{202f}');
+        }
+        text.push(digit);
+    }
+    text
+}
+
+/// A share in per cent that never rounds up to all or down to none.
+pub(crate) fn percent(part: u64, whole: u64) -> String {
+    match (part, whole) {
+        (_, 0) => "–".to_owned(),
+        (0, _) => "0%".to_owned(),
+        (part, whole) if part == whole => "100%".to_owned(),
+        (part, whole) => {
+            let share = part as f64 / whole as f64 * 100.0;
+            if share > 99.9 {
+                ">99.9%".to_owned()
+            } else if share < 0.1 {
+                "<0.1%".to_owned()
+            } else {
+                format!("{share:.1}%")
+            }
+        }
+    }
+}
+
+/// Milliseconds as `12.3 s`.
+pub(super) fn seconds(millis: u64) -> String {
+    format!("{:.1} s", millis as f64 / 1e3)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counts_are_grouped_and_shares_never_round_to_all_or_none() {
+        assert_eq!(count(1_234_567), "1\u{202f}234\u{202f}567");
+        assert_eq!(percent(999_999, 1_000_000), ">99.9%");
+        assert_eq!(percent(1, 1_000_000), "<0.1%");
+        assert_eq!(percent(7, 7), "100%");
+    }
+}

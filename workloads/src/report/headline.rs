@@ -1,0 +1,379 @@
+//! The verdict at a glance: a one-line headline, numbered facts in time order, then the active faults.
+//!
+//! The page, the summary, `junit.xml` and the terminal all show one [`Brief`]. A headline names only what was
+//! observed; guesses at why belong to the likely cause.
+
+use checker::history::Nanos;
+use checker::transactions::{AnomalyKind, Evidence, Shape};
+use checker::{Analysis, Anomaly, Asked, Counterexample, Limit, Verdict};
+
+use super::counterexample::{Look, ProofOperation, counterexample, operations, reach};
+use super::escape::shortened;
+use super::promise::{kept, promise};
+use super::scale::{clock, duration, seconds};
+use super::{FaultSpan, Finding, ReportInput, RunOutcome, count};
+use crate::evidence::{Conduct, Coverage, Violated, incidents};
+
+/// Of a longer counterexample, the first and the last operations are listed.
+const MOST_FACTS: usize = 10;
+/// Of more active faults, the latest are listed.
+const MOST_FAULTS: usize = 4;
+
+/// What a reader learns first about a run. All of it is plain text that may quote the system under test.
+#[derive(Debug)]
+pub(crate) struct Brief {
+    pub(super) outcome: RunOutcome,
+    /// One line: `Stale read on key k9`.
+    pub(super) headline: String,
+    /// The model that held or was violated: `not linearizable`.
+    pub(super) model: Option<String>,
+    pub(super) facts: Vec<Fact>,
+    /// What follows the facts, in order: the faults, the explanation, other findings or reasons.
+    pub(super) sections: Vec<Section>,
+    /// A guess, unlike all the rest.
+    pub(super) cause: Option<String>,
+}
+
+/// One thing that was observed.
+#[derive(Debug)]
+pub(super) struct Fact {
+    /// An operation has the same number in the drawing.
+    pub(super) number: usize,
+    pub(super) time: String,
+    pub(super) text: String,
+}
+
+/// One line beside its label, or a list below it.
+#[derive(Debug)]
+pub(super) struct Section {
+    pub(super) label: &'static str,
+    pub(super) lines: Vec<String>,
+}
+
+const EXPLANATION: &str = "Explanation";
+/// How the cause is introduced.
+pub(super) const LIKELY_CAUSE: &str = "Likely cause (not proved)";
+
+impl Brief {
+    pub(crate) fn of(input: &ReportInput<'_>) -> Self {
+        let run = input.run;
+        let mut brief = Self {
+            outcome: input.outcome(),
+            headline: String::new(),
+            model: None,
+            facts: Vec::new(),
+            sections: Vec::new(),
+            cause: run.cause.as_ref().map(|cause| cause.sentence.clone()),
+        };
+        let mut findings = run.anomalies.iter();
+        if let Some(found) = counterexample(input) {
+            brief.violation(input, found);
+        } else if let Some(finding) = findings.next() {
+            brief.finding(input, finding);
+        } else {
+            brief.nothing_found(input);
+        }
+        brief.add("Also found", findings.map(|finding| finding.sentence.clone()));
+        // One violation suffices: a run that stopped at it has of course done too little to be valid.
+        if brief.outcome == RunOutcome::Unknown {
+            brief.add("Inconclusive because", run.doubts.iter().cloned());
+        }
+        brief
+    }
+
+    fn violation(&mut self, input: &ReportInput<'_>, found: &Counterexample) {
+        let on_key = found
+            .key
+            .as_ref()
+            .map(|key| format!(" on key {}", shortened(&key.to_string(), 40)));
+        self.headline = title(found.anomaly) + &on_key.unwrap_or_default();
+        self.model = input.analysis.and_then(violated_model);
+        let operations = operations(found);
+        self.facts = facts(&operations, matches!(found.anomaly, Anomaly::Isolation(_)));
+        if operations.len() > MOST_FACTS {
+            let more = operations.len() - MOST_FACTS;
+            self.add(
+                "Not listed",
+                [format!("{more} more operations, which report.html shows")],
+            );
+        }
+        self.faults(&input.run.faults, reach(&operations));
+        self.add(EXPLANATION, [found.sentence.clone()]);
+    }
+
+    fn finding(&mut self, input: &ReportInput<'_>, finding: &Finding) {
+        let history = input.history;
+        let last_log_line = |name: &str| {
+            let node = input.run.nodes.iter().find(|node| node.name == name)?;
+            node.log.tail.last().cloned()
+        };
+        let conduct = Conduct::of(history);
+        let (incidents, _) = incidents(history, &conduct, &Coverage::of(history), last_log_line);
+        let Some(incident) = incidents.into_iter().find(|it| it.finding.kind == finding.kind) else {
+            // Only its sentence is known, as of a violation that was proved on one key after the check gave up.
+            let on_key = conduct.violated.as_ref().map(Violated::on_key);
+            self.headline = capital(&shortened(&finding.kind, 40)) + &on_key.unwrap_or_default();
+            self.faults(&input.run.faults, conduct.violated.map(|it| (it.at(), it.at())));
+            return self.add(EXPLANATION, [finding.sentence.clone()]);
+        };
+        self.headline = incident.headline;
+        let times = || incident.facts.iter().map(|(at, _)| *at);
+        self.faults(&input.run.faults, times().min().zip(times().max()));
+        let fact = |(number, (at, text)): (usize, (Nanos, String))| Fact {
+            number,
+            time: format!("{} s", seconds(at.0, 3)),
+            text,
+        };
+        self.facts = (1..).zip(incident.facts).map(fact).collect();
+    }
+
+    fn nothing_found(&mut self, input: &ReportInput<'_>) {
+        let Some(analysis) = input.analysis else {
+            self.headline = NOT_CHECKED.to_owned();
+            return;
+        };
+        let mut checked = format!("{} operations", count(analysis.operations as u64));
+        // What is checked as a whole may have any number of keys.
+        if analysis.subhistories > 1 {
+            checked += &format!(" on {} keys", count(analysis.subhistories as u64));
+        }
+        if let Verdict::Unknown(limit) = &analysis.verdict {
+            let (headline, explanation) = gave_up(limit);
+            self.headline = headline.to_owned();
+            self.add(EXPLANATION, explanation);
+        } else if self.outcome == RunOutcome::Unknown {
+            self.headline = format!("No violation in {checked}, but the run is inconclusive");
+        } else {
+            self.headline = format!("No violation in {checked}");
+            let faults = match input.run.faults.iter().any(|fault| fault.bit) {
+                true => "under faults",
+                false => "without faults",
+            };
+            self.model = Some(format!("{}, {faults}", promise(analysis)));
+            let took = duration(analysis.elapsed.as_nanos() as u64);
+            self.add(EXPLANATION, [format!("{} Checked in {took}.", kept(analysis))]);
+        }
+    }
+
+    /// Adds the faults that were active between two moments or, if none was, the last one before.
+    fn faults(&mut self, faults: &[FaultSpan], between: Option<(Nanos, Nanos)>) {
+        let Some((from, to)) = between else { return };
+        // A refused fault has no length, and had no effect.
+        let injected = || {
+            faults
+                .iter()
+                .filter(|fault| fault.bit || fault.to != Some(fault.from))
+        };
+        let active: Vec<_> = injected().filter(|fault| fault.touches(from, to)).collect();
+        let (earlier, latest) = active.split_at(active.len().saturating_sub(MOST_FAULTS));
+        let mut lines: Vec<String> = latest.iter().map(|fault| described(fault)).collect();
+        if !earlier.is_empty() {
+            lines.insert(0, format!("{} earlier faults, then", earlier.len()));
+        }
+        if lines.is_empty() {
+            let before = injected()
+                .filter(|fault| fault.from < from)
+                .max_by_key(|fault| fault.to);
+            lines.push(before.map_or("none".to_owned(), |fault| {
+                format!("none; the last one was {}", described(fault))
+            }));
+        }
+        self.add("Active faults", lines);
+    }
+
+    fn add(&mut self, label: &'static str, lines: impl IntoIterator<Item = String>) {
+        let lines = Vec::from_iter(lines);
+        if !lines.is_empty() {
+            self.sections.push(Section { label, lines });
+        }
+    }
+
+    /// The verdict, the headline and the model.
+    fn first_line(&self) -> String {
+        let model = self
+            .model
+            .as_ref()
+            .map_or_else(String::new, |model| format!(" ({model})"));
+        format!("{}: {}{model}", self.outcome.word(), self.headline)
+    }
+
+    /// `sentence` of `results.json`: the first line, and why the checker gave up if it did.
+    pub(crate) fn sentence(&self) -> String {
+        match self.sections.first() {
+            Some(first) if self.outcome == RunOutcome::Unknown && first.label == EXPLANATION => {
+                format!("{}: {}", self.first_line(), first.lines.join(" "))
+            }
+            _ => self.first_line(),
+        }
+    }
+
+    /// All of it as lines of plain text.
+    pub(crate) fn lines(&self) -> Vec<String> {
+        let mut lines = vec![self.first_line()];
+        let width = self.facts.iter().map(|fact| fact.time.len()).max().unwrap_or(0);
+        let fact = |fact: &Fact| format!("{:>3}. {:width$}  {}", fact.number, fact.time, fact.text);
+        lines.extend(self.facts.iter().map(fact));
+        for Section { label, lines: list } in &self.sections {
+            if let [only] = &list[..] {
+                lines.push(format!("{label}: {only}"));
+            } else {
+                lines.push(format!("{label}:"));
+                lines.extend(list.iter().map(|line| format!("  - {line}")));
+            }
+        }
+        lines.extend(self.cause.iter().map(|cause| format!("{LIKELY_CAUSE}: {cause}")));
+        lines
+    }
+}
+
+/// The headline of a run without an analysis.
+pub(super) const NOT_CHECKED: &str = "The history could not be checked";
+
+/// What was observed, in a few words.
+fn title(anomaly: Anomaly) -> String {
+    let title = match anomaly {
+        Anomaly::Isolation(kind) => return transaction_title(kind),
+        Anomaly::StaleRead => "Stale read",
+        Anomaly::ReadsGoBackwards => "Reads went backwards",
+        Anomaly::PhantomValue => "Read of an unwritten value",
+        Anomaly::ReadFromTheFuture => "Value read before it was written",
+        // A history cannot show whether the write was dropped, or only hidden from these reads.
+        Anomaly::LostWrite => "Missing write",
+        Anomaly::Duplicate => "Write applied more than once",
+        Anomaly::ResurrectedValue => "Old value reappeared",
+        Anomaly::FailedWriteVisible => "Failed write is visible",
+        Anomaly::Divergence => "Conflicting responses",
+        Anomaly::NonAtomicCas => "Non-atomic compare-and-set",
+        Anomaly::WrongCas => "Compare-and-set wrongly succeeded",
+        Anomaly::WrongMismatch => "Compare-and-set wrongly failed",
+        _ => "No valid order of operations",
+    };
+    title.to_owned()
+}
+
+/// Adya's phenomena get a plain name beside his; Elle's other names are plain enough, with a few exceptions.
+fn transaction_title(kind: AnomalyKind) -> String {
+    let phenomenon = |plain: &str| format!("{plain} ({kind})");
+    match kind {
+        AnomalyKind::G1a => phenomenon("Aborted read"),
+        AnomalyKind::G1b => phenomenon("Intermediate read"),
+        AnomalyKind::Cycle(Shape::G0, Evidence::Data) => phenomenon("Dirty write"),
+        AnomalyKind::Cycle(Shape::G1c, Evidence::Data) => phenomenon("Circular information flow"),
+        AnomalyKind::Cycle(Shape::GSingle, Evidence::Data) => phenomenon("Read skew"),
+        AnomalyKind::Cycle(Shape::GSingle, _) => phenomenon("Transaction missed an earlier write"),
+        AnomalyKind::Cycle(Shape::G2Item, Evidence::Data) => phenomenon("Write skew"),
+        AnomalyKind::Cycle(..) => phenomenon("Dependency cycle"),
+        AnomalyKind::NoSerialOrder(_) => "No serial order of transactions".to_owned(),
+        AnomalyKind::NoSnapshotOrder(_) => "No snapshots fit the transactions".to_owned(),
+        AnomalyKind::Internal => "Transaction contradicts itself".to_owned(),
+        AnomalyKind::NonRepeatableRead => "Non-repeatable read".to_owned(),
+        AnomalyKind::NonMonotonic => "Reads went backwards".to_owned(),
+        AnomalyKind::WatchOrder => "Watch events out of order".to_owned(),
+        AnomalyKind::RevisionOrder => "Revisions out of order".to_owned(),
+        _ => capital(&kind.to_string().replace('-', " ")),
+    }
+}
+
+/// The model that a violation rules out. A broken invariant, such as the bank's, is named by the headline alone.
+fn violated_model(analysis: &Analysis) -> Option<String> {
+    let named =
+        analysis.question != Asked::Transactions || matches!(&*analysis.model, "list-append" | "rw-register");
+    named.then(|| format!("not {}", promise(analysis)))
+}
+
+/// The operations of a counterexample. The checker's explanation calls transactions `T7`.
+fn facts(operations: &[ProofOperation], transactions: bool) -> Vec<Fact> {
+    let millisecond = |at: Nanos| at.0 / 1_000_000;
+    let look_concurrent = |first: &ProofOperation, second: &ProofOperation| {
+        first
+            .completed
+            .is_some_and(|end| first.id != second.id && millisecond(end) == millisecond(second.invoked))
+    };
+    let listed = |at: usize| at < MOST_FACTS / 2 || at + MOST_FACTS / 2 >= operations.len();
+    let listed = || operations.iter().enumerate().filter(move |(at, _)| listed(*at));
+    let close = listed().any(|(_, first)| listed().any(|(_, second)| look_concurrent(first, second)));
+    let digits = if close { 6 } else { 3 };
+    let fact = |(at, operation): (usize, &ProofOperation)| {
+        let from = seconds(operation.invoked.0, digits);
+        let name = if transactions {
+            format!("T{}, ", operation.id.0)
+        } else {
+            String::new()
+        };
+        let node = operation
+            .node
+            .as_ref()
+            .map_or_else(String::new, |node| format!(" via {node}"));
+        let remark = match operation.look {
+            Look::Unknown => " (outcome unknown)",
+            _ if transactions && operation.failed => " (failed)",
+            _ if operation.weakened => " (not needed for the proof)",
+            _ => "",
+        };
+        Fact {
+            number: at + 1,
+            time: match operation.completed {
+                Some(to) => format!("{from} to {} s", seconds(to.0, digits)),
+                None => format!("{from} s onward"),
+            },
+            text: format!(
+                "{name}process {}{node}: {}{remark}",
+                operation.process,
+                shortened(&operation.said, 120)
+            ),
+        }
+    };
+    listed().map(fact).collect()
+}
+
+fn described(fault: &FaultSpan) -> String {
+    let to = fault
+        .to
+        .map_or("s onward".to_owned(), |to| format!("to {} s", seconds(to.0, 3)));
+    let effect = if fault.bit { "" } else { ", no effect seen" };
+    format!(
+        "{} ({} {to}{effect})",
+        shortened(&fault.description, 120),
+        seconds(fault.from.0, 3)
+    )
+}
+
+/// Why the checker has no verdict: a headline and, if there is more to say, an explanation.
+pub(super) fn gave_up(limit: &Limit) -> (&'static str, Option<String>) {
+    let (headline, what, advice, stand) = match limit {
+        Limit::Time { allowed, stand } => (
+            "The checker ran out of time",
+            format!("stopped after {}", clock(allowed.as_nanos() as u64)),
+            ". Run `workloads analyze` with a larger --check-limit",
+            stand,
+        ),
+        Limit::Memory { allowed, stand } => (
+            "The checker ran out of memory",
+            format!("stopped at {} MiB", allowed >> 20),
+            "",
+            stand,
+        ),
+        Limit::ModelPanicked { message, stand } => (
+            "The checker's model failed",
+            format!("it panicked ({message})"),
+            "",
+            stand,
+        ),
+        Limit::NoEvidence { why } => return ("The history has too little to check", Some(why.clone())),
+        Limit::GivenUp { why } => return ("The checker gave up", Some(why.clone())),
+        Limit::Stopped => return ("The check was interrupted", None),
+    };
+    let on_key = stand
+        .key
+        .as_ref()
+        .map_or_else(String::new, |key| format!(" on key {key}"));
+    let progress = format!("{} of {} completed operations{on_key}", stand.explained, stand.of);
+    (headline, Some(format!("{what}, with {progress} ordered{advice}")))
+}
+
+/// As the beginning of a sentence.
+fn capital(words: &str) -> String {
+    let mut letters = words.chars();
+    let first = letters.next().map(|first| first.to_uppercase().to_string());
+    first.unwrap_or_default() + letters.as_str()
+}
