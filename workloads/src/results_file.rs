@@ -1,6 +1,6 @@
 //! `results.json`: the verdict of a run, as it is written and read.
 //!
-//! `docs/results.md` and `docs/schema/results.schema.json` describe the format. Every field may be missing on reading,
+//! `docs/formats.md` and `docs/schema/results.schema.json` describe the format. Every field may be missing on reading,
 //! so that the files of older versions open.
 
 use std::collections::BTreeMap;

@@ -17,7 +17,7 @@ pub(crate) const FEWEST_OPERATIONS: u64 = 5;
 /// What a run needs beside one fault of full length, in seconds.
 const AROUND_A_FAULT_S: u64 = 10;
 
-/// `coverage` in `results.json`; `docs/results.md` describes the fields.
+/// `coverage` in `results.json`; `docs/formats.md` describes the fields.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub(crate) struct Coverage {
     faults_applied: u64,

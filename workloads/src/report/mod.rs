@@ -52,7 +52,7 @@ pub(crate) use headline::Brief;
 pub use html::{html, plot};
 pub use junit::junit;
 pub use logs::LogExcerpt;
-pub(crate) use shell::{STYLE, hash_source};
+pub(crate) use shell::{STYLE, document, hash_source};
 pub use summary::summary;
 
 /// All that a report needs to know.

@@ -4,15 +4,11 @@ use std::fmt::Write;
 
 use super::plot;
 use super::table::{BUG_COLUMNS, BugRow, CLEAN_COLUMNS, CleanRow, Table};
-use crate::report::{Escaped, STYLE};
+use crate::report::{Escaped, STYLE, document};
 
 /// The page; it refers to nothing outside itself.
 pub(super) fn html(table: &Table) -> String {
-    let mut page = format!(
-        "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
-         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n<title>Scorecard</title>\n\
-         <link rel=\"icon\" href=\"data:,\">\n<style>{STYLE}</style>\n</head>\n<body>\n<main>\n<h1>Planted-bug scorecard</h1>\n"
-    );
+    let mut page = String::from("<main>\n<h1>Planted-bug scorecard</h1>\n");
     let figures = table.figures();
     let complaints = figures.complaints();
     let (class, word) = match complaints.is_empty() {
@@ -44,8 +40,8 @@ pub(super) fn html(table: &Table) -> String {
             let _ = writeln!(page, "<p>{name}, {}</p>", Escaped(why));
         }
     }
-    page.push_str("</main>\n</body>\n</html>\n");
-    page
+    page.push_str("</main>\n");
+    document("Scorecard", STYLE, "", &page)
 }
 
 fn section<const N: usize>(

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use crate::report::{Escaped, STYLE, hash_source};
+use crate::report::{Escaped, STYLE, document, hash_source};
 
 /// The report's style, and what only the server's pages need.
 static CSS: LazyLock<String> = LazyLock::new(|| format!("{STYLE}{}", include_str!("page.css")));
@@ -44,11 +44,8 @@ impl Policy {
 
 /// A page with this title and content; `head` goes into its head as it is.
 pub(super) fn page(title: &str, head: &str, content: &str) -> String {
-    format!(
-        "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
-         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
-         <title>{title}</title>\n<link rel=\"icon\" href=\"data:,\">\n<style>{css}</style>\n{head}</head>\n<body>\n\
-         <a class=\"skip\" href=\"#top\">Skip to content</a>\n\
+    let body = format!(
+        "<a class=\"skip\" href=\"#top\">Skip to content</a>\n\
          <nav aria-label=\"Pages\"><div><span class=\"name\">Ordeal</span><a href=\"/\">runs</a>\
          <button id=\"theme\" type=\"button\">light / dark</button><button id=\"keys\" type=\"button\">shortcuts</button></div></nav>\n\
          <main id=\"top\">\n{content}\n<footer>Served by Ordeal {version}.</footer>\n</main>\n\
@@ -59,11 +56,10 @@ pub(super) fn page(title: &str, head: &str, content: &str) -> String {
          <tr><td><kbd>/</kbd></td><td>go to the filters</td></tr>\
          <tr><td><kbd>t</kbd></td><td>light or dark</td></tr>\
          <tr><td><kbd>?</kbd></td><td>show this help</td></tr></tbody></table></dialog>\n\
-         <script>{SCRIPT}</script>\n</body>\n</html>\n",
-        title = Escaped(title),
-        css = *CSS,
+         <script>{SCRIPT}</script>\n",
         version = env!("CARGO_PKG_VERSION"),
-    )
+    );
+    document(title, &CSS, head, &body)
 }
 
 /// A page that says that something is not there, or not allowed.
