@@ -1,15 +1,14 @@
-//! Drives a cluster under faults, records the history, and reports the verdict.
+//! Runs a cluster under load and faults, records the history, and reports the verdict.
 //!
-//! The question that this crate answers: *does this store do what it promises while things break?* It starts a
-//! cluster from a [`system`] file, has a [`generator`] say what the clients do, speaks it through a [`client`],
-//! writes it down with a [`recorder`], breaks the [`cluster`] by a plan of faults meanwhile, and hands the
-//! history to the checker. Then it asks whether the run was [`evidence`] at all, and writes a [`report`].
+//! A [`system`] file describes the system under test. The [`runner`] starts its [`cluster`], takes operations from a
+//! [`generator`], sends them through a [`client`] and records them while the nemesis injects faults. It then checks
+//! the history and writes a [`report`]. ARCHITECTURE.md lists the layers.
 //!
 //! ```
 //! use checker::history::Nanos;
 //! use workloads::generator::{Context, Generator, Mixed, MixedOptions, Next, Pace, Paced};
 //!
-//! // A generator is a pure value: the same seed and the same questions give the same answers.
+//! // A generator is a pure value: the same seed and the same calls give the same operations.
 //! let mixed = Mixed::new(MixedOptions { seed: 7, ..MixedOptions::default() });
 //! let mut load = Paced::new(mixed, Pace::Closed, 1000.0);
 //! let context = Context { now: Nanos(0), worker: 0, node: 0 };
@@ -18,45 +17,29 @@
 //! ```
 //!
 //! # Invariants
-//! - The runner is the only writer of a history, and the history holds everything: faults, what the probes saw,
-//!   where the phases end. Whatever is said of a run can be said again from its file.
-//! - The client under test never retries. A client that got no answer retires its process id.
+//! - The runner is the only writer of a history. The history holds everything that a verdict rests on, including faults
+//!   and probes, so a run can be analysed again from that file.
+//! - A client that gets no response retires its process id. It retries only operations with an idempotency key.
 //! - Every written value is unique for its key.
-//! - A run that did too little, or whose faults did not bite, is Unknown, never valid.
-//! - Nothing outlives the runner: not after Ctrl-C, not after SIGKILL.
+//! - A run with too few operations, or whose faults had no effect, is unknown, never valid.
+//! - No process outlives the runner, even after SIGKILL.
+//! - kvnode is reached like any other system, through its system file.
 //!
-//! # What it deliberately does not know
-//! How to cut a link or search a history: `nemesis` and `checker` do. What kvnode is: it reaches it as it reaches
-//! any other store, through a file.
-//!
-//! Whom it follows: Jepsen (generators, nemesis, store, the last line), Gil Tene on coordinated omission.
+//! The design follows Jepsen, and Gil Tene on coordinated omission.
 
-mod asked_to_end;
-pub mod binary;
+mod analysis;
 pub mod campaign;
-pub mod ci;
 pub mod cli;
 pub mod client;
 pub mod cluster;
+mod compat;
 pub mod config;
-mod consistency;
-pub mod controls;
-pub mod doctor;
-pub mod evidence;
-pub mod export;
 pub mod generator;
-pub mod hand;
-pub mod list;
-pub mod live;
-pub mod matrix;
-pub mod recorder;
-pub mod reduce;
+mod record;
 pub mod report;
-mod results_file;
 pub mod runner;
-pub mod scorecard;
 pub mod serve;
-pub mod soak;
-pub mod store;
 pub mod system;
 pub mod workload;
+
+pub use compat::*;

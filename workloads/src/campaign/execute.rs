@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::attempts::{Attempts, Ran};
+use super::child::{Attempts, Ran};
 use super::keep::forget;
 
 /// What a command prints when Ctrl-C has stopped it.
@@ -128,8 +128,8 @@ fn spinner(label: &str) -> ProgressBar {
 
 #[cfg(test)]
 mod tests {
-    use super::super::attempts::tests::program;
     use super::*;
+    use crate::campaign::child::tests::program;
 
     /// Offers runs with these estimates in seconds, and passes each the exit code of the last one that ran.
     struct Chain(std::vec::IntoIter<u64>, Vec<i32>, PathBuf);

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::Results;
-use crate::results_file::Validity;
-use crate::store::{folders, is_run};
+use crate::record::folder::{folders, is_run};
+use crate::record::results::Validity;
 
 /// Valid runs whose small files stay; the oldest go first.
 const VALID_RUNS: usize = 50;

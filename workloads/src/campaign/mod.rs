@@ -9,21 +9,26 @@
 //! - A journal holds runs of the same programs with the same settings only; others are refused, not mixed in.
 //! - A run that did not pass keeps all its files.
 
-mod attempts;
-mod carry_out;
+mod child;
+pub(crate) mod controls;
 mod execute;
 pub(crate) mod journal;
 mod keep;
+pub(crate) mod matrix;
+pub(crate) mod reduce;
 mod results;
+pub(crate) mod scorecard;
+mod series;
+pub(crate) mod soak;
 mod tally;
 
-pub use attempts::{Attempts, Ran, bound};
-pub use carry_out::{Campaign, ManyArgs, Task};
+pub use child::{Attempts, Ran, bound};
 pub use execute::Ending;
 pub(crate) use execute::{Executor, Job, STOPPED, Strategy, fits};
 pub use journal::Journal;
 pub(crate) use keep::forget;
 pub use results::{Results, Verdict};
+pub use series::{Campaign, ManyArgs, Task};
 pub use tally::{Tally, Trial};
 
 use std::collections::BTreeMap;
@@ -32,8 +37,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use crate::binary::{Binary, sha256};
 use crate::cluster;
+use crate::cluster::binary::{Binary, sha256};
 use crate::config::{ClusterKind, RunConfig};
 use crate::system::{Bindings, System};
 

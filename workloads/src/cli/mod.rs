@@ -1,6 +1,11 @@
 //! Command-line arguments: the list of commands, and parsing.
 
+pub(crate) mod ci;
 mod completion;
+pub(crate) mod doctor;
+pub(crate) mod export;
+pub(crate) mod list;
+pub(crate) mod up;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -9,22 +14,22 @@ use std::time::Duration;
 use clap::parser::ValueSource;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::ci::{AnnotateArgs, BundleArgs};
 use crate::config::{RunOptions, duration, latest};
+use ci::{AnnotateArgs, BundleArgs};
 
 pub use crate::campaign::ManyArgs;
+pub use crate::campaign::controls::ControlsArgs;
+pub use crate::campaign::matrix::MatrixArgs;
+pub use crate::campaign::reduce::{ReduceArgs, ReductionArgs};
+pub use crate::campaign::scorecard::ScorecardArgs;
+pub use crate::campaign::soak::SoakArgs;
 pub use crate::config::{ClusterKind, RunArgs};
-pub use crate::controls::ControlsArgs;
-pub use crate::doctor::DoctorArgs;
-pub use crate::export::ExportArgs;
-pub use crate::hand::UpArgs;
-pub use crate::matrix::MatrixArgs;
-pub use crate::reduce::{ReduceArgs, ReductionArgs};
 pub use crate::runner::bench::BenchArgs;
-pub use crate::scorecard::ScorecardArgs;
 pub use crate::serve::ServeArgs;
-pub use crate::soak::SoakArgs;
 pub use completion::completion_script;
+pub use doctor::DoctorArgs;
+pub use export::ExportArgs;
+pub use up::UpArgs;
 
 /// Test a distributed system: run a real cluster under faults and check what its clients saw
 ///

@@ -7,13 +7,13 @@
 //! whole answer. What an operation is made of and what its answers mean stands in the system file.
 
 mod http;
+pub(crate) mod maelstrom;
 mod nats;
 mod pool;
 #[cfg(feature = "postgres")]
 mod postgres;
 #[cfg(feature = "redis")]
 mod redis;
-mod stdin_json;
 mod zookeeper;
 
 use std::net::SocketAddr;
@@ -24,13 +24,13 @@ use checker::history::Value;
 use serde_json::Value as Json;
 use tokio::time::Instant;
 
-use crate::cluster::{Member, Network};
 use crate::generator::Invocation;
 use crate::system::{
-    Answer, Bindings, Call, DriverKind, LeaderProbe, Login, Operation, Outcome, Ruling, Step, Stream, System,
-    classify, is_read, unmatched,
+    Answer, Bindings, Call, DriverKind, LeaderProbe, Login, Member, Operation, Outcome, Ruling, Step, Stream,
+    System, classify, is_read, unmatched,
 };
 use http::Heard;
+use maelstrom::network::Network;
 
 /// How long a watch listens before it says what it heard; the next one goes on from there.
 const LISTENS: Duration = Duration::from_millis(700);
@@ -109,7 +109,7 @@ enum Wire {
     Postgres(postgres::Postgres),
     Zookeeper(zookeeper::Zookeeper),
     Nats(nats::Nats),
-    StdinJson(stdin_json::Inside),
+    StdinJson(maelstrom::Inside),
 }
 
 /// Says that a native client was left out, where it was.
@@ -163,7 +163,7 @@ impl Client {
 
     /// A client of nodes whose network is in the runner.
     pub(crate) fn inside(network: Arc<Network>, patience: Duration) -> Result<Self, ClientError> {
-        let wire = Wire::StdinJson(stdin_json::Inside(network));
+        let wire = Wire::StdinJson(maelstrom::Inside(network));
         Self::over(DriverKind::StdinJson, Login::default(), wire, patience)
     }
 

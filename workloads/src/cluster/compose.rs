@@ -17,7 +17,7 @@ use nemesis::cluster_file::BackendKind;
 use nemesis::docker::DockerBackend;
 
 use super::{Cluster, Kind, Member, Parts};
-use crate::store::RunDir;
+use crate::record::folder::RunDir;
 use crate::system::System;
 
 /// The compose file, which an installed `workloads` carries along.

@@ -9,9 +9,10 @@ use nemesis::cluster_file::BackendKind;
 use nemesis::lab::{self, Forwarding, Lab, LabOptions, NodeSpec, Seat};
 use nemesis::{Ability, Fault, NodeId};
 
+use super::binary;
+use super::binary::Binary;
 use super::{Cluster, Kind, Member};
-use crate::binary::{self, Binary};
-use crate::store::RunDir;
+use crate::record::folder::RunDir;
 use crate::system::{Bindings, System, Template};
 
 /// Enters the lab; see [`lab::enter`]. To be called before any thread is started.

@@ -4,12 +4,12 @@
 //! [`Nemesis`] that can break it, and `cluster.json` with the control socket beside it, through which the
 //! `nemesis` command finds it.
 
+pub(crate) mod binary;
 mod compose;
 mod lab;
-mod standing;
-mod stdin_json;
+mod leader;
+mod maelstrom;
 
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
@@ -21,14 +21,14 @@ use nemesis::{Keeper, Nemesis, NodeId, NodeState, control};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+pub use crate::system::Member;
 pub use compose::{NODES as DOCKER_NODES, image};
 pub use lab::{LabPlan, enter};
-use standing::Chair;
-pub(crate) use standing::{Council, called};
-pub(crate) use stdin_json::Network;
+use leader::Chair;
+pub(crate) use leader::{LeaderProber, called};
 
 use crate::client::{Client, ClientError};
-use crate::store::RunDir;
+use crate::record::folder::RunDir;
 use crate::system::{DriverKind, System, is_elsewhere};
 
 /// How often a node is asked whether it is ready.
@@ -42,21 +42,6 @@ const STOPPING: Duration = Duration::from_secs(5);
 const LAST_FAULT: Duration = Duration::from_secs(2);
 /// Lines of a node's log that are shown when it fails.
 const LOG_LINES: usize = 10;
-
-/// One node of a running cluster.
-#[derive(Debug, Clone)]
-pub struct Member {
-    /// Its name: `n1`.
-    pub id: NodeId,
-    /// Its address among the nodes.
-    pub address: String,
-    /// Where the runner reaches it.
-    pub client: SocketAddr,
-    /// Where everyone else on this machine reaches it.
-    pub host: Option<SocketAddr>,
-    /// Its log, where it is a file.
-    pub log: Option<PathBuf>,
-}
 
 /// A running cluster; dropping it ends it.
 pub struct Cluster {
@@ -75,7 +60,7 @@ pub struct Cluster {
 enum Kind {
     Lab(nemesis::lab::Lab),
     Docker(compose::Compose),
-    StdinJson(stdin_json::Nodes),
+    StdinJson(maelstrom::Nodes),
 }
 
 /// What a cluster is put together from.
@@ -202,8 +187,8 @@ impl Cluster {
     }
 
     /// Those who can be asked who leads, where the system file says how. The nemesis asks them from now on.
-    pub(crate) fn council(&self, system: &System, client: &Client) -> Option<Council> {
-        let council = Council::of(system, client, &self.members)?;
+    pub(crate) fn council(&self, system: &System, client: &Client) -> Option<LeaderProber> {
+        let council = LeaderProber::of(system, client, &self.members)?;
         self.chair.seat(council.clone());
         Some(council)
     }

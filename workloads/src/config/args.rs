@@ -7,8 +7,8 @@ use clap::{Args, ValueEnum};
 use nemesis::Span;
 
 use crate::generator::{Arrivals, KeyChoice};
-use crate::scorecard::Bug;
 use crate::system::WEEK;
+use crate::system::planted_bugs::Bug;
 use crate::workload::{Phase, Reserved, WORKLOADS, Weighed, Workload};
 
 // The headings of `--help`. They are printed in the order of their first flags, after the common flags, which have none.

@@ -14,7 +14,7 @@ use nemesis::plan::{FAULT_NAMES, Plan, Preset, faults_named};
 use nemesis::target::Target;
 
 use super::{ClusterKind, RunArgs};
-use crate::evidence::SKIPPED;
+use crate::analysis::SKIPPED;
 use crate::system::{Bindings, DriverKind, System, nearest};
 
 /// The faults of a run that names none, as far as the cluster can do them, together with those of the system's file.

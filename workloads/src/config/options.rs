@@ -7,7 +7,7 @@ use clap::Args;
 
 use super::RunConfig;
 use super::args::{CHECKING, FAULTS, RunArgs};
-use crate::consistency::Consistency;
+use crate::analysis::consistency::Consistency;
 use crate::system::{DurationRange, System};
 use crate::workload::WORKLOADS;
 

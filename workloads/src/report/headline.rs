@@ -12,7 +12,7 @@ use super::escape::shortened;
 use super::promise::{kept, promise};
 use super::scale::{clock, duration, seconds};
 use super::{FaultSpan, Finding, ReportInput, RunOutcome, count};
-use crate::evidence::{Conduct, Coverage, Violated, incidents};
+use crate::analysis::{Conduct, Coverage, Violated, incidents};
 
 /// Of a longer counterexample, the first and the last operations are listed.
 const MOST_FACTS: usize = 10;

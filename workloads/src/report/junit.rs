@@ -8,7 +8,7 @@ use super::escape::Escaped;
 use super::headline::{Brief, NOT_CHECKED, gave_up};
 use super::promise::promise;
 use super::{ReportInput, RunOutcome};
-use crate::evidence::{Coverage, anomaly_name};
+use crate::analysis::{Coverage, anomaly_name};
 
 /// The run as a JUnit test suite: a case for the verdict, one for each kind of anomaly looked for outside the
 /// history, one for whether the run was evidence.

@@ -42,10 +42,10 @@ mod tests;
 use checker::history::{History, Nanos};
 use checker::{Analysis, Verdict};
 
-use crate::evidence::{Availability, Cause};
+use crate::analysis::{Availability, Cause};
 
-pub use crate::evidence::Finding;
-pub(crate) use crate::evidence::{count, percent};
+pub use crate::analysis::Finding;
+pub(crate) use crate::analysis::{count, percent};
 pub(crate) use escape::{Escaped, markdown};
 pub use figures::{Figure, Figures, figures};
 pub(crate) use headline::Brief;

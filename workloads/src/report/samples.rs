@@ -10,7 +10,7 @@ use checker::{
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use crate::evidence::{Availability, Cause};
+use crate::analysis::{Availability, Cause};
 
 use super::{FaultSpan, Finding, LogExcerpt, NodeReport, NodeState, ReportInput, Role, RunInfo};
 

@@ -7,7 +7,7 @@ use super::headline::{Brief, LIKELY_CAUSE, Section};
 use super::scale::{duration, seconds};
 use super::verdict::where_from;
 use super::{ReportInput, RunOutcome, count, percent};
-use crate::evidence::Coverage;
+use crate::analysis::Coverage;
 
 /// Faults listed; the page has them all.
 const ROWS: usize = 20;

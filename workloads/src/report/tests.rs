@@ -481,7 +481,7 @@ fn availability_is_what_was_owed_and_a_quiet_run_claims_no_faults() {
     assert!(page.contains("<b>99.5%</b><span>available at majority nodes"));
     assert!(page.contains("linearizable, under faults"));
     sample.run.faults.clear();
-    sample.run.available = crate::evidence::Availability::default();
+    sample.run.available = crate::analysis::Availability::default();
     sample.run.started = "2026-11-20T22:40:00.123456789Z".into();
     let page = html(&sample.input());
     assert!(page.contains("ok or cas mismatch") && !page.contains("available at"));

@@ -7,7 +7,7 @@ use super::headline::{Brief, LIKELY_CAUSE, Section};
 use super::scale::duration;
 use super::series::{Counts, Series};
 use super::{ReportInput, count, percent};
-use crate::evidence::{Availability, Coverage};
+use crate::analysis::{Availability, Coverage};
 
 pub(super) fn verdict(input: &ReportInput<'_>) -> String {
     let brief = Brief::of(input);

@@ -16,13 +16,13 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::observer::Observer;
-use super::schedule::{Schedule, Turn, aimed_at, removes_leader};
+use super::progress::Live;
 use super::sides::{Nodes, quorum_side};
 use super::takeover::{Before, Takeover};
+use crate::analysis::{Measurements, Note};
+use crate::config::schedule::{Schedule, Turn, aimed_at, removes_leader};
 use crate::config::{RunConfig, RunOptions};
-use crate::evidence::{Measurements, Note};
-use crate::live::Live;
-use crate::recorder::Recorder;
+use crate::record::recorder::Recorder;
 
 /// How often the driver looks at the cluster.
 const TICK: Duration = Duration::from_millis(20);

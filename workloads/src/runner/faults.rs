@@ -7,8 +7,8 @@ use nemesis::{FaultId, Nemesis, Record};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::live::Live;
-use crate::recorder::Recorder;
+use super::progress::Live;
+use crate::record::recorder::Recorder;
 
 /// Writes down what the nemesis does, whoever asked for it: the schedule, or a person at the command line.
 #[derive(Clone)]

@@ -5,24 +5,25 @@
 //! end the cluster, check the history, write the report. Ctrl-C at any moment ends the cluster as it stands, and
 //! what there is gets checked for a moment; a second one ends the program, and the lab with it.
 
-mod alarm;
+mod analyze;
 mod attempts;
 pub mod bench;
-mod conclude;
 mod driver;
 mod faults;
+mod file_limit;
 mod json;
+mod leader_probe;
 mod node_data;
 mod observer;
 mod online;
-mod room;
-mod rush;
-pub(crate) mod schedule;
+pub(crate) mod progress;
+mod scheduling;
 mod sides;
 mod signals;
-mod standing;
 mod suspicion;
 mod takeover;
+pub(crate) mod termination;
+mod timer;
 mod workers;
 
 use std::sync::Arc;
@@ -34,26 +35,26 @@ use anyhow::{Context, Result, bail};
 use checker::history::{Header, Nanos};
 use tokio::sync::watch;
 
-pub use conclude::{analyze, last_line};
+pub use analyze::{analyze, last_line};
 
-use crate::binary::{Binary, installed_package};
+use crate::analysis::{FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, Plan, Violated};
 use crate::client::Client;
+use crate::cluster::binary::{Binary, installed_package};
 use crate::cluster::{self, Cluster, LabPlan};
+use crate::config::schedule::Schedule;
 use crate::config::{ClusterKind, RunConfig, RunOptions};
-use crate::evidence::{FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, Plan, Violated};
 use crate::generator::{FinalReads, Invocation};
-use crate::live::{Live, Tally};
-use crate::recorder::Recorder;
-use crate::store::{RunDir, write_whole};
+use crate::record::folder::{RunDir, write_whole};
+use crate::record::recorder::Recorder;
 use crate::system::Clients;
 use crate::workload::Load;
-use conclude::{Particulars, conclude, report_is_in};
+use analyze::{RunMetadata, conclude, report_is_in};
 use driver::Driver;
 use faults::Watch;
 use observer::Observer;
-use schedule::Schedule;
+use progress::{Live, Tally};
 use signals::Signals;
-use workers::{Crew, client_threads};
+use workers::{Workers, client_threads};
 
 /// For how long faults that cannot be undone at the end are tried again.
 const HEALING: Duration = Duration::from_secs(5);
@@ -97,7 +98,7 @@ pub fn run(config: &RunConfig) -> Result<u8> {
 pub fn run_with(config: &RunConfig, options: &RunOptions) -> Result<u8> {
     let options = &options.resolved(config);
     let owner = std::process::id();
-    room::make_room(config.concurrency)?;
+    file_limit::make_room(config.concurrency)?;
     let (subject, seat) = match config.cluster {
         ClusterKind::Lab => {
             let binary = Binary::provide(&config.system, config.bug.as_deref())?;
@@ -109,7 +110,7 @@ pub fn run_with(config: &RunConfig, options: &RunOptions) -> Result<u8> {
             (Subject::Image(image, id), None)
         }
     };
-    room::reserve(config.concurrency)?;
+    file_limit::reserve(config.concurrency)?;
     let dir = RunDir::create(&config.store, &config.test_name(), jiff::Timestamp::now())?;
     write_whole(&dir.join("test.toml"), config.to_toml_with(options).as_bytes())?;
     nemesis::say!(
@@ -381,7 +382,7 @@ impl Run<'_> {
     }
 
     /// The workers that perform the operations.
-    fn crew(&self, client: &Client, recording: &Recording, signals: &Signals) -> Crew {
+    fn crew(&self, client: &Client, recording: &Recording, signals: &Signals) -> Workers {
         let members = self
             .cluster
             .members
@@ -390,7 +391,7 @@ impl Run<'_> {
                 Clients::All => usize::MAX,
                 Clients::First => 1,
             });
-        Crew {
+        Workers {
             system: Arc::new(self.config.system.clone()),
             nodes: members.map(|it| (it.id.to_string(), it.client)).collect(),
             client: client.clone(),
@@ -408,14 +409,14 @@ impl Run<'_> {
     /// Starts recording each node's role, if the system file says how to find the leader.
     fn watch_leaders(&self, client: &Client, recording: &Recording) -> Option<tokio::task::JoinHandle<()>> {
         let council = self.cluster.council(&self.config.system, client)?;
-        Some(standing::watch(
+        Some(leader_probe::watch(
             council,
             recording.recorder.clone(),
             recording.observer.clone(),
         ))
     }
 
-    fn fault_driver(&self, crew: &Crew, recording: &Recording, startup: Duration) -> Driver<'_> {
+    fn fault_driver(&self, crew: &Workers, recording: &Recording, startup: Duration) -> Driver<'_> {
         let context = driver::Context {
             config: self.config,
             options: self.options,
@@ -434,7 +435,7 @@ impl Run<'_> {
     /// Runs the load and the schedule of faults side by side. Returns the load, which knows what to read at the end.
     async fn load_under_faults(
         &self,
-        crew: &mut Crew,
+        crew: &mut Workers,
         driver: &mut Driver<'_>,
         recording: &Recording,
     ) -> Result<Box<dyn Load>> {
@@ -486,7 +487,7 @@ impl Run<'_> {
     /// fault is read until `recovery`, on the run's clock.
     async fn heal_and_read(
         &self,
-        crew: &mut Crew,
+        crew: &mut Workers,
         last: impl Fn(usize) -> Vec<Invocation>,
         recovery: Option<Duration>,
         violated: bool,
@@ -560,19 +561,22 @@ impl Run<'_> {
             header.other.insert((*name).to_owned(), (*value).into());
         }
         if let Some(name) = &self.options.consistency {
-            (header.other).insert(crate::consistency::HEADER_FIELD.to_owned(), name.as_str().into());
+            (header.other).insert(
+                crate::analysis::consistency::HEADER_FIELD.to_owned(),
+                name.as_str().into(),
+            );
         }
         let mut versions = vec![("ordeal", env!("CARGO_PKG_VERSION").to_owned())];
         versions.extend(self.subject.versions());
         versions.extend(installed_package(&config.system).map(|package| ("installed package", package)));
-        versions.push(("kernel", conclude::kernel()));
+        versions.push(("kernel", analyze::kernel()));
         versions.push((
             "processors",
             std::thread::available_parallelism()
                 .map_or(0, usize::from)
                 .to_string(),
         ));
-        let particulars = Particulars {
+        let particulars = RunMetadata {
             test: config.test_name(),
             plan: self.plan(),
             settings: config.settings_with(self.options),

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::sides::Nodes;
-use crate::evidence::is_mutation;
+use crate::analysis::is_mutation;
 use crate::generator::Invocation;
 use crate::system::{Outcome, is_lost};
 

@@ -12,9 +12,9 @@ use checker::history::{Event, Header};
 use checker::{CheckOptions, Monitor, Status};
 use tokio::sync::watch;
 
-use crate::consistency::Consistency;
-use crate::evidence::Violated;
-use crate::live::{Live, nothing_found};
+use super::progress::{Live, nothing_found};
+use crate::analysis::Violated;
+use crate::analysis::consistency::Consistency;
 
 /// How long events gather before the judge looks again: to wake it for each would cost the clients more than the
 /// judging does.

@@ -6,8 +6,8 @@ use anyhow::Result;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
-use crate::asked_to_end::Wishes;
-use crate::live::Live;
+use super::progress::Live;
+use super::termination::TerminationSignals;
 
 /// The harness failed, or was told to end at once.
 const FAILURE: i32 = 255;
@@ -25,7 +25,7 @@ impl Signals {
     /// When signals cannot be caught.
     pub(super) fn heed(runtime: &Runtime, live: &Arc<Live>) -> Result<Self> {
         let _within = runtime.enter();
-        let mut wishes = Wishes::hear()?;
+        let mut wishes = TerminationSignals::hear()?;
         let (told, first) = watch::channel(None);
         let live = live.clone();
         runtime.spawn(async move {

@@ -6,7 +6,7 @@ use checker::cut::Cut;
 use checker::history::History;
 use checker::{Analysis, CheckOptions, Verdict};
 
-use crate::evidence::Violated;
+use crate::analysis::Violated;
 
 /// What is wrong with the key on which the judge found a violation while the history was made, where the check gave up
 /// before it came to that. `check` judges what there is of that key.
@@ -76,7 +76,7 @@ pub(super) const STALE: [(u64, &str, &str, Option<u64>); 4] = [
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::evidence::Conduct;
+    use crate::analysis::Conduct;
     use checker::Limit;
 
     #[test]

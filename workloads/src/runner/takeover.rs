@@ -6,7 +6,7 @@ use nemesis::{Applied, Fault, NodeId};
 
 use super::observer::Observer;
 use super::sides::{Nodes, quorum_side};
-use crate::evidence::Isolation;
+use crate::analysis::Isolation;
 
 /// A shorter gap in the writes is never taken for a failover: a busy machine causes such gaps, too.
 const SHORTEST_GAP: Duration = Duration::from_secs(1);

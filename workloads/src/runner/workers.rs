@@ -15,15 +15,15 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
-use super::alarm::AlarmClock;
 use super::attempts;
 use super::observer::Observer;
-use super::rush;
+use super::progress::Tally;
+use super::scheduling;
 use super::signals::Signals;
+use super::timer::AlarmClock;
 use crate::client::Client;
 use crate::generator::{Context, Generator, Invocation, Next};
-use crate::live::Tally;
-use crate::recorder::Recorder;
+use crate::record::recorder::Recorder;
 use crate::system::{Outcome, System};
 use crate::workload::{Say, Workload};
 
@@ -32,7 +32,7 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(20);
 
 /// What all workers of a run share.
 #[derive(Debug, Clone)]
-pub(super) struct Crew {
+pub(super) struct Workers {
     /// The store under test.
     pub(super) system: Arc<System>,
     /// Names and client addresses of its nodes.
@@ -64,7 +64,7 @@ pub(super) fn client_threads(wanted: Option<u8>) -> usize {
     wanted.map_or((processors / 4).max(1), usize::from)
 }
 
-impl Crew {
+impl Workers {
     /// Runs `generator` to its end, or until `stop` turns true, and gives it back.
     ///
     /// Operations under way when it stops are waited for: each ends by the client's timeout; where somebody asks
@@ -185,7 +185,7 @@ impl Crew {
             if at > context.now && !self.sleep_until(clock, at, &mut stop).await {
                 break;
             }
-            rush::invokes();
+            scheduling::invokes();
             turn += step;
             let invoked = self
                 .recorder
@@ -259,7 +259,7 @@ impl Crew {
         at: checker::history::Nanos,
         stop: &mut watch::Receiver<bool>,
     ) -> bool {
-        rush::waits();
+        scheduling::waits();
         tokio::select! {
             () = clock.until(self.recorder.instant(at)) => true,
             _ = stop.wait_for(|stop| *stop) => false,

@@ -16,10 +16,10 @@ use tokio::sync::Semaphore;
 
 use super::files::{Folder, content_type};
 use super::frame::{Policy, sorry};
+use super::index::{Run, Shelf};
 use super::live::Tail;
 use super::response::{Body, response};
 use super::route::{Query, Route, query, relative};
-use super::shelf::{Run, Shelf};
 use super::{events, guard, pages, table};
 
 /// Event streams at once: each follows a history of its own.

@@ -29,7 +29,7 @@ pub(super) fn stream(tail: Tail, folder: PathBuf, place: OwnedSemaphorePermit) -
         let mut still = Duration::ZERO;
         let mut last = None;
         while let Some(mut following) = tail.take() {
-            let results = folder.join(crate::results_file::FILE);
+            let results = folder.join(crate::record::results::FILE);
             let read = tokio::task::spawn_blocking(move || {
                 // Asked first: what was written before the results is read for certain.
                 let over = results.is_file();

@@ -8,7 +8,7 @@ use std::path::Path;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 
-use crate::store::RUN_FILES;
+use crate::record::folder::RUN_FILES;
 
 /// The store's folder, held open.
 #[derive(Debug)]

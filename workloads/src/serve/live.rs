@@ -10,8 +10,8 @@ use hdrhistogram::Histogram;
 use nemesis::Record;
 use serde::Serialize;
 
-use crate::evidence::{Entry, FaultLog, Note};
-use crate::live::{Counts, NOT_JUDGED, nothing_found};
+use crate::analysis::{Entry, FaultLog, Note};
+use crate::runner::progress::{Counts, NOT_JUDGED, nothing_found};
 
 /// How far back the rate and the latencies look, on the run's clock.
 const RECENT_NS: u64 = 5_000_000_000;

@@ -15,11 +15,11 @@ mod events;
 mod files;
 mod frame;
 mod guard;
+mod index;
 mod live;
 mod pages;
 mod response;
 mod route;
-mod shelf;
 mod table;
 
 use std::convert::Infallible;

@@ -6,9 +6,9 @@ use std::fs;
 use std::path::Path;
 
 use super::frame::page;
+use super::index::{Run, State};
 use super::live::View;
 use super::route::link;
-use super::shelf::{Run, State};
 use super::table::mark;
 use crate::report::{Escaped, Figure, count};
 

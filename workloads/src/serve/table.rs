@@ -3,8 +3,8 @@
 use std::fmt::Write;
 
 use super::frame::page;
+use super::index::{Run, State};
 use super::route::{Query, link, query_text};
-use super::shelf::{Run, State};
 use crate::report::{Escaped, count};
 
 /// Rows of one page.
@@ -254,9 +254,9 @@ pub(super) fn mark(state: State) -> String {
 #[cfg(test)]
 mod tests {
     use super::super::route;
-    use super::super::shelf::Settings;
     use super::*;
-    use crate::results_file::Results;
+    use crate::record::results::Results;
+    use crate::serve::index::Settings;
 
     fn run(path: &str, state: State, system: &str, seed: u64) -> Run {
         Run {

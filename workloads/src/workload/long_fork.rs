@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::transactions::{reads, results};
 use super::{Load, LoadOptions, Say, Workload};
-use crate::evidence::{READING_TXN, WRITING_TXN};
+use super::{READING_TXN, WRITING_TXN};
 use crate::generator::{Context, Generator, Invocation, Next, Places};
 use crate::system::Outcome;
 

@@ -1,7 +1,7 @@
 //! The default workload, `mix`, and its subsets `kv`, `retries` and `churn`.
 
+use super::REPEATED_APPEND;
 use super::{Load, LoadOptions, Workload, get, plainly};
-use crate::evidence::REPEATED_APPEND;
 use crate::generator::{Context, Generator, Invocation, Kind, Mixed, MixedOptions, Next};
 use crate::system::Outcome;
 

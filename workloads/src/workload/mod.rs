@@ -16,27 +16,33 @@ mod monotonic;
 mod optimistic;
 mod queue;
 mod registers;
-mod reserve;
 mod set;
-mod shaped;
+mod shape;
 mod texts;
-mod timing;
 pub(crate) mod transactions;
 mod watch;
-mod weigh;
 
 use std::fmt;
 
 use checker::history::Value;
 
-pub use reserve::{Reserved, reserve};
-pub use timing::{Phase, Timing};
-pub use weigh::{Weighed, weigh};
+pub use shape::reserve::{Reserved, reserve};
+pub use shape::timing::{Phase, Timing};
+pub use shape::weigh::{Weighed, weigh};
 
 use optimistic::Means;
 
 use crate::generator::{Generator, Invocation, KeyChoice};
 use crate::system::{Operation, Outcome, System};
+
+/// A transaction that writes.
+pub(crate) const WRITING_TXN: &str = "txn that writes";
+/// One that only reads.
+pub(crate) const READING_TXN: &str = "txn that only reads";
+/// An append that may be sent again, and must be done once.
+pub(crate) const REPEATED_APPEND: &str = "append that may be sent again";
+/// A read of several keys at once.
+pub(crate) const READ_TOGETHER: &str = "read of several keys";
 
 /// All workloads, the default first.
 pub static WORKLOADS: [&Workload; 16] = [

@@ -4,9 +4,9 @@ use checker::history::Value;
 use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
+use super::READ_TOGETHER;
 use super::transactions::{reads, results};
 use super::{Load, LoadOptions, Say, Workload, get, in_vain, nothing_done};
-use crate::evidence::READ_TOGETHER;
 use crate::generator::{Context, Generator, Invocation, Next, Places, is_to_be};
 use crate::system::Outcome;
 

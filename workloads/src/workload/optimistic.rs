@@ -203,7 +203,7 @@ mod tests {
 
     use super::*;
     use crate::generator::{Context, KeyChoice, Next};
-    use crate::recorder::Recorder;
+    use crate::record::recorder::Recorder;
     use crate::workload::{LoadOptions, Workload};
 
     /// Clients that take turns by chance.

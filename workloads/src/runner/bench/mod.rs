@@ -29,18 +29,18 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
 use super::Pulse;
+use super::file_limit;
 use super::online;
-use super::room;
+use super::progress::{Live, Tally};
 use super::signals::Signals;
-use super::workers::{Crew, client_threads};
-use crate::binary::Binary;
+use super::workers::{Workers, client_threads};
 use crate::client::Client;
+use crate::cluster::binary::Binary;
 use crate::cluster::{self, Cluster, LabPlan};
 use crate::config::{duration, positive};
 use crate::generator::{Pace, Paced, TimeLimit};
-use crate::live::{Live, Tally};
-use crate::recorder::Recorder;
-use crate::store::RunDir;
+use crate::record::folder::RunDir;
+use crate::record::recorder::Recorder;
 use crate::system::System;
 use crate::workload::{Load, LoadOptions, Workload};
 use processors::Usage;
@@ -92,8 +92,8 @@ pub fn run(args: &BenchArgs) -> Result<u8> {
     let seat = cluster::enter()?;
     // The stand-ins' ends of the connections are in this process too.
     let ends = 2 * usize::from(args.concurrency);
-    room::make_room(ends)?;
-    room::reserve(ends)?;
+    file_limit::make_room(ends)?;
+    file_limit::reserve(ends)?;
     let dir = RunDir::create(&args.store, "bench", jiff::Timestamp::now())?;
     let runtime = super::runtime()?;
     let bench = Bench {
@@ -227,7 +227,7 @@ impl Bench<'_> {
         let judge = online::judge(&header, None, &live)?;
         let recorder = Arc::new(Recorder::create(history, &header, Some(judge.events))?);
         let tally = Arc::new(Tally::default());
-        let mut crew = Crew {
+        let mut crew = Workers {
             system: Arc::new(self.system.clone()),
             nodes: nodes.into(),
             client: Client::new(TIMEOUT)?,

@@ -1,0 +1,165 @@
+//! The nemesis events of a history: the injector's records and the runner's own notes.
+
+use std::fmt;
+
+use checker::history::{Event, Nanos, Value};
+use nemesis::{Fault, Record};
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::ReplicaState;
+use crate::record::recorder::Recorder;
+
+/// A nemesis event, parsed.
+#[expect(
+    clippy::large_enum_variant,
+    reason = "parsed, matched and dropped one at a time"
+)]
+pub(crate) enum Entry {
+    Record(Record),
+    Note(Note),
+    /// Written by another version of Ordeal.
+    Unknown,
+    /// Written by another tool.
+    Foreign,
+}
+
+impl Entry {
+    pub(crate) fn of(event: &Event) -> Self {
+        let json = event.value.to_json();
+        if let Ok(record) = Record::deserialize(&json) {
+            Self::Record(record)
+        } else if let Ok(note) = Note::deserialize(&json) {
+            Self::Note(note)
+        } else if json.get("event").is_some() {
+            Self::Unknown
+        } else {
+            Self::Foreign
+        }
+    }
+}
+
+/// A violation as it is seen while the history is made: a sign, for the final check to prove.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Violated {
+    /// The key, in histories with keys.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    key: Option<serde_json::Value>,
+    /// When it was seen, in nanoseconds on the run's clock.
+    at_ns: u64,
+}
+
+impl Violated {
+    pub(crate) fn new(key: Option<Value>, at: Nanos) -> Self {
+        Self {
+            key: key.map(|key| key.to_json()),
+            at_ns: at.0,
+        }
+    }
+
+    /// The key, in histories with keys.
+    pub(crate) fn key(&self) -> Option<Value> {
+        self.key.clone().map(Value::from)
+    }
+
+    /// ` on key k3`, or nothing.
+    pub(crate) fn on_key(&self) -> String {
+        self.key()
+            .map_or_else(String::new, |key| format!(" on key {key}"))
+    }
+
+    /// When it was seen.
+    pub(crate) fn at(&self) -> Nanos {
+        Nanos(self.at_ns)
+    }
+}
+
+impl fmt::Display for Violated {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a violation was found{}", self.on_key())
+    }
+}
+
+/// What a node says about who leads, from some moment on.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Standing {
+    /// The node.
+    pub node: String,
+    /// What it is.
+    pub role: Role,
+    /// The term or epoch that it is in, where it tells.
+    pub term: Option<u64>,
+}
+
+/// What a node is in its cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Role {
+    /// It leads.
+    Leader,
+    /// It follows, or seeks a leader.
+    Follower,
+    /// It does not answer.
+    Silent,
+}
+
+/// What the runner writes down between the events of the nemesis.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "event", rename_all = "kebab-case")]
+pub(crate) enum Note {
+    /// A fault is about to be applied.
+    Begin {},
+    /// A fault could not be applied.
+    Refused { fault: Fault, why: String },
+    /// A node says something else about who leads than before.
+    Standing(Standing),
+    /// Every node is ready again after a fault.
+    Ready {},
+    /// A fault that isolated the leader is about to end.
+    Isolation(Isolation),
+    /// What the runner measured while the load was on.
+    Measured(Measurements),
+    /// The load is over, and why if it was cut short.
+    LoadOver { cut_short: Option<String> },
+    /// The judge found a violation while the history was made.
+    Violated(Violated),
+    /// Somebody ended the run before it was over.
+    CutShort { by: String },
+    /// What is not well after the final heal.
+    Healed { not_ready: Vec<String> },
+    /// The run is over.
+    Over {
+        unread: u64,
+        replicas: Vec<ReplicaState>,
+    },
+}
+
+impl Note {
+    /// Records the note as an event called `f`.
+    pub(crate) fn record(&self, recorder: &Recorder, f: &str) -> Nanos {
+        recorder.nemesis(f, serde_json::to_value(self).expect("a note is plain data"))
+    }
+}
+
+/// A fault isolated the node that the others depend on.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Isolation {
+    /// Whether the fault was aimed at the leader.
+    pub(crate) aimed: bool,
+    pub(crate) lasted_ms: u64,
+    /// When the others had taken over, from the start of the fault; none if they never did.
+    pub(crate) failover_ms: Option<u64>,
+    /// The longest that this run waits for a failover.
+    pub(crate) limit_ms: u64,
+}
+
+/// The pace of the system, as the runner measured it.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Measurements {
+    pub(crate) startup_ms: u64,
+    /// The longest time from a heal to an acknowledged write.
+    pub(crate) recovery_ms: Option<u64>,
+    /// How long after the last heal errors are a finding.
+    pub(crate) recovery_limit_ms: u64,
+    /// The operations a second from which the minimums of the run's [`Plan`] were computed.
+    pub(crate) planned_rate: u64,
+}

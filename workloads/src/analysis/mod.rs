@@ -1,0 +1,489 @@
+//! Analysis of a run beyond the checker's verdict: what it tested, other findings, and the likely cause.
+//!
+//! Everything here is computed from the history alone, so a run can be analyzed again later, even one that was
+//! killed half-way. The runner records, as nemesis events, each fault, what the probes saw, and where its phases end.
+//!
+//! A run that tested too little is unknown, never valid: [`doubts`] lists the reasons.
+
+mod availability;
+mod cause;
+pub(crate) mod consistency;
+mod coverage;
+mod events;
+mod faults;
+mod numbers;
+mod recovery;
+mod revisions;
+mod summary;
+
+pub use availability::{Availability, Reach};
+pub(crate) use cause::anomaly_name;
+pub use cause::{Cause, cause};
+pub(crate) use coverage::{Coverage, FEWEST_OPERATIONS, SKIPPED, is_mutation};
+pub(crate) use events::{Entry, Isolation, Measurements, Note};
+pub use events::{Role, Standing, Violated};
+pub(crate) use faults::FaultLog;
+pub use faults::FaultRecord;
+pub(crate) use numbers::{count, percent};
+pub use recovery::Finding;
+pub(crate) use recovery::incidents;
+pub use summary::Conduct;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+/// The phase in which faults strike.
+pub const LOAD: &str = "load";
+/// The phase after the final heal.
+pub const FINAL: &str = "final";
+
+/// What a run has to do to count; in the header of its history as `plan`.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Plan {
+    /// Families of faults, each of which must be seen to bite.
+    pub faults: Vec<String>,
+    /// The least of each operation in each phase.
+    pub minimum: Vec<Minimum>,
+    /// Whether members must come or go: a load that is about that tests nothing while all stay.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub churn: bool,
+    /// Whether each node should have served clients.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub everywhere: bool,
+    /// Whether one node serves all clients, and another one in its place when it is gone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub takes_over: bool,
+    /// How many replicas must have been compared at the end; 0 where the store does not tell what they hold.
+    #[serde(default, skip_serializing_if = "is_none")]
+    pub replicas: usize,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde asks so")]
+fn is_none(count: &usize) -> bool {
+    *count == 0
+}
+
+/// The least that a phase must have done to count.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Minimum {
+    /// The phase, as it is called in messages.
+    pub phase: String,
+    /// The operation.
+    pub f: String,
+    /// How many `ok` (a definite mismatch counts too).
+    pub ok: u64,
+}
+
+/// Why the run is inconclusive, one line a reason; empty if it tested what it planned to.
+#[must_use]
+pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
+    let mut doubts = Vec::new();
+    if let Some(why) = &conduct.cut_short {
+        doubts.push(format!("the run was cut short: {why}"));
+    }
+    for minimum in &plan.minimum {
+        // What a store did before anything befell it proves nothing of how it bears faults.
+        let struck = minimum.phase == LOAD && !plan.faults.is_empty();
+        let by_f = if struck {
+            Some(&conduct.done_struck)
+        } else {
+            conduct.done.get(&minimum.phase)
+        };
+        let counted = by_f.and_then(|by_f| by_f.get(&minimum.f));
+        let part = conduct
+            .parts
+            .get(&minimum.f)
+            .map(|(all, later)| if struck { later } else { all });
+        let done = counted.or(part).copied().unwrap_or(0);
+        if done < minimum.ok {
+            doubts.push(format!(
+                "too few {} operations in the {} phase{}: {done} succeeded, and at least {} are required{}",
+                minimum.f,
+                minimum.phase,
+                if struck { " after the first fault" } else { "" },
+                minimum.ok,
+                excuse(conduct, &minimum.phase, &minimum.f)
+            ));
+        }
+    }
+    for (node, how) in conduct.killed_by_others() {
+        doubts.push(format!(
+            "{node} was killed ({how}), but not by Ordeal: it may have run out of memory. Check `dmesg`, then give it \
+             more memory or run fewer nodes"
+        ));
+    }
+    doubts.extend(unserved(conduct).filter(|_| plan.everywhere));
+    doubts.extend(never_replaced(conduct).filter(|_| plan.takes_over));
+    // Transactions may all have been reads: their number says nothing.
+    let changes = match plan.faults.is_empty() {
+        true => conduct.changes,
+        false => conduct.changes_struck,
+    };
+    if !plan.minimum.is_empty() && changes == 0 {
+        doubts
+            .push("no write succeeded during the load and its faults, so no read could be wrong".to_owned());
+    }
+    // A run that was cut short may not have come to all of its faults; that it was cut short is said already.
+    if conduct.cut_short.is_none() {
+        for kind in &plan.faults {
+            if !conduct
+                .faults
+                .iter()
+                .any(|fault| (fault.family == *kind || fault.kind == *kind) && fault.bit)
+            {
+                doubts.push(format!("{kind} faults were planned, but none took effect"));
+            }
+        }
+        if conduct.leaderless > 0 {
+            doubts.push(format!(
+                "no node reported a leader, so {} leader faults were skipped. Check [leader] with `workloads doctor`",
+                conduct.leaderless
+            ));
+        }
+        doubts.extend(all_lead(conduct).filter(|_| !plan.faults.is_empty()));
+        if plan.churn && conduct.member_changes == 0 {
+            doubts.push(
+                "the workload requires membership changes, and none took effect. Add `membership` to --nemesis, or increase \
+                 --time-limit"
+                    .to_owned(),
+            );
+        }
+    }
+    for fault in &conduct.faults {
+        // One that found nobody to strike is missed only where no other of its family struck.
+        let made_up_for = |other: &FaultRecord| other.family == fault.family && other.bit;
+        if !fault.bit && (fault.applied || !conduct.faults.iter().any(made_up_for)) {
+            doubts.push(format!("{} had no effect: {}", fault.description, fault.seen));
+        }
+        if !fault.healed {
+            let seen = if fault.seen_healed.is_empty() {
+                "no probe confirmed it"
+            } else {
+                &fault.seen_healed
+            };
+            doubts.push(format!("{} was not healed: {seen}", fault.description));
+        }
+    }
+    for what in &conduct.not_ready {
+        doubts.push(format!("the cluster was not ready after the final heal: {what}"));
+    }
+    if conduct.unread > 0 {
+        let most = conduct.final_excuses.values().max_by_key(|(_, count)| *count);
+        doubts.push(format!(
+            "{} final reads did not succeed{}",
+            conduct.unread,
+            most.map_or_else(String::new, |(error, count)| format!(
+                "; {count} failed with: {error}"
+            ))
+        ));
+    }
+    doubts.extend(conduct.suspect.iter().cloned());
+    if conduct.cut_short.is_none() && conduct.not_ready.is_empty() {
+        doubts.extend(uncompared(conduct, plan.replicas));
+    }
+    if conduct.unknown_events > 0 {
+        doubts.push(format!(
+            "{} nemesis events are unknown to this version of Ordeal. Analyze the history with the version that wrote it",
+            conduct.unknown_events
+        ));
+    }
+    doubts
+}
+
+/// Nodes that served nobody while the load was on, where each should have.
+fn unserved(conduct: &Conduct) -> Option<String> {
+    let silent = conduct.served.iter().filter(|(_, served)| **served == 0);
+    let silent: Vec<&str> = silent.map(|(node, _)| node.as_str()).collect();
+    (!silent.is_empty()).then(|| {
+        format!(
+            "no operation succeeded at {} during the load, so a bug there would not show",
+            silent.join(" and ")
+        )
+    })
+}
+
+/// That every node said that it leads, whenever it was asked, in one and the same term.
+fn all_lead(conduct: &Conduct) -> Option<String> {
+    let standings = || {
+        let all = conduct.standings.iter().map(|(_, standing)| standing);
+        all.filter(|standing| standing.role != Role::Silent)
+    };
+    let (first, mut nodes) = (standings().next()?, BTreeSet::new());
+    nodes.extend(standings().map(|standing| standing.node.as_str()));
+    let alike = standings().all(|standing| standing.role == Role::Leader && standing.term == first.term);
+    // One after the other they may: those who stand by need not answer.
+    let (mut leading, mut at_once) = (BTreeSet::new(), false);
+    for (_, standing) in &conduct.standings {
+        match standing.role {
+            Role::Leader => leading.insert(&standing.node),
+            Role::Follower | Role::Silent => leading.remove(&standing.node),
+        };
+        at_once |= leading.len() > 1;
+    }
+    (alike && at_once).then(|| {
+        format!(
+            "{} all reported being the leader throughout, so leader faults hit an arbitrary node. Make the [leader] rule \
+             match only the leader",
+            nodes.into_iter().collect::<Vec<_>>().join(" and ")
+        )
+    })
+}
+
+/// So long a majority may be without the node that takes writes before another one does: elections take less in most stores.
+const TAKEN_OVER: Duration = Duration::from_secs(3);
+
+/// That nobody ever took over from the only node that took writes, where others had time to.
+fn never_replaced(conduct: &Conduct) -> Option<String> {
+    let (node, gone) = conduct.alone.as_ref().filter(|(_, gone)| *gone >= TAKEN_OVER)?;
+    Some(format!(
+        "only {node} ever accepted writes: the other nodes had a majority without it for {:.1} s, and none took over. \
+         Check that they joined its cluster; if they need more time, use a plan with longer faults",
+        gone.as_secs_f64()
+    ))
+}
+
+/// Why replicas that should have been compared were not: they never stood at one place of their log, or did not answer.
+fn uncompared(conduct: &Conduct, wanted: usize) -> Option<String> {
+    let told = &conduct.replicas;
+    let is_level = told.windows(2).all(|pair| pair[0].applied == pair[1].applied);
+    if told.len() >= wanted && (wanted == 0 || is_level) {
+        return None;
+    }
+    let stand: Vec<String> = told
+        .iter()
+        .map(|replica| format!("{} at {}", replica.node, replica.applied))
+        .collect();
+    Some(format!(
+        "replicas were not compared: all must report the same applied index, and {} of {wanted} reported one{}{}",
+        told.len(),
+        if stand.is_empty() { "" } else { ": " },
+        stand.join(", ")
+    ))
+}
+
+/// What most of those operations said that came to nothing, and who knows more.
+fn excuse(conduct: &Conduct, phase: &str, f: &str) -> String {
+    let excuses = if phase == LOAD {
+        &conduct.excuses
+    } else {
+        &conduct.final_excuses
+    };
+    excuses.get(f).map_or_else(String::new, |(error, count)| {
+        format!("; {count} failed with: {error} (check the system file with `workloads doctor`)")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+
+    fn good() -> (Conduct, Plan) {
+        let fault = FaultRecord {
+            kind: "partition".into(),
+            family: "partition".into(),
+            description: "partition n1 | n2, n3".into(),
+            from_ns: 1,
+            to_ns: Some(2),
+            applied: true,
+            bit: true,
+            seen: "n1 cannot reach n2".into(),
+            healed: true,
+            seen_healed: "all reach all".into(),
+        };
+        let done = BTreeMap::from([(LOAD.to_owned(), BTreeMap::from([("get".to_owned(), 10)]))]);
+        let conduct = Conduct {
+            done_struck: done[LOAD].clone(),
+            done,
+            changes: 1,
+            changes_struck: 1,
+            faults: vec![fault],
+            ..Conduct::default()
+        };
+        let minimum = vec![Minimum {
+            phase: LOAD.into(),
+            f: "get".into(),
+            ok: 10,
+        }];
+        (
+            conduct,
+            Plan {
+                faults: vec!["partition".into()],
+                minimum,
+                churn: false,
+                everywhere: false,
+                takes_over: false,
+                replicas: 0,
+            },
+        )
+    }
+
+    #[test]
+    fn a_node_that_served_nobody_is_a_doubt_where_each_should_serve() {
+        let (mut conduct, mut plan) = good();
+        conduct.served = BTreeMap::from([("n1".to_owned(), 9), ("n2".to_owned(), 0)]);
+        assert_eq!(doubts(&conduct, &plan), Vec::<String>::new());
+        plan.everywhere = true;
+        let said = doubts(&conduct, &plan);
+        assert!(said[0].contains("no operation succeeded at n2"), "{said:?}");
+    }
+
+    #[test]
+    fn nodes_that_all_lead_are_a_doubt() {
+        let (mut conduct, plan) = good();
+        let standing = |node: &str, role, term| {
+            let node = node.to_owned();
+            (0, Standing { node, role, term })
+        };
+        let leads = |node, term| standing(node, Role::Leader, term);
+        conduct.standings = vec![
+            leads("n1", None),
+            standing("n2", Role::Silent, None),
+            leads("n2", None),
+        ];
+        let said = doubts(&conduct, &plan);
+        assert!(
+            said[0].contains("n1 and n2 all reported being the leader"),
+            "{said:?}"
+        );
+        for innocent in [
+            vec![leads("n1", Some(1)), leads("n2", Some(2))],
+            vec![
+                leads("n1", None),
+                standing("n2", Role::Follower, None),
+                leads("n2", None),
+            ],
+            vec![
+                leads("n1", None),
+                standing("n1", Role::Silent, None),
+                leads("n2", None),
+            ],
+            vec![leads("n1", None)],
+        ] {
+            conduct.standings = innocent;
+            assert_eq!(doubts(&conduct, &plan), Vec::<String>::new());
+        }
+    }
+
+    #[test]
+    fn a_node_that_nobody_ever_replaced_is_a_doubt_where_another_should_take_over() {
+        let (mut conduct, mut plan) = good();
+        plan.takes_over = true;
+        for (gone, doubted) in [(2, false), (4, true)] {
+            conduct.alone = Some(("n1".to_owned(), Duration::from_secs(gone)));
+            let said = doubts(&conduct, &plan);
+            let told = said
+                .iter()
+                .any(|said| said.contains("only n1 ever accepted writes"));
+            assert_eq!(told, doubted, "{said:?}");
+        }
+    }
+
+    #[test]
+    fn a_run_that_did_what_it_planned_leaves_no_doubt() {
+        let (conduct, plan) = good();
+        assert_eq!(doubts(&conduct, &plan), Vec::<String>::new());
+    }
+
+    #[test]
+    fn a_fault_that_found_nobody_to_strike_is_missed_only_where_none_of_its_family_struck() {
+        let (mut conduct, plan) = good();
+        let mut refused = conduct.faults[0].clone();
+        (refused.applied, refused.bit, refused.seen) = (false, false, "nobody leads".into());
+        conduct.faults.push(refused);
+        assert_eq!(doubts(&conduct, &plan), Vec::<String>::new());
+        conduct.faults[1].applied = true;
+        let said = doubts(&conduct, &plan);
+        assert!(said[0].contains("had no effect: nobody leads"), "{said:?}");
+        conduct.faults.remove(0);
+        conduct.faults[0].applied = false;
+        assert_eq!(doubts(&conduct, &plan).len(), 2, "no partition at all");
+    }
+
+    #[test]
+    fn what_was_done_before_the_first_fault_counts_only_where_none_is_planned() {
+        let (mut conduct, mut plan) = good();
+        conduct.done_struck.clear();
+        let said = doubts(&conduct, &plan);
+        assert!(said[0].contains("after the first fault: 0 succeeded"), "{said:?}");
+        plan.faults.clear();
+        assert_eq!(doubts(&conduct, &plan), Vec::<String>::new());
+    }
+
+    #[test]
+    fn members_that_came_or_went_are_what_churn_asks_for() {
+        let (mut conduct, mut plan) = good();
+        plan.churn = true;
+        conduct.member_changes = 1;
+        assert_eq!(doubts(&conduct, &plan), Vec::<String>::new());
+    }
+
+    fn replica(applied: u64) -> crate::cluster::ReplicaState {
+        crate::cluster::ReplicaState {
+            node: "n1".into(),
+            applied,
+            hash: "a".into(),
+        }
+    }
+
+    #[test]
+    fn each_thing_that_did_not_happen_is_a_doubt() {
+        type Spoil = fn(&mut Conduct, &mut Plan);
+        let cases: [(Spoil, &str); 16] = [
+            (
+                |c, _| c.done_struck.clear(),
+                "too few get operations in the load phase after the first fault: 0",
+            ),
+            (
+                |c, _| c.crashes.push(("n2".into(), "SIGKILL".into())),
+                "n2 was killed (SIGKILL), but not by Ordeal: it may have run out of memory",
+            ),
+            (
+                |c, _| c.leaderless = 3,
+                "no node reported a leader, so 3 leader faults were skipped",
+            ),
+            (
+                |_, p| p.minimum[0].ok = 11,
+                "10 succeeded, and at least 11 are required",
+            ),
+            (
+                |_, p| p.faults.push("kill".into()),
+                "kill faults were planned, but none took effect",
+            ),
+            (|_, p| p.churn = true, "requires membership changes"),
+            (
+                |c, _| c.faults[0].bit = false,
+                "had no effect: n1 cannot reach n2",
+            ),
+            (|c, _| c.faults[0].healed = false, "was not healed: all reach all"),
+            (|c, _| c.cut_short = Some("Ctrl-C".into()), "cut short: Ctrl-C"),
+            (
+                |c, _| c.not_ready.push("n3 is dead".into()),
+                "after the final heal: n3 is dead",
+            ),
+            (|c, _| c.unread = 2, "2 final reads"),
+            (|c, _| c.changes_struck = 0, "no write succeeded"),
+            (|_, p| p.replicas = 3, "0 of 3 reported one"),
+            (
+                |c, p| {
+                    p.replicas = 2;
+                    c.replicas = vec![replica(5), replica(7)];
+                },
+                "2 of 2 reported one: n1 at 5, n1 at 7",
+            ),
+            (|c, _| c.suspect.push("n2 ended".into()), "n2 ended"),
+            (|c, _| c.unknown_events = 1, "unknown to this version"),
+        ];
+        for (spoil, expected) in cases {
+            let (mut conduct, mut plan) = good();
+            spoil(&mut conduct, &mut plan);
+            let doubts = doubts(&conduct, &plan);
+            assert!(
+                doubts.iter().any(|doubt| doubt.contains(expected)),
+                "{expected}: {doubts:?}"
+            );
+        }
+    }
+}

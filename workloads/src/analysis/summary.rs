@@ -1,0 +1,515 @@
+//! Summary of a run: operation counts, faults, crashes and phases, read from its history.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use checker::history::{Event, History, Nanos, Operation, Outcome};
+use nemesis::effect::{Effect, ProcessChange};
+use nemesis::fault::MembershipChange;
+use nemesis::grudge::ShapeError;
+use nemesis::{Fault, LinkMatrix, NodeId, Record};
+use serde::Serialize;
+
+use super::availability::{Availability, Reach};
+use super::coverage::is_mutation;
+use super::events::{Entry, Note, Role, Standing, Violated};
+use super::faults::{FaultLog, FaultRecord};
+use super::{FINAL, LOAD};
+use crate::cluster::ReplicaState;
+use crate::record::recorder::REQUEST;
+use crate::system::is_write;
+use crate::workload::{READ_TOGETHER, READING_TXN, REPEATED_APPEND, WRITING_TXN};
+
+/// Why a leader fault was refused, as histories of the first release record it.
+const NO_LEADER: &str = "no leader is known right now: try again, or name a node";
+/// How a node exited, where that was not recorded.
+const NO_STATUS: &str = "exit status unknown";
+
+/// What a run did.
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
+pub struct Conduct {
+    /// `ok` and mismatch counts by phase and operation.
+    pub done: BTreeMap<String, BTreeMap<String, u64>>,
+    /// How many operations that were done while the load was on put something there.
+    #[serde(skip)]
+    pub changes: u64,
+    /// And how many of those were begun after the first fault had bitten; all where none did.
+    #[serde(skip)]
+    pub changes_struck: u64,
+    /// By operation, how many of those of the load were begun after the first fault had bitten; all where none did.
+    #[serde(skip)]
+    pub done_struck: BTreeMap<String, u64>,
+    /// The same of kinds of operations that share a name, such as reads of one key and of several: while the load was on, and
+    /// of those the ones begun after the first fault had bitten.
+    #[serde(skip)]
+    pub parts: BTreeMap<String, (u64, u64)>,
+    /// By node, how many operations were `ok` or a definite mismatch while the load was on.
+    #[serde(skip)]
+    pub served: BTreeMap<String, u64>,
+    /// The only node at which anything was written, and how long the others, while the load was on, were a majority without
+    /// it at a stretch.
+    #[serde(skip)]
+    pub alone: Option<(String, Duration)>,
+    /// The faults as they went.
+    pub faults: Vec<FaultRecord>,
+    /// How many faults wanted a leader and found none, where nobody was ever said to lead.
+    #[serde(skip)]
+    pub leaderless: usize,
+    /// What the judge found that looked on while the history was made.
+    #[serde(skip)]
+    pub violated: Option<Violated>,
+    /// How often a member was seen to come or go; a leader that hands over stays one.
+    pub member_changes: u64,
+    /// Nodes that died without being told to, and how.
+    pub crashes: Vec<(String, String)>,
+    /// Other things that went wrong with the nemesis.
+    pub troubles: Vec<String>,
+    /// Why the run ended before its time limit: a person, or an error.
+    pub cut_short: Option<String>,
+    /// What was not well after the final heal.
+    pub not_ready: Vec<String>,
+    /// Final reads that never got an answer.
+    pub unread: u64,
+    /// What the replicas said of their states at the end.
+    pub replicas: Vec<ReplicaState>,
+    /// By operation, the reason that most of those gave that came to nothing, and how many gave it.
+    pub excuses: BTreeMap<String, (String, u64)>,
+    /// The same of the final phase.
+    #[serde(skip)]
+    pub final_excuses: BTreeMap<String, (String, u64)>,
+    /// Nodes that ended while something was wrong with them that may be why, and may not.
+    #[serde(skip)]
+    pub suspect: Vec<String>,
+    /// Events of the nemesis that this version does not know.
+    #[serde(skip)]
+    pub unknown_events: usize,
+    /// What each node said about who leads, each time it said something new, by the nanosecond of the run's clock.
+    pub standings: Vec<(u64, Standing)>,
+    /// How operations fared on nodes of a connected majority while the load was on.
+    pub available: Availability,
+    /// When the load ended, in nanoseconds on the run's clock.
+    pub load_end_ns: u64,
+    /// When the run ended.
+    pub end_ns: u64,
+}
+
+impl Conduct {
+    /// Reads a run's conduct from its history.
+    #[must_use]
+    pub fn of(history: &History) -> Self {
+        let mut reader = Reader::new(history);
+        for event in history.nemesis_events() {
+            reader.read(event);
+        }
+        reader.finish(history)
+    }
+
+    /// Nodes that were killed, and not by us, with the signal. No store does that to itself: somebody else did, most
+    /// often the kernel when memory ran out, which says nothing of the store.
+    pub(crate) fn killed_by_others(&self) -> impl Iterator<Item = &(String, String)> {
+        self.crashes.iter().filter(|(_, how)| is_kill(how))
+    }
+
+    /// Nodes that died by themselves, and how.
+    pub(crate) fn died_by_themselves(&self) -> impl Iterator<Item = &(String, String)> {
+        self.crashes.iter().filter(|(_, how)| !is_kill(how))
+    }
+}
+
+/// As the system says it, or as shells and containers do of what they ran.
+fn is_kill(how: &str) -> bool {
+    how.contains("SIGKILL") || how == "exit code 137"
+}
+
+/// Whether an operation that was done put something there.
+fn is_change(operation: Operation<'_>) -> bool {
+    is_write(operation.f()) && is_mutation(operation.f(), &operation.input())
+}
+
+/// The kind of an operation where others bear the same name.
+fn part(operation: Operation<'_>) -> Option<&'static str> {
+    match operation.f() {
+        "txn" if is_change(operation) => Some(WRITING_TXN),
+        "txn" => Some(READING_TXN),
+        "append" if operation.said(REQUEST).is_some() => Some(REPEATED_APPEND),
+        "read" if operation.key().is_none_or(|key| key.as_str() == Some("")) => Some(READ_TOGETHER),
+        _ => None,
+    }
+}
+
+/// Goes through the events of the nemesis.
+struct Reader {
+    conduct: Conduct,
+    nodes: Vec<NodeId>,
+    faults: FaultLog,
+    /// Effects on processes that are undone, whose nodes are not ready yet.
+    recovering: Vec<Effect>,
+    reach: Reach,
+    /// The same by what is certainly gone: who is dead, stands still or is cut off. Who is slow may lead on.
+    gone: Reach,
+    /// When the first fault had bitten.
+    struck: Option<Nanos>,
+    /// Whether a fault that wants a leader found one.
+    led: bool,
+    load_over: bool,
+    over: bool,
+}
+
+impl Reader {
+    fn new(history: &History) -> Self {
+        let nodes: Vec<NodeId> = history
+            .header()
+            .nodes
+            .iter()
+            .filter_map(|name| name.parse().ok())
+            .collect();
+        let mut reader = Self {
+            conduct: Conduct::default(),
+            nodes,
+            faults: FaultLog::default(),
+            recovering: Vec::new(),
+            reach: Reach::default(),
+            gone: Reach::default(),
+            struck: None,
+            led: false,
+            load_over: false,
+            over: false,
+        };
+        reader.changed(Nanos(0));
+        reader
+    }
+
+    fn read(&mut self, event: &Event) {
+        let (at, entry) = (event.time, Entry::of(event));
+        if let Some(fault) = self.faults.read(at, &entry) {
+            let ended = fault.record.to_ns.is_some();
+            if ended && !fault.effect.processes.is_empty() {
+                self.recovering.push(fault.effect.clone());
+            }
+            let since = match ended && !fault.instant {
+                true => at,
+                false => Nanos(fault.record.from_ns),
+            };
+            self.changed(since);
+        }
+        match entry {
+            Entry::Record(record) => self.record(at, record),
+            Entry::Note(note) => self.note(at, note),
+            Entry::Unknown => self.conduct.unknown_events += 1,
+            Entry::Foreign => {}
+        }
+    }
+
+    fn record(&mut self, at: Nanos, record: Record) {
+        match record {
+            Record::Applied(applied) => {
+                if applied.bit {
+                    self.struck.get_or_insert(at);
+                }
+                self.led |= applied.fault.needs_leader();
+                let stays = |change| change == MembershipChange::Transfer;
+                if let Fault::Membership { change, .. } = applied.fault {
+                    self.conduct.member_changes += u64::from(applied.bit && !stays(change));
+                }
+            }
+            Record::Undone(_) => {}
+            Record::Crashed { node, status } => {
+                let status = status.map_or_else(|| NO_STATUS.to_owned(), |status| status.to_string());
+                self.conduct.crashes.push((node.to_string(), status));
+            }
+            Record::Ended {
+                node,
+                status,
+                reason,
+                certain,
+            } => {
+                if !certain {
+                    let how = status.map_or_else(String::new, |status| format!(" with {status}"));
+                    let suspect = format!(
+                        "{node} exited{how} after {reason}, which may explain it; check its log for a crash"
+                    );
+                    // It ends again whenever it is started.
+                    if !self.conduct.suspect.contains(&suspect) {
+                        self.conduct.suspect.push(suspect);
+                    }
+                }
+                self.conduct
+                    .troubles
+                    .push(Record::as_it_may(&node, status, &reason));
+            }
+            Record::Trouble { message } => self.conduct.troubles.push(message),
+        }
+    }
+
+    fn note(&mut self, at: Nanos, note: Note) {
+        match note {
+            Note::Refused { why, .. } => {
+                let no_leader = why == NO_LEADER || why == ShapeError::NoLeader.to_string();
+                self.conduct.leaderless += usize::from(no_leader);
+            }
+            Note::Standing(standing) => self.conduct.standings.push((at.0, standing)),
+            Note::Begin {} | Note::Isolation(_) | Note::Measured(_) => {}
+            Note::Ready {} => {
+                self.recovering.clear();
+                self.changed(at);
+            }
+            Note::LoadOver { cut_short } => {
+                self.conduct.cut_short = cut_short;
+                self.conduct.load_end_ns = at.0;
+                self.load_over = true;
+            }
+            Note::Violated(violated) => self.conduct.violated = Some(violated),
+            Note::CutShort { by } => self.conduct.cut_short = Some(by),
+            Note::Healed { not_ready } => self.conduct.not_ready = not_ready,
+            Note::Over { unread, replicas } => {
+                self.conduct.unread = unread;
+                self.conduct.replicas = replicas;
+                self.conduct.end_ns = at.0;
+                self.over = true;
+            }
+        }
+    }
+
+    /// What the nodes can reach from `at` on.
+    fn changed(&mut self, at: Nanos) {
+        let Self {
+            nodes,
+            faults,
+            recovering,
+            reach,
+            gone,
+            ..
+        } = self;
+        let active = || faults.active().map(|fault| &fault.effect);
+        let mut links = LinkMatrix::good(nodes);
+        for effect in active() {
+            effect.worsen(&mut links, Duration::ZERO);
+        }
+        let down = |node: &NodeId| {
+            let mut effects = active().chain(recovering.iter());
+            effects.any(|effect| effect.processes.contains_key(node))
+        };
+        let up = |node: usize| !down(&nodes[node]);
+        reach.change(at, nodes.len(), up, |from, to| links.at(from, to).is_good());
+        // What comes and goes leaves nobody the time to take over.
+        let steady = || active().filter(|effect| effect.rhythm.is_none());
+        let mut links = LinkMatrix::good(nodes);
+        steady().for_each(|effect| effect.worsen(&mut links, Duration::ZERO));
+        let stands = |node: usize| {
+            let changes = steady().filter_map(|effect| effect.processes.get(&nodes[node]));
+            let mut changes = changes.filter(|change| {
+                !matches!(
+                    change,
+                    ProcessChange::Restart { .. } | ProcessChange::CrashLoop { .. }
+                )
+            });
+            changes.next().is_none()
+        };
+        gone.change(at, nodes.len(), stands, |from, to| !links.at(from, to).cut);
+    }
+
+    fn finish(mut self, history: &History) -> Conduct {
+        let last = history
+            .operations()
+            .map(|operation| operation.completed_at().unwrap_or(operation.invoked_at()));
+        let last = last
+            .chain(history.nemesis_events().iter().map(|event| event.time))
+            .max()
+            .unwrap_or_default();
+        if !self.over {
+            self.conduct.end_ns = last.0;
+            self.conduct
+                .cut_short
+                .get_or_insert_with(|| "the history has no end marker: was the runner killed?".to_owned());
+        }
+        if !self.load_over {
+            self.conduct.load_end_ns = last.0;
+        }
+        let said_to_lead = |(_, standing): &(u64, Standing)| standing.role == Role::Leader;
+        if self.led || self.conduct.standings.iter().any(said_to_lead) {
+            self.conduct.leaderless = 0;
+        }
+        let faults = self.faults.intervals().iter();
+        self.conduct.faults = faults.map(|fault| fault.record.clone()).collect();
+        let struck = self.struck.unwrap_or_default();
+        let load_end = Nanos(self.conduct.load_end_ns);
+        let names: Vec<String> = self.nodes.iter().map(ToString::to_string).collect();
+        self.conduct.served = names.iter().map(|name| (name.clone(), 0)).collect();
+        let mut excuses = BTreeMap::<(&str, &str, &str), u64>::new();
+        let mut wrote = BTreeSet::new();
+        for operation in history.operations() {
+            let definite = operation.outcome() == Outcome::Ok || operation.error() == Some("mismatch");
+            let phase = if operation.invoked_at() < load_end {
+                LOAD
+            } else {
+                FINAL
+            };
+            if definite {
+                // What was done before anything befell the store proves nothing of how it bears faults.
+                let counts = phase == LOAD && operation.invoked_at() >= struck;
+                let by_f = self.conduct.done.entry(phase.to_owned()).or_default();
+                *by_f.entry(operation.f().to_owned()).or_default() += 1;
+                if counts {
+                    let by_f = &mut self.conduct.done_struck;
+                    *by_f.entry(operation.f().to_owned()).or_default() += 1;
+                }
+                let changed = operation.outcome() == Outcome::Ok && phase == LOAD && is_change(operation);
+                if phase == LOAD {
+                    if let Some(part) = part(operation) {
+                        let (all, later) = self.conduct.parts.entry(part.to_owned()).or_default();
+                        (*all, *later) = (*all + 1, *later + u64::from(counts));
+                    }
+                    let served = operation
+                        .node()
+                        .and_then(|node| self.conduct.served.get_mut(node));
+                    served.into_iter().for_each(|served| *served += 1);
+                }
+                wrote.extend(operation.node().filter(|_| changed));
+                self.conduct.changes += u64::from(changed);
+                self.conduct.changes_struck += u64::from(changed && counts);
+            } else if let Some(error) = operation.error() {
+                *excuses.entry((phase, operation.f(), error)).or_default() += 1;
+            }
+        }
+        for ((phase, f, error), count) in excuses {
+            let of_phase = match phase {
+                LOAD => &mut self.conduct.excuses,
+                _ => &mut self.conduct.final_excuses,
+            };
+            let most = of_phase.entry(f.to_owned()).or_default();
+            if count > most.1 {
+                *most = (error.to_owned(), count);
+            }
+        }
+        self.conduct.available = self.reach.availability(history, &names, load_end);
+        let writers = |(_, name): &(usize, &String)| wrote.contains(name.as_str());
+        let mut writers = names.iter().enumerate().filter(writers);
+        if let (Some((node, name)), None) = (writers.next(), writers.next()) {
+            self.conduct.alone = Some((name.clone(), self.gone.longest_without(node, load_end)));
+        }
+        self.conduct
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use checker::history::{EventKind, Header, Process, ProcessId, Value};
+    use serde_json::json;
+
+    fn event(index: u64, process: Process, kind: EventKind, f: &'static str, value: Value) -> Event {
+        let mut event = Event::new(index, Nanos(index * 10), ProcessId(0), kind, f, value);
+        if let Process::Client(_) = process {
+            event.key = Some("k0".into());
+            event.node = Some("n1".into());
+        }
+        event.process = process;
+        event
+    }
+
+    fn history(events: Vec<(Process, EventKind, &'static str, Value)>) -> History {
+        let header = Header {
+            nodes: vec!["n1".into(), "n2".into(), "n3".into()],
+            ..Header::for_model("kv")
+        };
+        let events = events
+            .into_iter()
+            .zip(0..)
+            .map(|((p, k, f, v), i)| event(i, p, k, f, v))
+            .collect();
+        History::from_events(header, events).expect("valid")
+    }
+
+    #[test]
+    fn a_history_without_an_end_was_cut_short() {
+        let conduct = Conduct::of(&history(Vec::new()));
+        assert!(conduct.cut_short.expect("said").contains("no end"));
+    }
+
+    #[test]
+    fn faults_phases_and_availability_are_read_from_the_history() {
+        let client = Process::Client(ProcessId(0));
+        let note = |note: Note| Value::from(serde_json::to_value(note).expect("plain data"));
+        let applied = Value::from(json!({
+            "event": "applied", "id": 1, "fault": {"fault": "kill", "target": "n1"}, "description": "n1",
+            "effect": {"processes": {"n1": {"process": "kill"}}},
+            "seen": [{"probe": "process", "node": "n1", "state": "dead", "asked": true, "status": null, "as_wanted": true}],
+            "bit": true, "over": false,
+        }));
+        let undone = Value::from(json!({
+            "event": "undone", "id": 1, "fault": {"fault": "kill", "target": "n1"}, "description": "n1",
+            "seen": [], "healed": true,
+        }));
+        let get = || (client, EventKind::Invoke, "get", Value::Nil);
+        let conduct = Conduct::of(&history(vec![
+            get(),
+            (client, EventKind::Ok, "get", Value::Nil),
+            (Process::Nemesis, EventKind::Info, "kill", note(Note::Begin {})),
+            get(),
+            (Process::Nemesis, EventKind::Info, "kill", applied),
+            (client, EventKind::Fail, "get", Value::Nil),
+            (Process::Nemesis, EventKind::Info, "kill", undone),
+            (Process::Nemesis, EventKind::Info, "ready", note(Note::Ready {})),
+            get(),
+            (client, EventKind::Fail, "get", Value::Nil),
+            (
+                Process::Nemesis,
+                EventKind::Info,
+                "load-over",
+                note(Note::LoadOver { cut_short: None }),
+            ),
+            get(),
+            (client, EventKind::Ok, "get", Value::Nil),
+            (
+                Process::Nemesis,
+                EventKind::Info,
+                "over",
+                note(Note::Over {
+                    unread: 1,
+                    replicas: vec![],
+                }),
+            ),
+        ]));
+        let [fault] = &conduct.faults[..] else {
+            panic!("{:?}", conduct.faults)
+        };
+        assert_eq!(
+            (fault.from_ns, fault.to_ns, fault.bit, fault.healed),
+            (20, Some(60), true, true)
+        );
+        assert_eq!(fault.seen, "n1 is dead");
+        let count = |phase: &str| conduct.done.get(phase).and_then(|by_f| by_f.get("get")).copied();
+        assert_eq!((count(LOAD), count(FINAL)), (Some(1), Some(1)));
+        assert!(conduct.done_struck.is_empty(), "all of it before the kill");
+        assert_eq!((conduct.unread, conduct.cut_short.as_deref()), (1, None));
+        // The read during the kill was not owed; the one that failed after it was.
+        assert_eq!(conduct.available, Availability { owed: 2, kept: 1 });
+    }
+
+    #[test]
+    fn faults_that_found_no_leader_matter_only_where_nobody_ever_led() {
+        let refused = |why: String| Note::Refused {
+            fault: Fault::Kill {
+                target: nemesis::Target::Leader,
+            },
+            why,
+        };
+        let leaderless = |notes: &[&Note]| {
+            let told = notes.iter().map(|note| {
+                let value = serde_json::to_value(note).expect("plain data");
+                (Process::Nemesis, EventKind::Info, "kill", Value::from(value))
+            });
+            Conduct::of(&history(told.collect())).leaderless
+        };
+        let nobody = refused(ShapeError::NoLeader.to_string());
+        assert_eq!(leaderless(&[&nobody, &nobody]), 2);
+        assert_eq!(leaderless(&[&refused(NO_LEADER.to_owned())]), 1);
+        assert_eq!(leaderless(&[&refused("the disk is full".to_owned())]), 0);
+        let leads = Note::Standing(Standing {
+            node: "n1".to_owned(),
+            role: Role::Leader,
+            term: None,
+        });
+        assert_eq!(leaderless(&[&leads, &nobody]), 0);
+    }
+}

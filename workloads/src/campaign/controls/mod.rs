@@ -1,0 +1,468 @@
+//! `workloads controls`: runs real systems whose verdicts are known, and compares the results.
+//!
+//! A suite that calls everything valid passes its own tests. So each row of the `table` is a real store under
+//! real faults with the verdict that it must get: some must be found invalid, since that is how they are built,
+//! others must never be. The rows are ordinary runs of this program, each a process of its own with a bound on
+//! its time; what they gave is kept beside the runs, so that an interrupted round goes on where it stopped.
+//! Ctrl-C ends the run under way and forgets it.
+
+mod known_bugs;
+mod table;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use clap::Args;
+use serde::{Deserialize, Serialize};
+
+pub use table::{ROWS, Row, Verdict};
+
+use super::{Attempts, Executor, Job, Ran, Results, STOPPED, Strategy, bound};
+use crate::campaign;
+use crate::cluster::binary::{Binary, installed_package, sha256};
+use crate::record::folder::write_whole;
+use crate::system::{System, nearest};
+use known_bugs::{Expected, version_of};
+
+/// Flags of `controls`.
+#[derive(Debug, Clone, Args)]
+pub struct ControlsArgs {
+    /// Run only the controls whose names start with one of these comma-separated prefixes
+    #[arg(long, value_name = "NAME,...")]
+    pub only: Vec<String>,
+    /// Number of runs of each control
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100), value_name = "N")]
+    pub times: u32,
+    /// Start from scratch instead of resuming
+    #[arg(long)]
+    pub fresh: bool,
+    /// Results directory
+    #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
+    pub store: PathBuf,
+}
+
+/// What a row gave.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Found {
+    /// The row's name.
+    pub row: String,
+    /// Which of the repetitions it was, from 1.
+    pub round: u32,
+    /// The seed of the run.
+    pub seed: u64,
+    /// What was found, as a verdict or why there is none.
+    pub verdict: Outcome,
+    /// How long it took in all, in seconds.
+    pub took_s: f64,
+    /// When the violation could be seen, in seconds from the beginning of the load.
+    pub violation_s: Option<f64>,
+    /// The same from the beginning of the fault that was on, or the last that was.
+    pub since_fault_s: Option<f64>,
+    /// That fault.
+    pub fault: Option<String>,
+    /// The store's version.
+    pub version: String,
+    /// Where the run is kept.
+    pub folder: PathBuf,
+    /// SHA-256 of the program that judged it.
+    #[serde(default)]
+    pub runner: String,
+}
+
+/// What came of a row.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Outcome {
+    /// The run was evidence and every operation fits.
+    Legal,
+    /// A violation.
+    Illegal,
+    /// The run was no evidence.
+    Unknown(String),
+    /// The store is not installed: what would install it.
+    Missing(String),
+    /// The run did not end, or broke.
+    Broken(String),
+}
+
+impl Outcome {
+    fn word(&self) -> String {
+        match self {
+            Self::Legal => "valid".to_owned(),
+            Self::Illegal => "invalid".to_owned(),
+            Self::Unknown(why) => format!("unknown ({why})"),
+            Self::Missing(mend) => format!("not installed ({mend})"),
+            Self::Broken(why) => format!("no verdict ({why})"),
+        }
+    }
+}
+
+/// An entry of the results file.
+#[derive(Debug, Serialize, Deserialize)]
+struct Record {
+    #[serde(flatten)]
+    found: Found,
+    /// The checker's name for the violation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    anomaly: Option<String>,
+}
+
+impl Record {
+    fn is_as_expected(&self, row: &Row) -> bool {
+        Expected::of(row, &self.found.version).accepts(&self.found.verdict, self.anomaly.as_deref())
+    }
+}
+
+/// The file that keeps what was found.
+const FILE: &str = "controls.json";
+
+/// Runs the rows; returns 0 where all are as expected, 1 where one is not, 2 where one has no verdict or somebody
+/// ended it.
+///
+/// # Errors
+/// When a row is asked for that is none, or the store of runs cannot be written.
+pub fn run(args: &ControlsArgs) -> Result<u8> {
+    let rows = chosen(&args.only)?;
+    let folder = args.store.join("controls");
+    std::fs::create_dir_all(&folder).with_context(|| {
+        format!(
+            "cannot create {} (choose another directory with --store)",
+            folder.display()
+        )
+    })?;
+    let file = folder.join(FILE);
+    let runner = sha256(&std::env::current_exe().context("cannot find the path of this program")?)?;
+    let mut found = if args.fresh { Vec::new() } else { earlier(&file)? };
+    // What another program found says nothing of this one.
+    found.retain(|old| old.found.runner == runner);
+    let all = (1..=args.times).flat_map(|round| rows.iter().map(move |row| (*row, round)));
+    let is_done = |(row, round): &(&Row, u32)| {
+        (found.iter()).any(|old| old.found.row == row.name && old.found.round == *round)
+    };
+    let mut queue: Vec<_> = all.clone().filter(|run| !is_done(run)).collect();
+    if queue.is_empty() {
+        // The last invocation finished, so this one starts over.
+        found.retain(|old| !rows.iter().any(|row| row.name == old.found.row));
+        queue = all.collect();
+    } else if !found.is_empty() {
+        nemesis::say!("resuming from {} (--fresh starts from scratch)", file.display());
+    }
+    let executor = Executor {
+        attempts: &Attempts::new()?,
+        store: &folder,
+        deadline: None,
+    };
+    let mut remaining = Remaining {
+        queue: queue.into_iter(),
+        folder: &folder,
+        runner: &runner,
+        records: &mut found,
+    };
+    if executor.execute(&mut remaining)?.interrupted {
+        nemesis::say!("{STOPPED}");
+        return Ok(2);
+    }
+    let text = as_table(&rows, &found);
+    nemesis::say!("\n{text}");
+    write_whole(&folder.join("controls.md"), text.as_bytes())?;
+    let is_unexpected = |record: &&Record| {
+        let row = rows.iter().find(|row| row.name == record.found.row);
+        row.is_some_and(|row| !record.is_as_expected(row))
+    };
+    let codes = found
+        .iter()
+        .filter(is_unexpected)
+        .map(|record| match record.found.verdict {
+            Outcome::Legal | Outcome::Illegal => 1,
+            _ => 2,
+        });
+    Ok(codes.min().unwrap_or(0))
+}
+
+/// The rows whose names begin with one of `only`; all where nothing is named.
+fn chosen(only: &[String]) -> Result<Vec<&'static Row>> {
+    if only.is_empty() {
+        return Ok(ROWS.iter().collect());
+    }
+    let only: Vec<String> = only.iter().flat_map(|typed| names(typed)).collect();
+    for name in &only {
+        if !is_beginning(name) {
+            let meant = nearest(name, ROWS.iter().map(|row| row.name));
+            let hint = meant.map_or(String::new(), |meant| format!(" (did you mean `{meant}`?)"));
+            let names: Vec<&str> = ROWS.iter().map(|row| row.name).collect();
+            bail!(
+                "--only {name}: no control starts with that{hint}; the controls are: {}",
+                names.join("; ")
+            );
+        }
+    }
+    let begins = |row: &&Row| only.iter().any(|name| row.name.starts_with(name.as_str()));
+    Ok(ROWS.iter().filter(begins).collect())
+}
+
+fn is_beginning(name: &str) -> bool {
+    ROWS.iter().any(|row| row.name.starts_with(name))
+}
+
+/// The names in a text that joins them by commas. Some have commas themselves, so as much as begins a row is one.
+fn names(typed: &str) -> Vec<String> {
+    let mut pieces: Vec<&str> = typed.split(',').collect();
+    let mut names = Vec::new();
+    while !pieces.is_empty() {
+        let name = |count: usize| pieces[..count].join(",").trim().to_owned();
+        let count = (1..=pieces.len()).rev().find(|count| is_beginning(&name(*count)));
+        let count = count.unwrap_or(1);
+        names.push(name(count));
+        pieces.drain(..count);
+    }
+    names
+}
+
+fn earlier(file: &Path) -> Result<Vec<Record>> {
+    match std::fs::read(file) {
+        Ok(bytes) => serde_json::from_slice(&bytes)
+            .with_context(|| format!("{} is damaged (--fresh starts from scratch)", file.display())),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Vec::new()),
+        Err(error) => Err(error).with_context(|| file.display().to_string()),
+    }
+}
+
+/// The rows and rounds that have no result yet, in order.
+struct Remaining<'a> {
+    queue: std::vec::IntoIter<(&'static Row, u32)>,
+    folder: &'a Path,
+    runner: &'a str,
+    records: &'a mut Vec<Record>,
+}
+
+impl Remaining<'_> {
+    fn log(&self, found: &Found) -> PathBuf {
+        let name = found.row.replace([' ', ',', '='], "-");
+        self.folder.join(format!("{name}.{}.log", found.round))
+    }
+
+    /// Prints a result and saves it.
+    fn keep(&mut self, row: &Row, record: Record) -> Result<()> {
+        let found = &record.found;
+        let expected = Expected::of(row, &found.version);
+        let judgement = match (record.is_as_expected(row), expected, &found.verdict) {
+            (true, Expected::LegalOr(_), Outcome::Illegal) => "matches a published bug of this version",
+            (true, ..) => "as expected",
+            (false, ..) => "NOT as expected",
+        };
+        nemesis::say!(
+            "{:34} {judgement}: {} in {:.0} s{}",
+            "",
+            found.verdict.word(),
+            found.took_s,
+            when(found)
+        );
+        self.records.push(record);
+        write_whole(
+            &self.folder.join(FILE),
+            &serde_json::to_vec_pretty(self.records).context(FILE)?,
+        )
+    }
+}
+
+impl Strategy for Remaining<'_> {
+    type Pending = (&'static Row, Found);
+
+    fn next(&mut self) -> Result<Option<(Job, Self::Pending)>> {
+        while let Some((row, round)) = self.queue.next() {
+            let arguments = row.arguments();
+            nemesis::say!(
+                "{:<34} round {round}: workloads {}",
+                row.name,
+                arguments.join(" ")
+            );
+            let system = System::find(row.system)?;
+            let mut found = Found {
+                row: row.name.to_owned(),
+                round,
+                seed: row.seed,
+                verdict: Outcome::Broken("not started".to_owned()),
+                took_s: 0.0,
+                violation_s: None,
+                since_fault_s: None,
+                fault: None,
+                version: String::new(),
+                folder: self.folder.to_owned(),
+                runner: self.runner.to_owned(),
+            };
+            match Binary::provide(&system, None) {
+                Ok(binary) => found.version = version_of(row, installed_package(&system), binary.version),
+                Err(error) => {
+                    found.verdict = Outcome::Missing(format!("{error}"));
+                    self.keep(row, Record { found, anomaly: None })?;
+                    continue;
+                }
+            }
+            let job = Job {
+                label: row.name.to_owned(),
+                arguments,
+                estimate: row.time_limit,
+                timeout: bound(row.time_limit, Duration::ZERO),
+                log: Some(self.log(&found)),
+            };
+            return Ok(Some((job, (row, found))));
+        }
+        Ok(None)
+    }
+
+    fn record(&mut self, (row, mut found): Self::Pending, ran: Ran) -> Result<()> {
+        found.took_s = ran.took.as_secs_f64();
+        found.verdict = match ran.verdict() {
+            campaign::Verdict::Valid => Outcome::Legal,
+            campaign::Verdict::Illegal => Outcome::Illegal,
+            campaign::Verdict::Unknown(why) => Outcome::Unknown(why.into_iter().next().unwrap_or_default()),
+            campaign::Verdict::Broken(why) => {
+                Outcome::Broken(format!("{why}; see {}", self.log(&found).display()))
+            }
+        };
+        found.folder = ran.folder.unwrap_or(found.folder);
+        let mut anomaly = None;
+        if found.verdict == Outcome::Illegal {
+            let results = Results::read(&found.folder)?;
+            match results.violation {
+                Some(violation) => {
+                    anomaly = results.analysis.anomaly().map(str::to_owned);
+                    found.violation_s = Some(violation.at_s);
+                    found.since_fault_s = violation.since_fault_s;
+                    found.fault = violation.fault;
+                }
+                // Invalid for another reason, such as a crashed node, which is not what a control looks for.
+                None => found.verdict = Outcome::Broken(results.sentence),
+            }
+        }
+        self.keep(row, Record { found, anomaly })
+    }
+}
+
+fn when(found: &Found) -> String {
+    let Some(at) = found.violation_s else {
+        return String::new();
+    };
+    match (&found.fault, found.since_fault_s) {
+        (Some(fault), Some(since)) => format!(", violation at {at:.2} s, {since:.2} s after {fault}"),
+        _ => format!(", violation at {at:.2} s"),
+    }
+}
+
+/// The table, in Markdown, which terminals show as well.
+fn as_table(rows: &[&Row], records: &[Record]) -> String {
+    let mut text = String::from(
+        "| control | faults | expected | result | first violation | duration | version |\n|---|---|---|---|---|---|---|\n",
+    );
+    for row in rows {
+        for record in records.iter().filter(|record| record.found.row == row.name) {
+            let one = &record.found;
+            let mark = if record.is_as_expected(row) {
+                ""
+            } else {
+                " **(!)**"
+            };
+            let seen = match (one.violation_s, &one.fault, one.since_fault_s) {
+                (Some(at), Some(fault), Some(since)) => {
+                    format!("{at:.2} s; {since:.2} s after {}", fault.replace('|', "\\|"))
+                }
+                (Some(at), ..) => format!("{at:.2} s"),
+                (None, ..) => "none".to_owned(),
+            };
+            text.push_str(&format!(
+                "| {} | {} | {} | {}{mark} | {seen} | {:.0} s | {} |\n",
+                row.name,
+                row.nemesis,
+                Expected::of(row, &one.version),
+                one.verdict.word(),
+                one.took_s,
+                one.version
+            ));
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_row_is_a_run_that_can_be_typed() {
+        use clap::Parser;
+        for row in ROWS {
+            let typed = [vec!["workloads".to_owned()], row.arguments()].concat();
+            let cli = crate::cli::Cli::try_parse_from(&typed).expect("a command line");
+            let Some(crate::cli::Command::Run(args)) = cli.command else {
+                panic!("{typed:?}")
+            };
+            crate::config::RunConfig::new(&args).unwrap_or_else(|error| panic!("{}: {error:#}", row.name));
+        }
+    }
+
+    #[test]
+    fn both_verdicts_are_expected_of_the_same_kind_of_store() {
+        for verdict in [Verdict::Legal, Verdict::Illegal] {
+            assert!(ROWS.iter().filter(|row| row.expected == verdict).count() >= 4);
+        }
+        let mut names: Vec<&str> = ROWS.iter().map(|row| row.name).collect();
+        names.sort_unstable();
+        names.dedup();
+        assert_eq!(names.len(), ROWS.len(), "names are unique");
+    }
+
+    #[test]
+    fn rows_are_chosen_by_the_beginning_of_their_names() {
+        let rows = chosen(&["etcd".to_owned()]).expect("there");
+        assert!(!rows.is_empty() && rows.iter().all(|row| row.name.starts_with("etcd")));
+        let error = chosen(&["etdc".to_owned()]).expect_err("none").to_string();
+        assert!(
+            error.contains("no control starts with that") && !error.contains('\n'),
+            "{error}"
+        );
+    }
+
+    #[test]
+    fn a_name_with_a_comma_is_one_name() {
+        let named = |typed: &str| -> Vec<&str> {
+            let rows = chosen(&[typed.to_owned()]).expect("there");
+            rows.into_iter().map(|row| row.name).collect()
+        };
+        for row in ROWS {
+            assert!(named(row.name).contains(&row.name), "{}", row.name);
+        }
+        assert_eq!(
+            named("etcd, linearizable reads,zookeeper, get"),
+            ["etcd, linearizable reads", "zookeeper, get"]
+        );
+        assert_eq!(
+            named("dqlite, nats, plain"),
+            ["dqlite-demo", "nats, plain writes"]
+        );
+        assert!(chosen(&["etcd, nonsense".to_owned()]).is_err());
+    }
+
+    #[test]
+    fn a_table_marks_what_is_not_as_expected() {
+        let row = &ROWS[0];
+        let found = Found {
+            row: row.name.to_owned(),
+            round: 1,
+            seed: 1,
+            verdict: Outcome::Unknown("too few".to_owned()),
+            took_s: 3.0,
+            violation_s: None,
+            since_fault_s: None,
+            fault: None,
+            version: "1.0".to_owned(),
+            folder: PathBuf::new(),
+            runner: String::new(),
+        };
+        // As an earlier version stored it, without an anomaly.
+        let stored = serde_json::to_string(&found).expect("plain data");
+        let record: Record = serde_json::from_str(&stored).expect("still opens");
+        assert_eq!(record.found, found);
+        assert!(as_table(&[row], &[record]).contains("unknown (too few) **(!)**"));
+    }
+}

@@ -1,0 +1,254 @@
+//! `workloads matrix`: every combination of systems, workloads and faults.
+//!
+//! A combination that makes no sense here, since the store's file does not say how to speak the workload or the
+//! store is not installed, is listed with the reason. It is skipped, never passed.
+
+mod table;
+
+use anyhow::{Context, Result, bail};
+use clap::Args;
+use nemesis::plan::FAULT_NAMES;
+
+use super::soak::{failures, folder, remainder, seeds, settings};
+use super::{Campaign, Edition, ManyArgs, Tally, Task, Trial};
+use crate::cluster::binary::Binary;
+use crate::config::{ClusterKind, RunArgs, RunConfig, RunOptions, is_fault, unspeakable, workload};
+use crate::record::folder::write_whole;
+use crate::system::System;
+use crate::workload::{WORKLOADS, Workload};
+use table::{Cell, Table};
+
+/// Flags of `matrix`.
+#[derive(Debug, Clone, Args)]
+pub struct MatrixArgs {
+    /// Comma-separated systems under test. Default: --system
+    #[arg(long, value_delimiter = ',', value_name = "NAME|FILE,...")]
+    pub systems: Vec<String>,
+    /// Comma-separated workloads. Default: all
+    #[arg(long, value_delimiter = ',', value_parser = workload, value_name = "NAME,...")]
+    pub workloads: Vec<&'static Workload>,
+    /// Comma-separated sets of faults, with + between the faults of a set: none,partition,kill+pause. Default: --nemesis
+    #[arg(long, value_delimiter = ',', value_name = "FAULT+...,...")]
+    pub nemeses: Vec<String>,
+    /// Number of runs of each combination. Their seeds count up from --seed, or from 1
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
+    pub runs: u32,
+    /// The flags shared with `soak`.
+    #[command(flatten)]
+    pub many: ManyArgs,
+}
+
+/// One combination.
+struct Combination {
+    system: String,
+    workload: &'static Workload,
+    nemesis: String,
+    /// Its run, or why it makes no sense.
+    run: Result<RunConfig, String>,
+}
+
+/// What is to be run, checked.
+pub struct Matrix(Vec<Combination>, RunOptions);
+
+impl Matrix {
+    /// Checks everything that was typed before anything is run.
+    ///
+    /// # Errors
+    /// When a system, a workload or a fault is not known, or no combination makes sense.
+    pub fn new(args: &MatrixArgs) -> Result<Self> {
+        Self::with_options(args, &RunOptions::default())
+    }
+
+    /// Like [`Matrix::new`], with further options for every run.
+    ///
+    /// # Errors
+    /// As [`Matrix::new`].
+    pub fn with_options(args: &MatrixArgs, options: &RunOptions) -> Result<Self> {
+        let run = &args.many.run;
+        if run.plan.is_some() {
+            bail!("`matrix` does not take --plan: remove it, or use `run` or `soak`");
+        }
+        let systems = match &args.systems[..] {
+            [] => vec![run.system.clone()],
+            some => some.to_vec(),
+        };
+        let workloads = match &args.workloads[..] {
+            [] => WORKLOADS.to_vec(),
+            some => some.to_vec(),
+        };
+        let nemeses: Vec<Vec<String>> = match &args.nemeses[..] {
+            [] => vec![run.nemesis.clone()],
+            some => some
+                .iter()
+                .map(|faults| faults.split('+').map(str::to_owned).collect())
+                .collect(),
+        };
+        // A name that does not exist is a mistake; what one system cannot bear, another may.
+        if let Some(unknown) = (nemeses.iter().flatten()).find(|name| !is_fault(name)) {
+            let known = FAULT_NAMES.join(", ");
+            bail!(
+                "unknown fault `{unknown}`; use a preset (see `workloads list`), a fault on one node such as `kill-n1`, or one of: {known}"
+            );
+        }
+        let mut combinations = Vec::new();
+        let found = systems.iter().map(|name| Ok((name, System::find(name)?)));
+        let found: Vec<(&String, System)> = found.collect::<Result<_>>()?;
+        for (name, system) in &found {
+            // Two files may be of one store, in two versions; then they go by what was typed.
+            let alike = found
+                .iter()
+                .filter(|(_, other)| other.name == system.name)
+                .count();
+            let called = if alike > 1 { name.as_str() } else { &system.name };
+            let missing = (run.cluster == ClusterKind::Lab)
+                .then(|| Binary::provide(system, run.bug.map(|bug| bug.name)).err())
+                .flatten();
+            // A store that is not installed is left out; one of ours that cannot be built is a failure.
+            let missing = match missing {
+                Some(error) if system.node.cargo.is_some() => return Err(error),
+                missing => missing.map(|error| format!("{error:#}")),
+            };
+            for workload in &workloads {
+                for nemesis in &nemeses {
+                    let args = RunArgs {
+                        system: (*name).clone(),
+                        workload,
+                        nemesis: nemesis.clone(),
+                        ..run.clone()
+                    };
+                    let config = match unspeakable(workload, system).or_else(|| missing.clone()) {
+                        Some(why) => Err(why),
+                        None => options.configure(&args).map_err(|error| format!("{error:#}")),
+                    };
+                    combinations.push(Combination {
+                        system: called.to_owned(),
+                        workload,
+                        nemesis: match &nemesis[..] {
+                            [] => "usual".to_owned(),
+                            some => some.join("+"),
+                        },
+                        run: config,
+                    });
+                }
+            }
+        }
+        if let Some(why) = combinations.iter().find_map(|one| one.run.as_ref().err())
+            && combinations.iter().all(|one| one.run.is_err())
+        {
+            bail!("no combination can run; for the first one: {why}");
+        }
+        Ok(Self(combinations, options.clone()))
+    }
+
+    /// Runs it; returns the worst verdict as an exit code (see [`Tally::exit_code`]).
+    ///
+    /// # Errors
+    /// When nothing can be run, or the folder cannot be written.
+    pub fn run(&self, args: &MatrixArgs) -> Result<u8> {
+        let configs: Vec<RunConfig> = self.0.iter().filter_map(|one| one.run.clone().ok()).collect();
+        let common: Vec<String> = configs
+            .iter()
+            .flat_map(|config| settings(config, &self.1))
+            .collect();
+        let out = folder(&args.many, "matrix", "matrix", &common);
+        let edition = Edition::of(common, &configs)?;
+        // One seed of everything before the next seed of anything.
+        let seeds = seeds(&args.many, args.runs);
+        let tasks: Vec<Task> = seeds.clone().flat_map(|seed| self.tasks(seed)).collect();
+        let mut campaign = Campaign::open(&args.many, &out, &edition)?.with_options(&self.1);
+        let ending = campaign.carry_out(&tasks)?;
+        let cells = self.0.iter().map(|one| {
+            let tasks = seeds.clone().filter_map(|seed| one.task(seed));
+            let trials: Vec<&Trial> = tasks.filter_map(|task| campaign.trial(&task)).collect();
+            Cell {
+                system: one.system.clone(),
+                workload: one.workload.name,
+                nemesis: one.nemesis.clone(),
+                skipped: one.run.as_ref().err().cloned(),
+                tally: Tally::of(trials.iter().copied()),
+                wanted: if one.run.is_ok() { args.runs as usize } else { 0 },
+                failures: failures(&campaign, &trials),
+            }
+        });
+        let table = Table {
+            cells: cells.collect(),
+        };
+        let text = table.markdown();
+        nemesis::say!("\n{text}");
+        nemesis::say!("{}", remainder(&ending, &out));
+        write_whole(&out.join("matrix.md"), text.as_bytes())?;
+        write_whole(
+            &out.join("matrix.json"),
+            &serde_json::to_vec_pretty(&table).context("matrix.json")?,
+        )?;
+        let all: Vec<&Trial> = tasks.iter().filter_map(|task| campaign.trial(task)).collect();
+        Ok(Tally::of(all).exit_code(&ending))
+    }
+
+    fn tasks(&self, seed: u64) -> impl Iterator<Item = Task> {
+        self.0.iter().filter_map(move |one| one.task(seed))
+    }
+}
+
+impl Combination {
+    fn task(&self, seed: u64) -> Option<Task> {
+        let config = self.run.as_ref().ok()?;
+        Some(Task {
+            name: format!(
+                "{} {} {} seed {seed}",
+                self.system, self.workload.name, self.nemesis
+            ),
+            config: RunConfig {
+                seed,
+                ..config.clone()
+            },
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::{Cli, Command};
+    use clap::Parser;
+
+    fn matrix(words: &[&str]) -> Result<Matrix> {
+        let words = [&["workloads", "matrix", "--cluster", "docker"], words].concat();
+        match Cli::try_parse_from(words).expect("understood").command {
+            Some(Command::Matrix(args)) => Matrix::new(&args),
+            _ => panic!("a matrix"),
+        }
+    }
+
+    #[test]
+    fn everything_is_crossed_and_what_makes_no_sense_says_why() {
+        let matrix =
+            matrix(&["--workloads", "register,append", "--nemeses", "none,kill+pause"]).expect("a matrix");
+        let names: Vec<String> = matrix.tasks(3).map(|task| task.name).collect();
+        assert_eq!(
+            names,
+            [
+                "kvnode register none seed 3",
+                "kvnode register kill+pause seed 3",
+                "kvnode append none seed 3",
+                "kvnode append kill+pause seed 3"
+            ]
+        );
+        let last = matrix.tasks(3).last().expect("four").config;
+        assert_eq!(
+            (last.seed, last.nemesis),
+            (3, vec!["kill".to_owned(), "pause".to_owned()])
+        );
+    }
+
+    #[test]
+    fn what_is_not_known_is_refused_before_anything_is_run() {
+        for (words, expected) in [
+            (&["--systems", "no-such"][..], "no-such"),
+            (&["--nemeses", "kill,earthquake"], "unknown fault `earthquake`"),
+        ] {
+            let refused = matrix(words).map(|_| ()).expect_err("refused").to_string();
+            assert!(refused.contains(expected), "{refused}");
+        }
+    }
+}

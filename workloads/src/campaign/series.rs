@@ -1,0 +1,340 @@
+//! A resumable list of runs with automatic reduction: the strategy of `soak` and `matrix`.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use clap::Args;
+
+use super::reduce;
+use super::reduce::{Reduced, ReductionArgs};
+use super::{
+    Attempts, Edition, Ending, Executor, Job, Journal, Ran, Results, Strategy, Trial, Verdict, bound, keep,
+};
+use crate::config::{RunArgs, RunConfig, RunOptions, duration};
+
+/// What a run takes beside its load, by experience; for budgets.
+const AROUND: Duration = Duration::from_secs(15);
+
+/// Flags that `soak` and `matrix` share.
+#[derive(Debug, Clone, Args)]
+pub struct ManyArgs {
+    /// Total time budget. Runs that might exceed it are not started; repeat the command to resume
+    #[arg(long, value_parser = duration, value_name = "TIME")]
+    pub budget: Option<Duration>,
+    /// Stop after the first invalid run
+    #[arg(long)]
+    pub stop_on_first: bool,
+    /// Also keep the histories and node logs of valid runs (about 20 MB per minute)
+    #[arg(long)]
+    pub keep_all: bool,
+    /// Reduce every invalid run (see `reduce`). Default: only the first
+    #[arg(long)]
+    pub reduce: bool,
+    /// Do not reduce invalid runs
+    #[arg(long, conflicts_with = "reduce")]
+    pub no_reduce: bool,
+    /// The limits of a reduction.
+    #[command(flatten)]
+    pub reduction: ReductionArgs,
+    /// Start from scratch: discard the earlier runs instead of resuming
+    #[arg(long)]
+    pub fresh: bool,
+    /// Directory for the journal, the summary and the runs. Default: one under --store, named after the settings
+    #[arg(long, value_name = "DIR")]
+    pub out: Option<PathBuf>,
+    /// The flags of `run`.
+    #[command(flatten)]
+    pub run: RunArgs,
+}
+
+/// A run to be made.
+#[derive(Debug, Clone)]
+pub struct Task {
+    /// What people call it: `seed 7`.
+    pub name: String,
+    /// The run.
+    pub config: RunConfig,
+}
+
+/// A list of runs under way.
+#[derive(Debug)]
+pub struct Campaign<'a> {
+    args: &'a ManyArgs,
+    options: RunOptions,
+    out: &'a Path,
+    runs: PathBuf,
+    journal: Journal<Trial>,
+    attempts: Arc<Attempts>,
+    begun: Instant,
+}
+
+impl<'a> Campaign<'a> {
+    /// Opens or begins what `out` holds; what a kill cut short there is removed.
+    ///
+    /// # Errors
+    /// When the folder cannot be read or written, is in use, or holds runs of another edition.
+    pub fn open(args: &'a ManyArgs, out: &'a Path, edition: &Edition) -> Result<Self> {
+        let runs = out.join("runs");
+        fs::create_dir_all(&runs).with_context(|| {
+            format!(
+                "cannot create {} (choose another directory with --out)",
+                out.display()
+            )
+        })?;
+        let runs = runs.canonicalize().with_context(|| out.display().to_string())?;
+        let path = out.join("trials.jsonl");
+        if args.fresh {
+            Journal::<Trial>::begin_anew(&path)?;
+        }
+        let journal = Journal::open(&path, edition)?;
+        let campaign = Self {
+            args,
+            options: RunOptions::default(),
+            out,
+            runs,
+            journal,
+            attempts: Arc::new(Attempts::new()?),
+            begun: Instant::now(),
+        };
+        let known: BTreeSet<PathBuf> = campaign
+            .journal
+            .entries()
+            .iter()
+            .filter_map(|trial| campaign.folder(trial))
+            .collect();
+        keep::sweep(&campaign.runs, &known);
+        Ok(campaign)
+    }
+
+    /// Gives every run these options.
+    pub(crate) fn with_options(self, options: &RunOptions) -> Self {
+        Self {
+            options: options.clone(),
+            ..self
+        }
+    }
+
+    /// The trial of this task, where it was made; the last, if it was made again.
+    #[must_use]
+    pub fn trial(&self, task: &Task) -> Option<&Trial> {
+        let arguments = task.config.arguments_with(&self.options);
+        let mut made = self.journal.entries().iter().rev();
+        made.find(|trial| trial.arguments == arguments)
+    }
+
+    /// The same, where it came to a verdict. Else it is made again: what was in its way may have been mended.
+    fn judged(&self, task: &Task) -> Option<&Trial> {
+        self.trial(task)
+            .filter(|trial| !matches!(trial.verdict, Verdict::Broken(_)))
+    }
+
+    /// The folder of a trial.
+    #[must_use]
+    pub fn folder(&self, trial: &Trial) -> Option<PathBuf> {
+        trial.folder.as_ref().map(|folder| self.runs.join(folder))
+    }
+
+    /// What a trial was reduced to.
+    #[must_use]
+    pub fn reduced(&self, trial: &Trial) -> Option<Reduced> {
+        Reduced::read(&self.folder(trial)?)
+    }
+
+    /// Makes what is not made, in order; prints a line for each run.
+    ///
+    /// # Errors
+    /// When runs cannot be started or noted. A run without a verdict is none: it is noted as such.
+    pub fn carry_out(&mut self, tasks: &[Task]) -> Result<Ending> {
+        let done = tasks.iter().filter(|task| self.judged(task).is_some()).count();
+        if done > 0 {
+            let next = match done == tasks.len() {
+                true => "nothing to run (--fresh starts from scratch)",
+                false => "resuming",
+            };
+            nemesis::say!(
+                "{done} of {} runs are already done in {}; {next}",
+                tasks.len(),
+                self.out.display()
+            );
+        }
+        let (attempts, store) = (self.attempts.clone(), self.runs.clone());
+        let executor = Executor {
+            attempts: &attempts,
+            store: &store,
+            deadline: self.args.budget.and_then(|budget| self.begun.checked_add(budget)),
+        };
+        let mut trials = tasks.iter().filter_map(|task| self.trial(task));
+        let mut remaining = Remaining {
+            found: trials.any(|trial| trial.verdict == Verdict::Illegal),
+            campaign: self,
+            tasks,
+            position: 0,
+            width: tasks.iter().map(|task| task.name.len()).max().unwrap_or(0),
+            skipped: 0,
+        };
+        let ending = executor.execute(&mut remaining)?;
+        Ok(Ending {
+            left_out: ending.left_out + remaining.skipped,
+            interrupted: attempts.interrupted(),
+        })
+    }
+
+    fn job(&self, task: &Task, label: String) -> Job {
+        let mut estimate = task.config.time_limit + AROUND;
+        if self.options.open_ended {
+            // A slow system extends its runs.
+            let earlier = self.journal.entries().iter().map(|trial| trial.wall_s);
+            estimate = estimate.max(Duration::from_secs_f64(earlier.fold(0.0, f64::max)));
+        }
+        Job {
+            label,
+            arguments: task.config.arguments_with(&self.options),
+            estimate,
+            timeout: bound(self.options.longest_load(&task.config), task.config.check_limit),
+            log: None,
+        }
+    }
+
+    fn trial_of(&self, task: &Task, ran: Ran) -> Trial {
+        let results = ran.results.as_ref();
+        Trial {
+            arguments: task.config.arguments_with(&self.options),
+            seed: task.config.seed,
+            anomaly: ran.anomaly(),
+            verdict: ran.verdict(),
+            sentence: results.map_or(ran.last_words, |results| results.sentence.clone()),
+            load_s: results.map_or(0.0, Results::lasted),
+            operations: results.map_or(0, Results::operations),
+            wall_s: ran.took.as_secs_f64(),
+            again: task.config.again_with(&self.options),
+            folder: ran
+                .folder
+                .and_then(|folder| folder.strip_prefix(&self.runs).map(Path::to_owned).ok()),
+        }
+    }
+
+    /// Of valid runs only what is small stays, and that of the last few.
+    fn lighten(&self, trial: &Trial) {
+        if self.args.keep_all || trial.verdict != Verdict::Valid {
+            return;
+        }
+        if let Some(folder) = self.folder(trial) {
+            keep::lighten(&folder);
+        }
+        let valid: Vec<PathBuf> = self
+            .journal
+            .entries()
+            .iter()
+            .filter(|trial| trial.verdict == Verdict::Valid)
+            .filter_map(|trial| self.folder(trial))
+            .collect();
+        keep::thin_out(&valid);
+    }
+
+    /// Reduces a trial that failed, where that is wanted and was not done: each, or the first, as far as the budget of
+    /// the whole goes.
+    fn reduce(&self, task: &Task, trial: &Trial) -> Result<()> {
+        if self.args.no_reduce || trial.verdict != Verdict::Illegal || self.attempts.interrupted() {
+            return Ok(());
+        }
+        let mut reduction = self.args.reduction.clone();
+        if !self.args.reduce {
+            if !is_first_violation(self.journal.entries(), trial) {
+                return Ok(());
+            }
+            if let Some(budget) = self.args.budget {
+                let left = budget.saturating_sub(self.begun.elapsed());
+                reduction.reduce_budget = reduction.reduce_budget.min(left);
+            }
+            if reduction.reduce_budget.is_zero() {
+                return Ok(());
+            }
+        }
+        let Some(folder) = self
+            .folder(trial)
+            .filter(|folder| Reduced::read(folder).is_none())
+        else {
+            return Ok(());
+        };
+        if let Some(reduced) =
+            reduce::reduce_with(&folder, &task.config, &self.options, &reduction, &self.attempts)?
+        {
+            nemesis::say!("{:11}{reduced}", "");
+        }
+        Ok(())
+    }
+}
+
+/// The tasks that have no verdict yet, in order.
+struct Remaining<'c, 'a> {
+    campaign: &'c mut Campaign<'a>,
+    tasks: &'c [Task],
+    position: usize,
+    /// Length of the longest name.
+    width: usize,
+    /// Whether any run was invalid.
+    found: bool,
+    /// Tasks that `--stop-on-first` skipped.
+    skipped: usize,
+}
+
+impl<'c> Strategy for Remaining<'c, '_> {
+    type Pending = (&'c Task, String);
+
+    fn next(&mut self) -> Result<Option<(Job, Self::Pending)>> {
+        while let Some(task) = self.tasks.get(self.position) {
+            self.position += 1;
+            if let Some(trial) = self.campaign.judged(task) {
+                // Its reduction may have been interrupted.
+                self.campaign.reduce(task, trial)?;
+            } else if self.found && self.campaign.args.stop_on_first {
+                self.skipped += 1;
+            } else {
+                let width = self.width;
+                let label = format!("{:>5}/{}  {:width$}", self.position, self.tasks.len(), task.name);
+                return Ok(Some((self.campaign.job(task, label.clone()), (task, label))));
+            }
+        }
+        Ok(None)
+    }
+
+    fn record(&mut self, (task, label): Self::Pending, ran: Ran) -> Result<()> {
+        let trial = self.campaign.trial_of(task, ran);
+        nemesis::say!("{label}  {}", trial.line());
+        if trial.verdict != Verdict::Valid {
+            nemesis::say!("{:11}reproduce with: {}", "", trial.again);
+        }
+        self.found |= trial.verdict == Verdict::Illegal;
+        self.campaign.journal.keep(trial.clone())?;
+        self.campaign.lighten(&trial);
+        self.campaign.reduce(task, &trial)
+    }
+}
+
+/// Whether no trial before this one was illegal.
+fn is_first_violation(trials: &[Trial], trial: &Trial) -> bool {
+    let first = trials.iter().find(|other| other.verdict == Verdict::Illegal);
+    first.is_none_or(|first| first.arguments == trial.arguments)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::campaign::tally::tests::trial;
+
+    #[test]
+    fn the_first_violation_is_the_first_that_was_noted() {
+        let [valid, one, two] = [
+            trial(1, Verdict::Valid),
+            trial(2, Verdict::Illegal),
+            trial(3, Verdict::Illegal),
+        ];
+        let noted = [valid.clone(), one.clone(), two.clone()];
+        assert!(is_first_violation(&noted, &one) && !is_first_violation(&noted, &two));
+        assert!(is_first_violation(&[valid], &two));
+    }
+}

@@ -1,0 +1,60 @@
+//! The `list` command: systems, workloads, faults and planted bugs.
+
+use std::fmt::Write;
+
+use nemesis::plan::{FAULT_NAMES, PRESETS};
+
+use crate::config::DEFAULT_FAULTS;
+use crate::system::System;
+use crate::system::planted_bugs::BUGS;
+use crate::workload::WORKLOADS;
+
+/// Width of the column of names.
+const NAMES: usize = 16;
+
+/// Systems, workloads, faults, presets and planted bugs, for a terminal.
+#[must_use]
+pub fn text() -> String {
+    let mut out = String::new();
+    let mut line = |text: String| writeln!(out, "{text}").expect("writing to a string");
+    line("systems, for --system (which also takes the path of a system file):".into());
+    for system in System::shipped() {
+        line(format!("  {:NAMES$} {}", system.name, system.about));
+        for (name, variant) in &system.variant {
+            line(format!("  {:NAMES$} {}", format!("  :{name}"), variant.about));
+        }
+    }
+    line("\nworkloads, for --workload:".into());
+    for workload in WORKLOADS {
+        line(format!("  {:NAMES$} {}", workload.name, workload.about));
+    }
+    line(format!(
+        "\nstandard faults, used without --nemesis (a system file may add more):\n  {}",
+        DEFAULT_FAULTS.join(", ")
+    ));
+    line("\nfault presets, for --nemesis:".into());
+    for preset in &PRESETS {
+        line(format!("  {:NAMES$} {}", preset.name, preset.purpose));
+    }
+    line(format!(
+        "\nfaults, for --nemesis:\n  {}",
+        FAULT_NAMES.join("\n  ")
+    ));
+    line("\nplanted bugs of kvnode, for --bug, each with the flags that should catch it:".into());
+    let widest = BUGS.iter().map(|bug| bug.name.len()).max().unwrap_or_default();
+    for bug in BUGS {
+        line(format!("  {:widest$} {}", bug.name, bug.preset));
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn everything_is_named() {
+        let text = super::text();
+        for name in ["kvnode", "register", "standard", "partition-leader", "no-fsync"] {
+            assert!(text.contains(&format!("  {name}")), "{name}:\n{text}");
+        }
+    }
+}

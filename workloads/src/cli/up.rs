@@ -1,0 +1,344 @@
+//! The `up`, `down` and `status` commands: a cluster for manual testing.
+
+use std::fs::{File, TryLockError};
+use std::io::{BufRead, BufReader, Write};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use clap::Args;
+use nemesis::cluster_file::ClusterFile;
+use nemesis::control::{Answer, Client, ClientError, Question};
+use nix::sys::signal::{Signal, kill};
+
+use crate::cluster::binary::Binary;
+use crate::cluster::{self, Cluster, LabPlan};
+use crate::record::folder::{RunDir, is_run};
+use crate::system::planted_bugs::Bug;
+use crate::system::{DriverKind, System};
+
+/// How long a cluster may take to end.
+const PATIENCE: Duration = Duration::from_secs(15);
+/// How long a node may take to say that it is ready.
+const ASKING: Duration = Duration::from_secs(2);
+/// Held by whoever has a cluster to play with in a store.
+const LOCK: &str = "up.lock";
+/// How long a cluster that is ending may still hold it.
+const LEAVING: Duration = Duration::from_secs(2);
+/// What the supervisor says when its cluster is ready.
+const READY: &str = "ready";
+
+/// Flags of `up`.
+#[derive(Debug, Clone, Args)]
+pub struct UpArgs {
+    /// System to start: a built-in name (see `list`) or the path of a system file
+    #[arg(long, default_value = "kvnode", value_name = "NAME|FILE")]
+    pub system: String,
+    /// Number of nodes
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=50), value_name = "N")]
+    pub nodes: u8,
+    /// Run kvnode with this planted bug (see `list`)
+    #[arg(long, value_parser = Bug::typed, value_name = "NAME")]
+    pub bug: Option<&'static Bug>,
+    /// The lab's network: switch (in user space), iptables (a kernel bridge) or auto
+    #[arg(long, default_value_t = nemesis::lab::Net::Auto, value_name = "NET")]
+    pub net: nemesis::lab::Net,
+    /// Port of the first node on 127.0.0.1; the other nodes get the next ports. Default: free ports
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    pub port: Option<u16>,
+    /// Stay in the foreground until Ctrl-C
+    #[arg(long)]
+    pub foreground: bool,
+    /// Results directory
+    #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
+    pub store: PathBuf,
+}
+
+/// Starts a cluster and leaves a supervisor behind that ends it on `down`; prints a line per node.
+///
+/// # Errors
+/// When a cluster is running already, or this one does not come up.
+pub fn up(args: &UpArgs, system: &System) -> Result<()> {
+    if system.driver == DriverKind::StdinJson {
+        bail!("stdin-json nodes have no ports to connect to: use `run`, not `up`");
+    }
+    if let Ok((folder, running)) = find(&args.store) {
+        if is_run(&folder) {
+            bail!(
+                "a test is running in {}: wait until it finishes, or choose another directory with --store",
+                folder.display()
+            );
+        }
+        bail!(
+            "a cluster is running already ({}); stop it with `workloads down`",
+            running.system
+        );
+    }
+    // Built here, where cargo can show what it does.
+    Binary::provide(system, args.bug.map(|bug| bug.name))?;
+    if args.foreground {
+        return supervise(args, system);
+    }
+    std::fs::create_dir_all(&args.store)
+        .with_context(|| format!("cannot create the results directory {}", args.store.display()))?;
+    let log = args.store.join("up.log");
+    // Another that comes up at once has its words in it too.
+    let errors = File::options()
+        .create(true)
+        .append(true)
+        .open(&log)
+        .and_then(|file| file.set_len(0).map(|()| file))
+        .with_context(|| format!("cannot write {}", log.display()))?;
+    let mut supervisor = nemesis::itself::this_program()
+        .context("cannot find the path of this program")?
+        .args(std::env::args_os().skip(1))
+        .arg("--foreground")
+        .env(DETACHED, "1")
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(errors)
+        .spawn()
+        .context("cannot start the supervisor")?;
+    let lines = BufReader::new(supervisor.stdout.take().expect("just piped")).lines();
+    for line in lines.map_while(Result::ok) {
+        if line == READY {
+            // From elsewhere it is not found by itself.
+            let (mut store, mut cluster) = (String::new(), String::new());
+            if args.store != Path::new("store") {
+                store = format!(" --store {}", args.store.display());
+                cluster = format!(" --cluster {}", args.store.join("current").display());
+            }
+            nemesis::say!(
+                "stop it with `workloads down{store}`; inject faults with `nemesis partition halves{cluster}`, \
+                 `nemesis kill n1{cluster}`, ..."
+            );
+            return Ok(());
+        }
+        nemesis::say!("{line}");
+    }
+    let _ = supervisor.wait();
+    let said = std::fs::read_to_string(&log).unwrap_or_default();
+    bail!("{}", said.trim().trim_start_matches("workloads: "))
+}
+
+/// Tells a supervisor that nobody waits at its terminal.
+const DETACHED: &str = "ORDEAL_DETACHED";
+
+fn supervise(args: &UpArgs, system: &System) -> Result<()> {
+    let detached = std::env::var_os(DETACHED).is_some();
+    if detached {
+        // A session of its own: the terminal may close.
+        nix::unistd::setsid().context("cannot leave the terminal's session")?;
+    }
+    let owner = std::process::id();
+    let binary = Binary::provide(system, args.bug.map(|bug| bug.name))?;
+    let seat = cluster::enter()?;
+    // Whoever asks whether a cluster runs finds one only once it does: two may come up at once.
+    let _taken = take(&args.store)?;
+    let dir = RunDir::create(
+        &args.store,
+        &format!("{}-up", system.name),
+        jiff::Timestamp::now(),
+    )?;
+    let plan = LabPlan {
+        system,
+        binary: &binary,
+        bug: args.bug.map(|bug| bug.name),
+        nodes: usize::from(args.nodes),
+        dir: &dir,
+        seed: 0,
+        net: args.net,
+        host_port: args.port,
+        // A fresh cluster for playing has real disks and true clocks.
+        faults: &[],
+        owner,
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("cannot start the tokio runtime")?;
+    let ended = Cluster::start(seat, &plan, &runtime).and_then(|cluster| {
+        let ended = runtime.block_on(serve(&cluster, system));
+        cluster.stop();
+        ended
+    });
+    dir.release()
+        .context("cannot update the links in the results directory")?;
+    ended
+}
+
+/// Takes a store for a cluster to play with, until the file is dropped.
+fn take(store: &Path) -> Result<File> {
+    std::fs::create_dir_all(store)
+        .with_context(|| format!("cannot create the results directory {}", store.display()))?;
+    let path = store.join(LOCK);
+    let file = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
+    let deadline = Instant::now() + LEAVING;
+    loop {
+        match file.try_lock() {
+            Ok(()) => return Ok(file),
+            // One that `down` has ended is a moment behind it.
+            Err(TryLockError::WouldBlock) if Instant::now() < deadline => {
+                std::thread::sleep(Duration::from_millis(20));
+            }
+            Err(TryLockError::WouldBlock) => {
+                bail!(
+                    "another cluster is starting or running already in this results directory; stop it with \
+                     `workloads down`"
+                )
+            }
+            Err(TryLockError::Error(error)) => {
+                return Err(error).with_context(|| format!("cannot lock {}", path.display()));
+            }
+        }
+    }
+}
+
+/// Whether a cluster has taken a store.
+fn is_taken(store: &Path) -> bool {
+    let tried = File::open(store.join(LOCK)).map(|file| file.try_lock_shared());
+    matches!(tried, Ok(Err(TryLockError::WouldBlock)))
+}
+
+/// Prints where the nodes are, then waits to be told to end.
+async fn serve(cluster: &Cluster, system: &System) -> Result<()> {
+    use tokio::signal::unix::{SignalKind, signal};
+    let mut terminate = signal(SignalKind::terminate()).context("cannot catch SIGTERM")?;
+    let mut interrupt = signal(SignalKind::interrupt()).context("cannot catch Ctrl-C")?;
+    let client = cluster.client(system, ASKING)?;
+    cluster.wait_ready(system, &client).await?;
+    cluster.set_up(system, &client).await?;
+    cluster.council(system, &client);
+    let mut out = std::io::stdout();
+    for member in &cluster.members {
+        let host = member.host.context("a node has no port on the host")?;
+        writeln!(out, "{} {}://{host}", member.id, system.driver.scheme())?;
+    }
+    writeln!(out, "{READY}")
+        .and_then(|()| out.flush())
+        .context("cannot write to standard output")?;
+    tokio::select! {
+        _ = terminate.recv() => {}
+        _ = interrupt.recv() => {}
+    }
+    Ok(())
+}
+
+/// Ends the cluster that is running.
+///
+/// # Errors
+/// When there is none, or it does not end.
+pub fn down(store: &Path) -> Result<()> {
+    let (folder, file) = find(store)?;
+    if is_run(&folder) {
+        bail!(
+            "this cluster belongs to a running test ({}); wait until it finishes, press Ctrl-C in its terminal, \
+             or kill {}",
+            folder.display(),
+            file.owner
+        );
+    }
+    // Its number in the file may be another process's here: in a container they are others.
+    let owner = Client::connect(&folder)?.owner().with_context(|| {
+        let number = file.owner;
+        format!(
+            "the cluster's owner (process {number}) is not visible from here: stop the cluster where it was \
+             started"
+        )
+    })?;
+    kill(owner, Signal::SIGTERM)
+        .with_context(|| format!("cannot stop process {owner}, which owns the cluster"))?;
+    let deadline = Instant::now() + PATIENCE;
+    // Nobody may wait for it, so that its number stays.
+    while folder.join(nemesis::cluster_file::FILE_NAME).exists() || Client::connect(&folder).is_ok() {
+        if Instant::now() > deadline {
+            bail!(
+                "process {owner} is still running after {PATIENCE:?}; stop it and its cluster with kill -9 \
+                 {owner}"
+            );
+        }
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    nemesis::say!(
+        "the {} cluster has stopped; its logs and data are in {}",
+        file.system,
+        folder.display()
+    );
+    Ok(())
+}
+
+/// Shows the cluster that is running.
+///
+/// # Errors
+/// When there is none.
+pub fn status(store: &Path) -> Result<()> {
+    let (folder, file) = find(store)?;
+    let answer = Client::connect(&folder)?.ask(&Question::Status)?;
+    let Answer::Status(status) = answer else {
+        bail!("unexpected response from the cluster's owner: {answer:?}")
+    };
+    nemesis::say!(
+        "{} ({} backend), owned by process {}",
+        file.system,
+        status.backend,
+        file.owner
+    );
+    for (node, state) in &status.nodes {
+        let place = file.nodes.iter().find(|other| other.id == *node);
+        let url = place.and_then(|place| place.host_url.as_deref()).unwrap_or("");
+        let leads = if status.leader.as_ref() == Some(node) {
+            "  leader"
+        } else {
+            ""
+        };
+        nemesis::say!("{node} {url}  {state}{leads}");
+    }
+    for fault in &status.faults {
+        nemesis::say!("fault {} {}: {}", fault.id, fault.fault, fault.description);
+    }
+    nemesis::say!("logs and data: {}", folder.display());
+    Ok(())
+}
+
+/// The running cluster of a store: its folder and its description. What a killed owner left is taken away.
+fn find(store: &Path) -> Result<(PathBuf, ClusterFile)> {
+    let none = || {
+        format!(
+            "no cluster is running in {}; start one with `workloads up`",
+            store.display()
+        )
+    };
+    let folder = store.join("current");
+    if !folder.join(nemesis::cluster_file::FILE_NAME).exists() {
+        bail!("{}", none());
+    }
+    let folder = folder.canonicalize().with_context(none)?;
+    let file = ClusterFile::read(&folder)?;
+    let called = Client::connect(&folder);
+    if let Err(error @ ClientError::Forbidden { .. }) = called {
+        return Err(error.into());
+    }
+    if called.is_err() && is_taken(store) {
+        bail!(
+            "a cluster is starting in {}: try again in a moment",
+            store.display()
+        );
+    }
+    if called.is_err() {
+        let _ = std::fs::remove_file(folder.join(nemesis::cluster_file::FILE_NAME));
+        if is_run(&folder) {
+            bail!(
+                "{}. The last run was killed; check its history with `workloads analyze {}`",
+                none(),
+                folder.display()
+            );
+        }
+        let _ = std::fs::remove_file(store.join("current"));
+        bail!(
+            "{}. The last cluster's owner was killed; its stale files were removed",
+            none()
+        );
+    }
+    Ok((folder, file))
+}

@@ -1,0 +1,325 @@
+//! The simulated network between Maelstrom nodes.
+
+use std::collections::{BTreeSet, HashMap};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::Sender;
+use std::time::Duration;
+
+use nemesis::link::Distribution;
+use nemesis::{LinkMatrix, NodeId};
+use parking_lot::Mutex;
+use rand::rngs::ChaCha12Rng;
+use rand::{RngExt, SeedableRng};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+
+use super::keys::IntegerKeys;
+
+/// One message.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Message {
+    /// Who sends it.
+    pub(crate) src: String,
+    /// Whom it is meant for.
+    pub(crate) dest: String,
+    /// What it says.
+    pub(crate) body: Json,
+}
+
+impl Message {
+    /// As a node reads it.
+    pub(crate) fn line(&self) -> String {
+        serde_json::to_string(self).expect("a message is plain data")
+    }
+}
+
+/// How long a message waits that others are to overtake.
+const HELD_BACK: Duration = Duration::from_millis(20);
+
+/// What Maelstrom calls an error that certainly did nothing: nobody has that name.
+const NODE_NOT_FOUND: u64 = 1;
+
+/// Carries messages between nodes, and between nodes and clients.
+#[derive(Debug)]
+pub(crate) struct Network {
+    nodes: Vec<NodeId>,
+    runtime: Handle,
+    /// What is written to each node, while it lives.
+    inputs: Mutex<Vec<Option<Sender<String>>>>,
+    /// Which nodes have answered their init.
+    ready: Mutex<Vec<bool>>,
+    links: Mutex<Links>,
+    /// Clients that wait for the reply to a message of theirs.
+    waiting: Mutex<HashMap<u64, oneshot::Sender<Json>>>,
+    /// Whom nodes asked who is not here.
+    missed: Mutex<BTreeSet<String>>,
+    next_id: AtomicU64,
+    /// None where keys are sent by name.
+    keys: Option<Mutex<IntegerKeys>>,
+}
+
+#[derive(Debug)]
+struct Links {
+    matrix: LinkMatrix,
+    /// Decides what is lost, how long it takes, what comes twice.
+    rng: ChaCha12Rng,
+    /// Messages that each link has stopped, by (from, to).
+    stopped: HashMap<(usize, usize), u64>,
+}
+
+/// What becomes of one message on its link.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fate {
+    /// It is lost.
+    Lost,
+    /// It arrives after so long, perhaps twice.
+    Arrives { after: Duration, twice: bool },
+}
+
+impl Network {
+    pub(crate) fn new(
+        nodes: &[NodeId],
+        seed: u64,
+        keys: Option<IntegerKeys>,
+        runtime: Handle,
+    ) -> std::sync::Arc<Self> {
+        std::sync::Arc::new(Self {
+            nodes: nodes.to_vec(),
+            runtime,
+            inputs: Mutex::new(nodes.iter().map(|_| None).collect()),
+            ready: Mutex::new(vec![false; nodes.len()]),
+            links: Mutex::new(Links {
+                matrix: LinkMatrix::good(nodes),
+                rng: ChaCha12Rng::seed_from_u64(seed),
+                stopped: HashMap::new(),
+            }),
+            waiting: Mutex::new(HashMap::new()),
+            missed: Mutex::default(),
+            next_id: AtomicU64::new(1_000_000),
+            keys: keys.map(Mutex::new),
+        })
+    }
+
+    fn place(&self, name: &str) -> Option<usize> {
+        self.nodes.iter().position(|node| node.as_str() == name)
+    }
+
+    /// A node was started: what is meant for it goes there.
+    pub(crate) fn plug_in(&self, node: &NodeId, input: Sender<String>) {
+        if let Some(place) = self.place(node.as_str()) {
+            self.ready.lock()[place] = false;
+            self.inputs.lock()[place] = Some(input);
+        }
+    }
+
+    /// A node has ended: what is meant for it goes nowhere.
+    pub(crate) fn unplug(&self, node: &NodeId) {
+        if let Some(place) = self.place(node.as_str()) {
+            self.inputs.lock()[place] = None;
+            self.ready.lock()[place] = false;
+        }
+    }
+
+    /// Makes the links be so.
+    pub(crate) fn lay(&self, matrix: &LinkMatrix) {
+        self.links.lock().matrix = matrix.clone();
+    }
+
+    /// A node wrote this.
+    pub(crate) fn heard(self: &std::sync::Arc<Self>, from: &NodeId, message: Message) {
+        let Some(from) = self.place(from.as_str()) else {
+            return;
+        };
+        if let Some(to) = self.place(&message.dest) {
+            self.between(from, to, message);
+            return;
+        }
+        if message.body["type"] == "init_ok" {
+            self.ready.lock()[from] = true;
+            return;
+        }
+        let asked = message.body["in_reply_to"].as_u64();
+        let waiting = asked.and_then(|asked| self.waiting.lock().remove(&asked));
+        if let Some(waiting) = waiting {
+            // Who waited may have given up.
+            let _ = waiting.send(message.body);
+        } else if asked.is_none() {
+            self.unknown(from, &message);
+        }
+    }
+
+    /// A node asks somebody who is not here: one of Maelstrom's services, mostly. It would wait for ever.
+    fn unknown(&self, from: usize, message: &Message) {
+        let node = &self.nodes[from];
+        if self.missed.lock().insert(message.dest.clone()) {
+            tracing::warn!(
+                "{node} sent a message to `{}`, which is not a node; Maelstrom's services are not available",
+                message.dest
+            );
+        }
+        let Some(asked) = message.body["msg_id"].as_u64() else {
+            return;
+        };
+        let reply = Message {
+            src: message.dest.clone(),
+            dest: node.to_string(),
+            body: json!({
+                "type": "error",
+                "in_reply_to": asked,
+                "code": NODE_NOT_FOUND,
+                "text": format!("no such node: {}", message.dest),
+            }),
+        };
+        self.deliver(from, &reply);
+    }
+
+    /// From node to node, over their link.
+    fn between(self: &std::sync::Arc<Self>, from: usize, to: usize, message: Message) {
+        let Fate::Arrives { after, twice } = self.fate(from, to) else {
+            return;
+        };
+        for _ in 0..=usize::from(twice) {
+            let (this, message) = (self.clone(), message.clone());
+            if after.is_zero() {
+                this.deliver(to, &message);
+            } else {
+                self.runtime.spawn(async move {
+                    tokio::time::sleep(after).await;
+                    this.deliver(to, &message);
+                });
+            }
+        }
+    }
+
+    /// What becomes of the next message from node to node.
+    pub(crate) fn fate(&self, from: usize, to: usize) -> Fate {
+        let mut links = self.links.lock();
+        let links = &mut *links;
+        let link = *links.matrix.at(from, to);
+        if from == to {
+            return Fate::Arrives {
+                after: Duration::ZERO,
+                twice: false,
+            };
+        }
+        let chance = |rng: &mut ChaCha12Rng, share: f64| share > 0.0 && rng.random_bool(share);
+        if link.cut || chance(&mut links.rng, link.loss.get()) || chance(&mut links.rng, link.corrupt.get()) {
+            *links.stopped.entry((from, to)).or_default() += 1;
+            return Fate::Lost;
+        }
+        let after = link.delay.map_or(Duration::ZERO, |delay| {
+            let jitter = delay.jitter.0.as_secs_f64();
+            let off = match delay.distribution {
+                // The sum of twelve uniform choices is near enough to a normal one.
+                Distribution::Normal => (0..12).map(|_| links.rng.random::<f64>()).sum::<f64>() - 6.0,
+                _ => links.rng.random_range(-1.0..1.0),
+            };
+            Duration::from_secs_f64((delay.mean.0.as_secs_f64() + off * jitter).max(0.0))
+        });
+        // What waits a little is overtaken by what comes after it.
+        let held_back = chance(&mut links.rng, link.reorder.get());
+        let after = after + if held_back { HELD_BACK } else { Duration::ZERO };
+        Fate::Arrives {
+            after,
+            twice: chance(&mut links.rng, link.duplicate.get()),
+        }
+    }
+
+    /// How many messages this link has stopped.
+    pub(crate) fn stopped(&self, from: usize, to: usize) -> u64 {
+        self.links.lock().stopped.get(&(from, to)).copied().unwrap_or(0)
+    }
+
+    fn deliver(&self, to: usize, message: &Message) -> bool {
+        let input = self.inputs.lock()[to].clone();
+        input.is_some_and(|input| input.send(message.line()).is_ok())
+    }
+
+    /// Whether the node at this address has answered its init.
+    pub(crate) fn is_ready(&self, node: SocketAddr) -> bool {
+        let place = usize::from(node.port()) - 1;
+        self.ready.lock()[place]
+    }
+
+    /// Sends a client's request to the node at this address and waits for the reply.
+    ///
+    /// # Errors
+    /// True where the node may have got it.
+    pub(crate) async fn ask(&self, node: SocketAddr, mut body: Json) -> Result<Json, bool> {
+        let to = usize::from(node.port()) - 1;
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        body["msg_id"] = id.into();
+        if let (Some(keys), Some(key)) = (&self.keys, body["key"].as_str()) {
+            body["key"] = keys.lock().number(key).into();
+        }
+        let (reply, replied) = oneshot::channel();
+        self.waiting.lock().insert(id, reply);
+        let guard = Forget { network: self, id };
+        let message = Message {
+            src: format!("c{id}"),
+            dest: self.nodes[to].to_string(),
+            body,
+        };
+        if !self.deliver(to, &message) {
+            return Err(false);
+        }
+        let reply = replied.await.map_err(|_| true);
+        drop(guard);
+        reply
+    }
+}
+
+/// A client that gives up waits no longer.
+struct Forget<'a> {
+    network: &'a Network,
+    id: u64,
+}
+
+impl Drop for Forget<'_> {
+    fn drop(&mut self) {
+        self.network.waiting.lock().remove(&self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn who_asks_a_service_that_is_not_here_is_told() {
+        let nodes = [NodeId::numbered(1), NodeId::numbered(2)];
+        let network = Network::new(&nodes, 1, None, Handle::current());
+        let (input, heard) = std::sync::mpsc::channel();
+        network.plug_in(&nodes[0], input);
+        let ask = |dest: &str, body: Json| {
+            let message = Message {
+                src: "n1".to_owned(),
+                dest: dest.to_owned(),
+                body,
+            };
+            network.heard(&nodes[0], message);
+        };
+        ask("lin-kv", json!({"type": "read", "key": 1, "msg_id": 7}));
+        // To a client that waits no longer nothing is to be said.
+        ask("c3", json!({"type": "read_ok", "in_reply_to": 9}));
+        let replies: Vec<Message> = heard
+            .try_iter()
+            .map(|line| serde_json::from_str(&line).expect("a message"))
+            .collect();
+        let [reply] = &replies[..] else {
+            panic!("{replies:?}")
+        };
+        assert_eq!((reply.src.as_str(), reply.dest.as_str()), ("lin-kv", "n1"));
+        assert_eq!(
+            (
+                &reply.body["type"],
+                &reply.body["code"],
+                &reply.body["in_reply_to"]
+            ),
+            (&json!("error"), &json!(NODE_NOT_FOUND), &json!(7))
+        );
+    }
+}

@@ -1,0 +1,137 @@
+//! Asks every node for the leader, in the system's own protocol: for leader faults and the report's role timeline.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use nemesis::NodeId;
+use nemesis::backend::admin::{AskOtherwise, refers_to};
+use tokio::runtime::Handle;
+
+use super::Member;
+use crate::client::{Client, Leader, Standing};
+use crate::system::{LeaderProbe, System};
+
+/// Asks the nodes of a cluster who leads.
+#[derive(Debug, Clone)]
+pub(crate) struct LeaderProber {
+    system: Arc<System>,
+    probe: Arc<LeaderProbe>,
+    client: Client,
+    members: Arc<[Member]>,
+}
+
+impl LeaderProber {
+    /// Of this cluster, where its system file says how to ask.
+    pub(super) fn of(system: &System, client: &Client, members: &[Member]) -> Option<Self> {
+        Some(Self {
+            probe: Arc::new(system.leader_probe()?),
+            system: Arc::new(system.clone()),
+            client: client.clone(),
+            members: members.into(),
+        })
+    }
+
+    /// What a node says, with the leader by the name of its node wherever that is known.
+    fn known(&self, said: Standing) -> Standing {
+        let leader = match said.leader {
+            Leader::Named(name) => Leader::Named(match called(&self.members, &name) {
+                Some(member) => member.id.to_string(),
+                None => name,
+            }),
+            leader => leader,
+        };
+        Standing { leader, ..said }
+    }
+
+    /// What each node says, in the order of the nodes; none of one that says nothing within `patience`. All
+    /// are asked at once.
+    pub(crate) async fn standings(&self, patience: Duration) -> Vec<(NodeId, Option<Standing>)> {
+        let mut asked = tokio::task::JoinSet::new();
+        for place in 0..self.members.len() {
+            let this = self.clone();
+            asked.spawn(async move {
+                let answer = this
+                    .client
+                    .standing(&this.system, &this.probe, &this.members[place]);
+                (place, tokio::time::timeout(patience, answer).await.ok().flatten())
+            });
+        }
+        let mut answers = asked.join_all().await;
+        answers.sort_by_key(|(place, _)| *place);
+        answers
+            .into_iter()
+            .map(|(place, standing)| {
+                (
+                    self.members[place].id.clone(),
+                    standing.map(|said| self.known(said)),
+                )
+            })
+            .collect()
+    }
+}
+
+/// The member that a store means by a name: that of the node, or its address, as `n1`, `10.0.0.1:2380` or a URL.
+pub(crate) fn called<'a>(members: &'a [Member], name: &str) -> Option<&'a Member> {
+    members
+        .iter()
+        .find(|member| refers_to(name, &member.id, &member.address))
+}
+
+/// A council that is called together later than the nemesis is made: what it needs is known only once the run
+/// has its client and its runtime.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Chair(Arc<OnceLock<(Handle, LeaderProber)>>);
+
+impl Chair {
+    /// Seats the council; to be called inside the runtime that is to ask.
+    pub(super) fn seat(&self, council: LeaderProber) {
+        // One that sits already asks the same nodes the same question.
+        let _ = self.0.set((Handle::current(), council));
+    }
+
+    /// The question for the nemesis, which asks from threads of its own. Until there is a council, nobody leads.
+    pub(super) fn for_nemesis(&self) -> AskOtherwise {
+        let seated = self.0.clone();
+        Box::new(move |patience| {
+            let Some((runtime, council)) = seated.get() else {
+                return Vec::new();
+            };
+            let standings = runtime.block_on(council.standings(patience));
+            let leaders = standings.into_iter().filter_map(|(node, standing)| {
+                let Standing { leader, term } = standing?;
+                let leader = match leader {
+                    Leader::Itself => node,
+                    Leader::Named(name) => called(&council.members, &name)?.id.clone(),
+                    Leader::Another => return None,
+                };
+                Some((term.unwrap_or(0), leader))
+            });
+            leaders.collect()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leader_is_known_by_its_name_and_by_its_address() {
+        let member = |number: usize| Member {
+            id: NodeId::numbered(number),
+            address: format!("10.99.0.{number}"),
+            client: ([127, 0, 0, 1], 1).into(),
+            host: None,
+            log: None,
+        };
+        let members: Vec<Member> = (1..=12).map(member).collect();
+        let named = |name: &str| called(&members, name).map(|member| member.id.to_string());
+        for name in ["n1", "10.99.0.1", "10.99.0.1:2380", "http://10.99.0.1:2380/raft"] {
+            assert_eq!(named(name).as_deref(), Some("n1"), "{name}");
+        }
+        assert_eq!(named("10.99.0.12").as_deref(), Some("n12"));
+        for stranger in ["8e9e05c5", "n13", "", "10.99.0"] {
+            assert_eq!(named(stranger), None, "{stranger}");
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! Renders a run's settings: for the report, as `test.toml`, and as the command that repeats the run.
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::{ClusterKind, RunConfig, RunOptions, joined};
+use crate::generator::{Arrivals, KeyChoice, Pace};
+
+use crate::system::quoted;
+
+/// The checker's patience where nobody names one; as the command line has it.
+const CHECK_LIMIT: Duration = Duration::from_secs(60);
+
+/// The serialisable shape of a [`RunConfig`]: `test.toml`.
+#[derive(Debug, Serialize)]
+struct TestFile<'a> {
+    system: &'a str,
+    workload: &'a str,
+    nemesis: &'a [String],
+    #[serde(skip_serializing_if = "Option::is_none")]
+    plan: Option<&'a Path>,
+    cluster: &'a str,
+    time_limit_s: f64,
+    open_ended: bool,
+    consistency: Option<&'a str>,
+    fault_duration: Option<String>,
+    recovery: Option<String>,
+    discard_data: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ops: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rate: Option<f64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    phases: Vec<String>,
+    open_loop: bool,
+    arrivals: String,
+    concurrency: usize,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    reserve: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    weights: Vec<String>,
+    nodes: usize,
+    seed: u64,
+    keys: usize,
+    key_distribution: String,
+    ops_per_key: u32,
+    timeout_s: f64,
+    check_limit_s: f64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    bug: Option<&'a str>,
+    again: String,
+    arguments: Vec<String>,
+}
+
+impl RunConfig {
+    /// Every setting by name, in the order in which people read them.
+    #[must_use]
+    pub fn settings(&self) -> Vec<(String, String)> {
+        self.settings_with(&RunOptions::default())
+    }
+
+    pub(crate) fn settings_with(&self, options: &RunOptions) -> Vec<(String, String)> {
+        let faults = match &self.plan {
+            Some((path, plan)) => format!("{} from the plan {}", plan.steps.len(), path.display()),
+            None if self.nemesis.is_empty() => "none".to_owned(),
+            None => self.nemesis.join(", "),
+        };
+        let pace = match self.pace {
+            Pace::Closed => "closed loop",
+            Pace::Open => "open loop",
+        };
+        let arrivals = match self.arrivals {
+            Arrivals::Even => String::new(),
+            Arrivals::Stagger => ", at random intervals".to_owned(),
+            Arrivals::Burst(size) => format!(", in bursts of {size}"),
+        };
+        let rate = match &self.phases[..] {
+            [] => format!("{} operations a second", self.rate),
+            phases => format!("phases {}, operations a second", joined(phases)),
+        };
+        let mut limit = format!("{:?}", self.time_limit);
+        let longest = options.longest_load(self);
+        if longest > self.time_limit {
+            limit += &format!(", up to {longest:?} if the faults need it");
+        }
+        if let Some(ops) = self.ops {
+            limit += &format!(", or {ops} operations");
+        }
+        let clients = if self.reserve.is_empty() {
+            self.concurrency.to_string()
+        } else {
+            format!("{} (reserved: {})", self.concurrency, joined(&self.reserve))
+        };
+        let unequal = match self.key_choice {
+            KeyChoice::Uniform => String::new(),
+            choice => format!(", {choice}"),
+        };
+        let mut settings = vec![
+            ("system", self.system.name.clone()),
+            ("workload", self.workload.name.to_owned()),
+            ("faults", faults),
+            (
+                "cluster",
+                match self.net {
+                    nemesis::lab::Net::Auto => format!("{} nodes, {}", self.nodes, self.cluster_name()),
+                    net => format!("{} nodes, {}, network {net}", self.nodes, self.cluster_name()),
+                },
+            ),
+            ("time limit", limit),
+            ("rate", format!("{rate}, {pace}{arrivals}")),
+            ("clients", clients),
+            ("client timeout", format!("{:?}", self.timeout)),
+            (
+                "keys",
+                format!(
+                    "{} at a time, {} operations each{unequal}",
+                    self.keys, self.operations_per_key
+                ),
+            ),
+            ("seed", self.seed.to_string()),
+        ];
+        if !self.weights.is_empty() {
+            settings.push(("operations by weight", joined(&self.weights)));
+        }
+        if self.workload.is_over_cas(&self.system) {
+            let how = "emulated with cas on a single key, because the system file has no [operation.txn]";
+            settings.push(("transactions", how.to_owned()));
+        }
+        if let Some(bug) = &self.bug {
+            settings.push(("planted bug", bug.clone()));
+        }
+        settings
+            .into_iter()
+            .chain(options.values())
+            .map(|(name, value)| (name.replace('-', " "), value))
+            .collect()
+    }
+
+    fn cluster_name(&self) -> &'static str {
+        match self.cluster {
+            ClusterKind::Lab => "lab",
+            ClusterKind::Docker => "docker",
+        }
+    }
+
+    /// The command that repeats the run.
+    #[must_use]
+    pub fn again(&self) -> String {
+        self.again_with(&RunOptions::default())
+    }
+
+    pub(crate) fn again_with(&self, options: &RunOptions) -> String {
+        // People go on from where they are; and what is below that folder may be carried elsewhere with it.
+        let here = std::env::current_dir().unwrap_or_default();
+        let from_here = |word: &String| match Path::new(word).strip_prefix(&here) {
+            Ok(path) if !path.as_os_str().is_empty() => quoted(&path.to_string_lossy()),
+            _ => quoted(word),
+        };
+        let words: Vec<String> = self.arguments_with(options).iter().map(from_here).collect();
+        // Where cargo did not start us, its package need not be there.
+        let program = match std::env::var_os("CARGO_MANIFEST_DIR") {
+            Some(_) => "cargo run --release -p workloads --".to_owned(),
+            // Whoever reads it sits at another machine, on which our path says nothing.
+            None if std::env::var_os("CI").is_some() => "workloads".to_owned(),
+            None => std::env::args()
+                .next()
+                .map_or_else(|| "workloads".to_owned(), |name| quoted(&name)),
+        };
+        format!("{program} {}", words.join(" "))
+    }
+
+    /// The arguments of `workloads` that repeat the run, whatever the defaults are here or there; all but the
+    /// store.
+    #[must_use]
+    pub fn arguments(&self) -> Vec<String> {
+        self.arguments_with(&RunOptions::default())
+    }
+
+    pub(crate) fn arguments_with(&self, options: &RunOptions) -> Vec<String> {
+        let mut words = vec!["run".to_owned()];
+        let mut option = |name: &str, value: String| words.extend([format!("--{name}"), value]);
+        option("system", self.system_name.clone());
+        option("workload", self.workload.name.to_owned());
+        match &self.plan {
+            Some((path, _)) => option("plan", path.display().to_string()),
+            None if self.nemesis.is_empty() => option("nemesis", "none".to_owned()),
+            None => option("nemesis", self.nemesis.join(",")),
+        }
+        option("cluster", self.cluster_name().to_owned());
+        if !options.open_ended {
+            option("time-limit", format!("{}s", self.time_limit.as_secs_f64()));
+        }
+        if self.phases.is_empty() {
+            option("rate", self.rate.to_string());
+        } else {
+            option("phases", joined(&self.phases));
+        }
+        if let Some(ops) = self.ops {
+            option("ops", ops.to_string());
+        }
+        option("concurrency", self.concurrency.to_string());
+        option("nodes", self.nodes.to_string());
+        option("keys", self.keys.to_string());
+        option("ops-per-key", self.operations_per_key.to_string());
+        option("timeout", format!("{}s", self.timeout.as_secs_f64()));
+        option("seed", self.seed.to_string());
+        if self.arrivals != Arrivals::Even {
+            option("arrivals", self.arrivals.to_string());
+        }
+        if !self.reserve.is_empty() {
+            option("reserve", joined(&self.reserve));
+        }
+        if !self.weights.is_empty() {
+            option("weights", joined(&self.weights));
+        }
+        if self.key_choice != KeyChoice::Uniform {
+            option("key-distribution", self.key_choice.to_string());
+        }
+        // Presets have a number of their own.
+        if !self.families.is_empty() && self.plan.is_none() {
+            option("at-once", self.at_once.to_string());
+        }
+        if self.net != nemesis::lab::Net::Auto {
+            option("net", self.net.to_string());
+        }
+        if self.check_limit != CHECK_LIMIT {
+            option("check-limit", format!("{}s", self.check_limit.as_secs_f64()));
+        }
+        if let Some(bug) = &self.bug {
+            option("bug", bug.clone());
+        }
+        options.values().for_each(|(name, value)| option(name, value));
+        if options.discard_data {
+            words.push("--discard-data".to_owned());
+        }
+        if self.pace == Pace::Open {
+            words.push("--open-loop".to_owned());
+        }
+        if self.keep_going {
+            words.push("--keep-going".to_owned());
+        }
+        words
+    }
+
+    /// The text of `test.toml`: all settings and the seed.
+    #[must_use]
+    pub fn to_toml(&self) -> String {
+        self.to_toml_with(&RunOptions::default())
+    }
+
+    pub(crate) fn to_toml_with(&self, options: &RunOptions) -> String {
+        let file = TestFile {
+            system: &self.system_name,
+            workload: self.workload.name,
+            nemesis: &self.nemesis,
+            plan: self.plan.as_ref().map(|(path, _)| path.as_path()),
+            cluster: self.cluster_name(),
+            time_limit_s: self.time_limit.as_secs_f64(),
+            open_ended: options.open_ended,
+            consistency: options.consistency.as_deref(),
+            fault_duration: options.fault_duration.map(|range| range.to_string()),
+            recovery: options.recovery.map(|range| range.to_string()),
+            discard_data: options.discard_data,
+            ops: self.ops,
+            rate: self.phases.is_empty().then_some(self.rate),
+            phases: self.phases.iter().map(ToString::to_string).collect(),
+            open_loop: self.pace == Pace::Open,
+            arrivals: self.arrivals.to_string(),
+            concurrency: self.concurrency,
+            reserve: self.reserve.iter().map(ToString::to_string).collect(),
+            weights: self.weights.iter().map(ToString::to_string).collect(),
+            nodes: self.nodes,
+            seed: self.seed,
+            keys: self.keys,
+            key_distribution: self.key_choice.to_string(),
+            ops_per_key: self.operations_per_key,
+            timeout_s: self.timeout.as_secs_f64(),
+            check_limit_s: self.check_limit.as_secs_f64(),
+            bug: self.bug.as_deref(),
+            again: self.again_with(options),
+            arguments: self.arguments_with(options),
+        };
+        toml::to_string(&file).expect("settings are plain data")
+    }
+}

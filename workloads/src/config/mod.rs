@@ -1,0 +1,590 @@
+//! The validated settings of a run.
+
+mod args;
+mod display;
+mod faults;
+mod options;
+pub(crate) mod schedule;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use nemesis::Fault;
+use nemesis::plan::Plan;
+use rand::RngExt;
+
+use crate::cluster::DOCKER_NODES;
+use crate::generator::{Arrivals, KeyChoice, Pace};
+use crate::system::{System, is_write};
+use crate::workload::{Load, LoadOptions, Phase, Reserved, Timing, Weighed, Workload, reserve, weigh};
+use schedule::Schedule;
+
+pub use args::{ClusterKind, RunArgs};
+pub(crate) use args::{duration, latest, positive, workload};
+pub use faults::{DEFAULT_FAULTS, is_fault};
+use faults::{families, planned, usual};
+pub use options::RunOptions;
+
+/// Sets the choice between weighed operations apart from the load's own choices, which do not shift with it.
+const WEIGHTS_STREAM: u64 = 0x7765_6967_6874_7321;
+/// Sets the random intervals between operations apart from both.
+const ARRIVALS_STREAM: u64 = 0x6172_7269_7661_6c73;
+/// Everything that decides a run. Written to `test.toml`.
+#[derive(Debug, Clone)]
+pub struct RunConfig {
+    /// What the user called the store: a name or a file.
+    pub system_name: String,
+    /// The store under test.
+    pub system: System,
+    /// What the clients do.
+    pub workload: &'static Workload,
+    /// The names of faults, families of faults or presets that were typed; empty for none.
+    pub nemesis: Vec<String>,
+    /// Of the usual faults, those that are left out since they cannot be done here, and why.
+    pub left_out: Vec<String>,
+    /// The faults that they stand for, by family: each has its turn before any comes again.
+    pub families: Vec<Vec<Fault>>,
+    /// The plan of faults and the file that it came from, where it is not drawn from the seed.
+    pub plan: Option<(PathBuf, Plan)>,
+    /// Most faults at once.
+    pub at_once: usize,
+    /// Where the cluster runs.
+    pub cluster: ClusterKind,
+    /// What carries packets in the lab.
+    pub net: nemesis::lab::Net,
+    /// How long the load lasts.
+    pub time_limit: Duration,
+    /// After how many operations it ends before that.
+    pub ops: Option<u64>,
+    /// Operations a second.
+    pub rate: f64,
+    /// Rates that come round instead.
+    pub phases: Vec<Phase>,
+    /// Open or closed loop.
+    pub pace: Pace,
+    /// How operations follow each other.
+    pub arrivals: Arrivals,
+    /// Clients.
+    pub concurrency: usize,
+    /// Those of them that do one operation only.
+    pub reserve: Vec<Reserved>,
+    /// How often each operation is done, where that is not the workload's choice.
+    pub weights: Vec<Weighed>,
+    /// Nodes.
+    pub nodes: usize,
+    /// Decides every choice.
+    pub seed: u64,
+    /// Keys in use at any time.
+    pub keys: usize,
+    /// How unequal they are.
+    pub key_choice: KeyChoice,
+    /// Operations after which a key retires.
+    pub operations_per_key: u32,
+    /// A client's patience.
+    pub timeout: Duration,
+    /// Whether a violation is no reason to stop.
+    pub keep_going: bool,
+    /// The planted bug.
+    pub bug: Option<String>,
+    /// The checker's patience.
+    pub check_limit: Duration,
+    /// The folder that keeps runs.
+    pub store: PathBuf,
+}
+
+impl RunConfig {
+    /// Checks what was typed; draws a seed where none was given.
+    ///
+    /// # Errors
+    /// When the system file is wrong, a fault is unknown, or things do not fit together.
+    pub fn new(args: &RunArgs) -> Result<Self> {
+        Self::with_options(args, &RunOptions::default())
+    }
+
+    fn with_options(args: &RunArgs, options: &RunOptions) -> Result<Self> {
+        let system = System::find(&args.system)?;
+        let plan = args
+            .plan
+            .as_deref()
+            .map(|path| planned(path, (!options.open_ended).then_some(args.time_limit)))
+            .transpose()?;
+        let (typed, mut left_out) = match &plan {
+            Some(_) => (Vec::new(), Vec::new()),
+            None if args.nemesis.is_empty() => usual(args, &system),
+            None => (args.nemesis.clone(), Vec::new()),
+        };
+        let (families, at_once, leaderless) = match &plan {
+            Some((_, plan)) => (
+                vec![plan.steps.iter().map(|step| step.fault.clone()).collect()],
+                1,
+                Vec::new(),
+            ),
+            None => families(&typed, &system, args.nodes.into())?,
+        };
+        left_out.extend(leaderless);
+        let changes_members = |fault: &Fault| matches!(fault, Fault::Membership { .. });
+        if args.workload.is_about_members() && !families.iter().flatten().any(changes_members) {
+            let why = left_out.iter().find(|note| note.contains(": membership ("));
+            bail!(
+                "the {} workload needs membership changes, but the run has no such fault: {}",
+                args.workload.name,
+                why.map_or("add `membership` to --nemesis, or omit --nemesis", String::as_str)
+            );
+        }
+        let at_once = args.at_once.map_or(at_once, usize::from);
+        if let Some(why) = unspeakable(args.workload, &system) {
+            bail!(why);
+        }
+        if args.cluster == ClusterKind::Docker {
+            if usize::from(args.nodes) != DOCKER_NODES {
+                bail!(
+                    "docker-compose.yml has {DOCKER_NODES} nodes: remove --nodes {}",
+                    args.nodes
+                );
+            }
+            if args.net != nemesis::lab::Net::Auto {
+                bail!("containers use Docker's network: remove --net {}", args.net);
+            }
+            if args.bug.is_some() {
+                bail!("the Docker image has no planted bugs: remove --bug or --cluster docker");
+            }
+            if system.name != "kvnode" {
+                bail!(
+                    "docker-compose.yml runs only kvnode: remove --system {}",
+                    args.system
+                );
+            }
+        }
+        if args.timeout >= Duration::from_secs(60) {
+            bail!(
+                "--timeout {:?} is too long: it must be less than a minute",
+                args.timeout
+            );
+        }
+        if args.bug.is_some() && system.node.cargo.is_none() {
+            bail!("--bug works only with kvnode, not with {}", system.name);
+        }
+        let replayed = plan.as_ref().map(|(_, plan)| plan);
+        let time_limit = match replayed {
+            Some(plan) if options.open_ended && !plan.length.0.is_zero() => plan.length.0,
+            _ => args.time_limit,
+        };
+        // The plan of a run is replayed with that run's seed, which chose the nodes of each fault.
+        let recorded_seed = replayed.map(|plan| plan.seed ^ schedule::STREAM);
+        let seed = args
+            .seed
+            .or(recorded_seed.filter(|seed| u32::try_from(*seed).is_ok()));
+        let config = Self {
+            system_name: args.system.clone(),
+            system,
+            workload: args.workload,
+            nemesis: typed.into_iter().filter(|name| *name != "none").collect(),
+            left_out,
+            families,
+            plan,
+            at_once,
+            cluster: args.cluster,
+            net: args.net,
+            time_limit,
+            ops: args.ops,
+            rate: args.rate,
+            phases: args.phases.clone(),
+            pace: if args.open_loop { Pace::Open } else { Pace::Closed },
+            arrivals: args.arrivals,
+            concurrency: usize::from(args.concurrency),
+            reserve: args.reserve.clone(),
+            weights: args.weights.clone(),
+            nodes: usize::from(args.nodes),
+            // Short enough to be read over a shoulder and typed again.
+            seed: seed
+                .unwrap_or_else(|| rand::make_rng::<rand::rngs::ChaCha12Rng>().random_range(0..1_000_000)),
+            keys: usize::from(args.keys),
+            key_choice: args.key_distribution,
+            operations_per_key: args.ops_per_key,
+            timeout: args.timeout,
+            keep_going: args.keep_going,
+            bug: args.bug.map(|bug| bug.name.to_owned()),
+            check_limit: args.check_limit,
+            store: args.store.clone(),
+        };
+        if let Err(why) = config.load() {
+            bail!(why);
+        }
+        Schedule::of(&config, &options.resolved(&config))?;
+        Ok(config)
+    }
+
+    /// What the clients do, and when.
+    ///
+    /// # Errors
+    /// When clients are reserved that there are not, an operation is asked for that the workload does not do, or none
+    /// that changes anything.
+    pub fn load(&self) -> Result<Box<dyn Load>, String> {
+        let options = LoadOptions {
+            choice: self.key_choice,
+            ..LoadOptions::for_system(&self.system, self.seed, self.keys, self.operations_per_key)
+        };
+        let flawed = |flag: &'static str, typed: String| move |why: String| format!("{flag} {typed}: {why}");
+        let load = (self.workload.load)(&options);
+        let load = weigh(load, &self.weights, self.seed ^ WEIGHTS_STREAM)
+            .map_err(flawed("--weights", joined(&self.weights)))?;
+        let load = reserve(load, &self.reserve, self.concurrency)
+            .map_err(flawed("--reserve", joined(&self.reserve)))?;
+        let load = self
+            .timing()
+            .of(load)
+            .map_err(flawed("--phases", joined(&self.phases)))?;
+        if !load.shares().iter().any(|(f, _)| is_write(f)) {
+            return Err(
+                "the clients would only read or remove data, which tests nothing: include a write operation"
+                    .to_owned(),
+            );
+        }
+        Ok(load)
+    }
+
+    /// Whether the system's file says how to ask who leads.
+    pub(crate) fn knows_leader(&self) -> bool {
+        faults::says_who_leads(&self.system)
+    }
+
+    /// When operations are due.
+    #[must_use]
+    pub fn timing(&self) -> Timing {
+        Timing {
+            limit: self.time_limit,
+            operations: self.ops,
+            rate: self.rate,
+            phases: self.phases.clone(),
+            pace: self.pace,
+            arrivals: self.arrivals,
+            seed: self.seed ^ ARRIVALS_STREAM,
+        }
+    }
+
+    /// The name of the test, as its folder in the store: `kvnode-register`.
+    #[must_use]
+    pub fn test_name(&self) -> String {
+        let mut name = format!("{}-{}", self.system.name, self.workload.name);
+        if let Some(bug) = &self.bug {
+            name.push_str(&format!("-bug-{bug}"));
+        }
+        name
+    }
+}
+
+/// The words of a flag that takes several.
+fn joined(words: &[impl ToString]) -> String {
+    let words: Vec<String> = words.iter().map(ToString::to_string).collect();
+    words.join(",")
+}
+
+/// Why the clients of `workload` cannot say to `system` what they would; none where they can.
+#[must_use]
+pub fn unspeakable(workload: &Workload, system: &System) -> Option<String> {
+    let missing = |f: &&&str| !system.operation.contains_key(**f);
+    if let Some(f) = workload.needs.iter().find(missing)
+        && !workload.is_over_cas(system)
+    {
+        let or = match workload.model {
+            "list-append" => ", or [operation.get] and an [operation.cas] that can expect a missing key,",
+            _ => "",
+        };
+        let without = match (*f, workload.name) {
+            ("cas", name) if name != "register" => "; `--workload register` needs no cas",
+            _ => "",
+        };
+        return Some(format!(
+            "the {} workload needs [operation.{f}]{or} in the file of system {}{without}",
+            workload.name, system.name
+        ));
+    }
+    if workload.is_about_members() && (system.requests.add.is_none() || system.requests.remove.is_none()) {
+        return Some(format!(
+            "the {} workload needs [requests.add] and [requests.remove] in the file of system {}",
+            workload.name, system.name
+        ));
+    }
+    if workload.begins_by_cas() && !system.can_begin() {
+        return Some(format!(
+            "the {} workload needs a cas that can create a key: add [operation.create] to the file of system \
+             {}, or use {{old}} in the JSON body of [operation.cas], where it is null for a missing key",
+            workload.name, system.name
+        ));
+    }
+    if workload.model == "watch" && !system.operation["set"].tells_revisions() {
+        return Some(format!(
+            "the {} workload needs `rev` in the ok rule of [operation.set] in the file of system {}",
+            workload.name, system.name
+        ));
+    }
+    (workload.name == "retries" && !system.operation["append"].can_repeat()).then(|| {
+        format!(
+            "the retries workload needs a header with {{request}} in [operation.append] of the file of system {}",
+            system.name
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::cli::{Cli, Command};
+    use clap::Parser;
+
+    fn config(words: &[String]) -> RunConfig {
+        let words = [&["workloads".to_owned()], words].concat();
+        match Cli::try_parse_from(words).expect("understood").command {
+            Some(Command::Run(args)) => RunConfig::new(&args).expect("fits together"),
+            _ => panic!("a run"),
+        }
+    }
+
+    #[test]
+    fn the_arguments_of_a_run_give_the_same_run() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let plan = folder.path().join("it's a plan.json");
+        let text = r#"{"seed":1,"length":"5s","steps":[
+            {"at":"1s","fault":{"fault":"kill","target":"one"},"lasting":"2s","recovery":"0s"}]}"#;
+        fs::write(&plan, text).expect("written");
+        let plan = plan.to_str().expect("text");
+        let cases: [&[&str]; 7] = [
+            &["--nemesis", "none"],
+            &[
+                "--phases",
+                "2s:50,1s:900:set",
+                "--weights",
+                "get:3,set:1",
+                "--ops",
+                "700",
+            ],
+            &[
+                "--arrivals",
+                "burst:50",
+                "--reserve",
+                "4:get,1:set",
+                "--key-distribution",
+                "zipf:1.1",
+            ],
+            &[
+                "--nemesis",
+                "kill,pause",
+                "--at-once",
+                "2",
+                "--keep-going",
+                "--net",
+                "switch",
+            ],
+            // Two at once where nothing else is said.
+            &["--nemesis", "network", "--at-once", "1"],
+            &["--plan", plan, "--bug", "no-fsync", "--check-limit", "90"],
+            &[
+                "--workload",
+                "append",
+                "--open-loop",
+                "--rate",
+                "0.5",
+                "--timeout",
+                "1500ms",
+                "--nemesis",
+                "kill",
+            ],
+        ];
+        for words in cases {
+            let words: Vec<String> = ["run", "--seed", "7", "--time-limit", "3.5s"]
+                .iter()
+                .chain(words)
+                .map(|word| (*word).to_owned())
+                .collect();
+            let first = config(&words);
+            let second = config(&first.arguments());
+            assert_eq!(first.to_toml(), second.to_toml(), "{words:?}");
+            assert_eq!(first.settings(), second.settings(), "{words:?}");
+            assert_eq!(first.families, second.families, "{words:?}");
+            assert_eq!(
+                (first.at_once, first.keep_going, first.net),
+                (second.at_once, second.keep_going, second.net)
+            );
+        }
+    }
+
+    #[test]
+    fn a_run_that_names_no_faults_has_the_usual_ones_and_those_of_the_systems_file() {
+        let given = |words: &[&str]| {
+            let config = config(&[&names(&["run"]), &names(words)[..]].concat());
+            let skipped = config.left_out.into_iter().filter_map(|note| {
+                let (_, name) = note.split_once("skipped, not passed: ")?;
+                Some(name.split(' ').next().expect("a name").to_owned())
+            });
+            let mut names: Vec<String> = skipped.chain(config.nemesis).collect();
+            names.sort_unstable();
+            names
+        };
+        let of_kvnode = System::find("kvnode").expect("shipped").faults;
+        assert!(!of_kvnode.is_empty());
+        let mut all = [names(DEFAULT_FAULTS), of_kvnode].concat();
+        all.sort_unstable();
+        assert_eq!(given(&[]), all);
+        assert!(all.len() <= 15, "each must come in thirty seconds");
+        let mut usual = names(DEFAULT_FAULTS);
+        usual.sort_unstable();
+        assert_eq!(given(&["--cluster", "docker"]), usual);
+        assert_eq!(given(&["--system", "etcd"]), usual);
+        assert_eq!(given(&["--nemesis", "kill"]), ["kill"]);
+        assert_eq!(
+            given(&["--workload", "churn"]),
+            ["kill-one", "membership", "partition-one"]
+        );
+        let maelstrom = "examples/maelstrom/maelstrom.toml";
+        let bearable = config(&names(&["run", "--system", maelstrom])).nemesis;
+        assert!(
+            bearable
+                .iter()
+                .all(|name| name.starts_with("partition") || name.starts_with("pause")),
+            "{bearable:?}"
+        );
+        assert!(bearable.len() > 3, "{bearable:?}");
+    }
+
+    #[test]
+    fn what_the_nodes_program_or_their_number_rules_out_is_skipped() {
+        let folder = tempfile::tempdir().expect("a folder");
+        // An ELF file that asks for no dynamic linker.
+        let mut program = vec![0; 64];
+        program[..6].copy_from_slice(b"\x7fELF\x02\x01");
+        fs::write(folder.path().join("store"), program).expect("written");
+        let file = folder.path().join("static.toml");
+        let system = r#"
+            name = "static"
+            faults = ["clock-leader"]
+            [node]
+            command = ["{here}/store"]
+            port = 1
+            [ready]
+            path = "/"
+            [requests.leader]
+            url = "{url}/leader"
+            pointer = "/leader"
+            [operation.get]
+            path = "/{key}"
+            rules = [{ outcome = "ok", value = "" }]
+            [operation.set]
+            method = "PUT"
+            path = "/{key}"
+            body = "{value}"
+            rules = [{ outcome = "ok" }]
+        "#;
+        fs::write(&file, system).expect("written");
+        let skips = |words: &[&str], fault: &str| {
+            let config = config(&names(words));
+            let note = format!("skipped, not passed: {fault} (");
+            assert!(
+                config.left_out.iter().any(|left| left.starts_with(&note)),
+                "{:?}",
+                config.left_out
+            );
+            assert!(!config.nemesis.iter().any(|name| name == fault));
+        };
+        let file = file.to_str().expect("text");
+        skips(
+            &["run", "--workload", "register", "--system", file],
+            "clock-leader",
+        );
+        skips(
+            &["run", "--workload", "register", "--nodes", "2"],
+            "partition-one",
+        );
+    }
+
+    #[test]
+    fn what_shapes_the_load_is_told_and_what_cannot_be_is_refused() {
+        let typed = |words: &[&str]| names(&[&["run", "--workload", "register"], words].concat());
+        let shaped = typed(&[
+            "--arrivals",
+            "burst:50",
+            "--reserve",
+            "4:get",
+            "--key-distribution",
+            "zipf",
+            "--rate",
+            "10",
+        ]);
+        let settings: std::collections::BTreeMap<String, String> =
+            config(&shaped).settings().into_iter().collect();
+        assert_eq!(
+            settings["rate"],
+            "10 operations a second, closed loop, in bursts of 50"
+        );
+        assert_eq!(settings["clients"], "30 (reserved: 4:get)");
+        assert_eq!(settings["keys"], "10 at a time, 400 operations each, zipf:1");
+        for (words, expected) in [
+            (
+                ["--ops", "1000"],
+                "1000 operations take only 666ms, which is too short for faults",
+            ),
+            (
+                ["--reserve", "31:get"],
+                "--reserve 31:get: 31 clients are reserved",
+            ),
+            (
+                ["--weights", "get:1,cas:2"],
+                "--weights get:1,cas:2: the workload has no `cas`",
+            ),
+            (
+                ["--phases", "5s:9,5s:7:cas"],
+                "--phases 5s:9,5s:7:cas: the workload has no `cas`",
+            ),
+            (
+                ["--weights", "get:1"],
+                "the clients would only read or remove data",
+            ),
+            (
+                ["--weights", "delete:1"],
+                "--weights delete:1: the workload has no `delete`",
+            ),
+            (
+                ["--reserve", "30:get"],
+                "the clients would only read or remove data",
+            ),
+            (
+                ["--phases", "1s:1:get"],
+                "the clients would only read or remove data",
+            ),
+        ] {
+            let words = [vec!["workloads".to_owned()], typed(&words)].concat();
+            let Some(Command::Run(args)) = Cli::try_parse_from(words).expect("understood").command else {
+                panic!("a run")
+            };
+            let refused = RunConfig::new(&args).expect_err(expected).to_string();
+            assert!(refused.starts_with(expected), "{refused}");
+        }
+    }
+
+    #[test]
+    fn members_that_never_change_are_no_churn() {
+        let refused = |words: &[&str]| {
+            let words = [&["workloads", "run", "--workload", "churn"], words].concat();
+            let Some(Command::Run(args)) = Cli::try_parse_from(words).expect("understood").command else {
+                panic!("a run")
+            };
+            RunConfig::new(&args).expect_err("refused").to_string()
+        };
+        let named = refused(&["--nemesis", "kill"]);
+        assert!(
+            named.ends_with("add `membership` to --nemesis, or omit --nemesis"),
+            "{named}"
+        );
+        let left_out = refused(&["--nodes", "1"]);
+        assert!(
+            left_out.ends_with("membership (needs 2 nodes, and the cluster has 1)"),
+            "{left_out}"
+        );
+    }
+
+    fn names(words: &[&str]) -> Vec<String> {
+        words.iter().map(|word| (*word).to_owned()).collect()
+    }
+}

@@ -1,0 +1,336 @@
+//! The order and minimum durations of a run's faults: a pure function of the settings.
+//!
+//! The driver stretches this schedule to the pace of the system under test.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use nemesis::plan::{Plan, PlanOptions, Step};
+use nemesis::{Direction, Fault, NodeId, Shape, Span, Target};
+
+use super::{RunConfig, RunOptions};
+use crate::analysis::SKIPPED;
+
+/// How often faults are made shorter so that each has its turn.
+const SHORTER: usize = 5;
+/// Sets the schedule's random stream apart from the load's.
+pub(crate) const STREAM: u64 = 0x6e65_6d65_7369_7321;
+/// How long a fault waits for a failover, unless `--fault-duration` is given.
+const FAULT_LIMIT: Duration = Duration::from_secs(30);
+/// The fewest faults that a run owes, however few families it has.
+const FEWEST: usize = 6;
+/// Enough rounds through all families for every fault of the largest family to come twice.
+const ROUNDS: u32 = 16;
+
+/// One fault of a schedule.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Turn {
+    pub(crate) fault: Fault,
+    /// The least that it lasts.
+    pub(crate) lasting: Duration,
+    /// The least time from its start to the start of the next one.
+    pub(crate) period: Duration,
+    /// Whether it may be held until the other nodes have taken over.
+    pub(crate) may_hold: bool,
+    /// Whether the run is incomplete without it. Other turns only fill the time that is left.
+    pub(crate) owed: bool,
+}
+
+/// The faults of a run.
+#[derive(Debug, Clone)]
+pub(crate) struct Schedule {
+    pub(crate) seed: u64,
+    pub(crate) turns: VecDeque<Turn>,
+    /// Quiet time at the start.
+    pub(crate) first: Duration,
+    /// Quiet time at the end.
+    pub(crate) calm: Duration,
+    /// The longest that a turn lasts without being held.
+    pub(crate) short: Duration,
+    /// The longest that a turn is held.
+    pub(crate) limit: Duration,
+    pub(crate) at_once: usize,
+}
+
+impl Schedule {
+    /// The plan that the run was given, or else the faults drawn from its seed.
+    ///
+    /// # Errors
+    /// When the load is over before any fault could take effect.
+    pub(crate) fn of(config: &RunConfig, options: &RunOptions) -> Result<Self> {
+        let limit = (options.fault_duration).map_or(FAULT_LIMIT, |range| range.max.unwrap_or(range.min));
+        if let Some((_, plan)) = &config.plan {
+            return Ok(Self::replaying(plan, limit));
+        }
+        // A stream of its own, so that the load's choices do not shift it.
+        let seed = config.seed ^ STREAM;
+        if config.families.is_empty() {
+            return Ok(Self::replaying(&Plan::calm(seed, config.time_limit), limit));
+        }
+        // Under --ops the load may end as early as this, or as late as the time limit.
+        let load = config.timing().at_least();
+        let extends = options.open_ended && config.ops.is_none();
+        let mut drawn = durations(config, options, load);
+        let within_load = fit(seed, &mut drawn, options).map(|plan| plan.steps.len());
+        let within_load = match extends {
+            true => usize::MAX,
+            false => within_load.with_context(|| too_short(config, load))?,
+        };
+        // A longer plan of the same seed starts with the same steps.
+        let round = (drawn.lasting.1.0 + drawn.recovery.1.0) * config.families.len() as u32;
+        drawn.length = Span(options.longest_load(config) + round * ROUNDS);
+        let mut schedule = Self {
+            calm: drawn.calm.0,
+            short: drawn.lasting.1.0,
+            at_once: config.at_once,
+            ..Self::replaying(&Plan::make(seed, &drawn)?, limit)
+        };
+        schedule.prioritise(config, within_load);
+        Ok(schedule)
+    }
+
+    fn replaying(plan: &Plan, limit: Duration) -> Self {
+        let turn = |(place, step): (usize, &Step)| Turn {
+            fault: step.fault.clone(),
+            lasting: step.lasting.0,
+            period: (plan.steps.get(place + 1))
+                .map_or(step.lasting.0, |next| next.at.0.saturating_sub(step.at.0)),
+            may_hold: false,
+            owed: true,
+        };
+        Self {
+            seed: plan.seed,
+            turns: plan.steps.iter().enumerate().map(turn).collect(),
+            first: plan.steps.first().map_or(Duration::ZERO, |step| step.at.0),
+            calm: Duration::ZERO,
+            short: Duration::ZERO,
+            limit,
+            at_once: usize::MAX,
+        }
+    }
+
+    /// Starts with a fault that removes the leader, since it measures the failover, and marks the turns among the first
+    /// `within_load` that the run owes.
+    fn prioritise(&mut self, config: &RunConfig, within_load: usize) {
+        let knows_leader = config.knows_leader();
+        let finds_leader = |fault: &Fault| match knows_leader {
+            true => removes_leader(fault),
+            false => aimed_at(fault, &NodeId::numbered(1)).is_some(),
+        };
+        let turns = &mut self.turns;
+        let found = (0..turns.len()).filter(|place| finds_leader(&turns[*place].fault));
+        if let Some(best) = found.min_by_key(|place| turns[*place].fault.name() != "partition") {
+            // It takes the first turn of its kind, so that no other kind comes later than it did.
+            let fault = turns[best].fault.clone();
+            let of_its_kind = turns
+                .iter()
+                .position(|turn| turn.fault.family() == fault.family());
+            let first = of_its_kind.unwrap_or(best);
+            turns[best].fault = std::mem::replace(&mut turns[first].fault, fault);
+            turns.make_contiguous()[..=first].rotate_right(1);
+        }
+        let (mut families, mut leader_faults) = (BTreeSet::new(), Vec::new());
+        for (place, turn) in turns.iter_mut().enumerate() {
+            let family = (config.families.iter().enumerate())
+                .position(|(number, family)| family.contains(&turn.fault) && !families.contains(&number));
+            families.extend(family);
+            let new_leader_fault = finds_leader(&turn.fault) && !leader_faults.contains(&turn.fault);
+            leader_faults.extend(new_leader_fault.then(|| turn.fault.clone()));
+            turn.owed = place < within_load && (place < FEWEST || family.is_some() || new_leader_fault);
+            turn.may_hold = true;
+        }
+    }
+
+    /// The faults that the run owes.
+    pub(crate) fn owed(&self) -> impl Iterator<Item = &Fault> {
+        self.turns.iter().filter(|turn| turn.owed).map(|turn| &turn.fault)
+    }
+
+    /// The turns that start within `length` if nothing is stretched.
+    pub(crate) fn plan(&self, length: Duration) -> Plan {
+        let mut plan = Plan::calm(self.seed, length);
+        let mut at = self.first;
+        for turn in &self.turns {
+            if !turn.owed && at + turn.lasting + self.calm > length {
+                continue;
+            }
+            plan.steps.push(Step {
+                at: Span(at),
+                fault: turn.fault.clone(),
+                lasting: Span(turn.lasting),
+                recovery: Span(turn.period.saturating_sub(turn.lasting)),
+            });
+            plan.length = plan.length.max(Span(at + turn.lasting));
+            at += turn.period;
+        }
+        plan
+    }
+
+    /// The faults that were asked for and have no turn, since the load is too short for all.
+    pub(crate) fn skipped(&self, config: &RunConfig) -> Vec<String> {
+        if config.plan.is_some() {
+            return Vec::new();
+        }
+        let has_turn = |family: &[Fault]| self.owed().any(|fault| family.contains(fault));
+        let missed = config.families.iter().filter(|family| !has_turn(family));
+        let note = |family: &Vec<Fault>| {
+            let (first, others) = (&family[0], family.len() - 1);
+            let more = if others > 0 {
+                format!(" and {others} similar")
+            } else {
+                String::new()
+            };
+            format!("{SKIPPED}{first}{more} (the load is too short for all faults: increase --time-limit)")
+        };
+        missed.map(note).collect()
+    }
+}
+
+/// Whether a fault cuts off, pauses or kills the leader, so that another node should take over.
+pub(crate) fn removes_leader(fault: &Fault) -> bool {
+    match fault {
+        Fault::Partition { shape, direction } => *shape == Shape::Leader && *direction == Direction::Both,
+        Fault::Kill { target } | Fault::Pause { target } | Fault::PowerFailure { target, .. } => {
+            *target == Target::Leader
+        }
+        Fault::KillElection => true,
+        _ => false,
+    }
+}
+
+/// A cut, pause or kill of one random node, aimed at `node` instead.
+pub(crate) fn aimed_at(fault: &Fault, node: &NodeId) -> Option<Fault> {
+    let target = Target::Named(vec![node.clone()]);
+    match fault {
+        Fault::Partition {
+            shape: Shape::One(None),
+            direction: Direction::Both,
+        } => Some(Fault::Partition {
+            shape: Shape::One(Some(node.clone())),
+            direction: Direction::Both,
+        }),
+        Fault::Kill { target: Target::One } => Some(Fault::Kill { target }),
+        Fault::Pause { target: Target::One } => Some(Fault::Pause { target }),
+        _ => None,
+    }
+}
+
+fn too_short(config: &RunConfig, load: Duration) -> String {
+    match config.ops {
+        Some(ops) if load < config.time_limit => format!(
+            "{ops} operations take only {}, which is too short for faults; increase --ops, or use --nemesis \
+             none",
+            Span(Duration::from_millis(load.as_millis() as u64))
+        ),
+        _ => format!(
+            "a load of {} is too short for faults; increase --time-limit",
+            Span(load)
+        ),
+    }
+}
+
+/// The durations of faults and of the pauses between them, for a load of length `load`.
+///
+/// They are short: most bugs show when a fault starts or ends, so many short faults find more than a few long ones.
+fn durations(config: &RunConfig, options: &RunOptions, load: Duration) -> PlanOptions {
+    let part = |share: u32, least_ms: u64, most_ms: u64| {
+        Span((load / share).clamp(Duration::from_millis(least_ms), Duration::from_millis(most_ms)))
+    };
+    let mut drawn = PlanOptions {
+        families: config.families.clone(),
+        length: Span(load),
+        first: part(30, 300, 2_000),
+        lasting: (part(60, 400, 2_000), part(14, 900, 6_000)),
+        recovery: (part(150, 200, 1_000), part(50, 400, 3_000)),
+        calm: part(15, 500, 3_000),
+        at_once: config.at_once,
+    };
+    if let Some(range) = options.fault_duration {
+        let longest = drawn.lasting.1.0.clamp(range.min, range.max.unwrap_or(range.min));
+        drawn.lasting = (Span(range.min), Span(longest));
+    }
+    if let Some(range) = options.recovery {
+        drawn.recovery = (Span(range.min), Span(range.min));
+    }
+    drawn
+}
+
+/// Draws a plan; while some family has no turn in it, shortens the durations and draws again.
+fn fit(seed: u64, drawn: &mut PlanOptions, options: &RunOptions) -> Result<Plan> {
+    let mut plan = Plan::make(seed, drawn)?;
+    for _ in 0..SHORTER {
+        let has_turn = |family: &Vec<Fault>| plan.steps.iter().any(|step| family.contains(&step.fault));
+        if options.fault_duration.is_some() || drawn.families.iter().all(has_turn) {
+            break;
+        }
+        for (least, most) in [&mut drawn.lasting, &mut drawn.recovery] {
+            most.0 = least.0 + (most.0 - least.0) / 2;
+        }
+        plan = Plan::make(seed, drawn)?;
+    }
+    Ok(plan)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::parse;
+
+    fn schedule(flags: &str, seed: u64) -> Result<(RunConfig, Schedule)> {
+        let (cli, options) = parse(format!("workloads --seed {seed} {flags}").split(' '))?;
+        let config = options.configure(&cli.run)?;
+        let schedule = Schedule::of(&config, &options)?;
+        Ok((config, schedule))
+    }
+
+    #[test]
+    fn a_run_starts_with_the_leader_and_owes_every_family_a_turn() {
+        for seed in 0..20 {
+            let (config, schedule) = schedule("--nemesis partition,kill,pause", seed).expect("long enough");
+            assert_eq!(
+                schedule.turns[0].fault.to_string(),
+                "partition leader",
+                "seed {seed}"
+            );
+            let owed: Vec<String> = schedule.owed().map(ToString::to_string).collect();
+            for fault in ["kill leader", "pause leader"] {
+                assert!(owed.iter().any(|owed| owed == fault), "seed {seed}: {owed:?}");
+            }
+            assert!(owed.len() <= FEWEST + 2, "seed {seed}: {owed:?}");
+            let plan = schedule.plan(config.time_limit);
+            assert!(plan.steps.len() >= 13, "seed {seed}: {plan}");
+        }
+    }
+
+    #[test]
+    fn a_short_load_has_a_turn_for_each_family_or_is_refused() {
+        for seed in 0..20 {
+            let (config, schedule) =
+                schedule("--nemesis partition,kill --time-limit 2.5s", seed).expect("long enough");
+            assert_eq!(schedule.skipped(&config), [""; 0], "seed {seed}");
+        }
+        assert!(schedule("--nemesis kill --time-limit 0.5s", 1).is_err());
+        assert!(schedule("--nemesis none --time-limit 0.5s", 1).is_ok());
+        assert!(schedule("--nemesis kill --time-limit 30s --fault-duration 40s", 1).is_err());
+    }
+
+    #[test]
+    fn given_durations_are_kept_and_need_no_time_limit() {
+        let (_, schedule) =
+            schedule("--nemesis kill,pause --fault-duration 40s --recovery 3s", 1).expect("open");
+        assert_eq!(schedule.limit, Duration::from_secs(40));
+        assert!(schedule.owed().count() >= FEWEST);
+        for turn in schedule.turns.iter().filter(|turn| turn.owed) {
+            assert_eq!((turn.lasting.as_secs(), turn.period.as_secs()), (40, 43));
+        }
+    }
+
+    #[test]
+    fn faults_under_ops_are_drawn_up_to_the_time_limit() {
+        let flags = "--nemesis pause-one --ops 1200 --rate 600 --time-limit 60s";
+        let (config, schedule) = schedule(flags, 1).expect("long enough");
+        assert!(schedule.plan(config.time_limit).calm_from() > Span::from_secs(55));
+        assert!(schedule.owed().count() <= 2, "the load may be over after 2 s");
+    }
+}

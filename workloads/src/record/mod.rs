@@ -1,0 +1,5 @@
+//! What a run stores: its folder, its history and its results.
+
+pub(crate) mod folder;
+pub(crate) mod recorder;
+pub(crate) mod results;

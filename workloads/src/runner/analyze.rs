@@ -1,0 +1,558 @@
+//! The end of a run: checks its history, prints the verdict, writes the reports, and picks the exit code.
+//!
+//! A run that has just ended and one that is judged again years later go the same way: everything comes
+//! from `history.jsonl` and the logs beside it.
+
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use checker::history::{Header, History, Nanos};
+use checker::{Analysis, CheckOptions, Explain, Limit, Verdict};
+use nemesis::out::one_line;
+use serde::{Deserialize, Serialize};
+
+use super::json;
+use super::signals::Signals;
+use super::suspicion;
+use crate::analysis::consistency;
+use crate::analysis::{Cause, Conduct, Coverage, Finding, Plan, Role, cause, doubts, incidents};
+use crate::record::folder::write_whole;
+use crate::record::results;
+use crate::record::results::{Validity, Violation};
+use crate::report::{
+    self, Brief, FaultSpan, LogExcerpt, NodeReport, NodeState, ReportInput, RunInfo, RunOutcome,
+};
+
+/// How long a check may go on once somebody has asked to end.
+const MOMENT: Duration = Duration::from_millis(700);
+/// How long the last look at a history may take whose check was given up.
+const GLANCE: Duration = Duration::from_millis(200);
+/// How often the check looks up whether somebody has asked to end.
+const LOOK_UP: Duration = Duration::from_millis(20);
+/// How much of the nodes' logs around a violation a report shows, on either side.
+const LOG_WINDOW: jiff::SignedDuration = jiff::SignedDuration::from_millis(500);
+
+/// What the header of a run's history says beyond the checker's needs.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct RunMetadata {
+    /// The test's name.
+    #[serde(default)]
+    pub(crate) test: String,
+    /// What the run must have done to count.
+    #[serde(default)]
+    pub(crate) plan: Plan,
+    /// Every setting by name.
+    #[serde(default)]
+    pub(crate) settings: Vec<(String, String)>,
+    /// What took part.
+    #[serde(default)]
+    pub(crate) versions: Vec<(String, String)>,
+    /// The command that repeats the run.
+    #[serde(default)]
+    pub(crate) again: String,
+    /// Where each node served clients.
+    #[serde(default)]
+    pub(crate) addresses: Vec<String>,
+    /// What this machine could not do.
+    #[serde(default)]
+    pub(crate) notes: Vec<String>,
+}
+
+impl RunMetadata {
+    /// Adds them to a header.
+    pub(crate) fn into_header(self, header: &mut Header) {
+        let json = serde_json::to_value(self).expect("particulars are plain data");
+        if let serde_json::Value::Object(map) = json {
+            header.other.extend(map);
+        }
+    }
+
+    /// Those of a header, and why they are not known where they cannot be read.
+    fn of(header: &Header) -> (Self, Option<String>) {
+        let json = serde_json::Value::Object(header.other.clone());
+        match serde_json::from_value(json) {
+            Ok(particulars) => (particulars, None),
+            Err(error) => (
+                Self::default(),
+                Some(format!(
+                    "cannot read the run's plan from the history's header: {error}"
+                )),
+            ),
+        }
+    }
+}
+
+type Results<'a> = results::Results<report::Figures, &'a Analysis, &'a Conduct, &'a Coverage>;
+
+impl Violation {
+    fn of(analysis: &Analysis, conduct: &Conduct) -> Option<Self> {
+        let (_, at) = violation(analysis)?;
+        let fault = conduct.faults.iter().rfind(|fault| fault.from_ns <= at.0);
+        Some(Self {
+            at_s: at.as_seconds(),
+            fault: fault.map(|fault| fault.description.clone()),
+            since_fault_s: fault.map(|fault| Nanos(at.0 - fault.from_ns).as_seconds()),
+        })
+    }
+}
+
+/// Everything that is concluded from a history.
+struct Assessment {
+    particulars: RunMetadata,
+    analysis: Analysis,
+    conduct: Conduct,
+    coverage: Coverage,
+    anomalies: Vec<Finding>,
+    doubts: Vec<String>,
+    cause: Option<Cause>,
+}
+
+/// Checks the run in `dir`, prints the verdict and writes `results.json` and the reports there. Returns the exit code:
+/// 0 valid, 1 invalid, 2 unknown.
+///
+/// # Errors
+/// When the history cannot be read, or the files cannot be written. An invalid run stays invalid without its files.
+pub(super) fn conclude(dir: &Path, check_limit: Duration, signals: Option<&Signals>) -> Result<u8> {
+    let history = Arc::new(History::open(dir.join("history.jsonl"), &Default::default())?);
+    let assessment = assess(dir, &history, check_limit, signals)?;
+    let run = run_info(dir, &history, &assessment);
+    let input = ReportInput {
+        history: &history,
+        analysis: Some(&assessment.analysis),
+        run: &run,
+    };
+    let (outcome, brief) = (input.outcome(), Brief::of(&input));
+    // Before anything is written: a full disk must not keep the verdict back.
+    print(&brief, outcome, &assessment);
+    match save(dir, input, &assessment, brief.sentence()) {
+        Err(error) if outcome == RunOutcome::Invalid => complain_unsaved(dir, &error),
+        saved => saved?,
+    }
+    Ok(match outcome {
+        RunOutcome::Valid => 0,
+        RunOutcome::Invalid => 1,
+        RunOutcome::Unknown => 2,
+    })
+}
+
+/// Checks the history, then looks for what else makes the run invalid or inconclusive, and for a cause.
+fn assess(
+    dir: &Path,
+    history: &Arc<History>,
+    check_limit: Duration,
+    signals: Option<&Signals>,
+) -> Result<Assessment> {
+    let options = |limit| CheckOptions {
+        time_limit: Some(limit),
+        ..CheckOptions::default()
+    };
+    let (analysis, interrupted) = checked(history, options(check_limit), signals)?;
+    let (particulars, unread) = RunMetadata::of(history.header());
+    let conduct = Conduct::of(history);
+    let coverage = Coverage::of(history);
+    let last_log_line = |node: &str| excerpt(&dir.join(node).join("node.log"), None).tail.pop();
+    let (incidents, unrecovered) = incidents(history, &conduct, &coverage, last_log_line);
+    let mut anomalies: Vec<Finding> = incidents.into_iter().map(|incident| incident.finding).collect();
+
+    let mut doubts = doubts(&conduct, &coverage.adjust(&particulars.plan));
+    doubts.extend(coverage.doubt().filter(|_| conduct.cut_short.is_none()));
+    doubts.extend(unrecovered);
+    doubts.extend(unread);
+    if history.operations().len() == 0 && doubts.is_empty() {
+        doubts.push("the history has no operations".to_owned());
+    }
+    if let Some(name) = &interrupted {
+        doubts.push(format!(
+            "the check was cut short: {name}. Repeat it with `workloads analyze {}`",
+            dir.display()
+        ));
+    }
+
+    if let Some(violated) = &conduct.violated {
+        // A user who has pressed Ctrl-C waits for no more than a glance.
+        let (limit, signals) = match interrupted {
+            Some(_) => (GLANCE, None),
+            None => (check_limit, signals),
+        };
+        let check = |part| Some(checked(&Arc::new(part), options(limit), signals).ok()?.0);
+        match suspicion::proved(history, &analysis, violated, check) {
+            Some(sentence) => anomalies.push(Finding {
+                kind: "violation".into(),
+                sentence,
+            }),
+            None => doubts.extend(suspicion::left(&analysis, violated)),
+        }
+    }
+    Ok(Assessment {
+        cause: cause(history, &analysis, &conduct, &anomalies),
+        particulars,
+        analysis,
+        conduct,
+        coverage,
+        anomalies,
+        doubts,
+    })
+}
+
+fn print(brief: &Brief, outcome: RunOutcome, assessment: &Assessment) {
+    nemesis::say!("");
+    for line in brief.lines() {
+        nemesis::say!("{}", one_line(&line));
+    }
+    nemesis::say!("\n{}", assessment.coverage.summary().join("\n"));
+    let again = &assessment.particulars.again;
+    if !again.is_empty() && outcome != RunOutcome::Valid {
+        nemesis::say!("reproduce with: {again}");
+    }
+}
+
+/// Writes `results.json` and the reports.
+fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, sentence: String) -> Result<()> {
+    let Assessment {
+        particulars,
+        analysis,
+        conduct,
+        coverage,
+        anomalies,
+        doubts,
+        cause,
+    } = assessment;
+    let (history, outcome) = (input.history, input.outcome());
+    let header = history.header();
+    let results = Results {
+        ordeal: results::VERSION,
+        valid: match outcome {
+            RunOutcome::Valid => Validity::Valid,
+            RunOutcome::Invalid => Validity::Invalid,
+            RunOutcome::Unknown => Validity::Unknown,
+        },
+        sentence: sentence.clone(),
+        test: particulars.test.clone(),
+        started: header.started.clone(),
+        seed: header.seed,
+        settings: particulars.settings.iter().cloned().collect(),
+        versions: particulars.versions.iter().cloned().collect(),
+        anomalies: (anomalies.iter().cloned())
+            .map(|Finding { kind, sentence }| results::Finding { kind, sentence })
+            .collect(),
+        doubts: doubts.clone(),
+        violation: Violation::of(analysis, conduct),
+        cause: (cause.clone()).map(|Cause { class, sentence }| results::Cause { class, sentence }),
+        analysis,
+        conduct,
+        coverage,
+        figures: report::figures(&input),
+        again: particulars.again.clone(),
+    };
+    write(dir, &results, &input)
+}
+
+fn complain_unsaved(dir: &Path, error: &anyhow::Error) {
+    let causes = error
+        .chain()
+        .filter_map(|cause| cause.downcast_ref::<std::io::Error>());
+    let fix = match causes
+        .map(std::io::Error::kind)
+        .any(|kind| kind == ErrorKind::StorageFull)
+    {
+        true => "make room",
+        false => "fix that",
+    };
+    nemesis::complain!("{error:#}; {fix}, then run `workloads analyze {}`", dir.display());
+}
+
+/// Writes everything that is said about a run.
+fn write(dir: &Path, results: &Results<'_>, input: &ReportInput<'_>) -> Result<()> {
+    let results = json::told(results).context("results.json")?;
+    write_whole(&dir.join("results.json"), &results)?;
+    write_whole(&dir.join("report.html"), report::html(input).as_bytes())?;
+    write_whole(&dir.join("over-time.svg"), report::plot(input).as_bytes())?;
+    write_whole(&dir.join("junit.xml"), report::junit(input).as_bytes())?;
+    write_whole(&dir.join("summary.md"), report::summary(input).as_bytes())
+}
+
+/// Checks a history, and says by which signal the check was cut short, if one came: then it goes on for a moment,
+/// and what is found by then is what is known.
+fn checked(
+    history: &Arc<History>,
+    options: CheckOptions,
+    signals: Option<&Signals>,
+) -> Result<(Analysis, Option<String>)> {
+    let Some(signals) = signals else {
+        return Ok((consistency::check(history, &options)?, None));
+    };
+    let (told, found) = mpsc::channel();
+    let (theirs, wanted) = (history.clone(), options.clone());
+    let work = move || drop(told.send(consistency::check(&theirs, &wanted)));
+    thread::Builder::new()
+        .name("check".into())
+        .spawn(work)
+        .context("cannot start the checker")?;
+    let mut give_up = None;
+    loop {
+        match found.recv_timeout(LOOK_UP) {
+            Ok(analysis) => return Ok((analysis?, None)),
+            Err(RecvTimeoutError::Disconnected) => bail!("the checker panicked: see above"),
+            Err(RecvTimeoutError::Timeout) => {}
+        }
+        if let Some(name) = signals.came()
+            && Instant::now() > *give_up.get_or_insert_with(|| Instant::now() + MOMENT)
+        {
+            // The thread goes on until the program ends. What a glance shows is found beside it.
+            let options = CheckOptions {
+                time_limit: Some(GLANCE),
+                threads: Some(1),
+                explain: Explain::Prefix,
+                ..options
+            };
+            let mut analysis = consistency::check(history, &options)?;
+            if let Verdict::Unknown(limit @ Limit::Time { .. }) = &mut analysis.verdict {
+                *limit = Limit::Stopped;
+            }
+            return Ok((analysis, Some(name)));
+        }
+    }
+}
+
+/// Jepsen's last line, which scripts look for.
+#[must_use]
+pub fn last_line(code: u8) -> &'static str {
+    match code {
+        0 => "Everything looks good! ヽ(‘ー`)ノ",
+        1 => "Analysis invalid! (ﾉಥ益ಥ）ﾉ ┻━┻",
+        _ => "Errors occurred during analysis, but no anomalies found. ಠ~ಠ",
+    }
+}
+
+/// Judges a recorded run again: its folder, or its `history.jsonl`.
+///
+/// # Errors
+/// When there is no history there, it cannot be read, or the files cannot be written.
+pub fn analyze(path: &Path, check_limit: Duration) -> Result<u8> {
+    let dir = if path.is_dir() {
+        path
+    } else {
+        path.parent().unwrap_or(Path::new("."))
+    };
+    if !dir.join("history.jsonl").is_file() || (path.is_file() && !path.ends_with("history.jsonl")) {
+        bail!(
+            "{} is not a run: give a run directory or its history.jsonl",
+            path.display()
+        );
+    }
+    let code = conclude(dir, check_limit, None)?;
+    report_is_in(dir);
+    nemesis::say!("{}", last_line(code));
+    Ok(code)
+}
+
+/// Says where the report is, if it could be written.
+pub(super) fn report_is_in(folder: &Path) {
+    let report = folder.join("report.html");
+    if report.is_file() {
+        nemesis::say!("report: {}", report.display());
+    }
+}
+
+fn run_info(dir: &Path, history: &History, assessment: &Assessment) -> RunInfo {
+    let Assessment {
+        particulars,
+        analysis,
+        conduct,
+        ..
+    } = assessment;
+    let header = history.header();
+    let started = header.started.clone().unwrap_or_default();
+    let window = violation(analysis).and_then(|(from, to)| {
+        let zero: jiff::Timestamp = started.parse().ok()?;
+        let at = |nanos: Nanos| {
+            zero.checked_add(jiff::SignedDuration::from_nanos(
+                nanos.0.min(i64::MAX as u64) as i64
+            ))
+        };
+        Some((
+            at(from).ok()?.checked_sub(LOG_WINDOW).ok()?,
+            at(to).ok()?.checked_add(LOG_WINDOW).ok()?,
+        ))
+    });
+    let nodes = header.nodes.iter().enumerate().map(|(place, name)| NodeReport {
+        name: name.clone(),
+        address: particulars.addresses.get(place).cloned().unwrap_or_default(),
+        log_path: format!("{name}/node.log"),
+        log: excerpt(&dir.join(name).join("node.log"), window),
+    });
+    let faults = conduct.faults.iter().map(|fault| FaultSpan {
+        kind: fault.kind.clone(),
+        description: fault.description.clone(),
+        from: Nanos(fault.from_ns),
+        to: fault.to_ns.map(Nanos),
+        bit: fault.bit,
+        seen: fault.seen.clone(),
+        healed: fault.healed,
+        seen_healed: fault.seen_healed.clone(),
+    });
+    let mut notes = particulars.notes.clone();
+    if let Some(why) = &conduct.cut_short {
+        let load_end = Nanos(conduct.load_end_ns);
+        notes.push(format!("The run was cut short at {load_end}: {why}"));
+    }
+    notes.extend(conduct.troubles.iter().cloned());
+    let refused = conduct.faults.iter().filter(|fault| !fault.applied);
+    notes.extend(refused.map(|fault| {
+        let at = Nanos(fault.from_ns);
+        format!("{} was skipped at {at}: {}", fault.description, fault.seen)
+    }));
+    let mut files = vec![
+        "history.jsonl".to_owned(),
+        "results.json".to_owned(),
+        "junit.xml".to_owned(),
+        "summary.md".to_owned(),
+        "over-time.svg".to_owned(),
+    ];
+    if dir.join("test.toml").is_file() {
+        files.push("test.toml".to_owned());
+    }
+    RunInfo {
+        available: conduct.available,
+        name: particulars.test.clone(),
+        started,
+        seed: header.seed,
+        length: Nanos(conduct.end_ns),
+        load_end: (conduct.load_end_ns > 0).then_some(Nanos(conduct.load_end_ns)),
+        command: particulars.again.clone(),
+        settings: particulars.settings.clone(),
+        versions: particulars.versions.clone(),
+        nodes: nodes.collect(),
+        node_states: node_states(conduct),
+        faults: faults.collect(),
+        anomalies: assessment.anomalies.clone(),
+        cause: assessment.cause.clone(),
+        doubts: assessment.doubts.clone(),
+        notes,
+        files,
+    }
+}
+
+/// What each node was for how long.
+fn node_states(conduct: &Conduct) -> Vec<NodeState> {
+    let mut states = Vec::new();
+    for (place, (from, standing)) in conduct.standings.iter().enumerate() {
+        let later = conduct.standings[place + 1..]
+            .iter()
+            .find(|(_, other)| other.node == standing.node);
+        states.push(NodeState {
+            node: standing.node.clone(),
+            from: Nanos(*from),
+            to: Nanos(later.map_or(conduct.end_ns, |(at, _)| *at)),
+            role: match standing.role {
+                Role::Leader => report::Role::Leader,
+                Role::Follower => report::Role::Follower,
+                Role::Silent => report::Role::Silent,
+            },
+            note: standing
+                .term
+                .map_or_else(String::new, |term| format!("term {term}")),
+        });
+    }
+    states
+}
+
+/// From when to when the operations ran that prove a violation.
+fn violation(analysis: &Analysis) -> Option<(Nanos, Nanos)> {
+    let Verdict::Illegal(found) = &analysis.verdict else {
+        return None;
+    };
+    let from = found
+        .operations
+        .iter()
+        .map(|operation| operation.invoked_at)
+        .min()?;
+    let ends = found.operations.iter().filter(|operation| !operation.weakened);
+    let to = ends
+        .filter_map(|operation| operation.completed_at)
+        .max()
+        .unwrap_or(found.prefix.last_time);
+    Some((from, to))
+}
+
+/// What matters of a log; a log that is not there has nothing to say.
+fn excerpt(path: &Path, window: Option<(jiff::Timestamp, jiff::Timestamp)>) -> LogExcerpt {
+    match File::open(path).and_then(|file| LogExcerpt::read(file, window)) {
+        Ok(excerpt) => excerpt,
+        Err(error) if error.kind() == ErrorKind::NotFound => LogExcerpt::default(),
+        Err(error) => LogExcerpt {
+            tail: vec![format!("{}: {error}", path.display())],
+            ..LogExcerpt::default()
+        },
+    }
+}
+
+/// The kernel, as `/proc` names it.
+pub(crate) fn kernel() -> String {
+    fs::read_to_string("/proc/sys/kernel/osrelease")
+        .map_or_else(|_| "unknown".into(), |text| text.trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    /// Sixteen elements put into a queue at once come out backwards: whoever looks for an order tries many.
+    fn too_hard() -> String {
+        let event = |index: usize, process: usize, kind: &str, f: &str, value: serde_json::Value| json!({ "index": index, "time": index, "process": process, "type": kind, "f": f, "value": value });
+        let mut lines = vec![json!({ "ordeal": 1, "model": "queue" })];
+        let mut add = |process, kind, f, value| lines.push(event(lines.len() - 1, process, kind, f, value));
+        (0..16).for_each(|n| add(n, "invoke", "enqueue", json!(n)));
+        (0..16).for_each(|n| add(n, "ok", "enqueue", json!(n)));
+        for n in (0..16).rev() {
+            add(99, "invoke", "dequeue", json!(null));
+            add(99, "ok", "dequeue", json!(n));
+        }
+        lines.iter().map(|line| format!("{line}\n")).collect()
+    }
+
+    #[test]
+    fn a_check_ends_soon_after_somebody_asked_to_end_and_says_so() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let path = dir.path().join("history.jsonl");
+        fs::write(&path, too_hard()).expect("written");
+        let history = Arc::new(History::open(&path, &Default::default()).expect("a history"));
+        let options = CheckOptions {
+            time_limit: Some(Duration::from_secs(3600)),
+            ..CheckOptions::default()
+        };
+        let (analysis, name) = checked(&history, options, Some(&Signals::after("Ctrl-C"))).expect("checked");
+        assert_eq!(name.as_deref(), Some("Ctrl-C"));
+        assert!(
+            matches!(analysis.verdict, Verdict::Unknown(Limit::Stopped)),
+            "{:?}",
+            analysis.verdict
+        );
+        // What is judged before anybody can notice is judged.
+        fs::write(&path, "{\"ordeal\":1,\"model\":\"register\"}\n").expect("written");
+        let history = Arc::new(History::open(&path, &Default::default()).expect("a history"));
+        let (_, name) =
+            checked(&history, CheckOptions::default(), Some(&Signals::after("Ctrl-C"))).expect("checked");
+        assert_eq!(name, None);
+    }
+
+    #[test]
+    fn a_violation_is_told_though_nothing_can_be_written() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let history = dir.path().join("history.jsonl");
+        // Where `results.json` would be written aside.
+        fs::create_dir(dir.path().join("results.part")).expect("a folder");
+        fs::write(&history, suspicion::judged(&suspicion::STALE)).expect("written");
+        let limit = Duration::from_secs(60);
+        assert_eq!(conclude(dir.path(), limit, None).expect("a verdict"), 1);
+        fs::write(&history, suspicion::judged(&suspicion::STALE[..2])).expect("written");
+        assert!(conclude(dir.path(), limit, None).is_err());
+    }
+}

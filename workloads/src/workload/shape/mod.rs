@@ -1,0 +1,6 @@
+//! Changes to a workload's load: reserved clients, weights and timing.
+
+pub(crate) mod reserve;
+pub(crate) mod shaped;
+pub(crate) mod timing;
+pub(crate) mod weigh;
