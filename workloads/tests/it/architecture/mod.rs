@@ -1,10 +1,87 @@
-//! The walls of the house: which crate may name which.
+//! The structure that ARCHITECTURE.md describes: dependencies between the crates, and layers within each.
+
+mod imports;
+mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
 use std::process::Command;
 
-/// `workloads` stands on `checker` and `nemesis`; those and `kvnode` stand alone. What only tests need is no arrow,
-/// but only `browser` may be that.
+use imports::Imports;
+
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+
+fn imports_of(package: &str) -> Imports {
+    Imports::read(&Path::new(ROOT).join(package).join("src"))
+}
+
+#[test]
+fn each_crate_has_ordered_layers_and_no_import_cycles() {
+    let page = fs::read_to_string(Path::new(ROOT).join("ARCHITECTURE.md")).unwrap();
+    for package in ["checker", "nemesis", "kvnode", "workloads"] {
+        let heading = format!("{package}\n");
+        let section = page.split("\n### ").find(|it| it.starts_with(&heading)).unwrap();
+        let table = section.split("\n## ").next().unwrap();
+        let imports = imports_of(package);
+        let mut violations = rules::upward_imports(&imports, &rules::layers(table));
+        violations.extend(rules::cycles(&imports));
+        assert!(violations.is_empty(), "{package}: {violations:#?}");
+    }
+}
+
+#[test]
+fn the_code_that_verifies_a_verdict_imports_nothing_from_the_search() {
+    let imports = imports_of("checker");
+    let proofs = imports.modules().filter(|it| it.len() == 2 && it[0] == "proof");
+    let proofs: Vec<String> = proofs.map(|module| module.join("::")).collect();
+    assert!(!proofs.is_empty());
+    let trusted: Vec<&str> = proofs
+        .iter()
+        .map(String::as_str)
+        .chain(["model", "reference"])
+        .collect();
+    let violations = rules::reaching(&imports, &trusted, &["search", "explain"]);
+    assert!(violations.is_empty(), "{violations:#?}");
+}
+
+#[test]
+fn the_rules_see_through_re_exports_and_macros_and_skip_tests() {
+    let src = tempfile::tempdir().unwrap();
+    fs::create_dir(src.path().join("high")).unwrap();
+    for (file, text) in [
+        ("lib.rs", "mod low; mod middle; mod high; pub use high::B as Top;"),
+        (
+            "low.rs",
+            "pub fn f() { crate::middle::g(); } #[cfg(test)] mod tests { use crate::high::B; }",
+        ),
+        (
+            "middle.rs",
+            "pub fn g() { println!(\"crate::low {}\", crate::Top::NAME); }",
+        ),
+        ("high/mod.rs", "mod a; mod b; use a::A; pub use b::*;"),
+        ("high/a.rs", "use super::{B, self as parent}; pub struct A;"),
+        ("high/b.rs", "use super::A; pub struct B;"),
+    ] {
+        fs::write(src.path().join(file), text).unwrap();
+    }
+    let imports = Imports::read(src.path());
+    assert_eq!(
+        rules::upward_imports(&imports, &["middle", "low", "high"]),
+        ["middle imports high::b::B::NAME, from the later layer high"]
+    );
+    assert_eq!(
+        rules::cycles(&imports),
+        ["cycle: high::a imports high::b::B; high::b imports high::a::A"]
+    );
+    assert_eq!(
+        rules::reaching(&imports, &["low"], &["high"]),
+        ["low imports middle::g; middle imports high::b::B::NAME"]
+    );
+}
+
+/// `workloads` depends on `checker` and `nemesis`; those and `kvnode` depend on no other program. Dependencies of tests
+/// are listed apart.
 #[test]
 fn crate_arrows_point_one_way() {
     let output = Command::new(env!("CARGO"))
@@ -53,7 +130,7 @@ fn crate_arrows_point_one_way() {
     let expected = BTreeMap::from([
         ("browser", BTreeSet::new()),
         ("checker", BTreeSet::from(["browser"])),
-        // It judges what simulated clusters did.
+        // It checks the histories of simulated clusters.
         ("kvnode", BTreeSet::from(["checker"])),
         ("nemesis", BTreeSet::new()),
         ("shared-features", BTreeSet::new()),
