@@ -271,7 +271,7 @@ fn a_piece_that_stands_twice_was_applied_twice() {
         append(2, 3, "2,"),
         get(4, 5, "n1", json!("1,2,1,")),
     ];
-    is(&twice, "duplicate", "1, stands twice, but it was appended once");
+    is(&twice, "duplicate", "contains 1, twice, but it was appended once");
     // Of unknown outcome it may take effect whenever it likes, but once.
     let unknown = [
         Did(0, 1, "n1", "append", json!("1,"), info()),

@@ -255,7 +255,7 @@ fn options_that_play_no_part_are_refused() {
         (&["check", "--init", "5", &transactions], "list-append"),
         (&["check", "--total-amount", "5", &own], "bank"),
         (&["check", "-", "-"], "once"),
-        (&["verify-proof", "-", "-"], "once"),
+        (&["verify-proof", "-", "-"], "cannot both"),
         (&["check", "--unwritten", "garbage", &transactions], "rw-register"),
         (&["check", "--stale-ms", "5", &own], "stale-bound"),
         (
@@ -272,7 +272,7 @@ fn options_that_play_no_part_are_refused() {
         (&["explain", "--independent", &own], "\"key\""),
         (
             &["check", "--checker", "stale-bound", "--time-limit", "5", &own],
-            "once",
+            "single pass",
         ),
         (
             &["check", "--checker", "set-full", "--model", "kv", &own],

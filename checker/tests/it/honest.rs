@@ -283,7 +283,7 @@ fn of_several_histories_each_finds_its_results() {
     assert_eq!(proof.status.code(), Some(0), "{proof:?}");
     let proof = checker(&["verify-proof", &results, &other]);
     assert_eq!(proof.status.code(), Some(254), "{proof:?}");
-    assert!(text(&proof.stderr).contains("0 name"), "{proof:?}");
+    assert!(text(&proof.stderr).contains("0 of them name"), "{proof:?}");
 }
 
 #[test]
@@ -309,7 +309,7 @@ fn an_answer_to_another_question_is_refused_where_one_is_insisted_on() {
         (
             Some("linearizable"),
             1,
-            "question: sequential, but linearizable was asked for",
+            "question: sequential, but linearizable was requested",
         ),
     ] {
         let mut arguments = vec!["verify-proof", &results, &file];

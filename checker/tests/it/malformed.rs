@@ -226,7 +226,7 @@ fn lines_that_are_no_events() {
     );
     refused(
         &(HEADER.to_owned() + "nonsense\n"),
-        "h:2: invalid JSON at column 2: expected ident",
+        "h:2: expected an event, which is a JSON object",
     );
     refused(
         &(HEADER.to_owned() + "{\"process\":-1}\n"),

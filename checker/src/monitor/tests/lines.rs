@@ -37,7 +37,7 @@ fn what_is_refused_of_a_whole_file_is_refused_line_by_line() {
         (vec![timed(3, READ), timed(9, SEEN)], None),
         (
             vec![plain(READ), "nonsense".to_owned(), plain(SEEN)],
-            Some("h:3: 'n' at column 1 where '{' should be"),
+            Some("h:3: expected an event, which is a JSON object"),
         ),
         (
             vec![timed(1, READ), plain(SEEN), timed(9, READ)],

@@ -108,7 +108,7 @@ pub(super) fn check(told: &Told<'_>, facts: &Facts<'_>) -> Result<(), Fault> {
         false => {
             let names: Vec<String> = named.iter().map(|id| format!("T{}", id.0)).collect();
             Err(told.fault(format!(
-                "what {} did to key {key} does not show {}",
+                "what {} did to key {key} does not show the anomaly {}",
                 names.join(", "),
                 told.kind
             )))

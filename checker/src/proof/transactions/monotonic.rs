@@ -164,7 +164,7 @@ impl Numbers {
                 .any(|one| named.iter().any(|other| one.by != other.by && holds(one, other)))
         };
         let is_none = || {
-            let problem = format!("these operations do not show {}", told.kind);
+            let problem = format!("these operations do not show the anomaly {}", told.kind);
             Fault::new(told.place.clone(), problem)
         };
         // Who reads writes nothing, and who writes has one key: an order of snapshots and commits would be a serial one.

@@ -427,7 +427,7 @@ pub(super) fn check(
     match holds {
         true => Ok(()),
         false => {
-            let problem = format!("these transactions do not show {}", told.kind);
+            let problem = format!("these transactions do not show the anomaly {}", told.kind);
             Err(Fault::new(told.place.clone(), problem))
         }
     }

@@ -367,7 +367,7 @@ impl<'a> Streams<'a> {
         match holds || self.implies(told) {
             true => Ok(()),
             false => {
-                let problem = format!("these operations do not show {}", told.kind);
+                let problem = format!("these operations do not show the anomaly {}", told.kind);
                 Err(Fault::new(told.place.clone(), problem))
             }
         }

@@ -30,6 +30,11 @@ pub(super) struct Fields {
 impl Fields {
     /// Reads a line to its end.
     pub(super) fn read(line: &[u8]) -> Result<Fields, Flaw> {
+        if !is_object(line) {
+            return Err(Flaw::Syntax(
+                "expected an event, which is a JSON object".to_owned(),
+            ));
+        }
         json::parse(line, FieldsReader).map_err(|error| Flaw::Syntax(json::message(&error)))
     }
 
@@ -37,7 +42,7 @@ impl Fields {
     pub(super) fn is_truncated(line: &[u8]) -> bool {
         let ends_early = |line: &[u8]| json::parse(line, FieldsReader).is_err_and(|error| error.is_eof());
         // A number that stops after its sign or point is reported as invalid; one more digit completes it.
-        line.trim_ascii_start().starts_with(b"{") && (ends_early(line) || ends_early(&[line, b"0"].concat()))
+        is_object(line) && (ends_early(line) || ends_early(&[line, b"0"].concat()))
     }
 
     fn set(&mut self, name: &str, value: Value) -> Result<(), String> {
@@ -113,6 +118,10 @@ pub(super) fn must_say_value(kind: EventKind, f: &str) -> bool {
 
 pub(super) fn missing(what: &str) -> Flaw {
     Flaw::Field(format!("the event has no {what:?}"))
+}
+
+fn is_object(line: &[u8]) -> bool {
+    line.trim_ascii_start().starts_with(b"{")
 }
 
 fn unsigned(value: Value) -> Result<u64, String> {

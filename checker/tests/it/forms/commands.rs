@@ -198,7 +198,7 @@ fn a_stream_is_judged_like_the_whole() {
     assert_eq!(refused.status.code(), Some(254));
     assert_eq!(
         text(&refused.stderr),
-        "checker: standard input:60002: 'n' at column 1 where '{' should be\n"
+        "checker: standard input:60002: expected an event, which is a JSON object\n"
     );
     let edn = piped(&stream, b"{:process 0, :type :invoke, :f :read, :value nil}\n");
     assert_eq!(edn.status.code(), Some(254));

@@ -306,8 +306,8 @@ fn a_key_value_log_refuses_what_it_would_say_otherwise() {
     for (init, values, why) in [
         ("\"a\"", &[][..], "the initial value \"a\""),
         ("0", &[], "the initial value 0"),
-        ("null", &["1", "\"1\""], "value \"1\" beside 1"),
-        ("null", &["\"\""], "value \"\" beside null"),
+        ("null", &["1", "\"1\""], "value \"1\" as well as 1"),
+        ("null", &["\"\""], "value \"\" as well as null"),
     ] {
         let refused = told(init, values).expect_err("another history");
         assert!(refused.contains(why), "{refused}");

@@ -42,7 +42,7 @@ fn the_first_wrong_line_is_named_wherever_it_is() {
         let twice = with_line(&wrong, 40_000, "and more\n");
         assert_eq!(
             error(&twice),
-            format!("h:{number}: 'n' at column 1 where '{{' should be")
+            format!("h:{number}: expected an event, which is a JSON object")
         );
         let pair = "{\"process\":99,\"type\":\"ok\",\"f\":\"get\",\"time\":1}\n";
         let unpaired = with_line(&wrong, number, pair);
@@ -59,7 +59,7 @@ fn blank_lines_count() {
     let last = 2 + whole.iter().filter(|&&byte| byte == b'\n').count() + 3 + 1;
     assert_eq!(
         error(&padded),
-        format!("h:{last}: 'n' at column 1 where '{{' should be")
+        format!("h:{last}: expected an event, which is a JSON object")
     );
 }
 

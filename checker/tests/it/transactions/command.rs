@@ -91,7 +91,7 @@ fn results_are_held_to_the_models_that_they_name() {
     for (insisting, code, says) in [
         (&[][..], 0, "so strong-session-serializable"),
         (&["-c", "serializable"], 0, "so strong-session-serializable"),
-        (&["-c", "strict-serializable"], 1, "was asked for"),
+        (&["-c", "strict-serializable"], 1, "was requested"),
     ] {
         let proof = Command::new(env!("CARGO_BIN_EXE_checker"))
             .args(["verify-proof", &results, &again])

@@ -101,12 +101,12 @@ fn every_model_is_known_by_both_names() {
     for (name, instead) in [
         ("linearizable", "strict-serializable"),
         ("sequential", "strong-session-serializable"),
-        ("causal", "not checked"),
-        ("PRAM", "not checked"),
-        ("monotonic-reads", "not checked"),
-        ("monotonic-writes", "not checked"),
-        ("read-your-writes", "not checked"),
-        ("writes-follow-reads", "not checked"),
+        ("causal", "not supported"),
+        ("PRAM", "not supported"),
+        ("monotonic-reads", "not supported"),
+        ("monotonic-writes", "not supported"),
+        ("read-your-writes", "not supported"),
+        ("writes-follow-reads", "not supported"),
     ] {
         let error = name.parse::<ConsistencyModel>().unwrap_err();
         assert!(error.starts_with(name) && error.contains(instead), "{error}");

@@ -233,7 +233,7 @@ fn a_cycle_is_told_step_by_step_and_neither_verdict_can_be_forged() {
     assert!(no.to_string().contains(steps), "{no}");
     for (results, history, why) in [
         (&yes, &illegal, "fits no total order"),
-        (&no, &legal, "is no no-serial-order"),
+        (&no, &legal, "do not show the anomaly no-serial-order"),
     ] {
         let proof = proof::proof(results, history, "monotonic", &options);
         assert!(format!("{proof:?}").contains(why), "{proof:?}");

@@ -286,7 +286,7 @@ fn a_write_without_a_revision_needs_one_place_for_all_keys() {
     no["anomalies"][0]["cases"][0]["transactions"][5]["input"] = json!({ "from": 25 });
     for (results, history, why) in [
         (&yes, &illegal, "fit into the order"),
-        (&no, &legal, "is no no-serial-order"),
+        (&no, &legal, "do not show the anomaly no-serial-order"),
     ] {
         let proof = proof::proof(results, history, "watch", &options);
         assert!(format!("{proof:?}").contains(why), "{proof:?}");
