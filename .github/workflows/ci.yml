@@ -63,7 +63,7 @@ jobs:
         id: ordeal
         uses: ./ci/action
         with:
-          arguments: run --system docs/tutorial/notes.toml:fresh --nodes 3 --nemesis partition,pause --time-limit 10s
+          arguments: run --system docs/tutorial/notes.toml:fresh --nodes 3 --nemesis partition,pause
           artifact-name: ordeal-of-the-tutorial
       - name: It says so
         run: test "$VERDICT" = valid

@@ -11,7 +11,7 @@ use crate::campaign::{Attempts, Executor, Job, Ran, Results, Verdict};
 use crate::system::planted_bugs::{Preset, in_words};
 
 /// A run that takes so much longer than it should is hung.
-const HUNG: Duration = Duration::from_secs(300);
+const HUNG: Duration = Duration::from_secs(600);
 
 /// What a run is tried against.
 #[derive(
@@ -107,7 +107,9 @@ impl Plan {
         option("--nemesis", &self.nemesis);
         option("--at-once", &self.at_once.map(|number| number.to_string()));
         option("--nodes", &self.nodes.map(|number| number.to_string()));
-        option("--time-limit", &Some(format!("{}s", self.seconds)));
+        // The default run has no time limit, and takes longer on a slow machine.
+        let limit = self.workload.as_ref().map(|_| format!("{}s", self.seconds));
+        option("--time-limit", &limit);
         option("--seed", &Some(self.seed.to_string()));
         arguments
     }
@@ -215,6 +217,8 @@ mod tests {
         assert_eq!(args.nemesis, ["power-failure", "kill"]);
         assert_eq!((args.at_once, args.nodes), (Some(2), 3));
         assert_eq!((args.seed, args.time_limit), (Some(7), Duration::from_secs(60)));
+        let default = Plan::new(Against::Default, Some("no-fsync"), None, 7, 30);
+        assert_eq!(default.arguments(), ["run", "--bug", "no-fsync", "--seed", "7"]);
     }
 
     #[test]
