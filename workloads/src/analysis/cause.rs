@@ -7,21 +7,11 @@
 use checker::history::{History, Nanos, Operation};
 use checker::transactions::{AnomalyKind, Evidence, Shape};
 use checker::{Analysis, Anomaly, Verdict};
-use serde::Serialize;
 
 use super::faults::FaultRecord;
-use super::recovery::Finding;
 use super::revisions::{LeftOut, given_twice, left_out};
 use super::summary::Conduct;
-
-/// What is likely to be wrong with the store.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Cause {
-    /// In a word: `stale-read`, `lost-after-power-failure`, `divergence`, `crash`, ...
-    pub class: String,
-    /// What kind of bug would explain the violation, for a person.
-    pub sentence: String,
-}
+use crate::record::results::{Cause, Finding};
 
 /// How long after the end of a fault what shows is still put down to it, in nanoseconds: elections and restarts
 /// take their time.

@@ -16,16 +16,16 @@ mod recovery;
 mod revisions;
 mod summary;
 
+pub use crate::record::results::{Cause, Finding};
 pub use availability::{Availability, Reach};
 pub(crate) use cause::anomaly_name;
-pub use cause::{Cause, cause};
+pub use cause::cause;
 pub(crate) use coverage::{Coverage, FEWEST_OPERATIONS, SKIPPED, is_mutation};
 pub(crate) use events::{Entry, Isolation, Measurements, Note};
 pub use events::{Role, Standing, Violated};
 pub(crate) use faults::FaultLog;
 pub use faults::FaultRecord;
 pub(crate) use numbers::{count, percent};
-pub use recovery::Finding;
 pub(crate) use recovery::incidents;
 pub use summary::Conduct;
 

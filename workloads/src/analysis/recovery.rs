@@ -11,6 +11,7 @@ use super::faults::FaultRecord;
 use super::numbers::seconds;
 use super::summary::Conduct;
 use crate::cluster::divergences;
+use crate::record::results::Finding;
 use crate::system::{is_lost, is_reply};
 
 /// Families of faults after which a correct system may refuse to serve until it is repaired.
@@ -19,15 +20,6 @@ const NEEDS_REPAIR: [&str; 4] = ["damage", "bit-flip", "disk-full", "disk-error"
 const SHORTEST_OUTAGE_MS: u64 = 10_000;
 /// Nor does one that is shorter than this multiple of the slowest recovery.
 const OUTAGE_FACTOR: u64 = 3;
-
-/// Something found outside the history.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
-pub struct Finding {
-    /// One word: `crash`, `divergence`.
-    pub kind: String,
-    /// What was found, for a person.
-    pub sentence: String,
-}
 
 /// A finding with what a report shows of it.
 pub(crate) struct Incident {

@@ -77,19 +77,23 @@ impl From<Validity> for Value {
 }
 
 /// An anomaly outside the history, such as a crashed node.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Finding {
-    pub(crate) kind: String,
-    pub(crate) sentence: String,
+pub struct Finding {
+    /// One word: `crash`, `divergence`.
+    pub kind: String,
+    /// What was found, for a person.
+    pub sentence: String,
 }
 
 /// The likely cause of a violation.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Cause {
-    pub(crate) class: String,
-    pub(crate) sentence: String,
+pub struct Cause {
+    /// In a word: `stale-read`, `lost-after-power-failure`, `divergence`, `crash`, ...
+    pub class: String,
+    /// What kind of bug would explain the violation, for a person.
+    pub sentence: String,
 }
 
 /// When a violation became visible.

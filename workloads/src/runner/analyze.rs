@@ -238,12 +238,10 @@ fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, sentence: S
         seed: header.seed,
         settings: particulars.settings.iter().cloned().collect(),
         versions: particulars.versions.iter().cloned().collect(),
-        anomalies: (anomalies.iter().cloned())
-            .map(|Finding { kind, sentence }| results::Finding { kind, sentence })
-            .collect(),
+        anomalies: anomalies.clone(),
         doubts: doubts.clone(),
         violation: Violation::of(analysis, conduct),
-        cause: (cause.clone()).map(|Cause { class, sentence }| results::Cause { class, sentence }),
+        cause: cause.clone(),
         analysis,
         conduct,
         coverage,
