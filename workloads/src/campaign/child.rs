@@ -15,7 +15,7 @@ use tokio::process::Command;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
-use crate::runner::termination::TerminationSignals;
+use crate::runner::signals::TerminationSignals;
 
 use super::results::{Results, Verdict};
 

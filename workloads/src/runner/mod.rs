@@ -19,10 +19,9 @@ mod online;
 pub(crate) mod progress;
 mod scheduling;
 mod sides;
-mod signals;
+pub(crate) mod signals;
 mod suspicion;
 mod takeover;
-pub(crate) mod termination;
 mod timer;
 mod workers;
 
