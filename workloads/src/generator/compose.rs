@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
-use super::{Context, Generator, Invocation, Next, soon};
+use super::{Context, Generator, Invocation, Next, at_once, soon};
 use crate::system::Outcome;
 
 /// A generator of any kind.
@@ -355,11 +355,7 @@ impl<G> UntilOk<G> {
 impl<G: Generator> Generator for UntilOk<G> {
     fn next(&mut self, context: Context) -> Next {
         match self.failed.remove(&context.worker) {
-            Some(invocation) => Next::Invoke {
-                at: context.now,
-                intended: None,
-                invocation,
-            },
+            Some(invocation) => at_once(context, invocation),
             None => self.inner.next(context),
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use checker::history::{Nanos, Value};
 
-use super::{Context, Generator, Invocation, Next};
+use super::{Context, Generator, Invocation, Next, at_once};
 use crate::system::{Outcome, is_elsewhere};
 
 /// What a final read says that got an honest answer and no news: the node does not keep any more what it was asked for.
@@ -101,11 +101,7 @@ impl Generator for FinalReads {
         match due.and_then(|due| self.left[context.node].remove(due)) {
             Some(invocation) => {
                 self.open[context.node] += 1;
-                Next::Invoke {
-                    at: context.now,
-                    intended: None,
-                    invocation,
-                }
+                at_once(context, invocation)
             }
             // A read under way may fail and come back, or what was to be taken out elsewhere may come here.
             None if self.open.iter().any(|&open| open > 0) || self.left.iter().flatten().any(takes) => {

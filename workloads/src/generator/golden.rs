@@ -90,11 +90,7 @@ struct Count(&'static str, i64);
 impl Generator for Count {
     fn next(&mut self, context: Context) -> Next {
         self.1 += 1;
-        Next::Invoke {
-            at: context.now,
-            intended: None,
-            invocation: Invocation::new(self.0, "k", Value::Int(self.1)),
-        }
+        at_once(context, Invocation::new(self.0, "k", Value::Int(self.1)))
     }
 }
 

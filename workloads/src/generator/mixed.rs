@@ -8,7 +8,7 @@ use rand::rngs::ChaCha12Rng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::{Context, Generator, Invocation, KeyChoice, Next, Repeat, Window, is_to_be, soon};
+use super::{Context, Generator, Invocation, KeyChoice, Next, Repeat, Window, at_once, is_to_be, soon};
 use crate::system::Outcome;
 
 /// What is done to a key, as long as it is in use. A key keeps to one kind, so that its subhistory stays as
@@ -298,11 +298,7 @@ impl Mixed {
         if repeated {
             invocation.repeat = Some(self.repeat());
         }
-        Next::Invoke {
-            at: context.now,
-            intended: None,
-            invocation,
-        }
+        at_once(context, invocation)
     }
 }
 

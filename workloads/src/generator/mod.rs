@@ -106,6 +106,15 @@ const PASSED_OVER: usize = 1000;
 /// How long a worker waits before it asks again whether there is something for it, in nanoseconds.
 const AGAIN_NS: u64 = 1_000_000;
 
+/// This operation, without delay.
+pub(crate) fn at_once(context: Context, invocation: Invocation) -> Next {
+    Next::Invoke {
+        at: context.now,
+        intended: None,
+        invocation,
+    }
+}
+
 /// Nothing now; there may be something later.
 pub(crate) fn soon(context: Context) -> Next {
     Next::Wait {

@@ -221,6 +221,7 @@ impl<G: Generator> Generator for TimeLimit<G> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::generator::at_once;
     use checker::history::Value;
 
     /// Operations without end.
@@ -228,11 +229,7 @@ mod tests {
 
     impl Generator for Endless {
         fn next(&mut self, context: Context) -> Next {
-            Next::Invoke {
-                at: context.now,
-                intended: None,
-                invocation: Invocation::new("get", "k", Value::Nil),
-            }
+            at_once(context, Invocation::new("get", "k", Value::Nil))
         }
     }
 

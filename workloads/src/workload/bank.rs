@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::transactions::{Step, reads, results, transaction};
 use super::{Load, LoadOptions, Say, Workload, in_vain, nothing_done};
-use crate::generator::{Context, Generator, Invocation, Next, Places, is_to_be};
+use crate::generator::{Context, Generator, Invocation, Next, Places, at_once, is_to_be};
 use crate::system::Outcome;
 
 /// `read` of all accounts and `transfer`, spoken as `txn`.
@@ -107,9 +107,7 @@ impl Transfers {
             places: options.choice.among(ACCOUNTS),
         }
     }
-}
 
-impl Transfers {
     /// What comes next: `wanted`, where somebody wants one operation only.
     fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
         let reads = is_to_be("read", wanted, self.rng.random_bool(READS));
@@ -123,11 +121,7 @@ impl Transfers {
             let asked = json!({ "from": from, "to": to, "amount": amount });
             Invocation::new("transfer", "", Value::from(asked))
         };
-        Next::Invoke {
-            at: context.now,
-            intended: None,
-            invocation,
-        }
+        at_once(context, invocation)
     }
 }
 

@@ -5,7 +5,7 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::{Load, LoadOptions, Say, Workload, get};
-use crate::generator::{Context, Generator, Invocation, Next, Window, is_to_be};
+use crate::generator::{Context, Generator, Invocation, Next, Window, at_once, is_to_be};
 use crate::system::Outcome;
 
 /// `add` and `read`, spoken as `append` of so many strokes and `get`.
@@ -68,9 +68,7 @@ impl Count {
             window: Window::new(options.keys, options.choice, || ((), LIVES)),
         }
     }
-}
 
-impl Count {
     /// What comes next: `wanted`, where somebody wants one operation only.
     fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
         let place = self.window.draw(&mut self.rng);
@@ -82,11 +80,7 @@ impl Count {
         } else {
             Invocation::new("add", name, Value::Int(more))
         };
-        Next::Invoke {
-            at: context.now,
-            intended: None,
-            invocation,
-        }
+        at_once(context, invocation)
     }
 }
 

@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use super::texts::{elements, piece};
 use super::transactions::{Step, results, transaction};
 use super::{Load, LoadOptions, Say, Workload};
-use crate::generator::{Context, Generator, Invocation, Next, Window};
+use crate::generator::{Context, Generator, Invocation, Next, Window, at_once};
 use crate::system::Outcome;
 
 /// `txn` of `append` and `r`, spoken as the store's `txn` (Kingsbury & Alvaro, "Elle", VLDB 2020).
@@ -122,11 +122,7 @@ impl Generator for Transactions {
                 steps.push(drawn(name.to_owned(), last, reads));
             }
         }
-        Next::Invoke {
-            at: context.now,
-            intended: None,
-            invocation: Invocation::new("txn", "", Value::List(steps)),
-        }
+        at_once(context, Invocation::new("txn", "", Value::List(steps)))
     }
 
     fn next_of(&mut self, context: Context, _f: &'static str) -> Next {

@@ -7,7 +7,7 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha12Rng;
 
 use super::{Load, LoadOptions, Say, Workload, get, in_vain, nothing_done};
-use crate::generator::{Context, Generator, Invocation, Next, Window, soon};
+use crate::generator::{Context, Generator, Invocation, Next, Window, at_once, soon};
 use crate::system::Outcome;
 
 /// `acquire` and `release`, spoken as `get` and `cas`.
@@ -86,9 +86,7 @@ impl Hold {
             turns: 0,
         }
     }
-}
 
-impl Hold {
     /// What comes next: `wanted`, where somebody wants one operation only.
     fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
         let own = self.held.get_mut(&context.worker);
@@ -111,11 +109,7 @@ impl Hold {
                 Invocation::new("acquire", name, owner)
             }
         };
-        Next::Invoke {
-            at: context.now,
-            intended: None,
-            invocation,
-        }
+        at_once(context, invocation)
     }
 }
 

@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use super::transactions::{reads, results};
 use super::{Load, LoadOptions, Say, Workload};
 use super::{READING_TXN, WRITING_TXN};
-use crate::generator::{Context, Generator, Invocation, Next, Places};
+use crate::generator::{Context, Generator, Invocation, Next, Places, at_once};
 use crate::system::Outcome;
 
 /// Writes of single keys, spoken as `set`, and reads of groups of keys, spoken as `txn`.
@@ -111,11 +111,7 @@ impl Generator for Groups {
             *reads_left -= 1;
             read(*group)
         };
-        Next::Invoke {
-            at: context.now,
-            intended: None,
-            invocation,
-        }
+        at_once(context, invocation)
     }
 
     fn next_of(&mut self, context: Context, _f: &'static str) -> Next {

@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use super::READ_TOGETHER;
 use super::transactions::{reads, results};
 use super::{Load, LoadOptions, Say, Workload, get, in_vain, nothing_done};
-use crate::generator::{Context, Generator, Invocation, Next, Places, is_to_be};
+use crate::generator::{Context, Generator, Invocation, Next, Places, at_once, is_to_be};
 use crate::system::Outcome;
 
 /// `inc`, spoken as `get` and `cas`, and `read` of one key; of a group of keys together as well, where the store has
@@ -144,11 +144,7 @@ impl Growing {
             (true, false) => read(group, place),
             (false, _) => Invocation::new("inc", key(group, place), Value::Nil),
         };
-        Next::Invoke {
-            at: context.now,
-            intended: None,
-            invocation,
-        }
+        at_once(context, invocation)
     }
 }
 

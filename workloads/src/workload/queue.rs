@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::texts::{elements, piece};
 use super::{Load, LoadOptions, Say, Workload, get, in_vain, nothing_done};
-use crate::generator::{Context, Generator, Invocation, Next, Window, is_to_be};
+use crate::generator::{Context, Generator, Invocation, Next, Window, at_once, is_to_be};
 use crate::system::Outcome;
 
 /// `enqueue`, spoken as `append`; `dequeue`, spoken as `get` and a `cas` that takes the first element off.
@@ -74,9 +74,7 @@ impl InAndOut {
             window: Window::new(options.keys, options.choice, || (0, LIVES)),
         }
     }
-}
 
-impl InAndOut {
     /// What comes next: `wanted`, where somebody wants one operation only.
     fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
         let place = self.window.draw(&mut self.rng);
@@ -88,11 +86,7 @@ impl InAndOut {
         } else {
             Invocation::new("dequeue", name, Value::Nil)
         };
-        Next::Invoke {
-            at: context.now,
-            intended: None,
-            invocation,
-        }
+        at_once(context, invocation)
     }
 }
 

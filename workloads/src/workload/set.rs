@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::texts::{elements, piece};
 use super::{Load, LoadOptions, Say, Workload, get};
-use crate::generator::{Context, Generator, Invocation, Next, Window, is_to_be};
+use crate::generator::{Context, Generator, Invocation, Next, Window, at_once, is_to_be};
 use crate::system::Outcome;
 
 /// `add` and `read`, spoken as `append` and `get`.
@@ -19,7 +19,7 @@ pub(super) static SET: Workload = Workload {
     header: &[],
     needs: &["get", "append"],
     faults: None,
-    load: |options| Box::new(Grow::new(options, &["add", "read"])),
+    load: |options| Box::new(Grow::new(options)),
     speak,
 };
 
@@ -38,47 +38,38 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
 }
 
 /// Adds numbers that are unique for their key, and reads.
-pub(super) struct Grow {
+struct Grow {
     rng: ChaCha12Rng,
     window: Window<i64>,
     lives: u32,
-    /// The names of adding and of reading.
-    words: &'static [&'static str; 2],
 }
 
 /// Share of reads, 0 to 1.
 const READS: f64 = 0.3;
 
 impl Grow {
-    pub(super) fn new(options: &LoadOptions, words: &'static [&'static str; 2]) -> Self {
+    fn new(options: &LoadOptions) -> Self {
         // What is there is copied at every step of the model, so that keys had better be short-lived.
         let lives = options.operations_per_key.div_ceil(2);
         Self {
             rng: ChaCha12Rng::seed_from_u64(options.seed),
             window: Window::new(options.keys, options.choice, || (0, lives)),
             lives,
-            words,
         }
     }
-}
 
-impl Grow {
     /// What comes next: `wanted`, where somebody wants one operation only.
     fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
         let place = self.window.draw(&mut self.rng);
-        let reads = is_to_be(self.words[1], wanted, self.rng.random_bool(READS));
+        let reads = is_to_be("read", wanted, self.rng.random_bool(READS));
         let (name, last) = self.window.take(place, || (0, self.lives));
         let invocation = if reads {
-            Invocation::new(self.words[1], name, Value::Nil)
+            Invocation::new("read", name, Value::Nil)
         } else {
             *last += 1;
-            Invocation::new(self.words[0], name, Value::Int(*last))
+            Invocation::new("add", name, Value::Int(*last))
         };
-        Next::Invoke {
-            at: context.now,
-            intended: None,
-            invocation,
-        }
+        at_once(context, invocation)
     }
 }
 
@@ -95,11 +86,10 @@ impl Generator for Grow {
 impl Load for Grow {
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         let keys = self.window.used().into_iter();
-        keys.map(|key| Invocation::new(self.words[1], key, Value::Nil))
-            .collect()
+        keys.map(|key| Invocation::new("read", key, Value::Nil)).collect()
     }
 
     fn shares(&self) -> Vec<(&'static str, f64)> {
-        vec![(self.words[0], 1.0 - READS), (self.words[1], READS)]
+        vec![("add", 1.0 - READS), ("read", READS)]
     }
 }

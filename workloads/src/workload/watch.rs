@@ -7,7 +7,9 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::{Load, LoadOptions, Say, Workload, get};
-use crate::generator::{Context, Generator, Invocation, KEPT_NO_LONGER, Next, Window, is_to_be, soon};
+use crate::generator::{
+    Context, Generator, Invocation, KEPT_NO_LONGER, Next, Window, at_once, is_to_be, soon,
+};
 use crate::system::Outcome;
 
 /// `set`, `cas` and `get` of keys, and `watch` of all of them from a revision on.
@@ -155,11 +157,7 @@ impl Listen {
             None if wanted == Some("watch") => return soon(context),
             None => self.change_or_read(wanted),
         };
-        Next::Invoke {
-            at: context.now,
-            intended: None,
-            invocation,
-        }
+        at_once(context, invocation)
     }
 }
 
