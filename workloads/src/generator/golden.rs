@@ -29,11 +29,7 @@ fn trace(mut generator: impl Generator, workers: usize) -> String {
             .filter(|worker| !ended[*worker])
             .min_by_key(|worker| (free[*worker], *worker))
             .expect("one has not ended");
-        let context = Context {
-            now: Nanos(free[worker]),
-            worker,
-            node: worker % 3,
-        };
+        let context = Context::at(free[worker], worker, worker % 3);
         if let Some(invocation) = under_way[worker].take() {
             let outcome = if count % 5 == 4 {
                 Outcome::Fail { error: "no".into() }

@@ -80,6 +80,15 @@ pub struct Context {
     pub node: usize,
 }
 
+#[cfg(test)]
+impl Context {
+    /// This worker of this node, at `now_ns`.
+    pub(crate) fn at(now_ns: u64, worker: usize, node: usize) -> Self {
+        let now = Nanos(now_ns);
+        Self { now, worker, node }
+    }
+}
+
 /// A generator's answer.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Next {
@@ -191,11 +200,7 @@ mod tests {
         let mut generator = Mixed::new(options(seed));
         (0..n)
             .map(|i| {
-                let context = Context {
-                    now: Nanos(i as u64),
-                    worker: i % 3,
-                    node: 0,
-                };
+                let context = Context::at(i as u64, i % 3, 0);
                 let Next::Invoke { invocation, .. } = generator.next(context) else {
                     panic!("endless")
                 };
@@ -245,15 +250,9 @@ mod tests {
             let mut generator = Paced::new(Mixed::new(options(1)), pace, 1_000_000_000.0 / 100.0);
             asked
                 .iter()
-                .map(|now| {
-                    match generator.next(Context {
-                        now: Nanos(*now),
-                        worker: 0,
-                        node: 0,
-                    }) {
-                        Next::Invoke { at, intended, .. } => (at.0, intended.map(|n| n.0)),
-                        other => panic!("{other:?}"),
-                    }
+                .map(|now| match generator.next(Context::at(*now, 0, 0)) {
+                    Next::Invoke { at, intended, .. } => (at.0, intended.map(|n| n.0)),
+                    other => panic!("{other:?}"),
                 })
                 .collect::<Vec<_>>()
         };
@@ -273,11 +272,7 @@ mod tests {
         let paced = Paced::new(Mixed::new(options(1)), Pace::Closed, 1e7);
         let mut generator = TimeLimit::new(paced, Nanos(250));
         let mut count = 0;
-        while let Next::Invoke { .. } = generator.next(Context {
-            now: Nanos(0),
-            worker: 0,
-            node: 0,
-        }) {
+        while let Next::Invoke { .. } = generator.next(Context::at(0, 0, 0)) {
             count += 1;
         }
         assert_eq!(count, 3);
@@ -285,22 +280,14 @@ mod tests {
 
     /// The only worker of a node.
     fn context(now: u64, node: usize) -> Context {
-        Context {
-            now: Nanos(now),
-            worker: node,
-            node,
-        }
+        Context::at(now, node, node)
     }
 
     #[test]
     fn final_reads_read_every_key_through_every_node_until_one_succeeds() {
         let reads = ["a", "b"].map(|key| Invocation::new("get", key, Value::Nil));
         let mut generator = FinalReads::new(|_| reads.to_vec(), 2, Nanos(0), LONG, Nanos(10_000_000_000));
-        let context = |now, worker| Context {
-            now: Nanos(now),
-            worker,
-            node: worker % 2,
-        };
+        let context = |now, worker| Context::at(now, worker, worker % 2);
         let mut read = Vec::new();
         let mut first = true;
         for now in (0..).step_by(10_000_000) {

@@ -255,11 +255,7 @@ mod tests {
     /// When the first `count` operations are due at 1000 a second, in an open loop asked at once.
     fn due_ms(arrivals: Arrivals, count: usize) -> Vec<f64> {
         let mut paced = Paced::new(Endless, Pace::Open, 1000.0).arriving(arrivals, 7);
-        let context = Context {
-            now: Nanos(0),
-            worker: 0,
-            node: 0,
-        };
+        let context = Context::at(0, 0, 0);
         let due = (0..count).map(|_| match paced.next(context) {
             Next::Invoke { at, intended, .. } => {
                 assert_eq!(intended, Some(at), "charged from when it was due");
@@ -291,11 +287,7 @@ mod tests {
             let (begin, end) = (Nanos(begin_ms * 1_000_000), Nanos(1_000_000_000));
             let mut paced = Paced::new(Endless, Pace::Open, 1000.0).between(begin, end);
             [5, 100, 100].map(|now_ms| {
-                let context = Context {
-                    now: Nanos(now_ms * 1_000_000),
-                    worker: 0,
-                    node: 0,
-                };
+                let context = Context::at(now_ms * 1_000_000, 0, 0);
                 match paced.next(context) {
                     Next::Invoke { intended, .. } => intended.expect("an open loop").0 / 1_000_000,
                     other => panic!("{other:?}"),
@@ -310,11 +302,7 @@ mod tests {
     #[test]
     fn a_closed_load_that_was_held_up_does_not_make_up_for_missed_bursts() {
         let mut paced = Paced::new(Endless, Pace::Closed, 1000.0).arriving(Arrivals::Burst(2), 7);
-        let mut at = |now_ms: u64| match paced.next(Context {
-            now: Nanos(now_ms * 1_000_000),
-            worker: 0,
-            node: 0,
-        }) {
+        let mut at = |now_ms: u64| match paced.next(Context::at(now_ms * 1_000_000, 0, 0)) {
             Next::Invoke { at, .. } => at.0 / 1_000_000,
             other => panic!("{other:?}"),
         };

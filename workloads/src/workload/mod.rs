@@ -241,7 +241,6 @@ fn nothing_done(outcome: &Outcome) -> Outcome {
 mod tests {
     use super::*;
     use crate::generator::{Context, Next};
-    use checker::history::Nanos;
     use std::collections::BTreeSet;
 
     fn options(seed: u64) -> LoadOptions {
@@ -262,11 +261,7 @@ mod tests {
         let mut load = (workload.load)(&options(seed));
         let mut asked = Vec::new();
         for turn in 0..3000 {
-            let context = Context {
-                now: Nanos(turn),
-                worker: turn as usize % 7,
-                node: turn as usize % 3,
-            };
+            let context = Context::at(turn, turn as usize % 7, turn as usize % 3);
             match load.next(context) {
                 Next::Invoke { invocation, .. } => {
                     load.update(context, &invocation, &answer(&invocation));
@@ -329,11 +324,7 @@ mod tests {
                 let mut seen = BTreeSet::new();
                 let mut wanted = 0;
                 for turn in 0..400 {
-                    let context = Context {
-                        now: Nanos(turn),
-                        worker: turn as usize % 7,
-                        node: 0,
-                    };
+                    let context = Context::at(turn, turn as usize % 7, 0);
                     // Every other turn somebody does whatever comes.
                     let next = match turn % 2 {
                         0 => load.next_of(context, f),

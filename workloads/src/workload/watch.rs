@@ -245,7 +245,6 @@ impl Load for Listen {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use checker::history::Nanos;
 
     fn listening() -> Listen {
         Listen::new(&LoadOptions {
@@ -286,11 +285,7 @@ mod tests {
     }
 
     fn context() -> Context {
-        Context {
-            now: Nanos(0),
-            worker: 0,
-            node: 0,
-        }
+        Context::at(0, 0, 0)
     }
 
     fn from(invocation: &Invocation) -> i64 {

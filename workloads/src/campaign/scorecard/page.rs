@@ -59,7 +59,7 @@ fn section<const N: usize>(
 mod tests {
     use super::*;
     use crate::campaign::scorecard::Verdict;
-    use crate::campaign::scorecard::table::tests::trial;
+    use crate::campaign::scorecard::table::tests::{caught, trial};
     use crate::campaign::scorecard::trial::Against;
 
     #[test]
@@ -68,13 +68,7 @@ mod tests {
         let mut clean = trial(Against::Clean, None, 1, Verdict::Illegal, "stale-read");
         clean.sentence = alarm.to_owned();
         let trials = [
-            trial(
-                Against::Preset,
-                Some("no-fsync"),
-                3,
-                Verdict::Illegal,
-                "lost-write",
-            ),
+            caught(Against::Preset, 3),
             trial(Against::Default, Some("no-fsync"), 1, Verdict::Valid, ""),
             clean,
         ];
@@ -92,20 +86,8 @@ mod tests {
         }
         assert!(page.contains(&Escaped(table.figures().in_words()).to_string()));
         let met = html(&Table::of(&[
-            trial(
-                Against::Preset,
-                Some("no-fsync"),
-                1,
-                Verdict::Illegal,
-                "lost-write",
-            ),
-            trial(
-                Against::Default,
-                Some("no-fsync"),
-                1,
-                Verdict::Illegal,
-                "lost-write",
-            ),
+            caught(Against::Preset, 1),
+            caught(Against::Default, 1),
         ]));
         assert!(met.contains("TARGETS MET"), "{met}");
     }

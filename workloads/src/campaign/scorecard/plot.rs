@@ -71,19 +71,13 @@ fn bar(out: &mut String, class: &str, y: usize, row: &Row) {
 mod tests {
     use super::*;
     use crate::campaign::scorecard::Verdict;
-    use crate::campaign::scorecard::table::tests::trial;
+    use crate::campaign::scorecard::table::tests::{caught, trial};
     use crate::campaign::scorecard::trial::Against;
 
     #[test]
     fn a_bar_is_as_long_as_the_share_that_was_caught() {
         let trials = [
-            trial(
-                Against::Preset,
-                Some("no-fsync"),
-                1,
-                Verdict::Illegal,
-                "lost-write",
-            ),
+            caught(Against::Preset, 1),
             trial(Against::Preset, Some("no-fsync"), 2, Verdict::Valid, ""),
         ];
         let picture = svg(&Table::of(&trials));

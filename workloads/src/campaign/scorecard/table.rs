@@ -446,6 +446,11 @@ pub(super) mod tests {
         }
     }
 
+    /// A run that caught `no-fsync` by a lost write.
+    pub(crate) fn caught(against: Against, seed: u64) -> Trial {
+        trial(against, Some("no-fsync"), seed, Verdict::Illegal, "lost-write")
+    }
+
     /// Ten runs of a bug, of which `caught` caught it.
     fn ten(against: Against, bug: &str, caught: u64, anomaly: &str) -> Vec<Trial> {
         let verdict = |seed| {

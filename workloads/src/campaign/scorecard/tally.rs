@@ -129,7 +129,7 @@ pub(super) fn plans(count: u32, first_seed: u64, seconds: u64) -> Vec<Plan> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::campaign::scorecard::table::tests::trial;
+    use crate::campaign::scorecard::table::tests::{caught, trial};
     use std::collections::BTreeSet;
     use std::fs::OpenOptions;
     use std::io::Write;
@@ -140,15 +140,7 @@ mod tests {
         let valid = trial(Against::Clean, None, 1, Verdict::Valid, "");
         let mut first = Tally::open(folder.path(), "a", "x").expect("begun");
         first.add(&valid).expect("added");
-        first
-            .add(&trial(
-                Against::Preset,
-                Some("no-fsync"),
-                1,
-                Verdict::Illegal,
-                "lost-write",
-            ))
-            .expect("left alone");
+        first.add(&caught(Against::Preset, 1)).expect("left alone");
         assert!(first.has(&valid.plan));
         // The next night, with other programs; the kill in between cost half a line.
         let path = folder.path().join("clean.jsonl");

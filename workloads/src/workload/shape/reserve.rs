@@ -87,7 +87,6 @@ pub(super) mod tests {
     use crate::generator::{Context, Generator, Next};
     use crate::system::Outcome;
     use crate::workload::{LoadOptions, Workload};
-    use checker::history::Nanos;
     use std::collections::BTreeMap;
 
     pub(in crate::workload) fn load(name: &str) -> Box<dyn Load> {
@@ -109,11 +108,7 @@ pub(super) mod tests {
         let mut done: BTreeMap<usize, BTreeMap<&str, u32>> = BTreeMap::new();
         for turn in 0..1000 {
             let worker = turn % 5;
-            let context = Context {
-                now: Nanos(turn as u64),
-                worker,
-                node: 0,
-            };
+            let context = Context::at(turn as u64, worker, 0);
             let Next::Invoke { invocation, .. } = parted.next(context) else {
                 panic!("endless")
             };
@@ -149,11 +144,7 @@ pub(super) mod tests {
     fn who_is_reserved_rests_in_a_phase_of_something_else() {
         let mut parted = reserve(load("register"), &parsed(&["1:get"]), 2).expect("fits");
         let mut next = |worker| {
-            let context = Context {
-                now: Nanos(5),
-                worker,
-                node: 0,
-            };
+            let context = Context::at(5, worker, 0);
             parted.next_of(context, "set")
         };
         assert!(matches!(next(0), Next::Wait { .. }));
@@ -163,11 +154,7 @@ pub(super) mod tests {
     #[test]
     fn a_lock_that_only_some_may_give_back_is_waited_for() {
         let mut parted = reserve(load("lock"), &parsed(&["1:release"]), 2).expect("fits");
-        let context = Context {
-            now: Nanos(5),
-            worker: 0,
-            node: 0,
-        };
+        let context = Context::at(5, 0, 0);
         let Next::Wait { until } = parted.next(context) else {
             panic!("there is no lock to give back")
         };

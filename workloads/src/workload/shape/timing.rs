@@ -209,11 +209,7 @@ mod tests {
     /// In which second each operation is due, and what it is, for one client that gets its answers at once.
     fn due(timing: &Timing) -> Vec<(u64, &'static str)> {
         let mut load = timing.of(load("cas-register")).expect("known");
-        let mut context = Context {
-            now: Nanos(0),
-            worker: 0,
-            node: 0,
-        };
+        let mut context = Context::at(0, 0, 0);
         let mut due = Vec::new();
         loop {
             match load.next(context) {
@@ -262,11 +258,7 @@ mod tests {
         let mut open = timing(&["1s:50:release", "1s:50:acquire"], None);
         open.pace = Pace::Open;
         let mut load = open.of(load("lock")).expect("known");
-        let mut context = Context {
-            now: Nanos(0),
-            worker: 0,
-            node: 0,
-        };
+        let mut context = Context::at(0, 0, 0);
         loop {
             match load.next(context) {
                 Next::Invoke { invocation, .. } => break assert_eq!(invocation.f, "acquire"),

@@ -73,7 +73,7 @@ mod tests {
     use crate::generator::{Context, Generator, Next};
     use crate::system::Outcome;
     use crate::workload::shape::reserve::tests::{load, parsed};
-    use checker::history::{Nanos, Value};
+    use checker::history::Value;
     use std::collections::BTreeMap;
 
     #[test]
@@ -81,11 +81,7 @@ mod tests {
         let mut weighed = weigh(load("cas-register"), &parsed(&["get:1", "cas:3"]), 5).expect("known");
         let mut done: BTreeMap<&str, u32> = BTreeMap::new();
         for turn in 0..4000 {
-            let context = Context {
-                now: Nanos(turn),
-                worker: turn as usize % 5,
-                node: 0,
-            };
+            let context = Context::at(turn, turn as usize % 5, 0);
             let Next::Invoke { invocation, .. } = weighed.next(context) else {
                 panic!("endless")
             };
@@ -105,11 +101,7 @@ mod tests {
         let mut had: BTreeMap<String, Value> = BTreeMap::new();
         let (mut given_back, mut most) = (0, 0);
         for turn in 0..4000 {
-            let context = Context {
-                now: Nanos(turn),
-                worker: turn as usize % 5,
-                node: 0,
-            };
+            let context = Context::at(turn, turn as usize % 5, 0);
             let Next::Invoke { invocation, .. } = weighed.next(context) else {
                 continue;
             };
