@@ -297,9 +297,7 @@ mod tests {
                     Next::Invoke { invocation, .. } => {
                         let failed = std::mem::take(&mut first);
                         let outcome = if failed {
-                            Outcome::Fail {
-                                error: "no leader".into(),
-                            }
+                            Outcome::fail("no leader")
                         } else {
                             read.push((worker % 2, invocation.key.clone()));
                             Outcome::told(Value::Nil)
@@ -392,9 +390,7 @@ mod tests {
             Next::Done => panic!("given up at {now}"),
             Next::Wait { .. } => {}
         };
-        let refused = || Outcome::Fail {
-            error: "no leader".into(),
-        };
+        let refused = || Outcome::fail("no leader");
         // The first node gets on, the second does not.
         for now in [8, 16, 24, 32, 40, 48] {
             ask(now, 0, Outcome::told(Value::Nil));

@@ -26,15 +26,11 @@ pub(super) async fn until_answered<F: Future<Output = Outcome>>(
     for attempt in 0..ATTEMPTS {
         node = (first + attempt) % nodes;
         let said = tokio::time::timeout(PATIENCE, send(node)).await;
-        let mut outcome = said.unwrap_or_else(|_| Outcome::Info {
-            error: format!("no response within {PATIENCE:?}"),
-        });
+        let mut outcome = said.unwrap_or_else(|_| Outcome::info(format!("no response within {PATIENCE:?}")));
         if let (0, Some(wait)) = (attempt, repeat.lost)
             && !matches!(outcome, Outcome::Fail { .. })
         {
-            outcome = Outcome::Info {
-                error: "the response was dropped on purpose, to force a retry".to_owned(),
-            };
+            outcome = Outcome::info("the response was dropped on purpose, to force a retry");
             tokio::time::sleep(wait).await;
         }
         let merged = after(so_far, outcome);
@@ -49,9 +45,9 @@ pub(super) async fn until_answered<F: Future<Output = Outcome>>(
 /// What an attempt comes to after those before it, none of which was answered.
 fn after(before: Option<Outcome>, outcome: Outcome) -> Outcome {
     match (before, outcome) {
-        (Some(Outcome::Info { error }), Outcome::Fail { error: refused }) => Outcome::Info {
-            error: format!("{error}; then {refused}"),
-        },
+        (Some(Outcome::Info { error }), Outcome::Fail { error: refused }) => {
+            Outcome::info(format!("{error}; then {refused}"))
+        }
         (_, outcome) => outcome,
     }
 }
@@ -62,12 +58,8 @@ mod tests {
 
     #[test]
     fn a_refusal_says_nothing_of_an_attempt_that_was_never_answered() {
-        let info = || Outcome::Info {
-            error: "timeout".into(),
-        };
-        let fail = || Outcome::Fail {
-            error: "no leader".into(),
-        };
+        let info = || Outcome::info("timeout");
+        let fail = || Outcome::fail("no leader");
         let ok = || Outcome::DONE;
         assert_eq!(after(None, fail()), fail());
         assert_eq!(after(None, info()), info());

@@ -169,9 +169,7 @@ mod tests {
             !observer.writes_hang(&node, at(150), at(900)),
             "it started earlier"
         );
-        let timeout = Outcome::Info {
-            error: "timeout".to_owned(),
-        };
+        let timeout = Outcome::info("timeout");
         observer.completed(1, 1, &timeout, ms(100), ms(2100));
         assert!(
             observer.writes_hang(&node, at(0), at(2200)),

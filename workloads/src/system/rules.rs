@@ -84,11 +84,19 @@ impl Outcome {
         }
     }
 
+    /// It certainly did nothing.
+    pub(crate) fn fail(error: impl Into<String>) -> Self {
+        Self::Fail { error: error.into() }
+    }
+
+    /// It may or may not have happened.
+    pub(crate) fn info(error: impl Into<String>) -> Self {
+        Self::Info { error: error.into() }
+    }
+
     /// It did nothing, and the node that gave this answer sends its clients to another.
     pub(crate) fn elsewhere(answer: impl fmt::Display) -> Self {
-        Self::Fail {
-            error: format!("{ELSEWHERE}{answer}"),
-        }
+        Self::fail(format!("{ELSEWHERE}{answer}"))
     }
 }
 
@@ -433,16 +441,10 @@ impl Rule {
                     current: current.map(|json| encoding.decode(&json)),
                 }
             }
-            OutcomeKind::Fail => Outcome::Fail {
-                error: answer.to_string(),
-            },
+            OutcomeKind::Fail => Outcome::fail(answer.to_string()),
             OutcomeKind::Elsewhere => Outcome::elsewhere(answer),
-            OutcomeKind::Info if self.means_lost() => Outcome::Info {
-                error: format!("{LOST}{answer}"),
-            },
-            OutcomeKind::Info => Outcome::Info {
-                error: answer.to_string(),
-            },
+            OutcomeKind::Info if self.means_lost() => Outcome::info(format!("{LOST}{answer}")),
+            OutcomeKind::Info => Outcome::info(answer.to_string()),
             OutcomeKind::Next => {
                 let found = self
                     .capture

@@ -52,9 +52,9 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
             });
             Say::Over(Outcome::told(Value::List(filled.collect())))
         }
-        [Outcome::Mismatch { .. }, ..] => Say::Over(Outcome::Info {
-            error: "a mismatch although nothing was compared".to_owned(),
-        }),
+        [Outcome::Mismatch { .. }, ..] => {
+            Say::Over(Outcome::info("a mismatch although nothing was compared"))
+        }
         [outcome, ..] => Say::Over(outcome.clone()),
     }
 }

@@ -210,9 +210,7 @@ pub(crate) const IN_VAIN: &str = "in vain: ";
 
 /// The outcome of such an operation.
 fn in_vain(why: &str) -> Outcome {
-    Outcome::Fail {
-        error: format!("{IN_VAIN}{why}"),
-    }
+    Outcome::fail(format!("{IN_VAIN}{why}"))
 }
 
 /// The conversation of workloads whose operations are the store's own.
@@ -358,9 +356,7 @@ mod tests {
 
     #[test]
     fn who_only_looked_has_done_nothing() {
-        let unknown = Outcome::Info {
-            error: "timeout".into(),
-        };
+        let unknown = Outcome::info("timeout");
         let mut looked = BTreeSet::new();
         for workload in WORKLOADS {
             for invocation in trace(workload, 1, succeed).into_iter().take(300) {

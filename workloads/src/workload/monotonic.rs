@@ -47,9 +47,7 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
                 value => value.as_int(),
             };
             let Some(number) = number else {
-                return Say::Over(Outcome::Fail {
-                    error: format!("{there} is not a number"),
-                });
+                return Say::Over(Outcome::fail(format!("{there} is not a number")));
             };
             let more = Value::Int(number + 1);
             match rest {

@@ -246,9 +246,7 @@ mod tests {
                 self.keys = after;
             }
             match told {
-                _ if lost => Outcome::Info {
-                    error: "timeout".to_owned(),
-                },
+                _ if lost => Outcome::info("timeout"),
                 Some(results) => Outcome::told(results),
                 None => Outcome::Mismatch { current: None },
             }

@@ -50,9 +50,7 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
             Say::Over(match invocation.value.to_json().get("to") {
                 None => Outcome::told(Value::List(Vec::new())),
                 // Whoever asks for a change by its number has heard nothing of it.
-                Some(_) => Outcome::Fail {
-                    error: KEPT_NO_LONGER.to_owned(),
-                },
+                Some(_) => Outcome::fail(KEPT_NO_LONGER),
             })
         }
         (_, Some(outcome)) => Say::Over(outcome.clone()),

@@ -110,9 +110,7 @@ mod tests {
                 assert_eq!(had.remove(&invocation.key), Some(invocation.value.clone()));
                 given_back += 1;
             } else if had.contains_key(&invocation.key) {
-                outcome = Outcome::Fail {
-                    error: "the lock is held".to_owned(),
-                };
+                outcome = Outcome::fail("the lock is held");
             } else {
                 had.insert(invocation.key.clone(), invocation.value.clone());
             }
