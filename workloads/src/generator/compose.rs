@@ -16,22 +16,13 @@ use crate::system::Outcome;
 /// A generator of any kind.
 pub type AnyGenerator = Box<dyn Generator>;
 
-/// Who asked which part last.
-#[derive(Debug, Default)]
-struct Asked(BTreeMap<usize, usize>);
-
-impl Asked {
-    fn part(&self, worker: usize) -> usize {
-        self.0.get(&worker).copied().unwrap_or(0)
-    }
-}
-
 /// Several at once, each chosen by its weight; one that has ended is chosen no more.
 pub struct Mix {
     rng: ChaCha12Rng,
     parts: Vec<(u32, AnyGenerator)>,
     ended: Vec<Vec<bool>>,
-    asked: Asked,
+    /// Which part each worker asked last.
+    asked: BTreeMap<usize, usize>,
 }
 
 impl Mix {
@@ -49,7 +40,7 @@ impl Mix {
             rng: ChaCha12Rng::seed_from_u64(seed),
             ended: vec![Vec::new(); parts.len()],
             parts,
-            asked: Asked::default(),
+            asked: BTreeMap::new(),
         }
     }
 
@@ -82,7 +73,7 @@ impl Generator for Mix {
                     ended[context.worker] = true;
                 }
                 next => {
-                    self.asked.0.insert(context.worker, part);
+                    self.asked.insert(context.worker, part);
                     return next;
                 }
             }
@@ -90,7 +81,7 @@ impl Generator for Mix {
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {
-        let part = self.asked.part(context.worker);
+        let part = self.asked.get(&context.worker).copied().unwrap_or(0);
         self.parts[part].1.update(context, invocation, outcome);
     }
 }
@@ -156,9 +147,7 @@ impl Phases {
             open: vec![false; workers],
         }
     }
-}
 
-impl Phases {
     fn ask(&mut self, context: Context, ask: impl Fn(&mut AnyGenerator) -> Next) -> Next {
         loop {
             let Some(part) = self.parts.get_mut(self.at) else {

@@ -40,27 +40,21 @@ const LOG_WINDOW: jiff::SignedDuration = jiff::SignedDuration::from_millis(500);
 
 /// What the header of a run's history says beyond the checker's needs.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct RunMetadata {
     /// The test's name.
-    #[serde(default)]
     pub(crate) test: String,
     /// What the run must have done to count.
-    #[serde(default)]
     pub(crate) plan: Plan,
     /// Every setting by name.
-    #[serde(default)]
     pub(crate) settings: Vec<(String, String)>,
     /// What took part.
-    #[serde(default)]
     pub(crate) versions: Vec<(String, String)>,
     /// The command that repeats the run.
-    #[serde(default)]
     pub(crate) again: String,
     /// Where each node served clients.
-    #[serde(default)]
     pub(crate) addresses: Vec<String>,
     /// What this machine could not do.
-    #[serde(default)]
     pub(crate) notes: Vec<String>,
 }
 

@@ -58,6 +58,7 @@ pub fn trials(system: &System) -> Vec<Trial> {
     };
     let pair = |old: Value, new: i64| Value::List(vec![old, Value::Int(new)]);
     let read = |n: i64| Expected::Read(Value::Int(n));
+    let after_cas = if has("cas") { 3 } else { 2 };
     trial(
         "get",
         "get of a key that was never written",
@@ -74,12 +75,7 @@ pub fn trials(system: &System) -> Vec<Trial> {
         pair(Value::Int(2), 3),
         Expected::Done,
     );
-    trial(
-        "get",
-        "get afterwards",
-        Value::Nil,
-        read(if has("cas") { 3 } else { 2 }),
-    );
+    trial("get", "get afterwards", Value::Nil, read(after_cas));
     let missed = Expected::Missed { holds: Value::Int(3) };
     trial(
         "cas",
@@ -87,12 +83,7 @@ pub fn trials(system: &System) -> Vec<Trial> {
         pair(Value::Int(2), 4),
         missed.clone(),
     );
-    trial(
-        "get",
-        "get afterwards",
-        Value::Nil,
-        read(if has("cas") { 3 } else { 2 }),
-    );
+    trial("get", "get afterwards", Value::Nil, read(after_cas));
     trial(
         "cas",
         "cas from missing to 5 (should mismatch)",
