@@ -440,29 +440,23 @@ mod tests {
             "event": "undone", "id": 1, "fault": {"fault": "kill", "target": "n1"}, "description": "n1",
             "seen": [], "healed": true,
         }));
+        let nemesis = |f: &'static str, value: Value| (Process::Nemesis, EventKind::Info, f, value);
         let get = || (client, EventKind::Invoke, "get", Value::Nil);
         let conduct = Conduct::of(&history(vec![
             get(),
             (client, EventKind::Ok, "get", Value::Nil),
-            (Process::Nemesis, EventKind::Info, "kill", note(Note::Begin {})),
+            nemesis("kill", note(Note::Begin {})),
             get(),
-            (Process::Nemesis, EventKind::Info, "kill", applied),
+            nemesis("kill", applied),
             (client, EventKind::Fail, "get", Value::Nil),
-            (Process::Nemesis, EventKind::Info, "kill", undone),
-            (Process::Nemesis, EventKind::Info, "ready", note(Note::Ready {})),
+            nemesis("kill", undone),
+            nemesis("ready", note(Note::Ready {})),
             get(),
             (client, EventKind::Fail, "get", Value::Nil),
-            (
-                Process::Nemesis,
-                EventKind::Info,
-                "load-over",
-                note(Note::LoadOver { cut_short: None }),
-            ),
+            nemesis("load-over", note(Note::LoadOver { cut_short: None })),
             get(),
             (client, EventKind::Ok, "get", Value::Nil),
-            (
-                Process::Nemesis,
-                EventKind::Info,
+            nemesis(
                 "over",
                 note(Note::Over {
                     unread: 1,

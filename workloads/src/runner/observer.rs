@@ -141,12 +141,7 @@ mod tests {
     use checker::history::Value;
 
     fn invocation(f: &'static str) -> Invocation {
-        Invocation {
-            f,
-            key: "k".to_owned(),
-            value: Value::Int(1),
-            repeat: None,
-        }
+        Invocation::new(f, "k", Value::Int(1))
     }
 
     #[test]
