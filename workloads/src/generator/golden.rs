@@ -29,11 +29,7 @@ fn trace(mut generator: impl Generator, workers: usize) -> String {
             .filter(|worker| !ended[*worker])
             .min_by_key(|worker| (free[*worker], *worker))
             .expect("one has not ended");
-        let context = Context {
-            now: Nanos(free[worker]),
-            worker,
-            node: worker % 3,
-        };
+        let context = Context::at(free[worker], worker, worker % 3);
         if let Some(invocation) = under_way[worker].take() {
             let outcome = if count % 5 == 4 {
                 Outcome::Fail { error: "no".into() }
@@ -90,11 +86,7 @@ struct Count(&'static str, i64);
 impl Generator for Count {
     fn next(&mut self, context: Context) -> Next {
         self.1 += 1;
-        Next::Invoke {
-            at: context.now,
-            intended: None,
-            invocation: Invocation::new(self.0, "k", Value::Int(self.1)),
-        }
+        at_once(context, Invocation::new(self.0, "k", Value::Int(self.1)))
     }
 }
 

@@ -80,6 +80,15 @@ pub struct Context {
     pub node: usize,
 }
 
+#[cfg(test)]
+impl Context {
+    /// This worker of this node, at `now_ns`.
+    pub(crate) fn at(now_ns: u64, worker: usize, node: usize) -> Self {
+        let now = Nanos(now_ns);
+        Self { now, worker, node }
+    }
+}
+
 /// A generator's answer.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Next {
@@ -105,6 +114,15 @@ pub enum Next {
 const PASSED_OVER: usize = 1000;
 /// How long a worker waits before it asks again whether there is something for it, in nanoseconds.
 const AGAIN_NS: u64 = 1_000_000;
+
+/// This operation, without delay.
+pub(crate) fn at_once(context: Context, invocation: Invocation) -> Next {
+    Next::Invoke {
+        at: context.now,
+        intended: None,
+        invocation,
+    }
+}
 
 /// Nothing now; there may be something later.
 pub(crate) fn soon(context: Context) -> Next {
@@ -182,11 +200,7 @@ mod tests {
         let mut generator = Mixed::new(options(seed));
         (0..n)
             .map(|i| {
-                let context = Context {
-                    now: Nanos(i as u64),
-                    worker: i % 3,
-                    node: 0,
-                };
+                let context = Context::at(i as u64, i % 3, 0);
                 let Next::Invoke { invocation, .. } = generator.next(context) else {
                     panic!("endless")
                 };
@@ -236,15 +250,9 @@ mod tests {
             let mut generator = Paced::new(Mixed::new(options(1)), pace, 1_000_000_000.0 / 100.0);
             asked
                 .iter()
-                .map(|now| {
-                    match generator.next(Context {
-                        now: Nanos(*now),
-                        worker: 0,
-                        node: 0,
-                    }) {
-                        Next::Invoke { at, intended, .. } => (at.0, intended.map(|n| n.0)),
-                        other => panic!("{other:?}"),
-                    }
+                .map(|now| match generator.next(Context::at(*now, 0, 0)) {
+                    Next::Invoke { at, intended, .. } => (at.0, intended.map(|n| n.0)),
+                    other => panic!("{other:?}"),
                 })
                 .collect::<Vec<_>>()
         };
@@ -264,11 +272,7 @@ mod tests {
         let paced = Paced::new(Mixed::new(options(1)), Pace::Closed, 1e7);
         let mut generator = TimeLimit::new(paced, Nanos(250));
         let mut count = 0;
-        while let Next::Invoke { .. } = generator.next(Context {
-            now: Nanos(0),
-            worker: 0,
-            node: 0,
-        }) {
+        while let Next::Invoke { .. } = generator.next(Context::at(0, 0, 0)) {
             count += 1;
         }
         assert_eq!(count, 3);
@@ -276,22 +280,14 @@ mod tests {
 
     /// The only worker of a node.
     fn context(now: u64, node: usize) -> Context {
-        Context {
-            now: Nanos(now),
-            worker: node,
-            node,
-        }
+        Context::at(now, node, node)
     }
 
     #[test]
     fn final_reads_read_every_key_through_every_node_until_one_succeeds() {
         let reads = ["a", "b"].map(|key| Invocation::new("get", key, Value::Nil));
         let mut generator = FinalReads::new(|_| reads.to_vec(), 2, Nanos(0), LONG, Nanos(10_000_000_000));
-        let context = |now, worker| Context {
-            now: Nanos(now),
-            worker,
-            node: worker % 2,
-        };
+        let context = |now, worker| Context::at(now, worker, worker % 2);
         let mut read = Vec::new();
         let mut first = true;
         for now in (0..).step_by(10_000_000) {
@@ -301,9 +297,7 @@ mod tests {
                     Next::Invoke { invocation, .. } => {
                         let failed = std::mem::take(&mut first);
                         let outcome = if failed {
-                            Outcome::Fail {
-                                error: "no leader".into(),
-                            }
+                            Outcome::fail("no leader")
                         } else {
                             read.push((worker % 2, invocation.key.clone()));
                             Outcome::told(Value::Nil)
@@ -396,9 +390,7 @@ mod tests {
             Next::Done => panic!("given up at {now}"),
             Next::Wait { .. } => {}
         };
-        let refused = || Outcome::Fail {
-            error: "no leader".into(),
-        };
+        let refused = || Outcome::fail("no leader");
         // The first node gets on, the second does not.
         for now in [8, 16, 24, 32, 40, 48] {
             ask(now, 0, Outcome::told(Value::Nil));

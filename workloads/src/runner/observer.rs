@@ -141,12 +141,7 @@ mod tests {
     use checker::history::Value;
 
     fn invocation(f: &'static str) -> Invocation {
-        Invocation {
-            f,
-            key: "k".to_owned(),
-            value: Value::Int(1),
-            repeat: None,
-        }
+        Invocation::new(f, "k", Value::Int(1))
     }
 
     #[test]
@@ -169,9 +164,7 @@ mod tests {
             !observer.writes_hang(&node, at(150), at(900)),
             "it started earlier"
         );
-        let timeout = Outcome::Info {
-            error: "timeout".to_owned(),
-        };
+        let timeout = Outcome::info("timeout");
         observer.completed(1, 1, &timeout, ms(100), ms(2100));
         assert!(
             observer.writes_hang(&node, at(0), at(2200)),

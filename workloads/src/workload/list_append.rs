@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use super::texts::{elements, piece};
 use super::transactions::{Step, results, transaction};
 use super::{Load, LoadOptions, Say, Workload};
-use crate::generator::{Context, Generator, Invocation, Next, Window};
+use crate::generator::{Context, Generator, Invocation, Next, Window, at_once};
 use crate::system::Outcome;
 
 /// `txn` of `append` and `r`, spoken as the store's `txn` (Kingsbury & Alvaro, "Elle", VLDB 2020).
@@ -52,9 +52,9 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
             });
             Say::Over(Outcome::told(Value::List(filled.collect())))
         }
-        [Outcome::Mismatch { .. }, ..] => Say::Over(Outcome::Info {
-            error: "a mismatch although nothing was compared".to_owned(),
-        }),
+        [Outcome::Mismatch { .. }, ..] => {
+            Say::Over(Outcome::info("a mismatch although nothing was compared"))
+        }
         [outcome, ..] => Say::Over(outcome.clone()),
     }
 }
@@ -122,11 +122,7 @@ impl Generator for Transactions {
                 steps.push(drawn(name.to_owned(), last, reads));
             }
         }
-        Next::Invoke {
-            at: context.now,
-            intended: None,
-            invocation: Invocation::new("txn", "", Value::List(steps)),
-        }
+        at_once(context, Invocation::new("txn", "", Value::List(steps)))
     }
 
     fn next_of(&mut self, context: Context, _f: &'static str) -> Next {

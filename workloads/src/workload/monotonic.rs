@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use super::READ_TOGETHER;
 use super::transactions::{reads, results};
 use super::{Load, LoadOptions, Say, Workload, get, in_vain, nothing_done};
-use crate::generator::{Context, Generator, Invocation, Next, Places, is_to_be};
+use crate::generator::{Context, Generator, Invocation, Next, Places, at_once, is_to_be};
 use crate::system::Outcome;
 
 /// `inc`, spoken as `get` and `cas`, and `read` of one key; of a group of keys together as well, where the store has
@@ -47,9 +47,7 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
                 value => value.as_int(),
             };
             let Some(number) = number else {
-                return Say::Over(Outcome::Fail {
-                    error: format!("{there} is not a number"),
-                });
+                return Say::Over(Outcome::fail(format!("{there} is not a number")));
             };
             let more = Value::Int(number + 1);
             match rest {
@@ -144,11 +142,7 @@ impl Growing {
             (true, false) => read(group, place),
             (false, _) => Invocation::new("inc", key(group, place), Value::Nil),
         };
-        Next::Invoke {
-            at: context.now,
-            intended: None,
-            invocation,
-        }
+        at_once(context, invocation)
     }
 }
 

@@ -7,7 +7,9 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::{Load, LoadOptions, Say, Workload, get};
-use crate::generator::{Context, Generator, Invocation, KEPT_NO_LONGER, Next, Window, is_to_be, soon};
+use crate::generator::{
+    Context, Generator, Invocation, KEPT_NO_LONGER, Next, Window, at_once, is_to_be, soon,
+};
 use crate::system::Outcome;
 
 /// `set`, `cas` and `get` of keys, and `watch` of all of them from a revision on.
@@ -48,9 +50,7 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
             Say::Over(match invocation.value.to_json().get("to") {
                 None => Outcome::told(Value::List(Vec::new())),
                 // Whoever asks for a change by its number has heard nothing of it.
-                Some(_) => Outcome::Fail {
-                    error: KEPT_NO_LONGER.to_owned(),
-                },
+                Some(_) => Outcome::fail(KEPT_NO_LONGER),
             })
         }
         (_, Some(outcome)) => Say::Over(outcome.clone()),
@@ -155,11 +155,7 @@ impl Listen {
             None if wanted == Some("watch") => return soon(context),
             None => self.change_or_read(wanted),
         };
-        Next::Invoke {
-            at: context.now,
-            intended: None,
-            invocation,
-        }
+        at_once(context, invocation)
     }
 }
 
@@ -247,7 +243,6 @@ impl Load for Listen {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use checker::history::Nanos;
 
     fn listening() -> Listen {
         Listen::new(&LoadOptions {
@@ -288,11 +283,7 @@ mod tests {
     }
 
     fn context() -> Context {
-        Context {
-            now: Nanos(0),
-            worker: 0,
-            node: 0,
-        }
+        Context::at(0, 0, 0)
     }
 
     fn from(invocation: &Invocation) -> i64 {
