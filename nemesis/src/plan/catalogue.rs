@@ -169,7 +169,15 @@ pub fn faults_named(name: &str) -> Option<Vec<Fault>> {
     let share = |share: f64| Probability::new(share).expect("a constant share");
     let kill = |target: Target| Fault::Kill { target };
     let pause = |target: Target| Fault::Pause { target };
+    let restart = |target: Target, rolling: Option<Span>| Fault::Restart { target, rolling };
+    let power = |target: Target, torn: bool| Fault::PowerFailure { target, torn };
     let disk = |target: Target, disk: DiskFault| Fault::Disk { target, disk };
+    let damage = |target: Target, damage: Damage| Fault::Damage { target, damage };
+    let clock = |target: Target, clock: ClockFault| Fault::Clock { target, clock };
+    let jumps = |target: Target| {
+        [60_000, -60_000].map(|offset_ms| clock(target.clone(), ClockFault::Jump { offset_ms }))
+    };
+    let member = |target: Target, change: MembershipChange| Fault::Membership { target, change };
     let delay = |mean: u64, jitter: u64| {
         let distribution = Distribution::Normal;
         Some(Delay {
@@ -265,49 +273,19 @@ pub fn faults_named(name: &str) -> Option<Vec<Fault>> {
         ],
         "pause-one" => vec![pause(Target::One)],
         "pause-leader" => vec![pause(Target::Leader)],
-        "restart" => vec![
-            Fault::Restart {
-                target: Target::One,
-                rolling: None,
-            },
-            Fault::Restart {
-                target: Target::All,
-                rolling: None,
-            },
-        ],
-        "rolling-restart" => vec![Fault::Restart {
-            target: Target::All,
-            rolling: Some(Span::from_secs(2)),
-        }],
+        "restart" => vec![restart(Target::One, None), restart(Target::All, None)],
+        "rolling-restart" => vec![restart(Target::All, Some(Span::from_secs(2)))],
         "crash-loop" => vec![Fault::CrashLoop {
             target: Target::Minority,
             up: Span::from_millis(700),
             down: Span::from_millis(300),
         }],
         "power-failure" => vec![
-            Fault::PowerFailure {
-                target: Target::One,
-                torn: false,
-            },
-            Fault::PowerFailure {
-                target: Target::Majority,
-                torn: false,
-            },
-            Fault::PowerFailure {
-                target: Target::All,
-                torn: false,
-            },
+            power(Target::One, false),
+            power(Target::Majority, false),
+            power(Target::All, false),
         ],
-        "torn-write" => vec![
-            Fault::PowerFailure {
-                target: Target::One,
-                torn: true,
-            },
-            Fault::PowerFailure {
-                target: Target::All,
-                torn: true,
-            },
-        ],
+        "torn-write" => vec![power(Target::One, true), power(Target::All, true)],
         "disk-full" => vec![
             disk(Target::One, DiskFault::Full),
             disk(Target::Leader, DiskFault::Full),
@@ -320,73 +298,31 @@ pub fn faults_named(name: &str) -> Option<Vec<Fault>> {
                 fsync: share(0.2),
             },
         )],
-        "slow-disk" => vec![
-            disk(
-                Target::One,
-                DiskFault::Slow {
-                    fsync: Span::from_millis(100),
-                },
-            ),
-            disk(
-                Target::Leader,
-                DiskFault::Slow {
-                    fsync: Span::from_millis(100),
-                },
-            ),
-        ],
+        "slow-disk" => {
+            let fsync = Span::from_millis(100);
+            vec![
+                disk(Target::One, DiskFault::Slow { fsync }),
+                disk(Target::Leader, DiskFault::Slow { fsync }),
+            ]
+        }
         "bit-flip" => vec![disk(Target::One, DiskFault::BitFlip { bits: 1 })],
-        "damage-truncate" => vec![Fault::Damage {
-            target: Target::One,
-            damage: Damage::Truncate { bytes: 64 },
-        }],
-        "damage-bit-flip" => vec![Fault::Damage {
-            target: Target::One,
-            damage: Damage::BitFlip { bits: 1 },
-        }],
-        "clock" => vec![
-            Fault::Clock {
-                target: Target::Minority,
-                clock: ClockFault::Jump { offset_ms: 60_000 },
-            },
-            Fault::Clock {
-                target: Target::Minority,
-                clock: ClockFault::Jump { offset_ms: -60_000 },
-            },
-            Fault::Clock {
-                target: Target::One,
-                clock: ClockFault::Rate { rate: 1.5 },
-            },
-            Fault::Clock {
-                target: Target::One,
-                clock: ClockFault::Strobe {
-                    offset_ms: 500,
-                    period: Span::from_millis(200),
-                },
-            },
-        ],
-        "clock-leader" => [60_000, -60_000]
-            .map(|offset_ms| Fault::Clock {
-                target: Target::Leader,
-                clock: ClockFault::Jump { offset_ms },
-            })
-            .to_vec(),
-        "remove-minority" => vec![Fault::Membership {
-            target: Target::Minority,
-            change: MembershipChange::Remove,
-        }],
+        "damage-truncate" => vec![damage(Target::One, Damage::Truncate { bytes: 64 })],
+        "damage-bit-flip" => vec![damage(Target::One, Damage::BitFlip { bits: 1 })],
+        "clock" => {
+            let [ahead, back] = jumps(Target::Minority);
+            let fast = clock(Target::One, ClockFault::Rate { rate: 1.5 });
+            let strobe = ClockFault::Strobe {
+                offset_ms: 500,
+                period: Span::from_millis(200),
+            };
+            vec![ahead, back, fast, clock(Target::One, strobe)]
+        }
+        "clock-leader" => jumps(Target::Leader).to_vec(),
+        "remove-minority" => vec![member(Target::Minority, MembershipChange::Remove)],
         "membership" => vec![
-            Fault::Membership {
-                target: Target::One,
-                change: MembershipChange::Remove,
-            },
-            Fault::Membership {
-                target: Target::One,
-                change: MembershipChange::Transfer,
-            },
-            Fault::Membership {
-                target: Target::One,
-                change: MembershipChange::Replace,
-            },
+            member(Target::One, MembershipChange::Remove),
+            member(Target::One, MembershipChange::Transfer),
+            member(Target::One, MembershipChange::Replace),
         ],
         _ => return None,
     })
