@@ -280,22 +280,9 @@ impl AdminClient {
             .members
             .as_ref()
             .ok_or("the system file has no [requests.members]")?;
-        let leader = self.leader(patience);
-        let others = self
-            .endpoints
-            .keys()
-            .filter(|node| Some(*node) != leader.as_ref());
-        let mut last = "there is no node to send the request to".to_owned();
-        for asked in leader.iter().chain(others) {
-            let names = self
-                .send(&query.request, asked, asked, patience)
-                .and_then(|answer| query.names(&answer));
-            match names {
-                Ok(names) => return Ok(names),
-                Err(error) => last = format!("{asked}: {error}"),
-            }
-        }
-        Err(last)
+        self.ask_in_turn(None, patience, |asked| {
+            query.names(&self.send(&query.request, asked, asked, patience)?)
+        })
     }
 
     /// True if the system can be asked for such a change.
@@ -332,15 +319,25 @@ impl AdminClient {
         let request = self
             .request(change)
             .ok_or_else(|| format!("the system file has no request for the membership change {change:?}"))?;
+        self.ask_in_turn(Some(node), patience, |asked| {
+            let answer = self.send(request, asked, node, patience)?;
+            Ok(format!("{asked} accepted the request: {}", answer.trim()))
+        })
+    }
+
+    /// Asks the leader, then each other node but `skipped`, until one answers.
+    fn ask_in_turn<T>(
+        &self,
+        skipped: Option<&NodeId>,
+        patience: Duration,
+        ask: impl Fn(&NodeId) -> Result<T, String>,
+    ) -> Result<T, String> {
         let leader = self.leader(patience);
-        let others = self
-            .endpoints
-            .keys()
-            .filter(|other| *other != node && Some(*other) != leader.as_ref());
+        let is_other = |node: &&NodeId| Some(*node) != skipped && Some(*node) != leader.as_ref();
         let mut last = "there is no node to send the request to".to_owned();
-        for asked in leader.iter().chain(others) {
-            match self.send(request, asked, node, patience) {
-                Ok(answer) => return Ok(format!("{asked} accepted the request: {}", answer.trim())),
+        for asked in leader.iter().chain(self.endpoints.keys().filter(is_other)) {
+            match ask(asked) {
+                Ok(answer) => return Ok(answer),
                 Err(error) => last = format!("{asked}: {error}"),
             }
         }

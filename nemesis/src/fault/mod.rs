@@ -335,17 +335,13 @@ impl Fault {
                     disk: DiskFault::BitFlip { .. },
                     ..
                 }
-        ) || matches!(
-            self,
-            Fault::Membership {
-                change: MembershipChange::Transfer | MembershipChange::Replace,
-                ..
-            }
+                | Fault::Membership {
+                    change: MembershipChange::Transfer | MembershipChange::Replace,
+                    ..
+                }
         )
     }
-}
 
-impl Fault {
     /// True if a machine is replaced by a new one: until the cluster has taken the new
     /// one in, that it did is left to be done.
     pub(crate) fn is_replacement(&self) -> bool {

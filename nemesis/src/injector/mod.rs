@@ -242,13 +242,7 @@ impl Nemesis {
             self.disks.entry(node.clone()).or_default().push(*disk);
         }
         self.damaged.extend(entry.effect.damaged.keys().cloned());
-        self.clocks.extend(
-            entry
-                .effect
-                .clocks
-                .iter()
-                .map(|(node, clock)| (node.clone(), *clock)),
-        );
+        self.clocks.extend(entry.effect.clocks.clone());
         let until = entry.until_ms.map(|until_ms| {
             let left = until_ms.saturating_sub(since_1970_ms());
             Instant::now() + Duration::from_millis(left)
@@ -328,11 +322,8 @@ impl Nemesis {
             MembershipChange::Remove,
             MembershipChange::Transfer,
         ];
-        let mut outcomes = changes.map(|change| self.can_change_member(change));
-        outcomes
-            .iter()
-            .position(Result::is_ok)
-            .map_or_else(|| std::mem::replace(&mut outcomes[0], Ok(())), |_| Ok(()))
+        let [add, remove, transfer] = changes.map(|change| self.can_change_member(change));
+        add.or_else(|why| remove.or(transfer).map_err(|_| why))
     }
 
     /// Whether this very fault can be applied here.
@@ -433,11 +424,7 @@ impl Nemesis {
             .map(|node| Ok((node.clone(), self.backend.state(node)?)))
             .collect::<Result<Vec<_>, NemesisError>>()?;
         let links = self.desired_links();
-        let pairs: Vec<_> = links
-            .pairs()
-            .map(|(from, to, _)| (from.clone(), to.clone()))
-            .collect();
-        let reach = self.backend.probe_links(&links, &pairs)?;
+        let reach = self.backend.probe_links(&links, &all_pairs(&links))?;
         Ok(Status {
             backend: self.backend.name().to_owned(),
             leader: self.leader(),
@@ -515,7 +502,7 @@ impl Nemesis {
             seen.extend(self.look(&effect)?);
             Ok(seen)
         });
-        if let Some(active) = self.active.iter_mut().find(|active| active.entry.id == id) {
+        if let Some(active) = self.find_mut(id) {
             active.since = Some(Instant::now());
         }
         let seen = match seen {
@@ -531,13 +518,9 @@ impl Nemesis {
         };
         let idle = !effect.can_touch(&states, &links);
         let bit = !idle && !seen.is_empty() && seen.iter().all(Probe::as_wanted);
-        let (effect, description) = self
-            .active
-            .iter()
-            .find(|active| active.entry.id == id)
-            .map_or((effect, description), |active| {
-                (active.entry.effect.clone(), active.entry.sentence.clone())
-            });
+        let (effect, description) = self.find(id).map_or((effect, description), |active| {
+            (active.entry.effect.clone(), active.entry.sentence.clone())
+        });
         let is_done = self
             .active
             .iter()
@@ -563,10 +546,22 @@ impl Nemesis {
 
     /// What a fault in force means by now.
     fn effect_of(&self, id: FaultId) -> Effect {
-        let active = self.active.iter().find(|active| active.entry.id == id);
-        active
-            .map(|active| active.entry.effect.clone())
-            .unwrap_or_default()
+        let effect = self.find(id).map(|active| active.entry.effect.clone());
+        effect.unwrap_or_default()
+    }
+
+    fn find(&self, id: FaultId) -> Option<&Active> {
+        self.active.iter().find(|active| active.entry.id == id)
+    }
+
+    fn find_mut(&mut self, id: FaultId) -> Option<&mut Active> {
+        self.active.iter_mut().find(|active| active.entry.id == id)
+    }
+
+    /// The ids of the faults in force that are `wanted`, oldest first.
+    fn ids(&self, wanted: impl Fn(&Active) -> bool) -> Vec<FaultId> {
+        let wanted = self.active.iter().filter(|active| wanted(active));
+        wanted.map(|active| active.entry.id).collect()
     }
 
     /// Does what is done once, then enforces what is desired.
@@ -576,17 +571,14 @@ impl Nemesis {
         for (node, change) in &effect.processes {
             match change {
                 ProcessChange::Restart { after } if is_to_come(change) => {
-                    let active = self.active.iter_mut().find(|active| active.entry.id == id);
-                    active
-                        .expect("the fault was just added")
-                        .restarts
-                        .push((now + after.0, node.clone()));
+                    let active = self.find_mut(id).expect("the fault was just added");
+                    active.restarts.push((now + after.0, node.clone()));
                 }
                 ProcessChange::Restart { .. } => seen.extend(self.restart(node)?),
                 _ => {}
             }
         }
-        if let Some(active) = self.active.iter_mut().find(|active| active.entry.id == id) {
+        if let Some(active) = self.find_mut(id) {
             active.restarts.sort();
         }
         for (node, change) in &effect.members {
@@ -719,8 +711,7 @@ impl Nemesis {
     pub fn undo(&mut self, id: FaultId) -> Result<Undone, NemesisError> {
         // While it still shows what they died of.
         self.notice_crashes();
-        let active = self.active.iter().find(|active| active.entry.id == id);
-        let active = active.ok_or(NemesisError::NotInForce(id))?;
+        let active = self.find(id).ok_or(NemesisError::NotInForce(id))?;
         let (entry, mut seen) = (active.entry.clone(), active.later.clone());
         // What did not happen is told as well: the fault says that all of them are restarted.
         let skipped = "not restarted: the rolling restart ended before its turn";
@@ -781,7 +772,7 @@ impl Nemesis {
                 Ok(seen)
             }
             Err(error) => {
-                let stays = self.active.iter_mut().find(|active| active.entry.id == id);
+                let stays = self.find_mut(id);
                 let again = Some(Instant::now() + AGAIN);
                 stays.into_iter().for_each(|active| active.until = again);
                 Err(error)
@@ -798,8 +789,7 @@ impl Nemesis {
         self.disks.clear();
         self.clocks.clear();
         self.damaged.clear();
-        let ids: Vec<FaultId> = self.active.iter().map(|active| active.entry.id).collect();
-        ids.into_iter().try_for_each(|id| self.forget(id))
+        self.ids(|_| true).into_iter().try_for_each(|id| self.forget(id))
     }
 
     fn forget(&mut self, id: FaultId) -> Result<(), NemesisError> {
@@ -818,14 +808,9 @@ impl Nemesis {
         let mut undone = Vec::new();
         let mut failed = None;
         // Newest first, but membership last: to change it the cluster must be well.
-        let of_members = |active: &&Active| !active.entry.effect.members.is_empty();
-        let newest_first = || self.active.iter().rev();
-        let ids: Vec<FaultId> = newest_first()
-            .filter(|active| !of_members(active))
-            .chain(newest_first().filter(of_members))
-            .map(|active| active.entry.id)
-            .collect();
-        for id in ids {
+        let of_members = self.ids(|active| !active.entry.effect.members.is_empty());
+        let others = self.ids(|active| active.entry.effect.members.is_empty());
+        for id in others.into_iter().rev().chain(of_members.into_iter().rev()) {
             match self.undo(id) {
                 Ok(one) => undone.push(one),
                 Err(error) => failed = failed.or(Some(error)),
@@ -860,11 +845,7 @@ impl Nemesis {
 
     fn probe_all(&mut self) -> Result<Vec<Probe>, NemesisError> {
         let wanted = self.desired_links();
-        let pairs: Vec<_> = wanted
-            .pairs()
-            .map(|(from, to, _)| (from.clone(), to.clone()))
-            .collect();
-        let probes = self.backend.probe_links(&wanted, &pairs)?;
+        let probes = self.backend.probe_links(&wanted, &all_pairs(&wanted))?;
         Ok(probes.into_iter().map(Probe::Link).collect())
     }
 
@@ -1101,13 +1082,7 @@ impl Nemesis {
         // Before anything is enforced: who is to be dead anyway would not be seen to have died by itself.
         self.notice_crashes();
         let now = Instant::now();
-        let over: Vec<FaultId> = self
-            .active
-            .iter()
-            .filter(|active| active.until.is_some_and(|until| until <= now))
-            .map(|active| active.entry.id)
-            .collect();
-        for id in over {
+        for id in self.ids(|active| active.until.is_some_and(|until| until <= now)) {
             self.end(id);
         }
         self.restart_due(now);
@@ -1141,26 +1116,19 @@ impl Nemesis {
         for (id, node) in due {
             match self.restart(&node) {
                 Ok(seen) => {
-                    let active = self.active.iter_mut().find(|active| active.entry.id == id);
-                    active
-                        .into_iter()
-                        .for_each(|active| active.later.extend(seen.clone()));
+                    if let Some(active) = self.find_mut(id) {
+                        active.later.extend(seen);
+                    }
                 }
                 Err(error) => self.trouble(format!("could not restart {node}: {error}")),
             }
         }
-        let is_finished = |active: &&Active| {
+        let is_finished = |active: &Active| {
             matches!(active.entry.fault, Fault::Restart { .. })
                 && active.restarts.is_empty()
                 && active.until.is_none()
         };
-        let finished: Vec<FaultId> = self
-            .active
-            .iter()
-            .filter(is_finished)
-            .map(|active| active.entry.id)
-            .collect();
-        for id in finished {
+        for id in self.ids(is_finished) {
             self.end(id);
         }
     }
@@ -1382,6 +1350,11 @@ impl Nemesis {
 /// A restart that has its turn later.
 fn is_to_come(change: &ProcessChange) -> bool {
     matches!(change, ProcessChange::Restart { after } if after.0 > Duration::ZERO)
+}
+
+fn all_pairs(links: &LinkMatrix) -> Vec<(NodeId, NodeId)> {
+    let pairs = links.pairs();
+    pairs.map(|(from, to, _)| (from.clone(), to.clone())).collect()
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -205,6 +205,12 @@ impl DockerBackend {
         AdminClient::new(Requests::of_kvnode(), endpoints, None)
     }
 
+    /// The id of a node's container.
+    fn id(&self, node: &NodeId) -> Result<String, BackendError> {
+        let id = self.ids.get(node).cloned();
+        id.ok_or_else(|| BackendError::UnknownNode(node.clone()))
+    }
+
     fn learn(&mut self, node: NodeId, container: Container) {
         if !container.addresses.is_empty() {
             self.addresses.insert(node.clone(), container.addresses.clone());
@@ -283,11 +289,7 @@ impl DockerBackend {
     }
 
     fn refresh_one(&mut self, node: &NodeId) -> Result<(), BackendError> {
-        let id = self
-            .ids
-            .get(node)
-            .ok_or_else(|| BackendError::UnknownNode(node.clone()))?;
-        match engine::inspect(&[id]) {
+        match engine::inspect(&[self.id(node)?.as_str()]) {
             Ok(containers) => {
                 for container in containers {
                     self.learn(node.clone(), container);
@@ -339,11 +341,7 @@ impl DockerBackend {
         signal: &str,
         done: impl Fn(NodeState) -> bool,
     ) -> Result<(), BackendError> {
-        let id = self
-            .ids
-            .get(node)
-            .ok_or_else(|| BackendError::UnknownNode(node.clone()))?
-            .clone();
+        let id = self.id(node)?;
         let what = format!("SIG{signal} to node {node}");
         engine::docker(&["kill", "--signal", signal, &id]).map_err(refused(&what))?;
         await_state(self, node, &what, done, LOOK)
@@ -661,6 +659,15 @@ mod tests {
         laid: Cell<usize>,
     }
 
+    fn two_containers() -> World {
+        World {
+            run: [Some(1), Some(2)],
+            known: [Some(1), Some(2)],
+            to_come: Vec::new(),
+            laid: Cell::new(0),
+        }
+    }
+
     fn laid(world: &mut World) -> Result<[Option<i32>; 2], String> {
         let lay = |world: &World| {
             world.laid.set(world.laid.get() + 1);
@@ -682,12 +689,7 @@ mod tests {
 
     #[test]
     fn a_container_that_ends_while_rules_are_laid_is_asked_for_again() {
-        let mut world = World {
-            run: [Some(1), Some(2)],
-            known: [Some(1), Some(2)],
-            to_come: Vec::new(),
-            laid: Cell::new(0),
-        };
+        let mut world = two_containers();
         assert_eq!(laid(&mut world), Ok([Some(1), Some(2)]));
         assert_eq!(world.laid.get(), 1);
         // It ends, is back, and while it is asked about ends once more.
@@ -700,12 +702,7 @@ mod tests {
 
     #[test]
     fn rules_that_cannot_be_laid_where_nothing_has_changed_are_an_error() {
-        let mut world = World {
-            run: [Some(1), Some(2)],
-            known: [Some(1), Some(2)],
-            to_come: Vec::new(),
-            laid: Cell::new(0),
-        };
+        let mut world = two_containers();
         let lay = |world: &World| {
             world.laid.set(world.laid.get() + 1);
             Err("iptables refused")

@@ -19,11 +19,7 @@ impl DockerBackend {
     /// If there are several and we may not signal them, or one does not stop.
     pub(super) fn stop_all(&mut self, node: &NodeId) -> Result<(), BackendError> {
         let what = format!("SIGSTOP to node {node}");
-        let id = self
-            .ids
-            .get(node)
-            .ok_or_else(|| BackendError::UnknownNode(node.clone()))?;
-        let id = id.clone();
+        let id = self.id(node)?;
         if self.others(node).is_none() {
             let count = engine::processes(&id).map_err(refused(&what))?;
             if count > 1 {

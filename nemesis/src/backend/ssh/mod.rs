@@ -207,6 +207,20 @@ impl SshBackend {
         netfilter::everywhere(&self.nodes, |node| work(node, &self.lines[node]))
     }
 
+    /// The same for work that may fail. The error is that of the first such node: "`what` node n1".
+    fn gather<T: Send>(
+        &self,
+        what: &str,
+        work: impl Fn(&NodeId, &Line) -> std::io::Result<T> + Sync,
+    ) -> Result<BTreeMap<NodeId, T>, BackendError> {
+        let mut all = BTreeMap::new();
+        for (node, done) in self.nodes.iter().zip(self.everywhere(work)) {
+            let done = done.map_err(BackendError::system(format!("{what} node {node}")))?;
+            all.insert(node.clone(), done);
+        }
+        Ok(all)
+    }
+
     fn line(&self, node: &NodeId) -> Result<&Line, BackendError> {
         self.lines
             .get(node)
@@ -266,16 +280,9 @@ impl SshBackend {
     }
 
     fn counts(&self) -> Result<BTreeMap<NodeId, BTreeMap<Ipv4Addr, Count>>, BackendError> {
-        let counted = self.everywhere(|_, line| netfilter::counts(line));
-        let named = self.nodes.iter().zip(counted);
-        named
-            .map(|(node, counted)| {
-                let counted = counted.map_err(BackendError::system(format!(
-                    "reading the iptables counters of node {node}"
-                )))?;
-                Ok((node.clone(), counted))
-            })
-            .collect()
+        self.gather("reading the iptables counters of", |_, line| {
+            netfilter::counts(line)
+        })
     }
 }
 
@@ -325,12 +332,9 @@ impl Backend for SshBackend {
         } else {
             Counting::All
         };
-        let laid = self.everywhere(|node, line| netfilter::lay(line, node, links, &self.addresses, counting));
-        for (node, laid) in self.nodes.iter().zip(laid) {
-            laid.map_err(BackendError::system(format!(
-                "installing network rules on the machine of node {node}"
-            )))?;
-        }
+        self.gather("installing network rules on the machine of", |node, line| {
+            netfilter::lay(line, node, links, &self.addresses, counting)
+        })?;
         self.marks.clear();
         if !links.is_good() {
             let marks = self.everywhere(|_, line| Mark::of(line));
@@ -349,7 +353,7 @@ impl Backend for SshBackend {
         links: &[(NodeId, NodeId)],
     ) -> Result<Vec<LinkProbe>, BackendError> {
         let before = self.counts()?;
-        let seen = self.everywhere(|node, line| {
+        let pings = self.gather("running ping on the machine of", |node, line| {
             let to = links.iter().filter(|(from, to)| from == node && to != node);
             let targets: Vec<(Ipv4Addr, Link)> = to
                 .filter_map(|(from, to)| Some((self.addresses.get(to)?[0], *wanted.get(from, to)?)))
@@ -358,14 +362,7 @@ impl Backend for SshBackend {
                 return Ok(BTreeMap::new());
             }
             pings::ping(line, &targets)
-        });
-        let mut pings = BTreeMap::new();
-        for (node, seen) in self.nodes.iter().zip(seen) {
-            let seen = seen.map_err(BackendError::system(format!(
-                "running ping on the machine of node {node}"
-            )))?;
-            pings.insert(node.clone(), seen);
-        }
+        })?;
         let after = self.counts()?;
         let report = |(from, to): &(NodeId, NodeId)| {
             let link = *wanted.get(from, to)?;

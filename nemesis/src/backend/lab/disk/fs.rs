@@ -93,8 +93,7 @@ impl State {
 
     /// What precedes every change of a name.
     fn may_change_names(&mut self) -> Result<(), Errno> {
-        let chance = self.faults.write;
-        self.may_fail(chance)
+        self.may_fail(self.faults.write)
     }
 
     fn make(&mut self, parent: INodeNo, name: &OsStr, mut node: Node) -> Result<FileAttr, Errno> {
@@ -106,14 +105,12 @@ impl State {
     }
 
     pub(super) fn read(&mut self, inode: Inode, offset: u64, length: usize) -> Result<Vec<u8>, Errno> {
-        let chance = self.faults.read;
-        self.may_fail(chance)?;
+        self.may_fail(self.faults.read)?;
         Ok(self.image.file(inode)?.read(offset, length))
     }
 
     pub(super) fn write(&mut self, inode: Inode, offset: u64, data: &[u8]) -> Result<u32, Errno> {
-        let chance = self.faults.write;
-        self.may_fail(chance)?;
+        self.may_fail(self.faults.write)?;
         let missing = self.image.file(inode)?.missing(offset, data.len());
         self.may_grow(missing)?;
         self.image
@@ -149,8 +146,7 @@ impl State {
     }
 
     fn fallocate(&mut self, inode: Inode, offset: u64, length: u64, mode: i32) -> Result<(), Errno> {
-        let chance = self.faults.write;
-        self.may_fail(chance)?;
+        self.may_fail(self.faults.write)?;
         let old = self.image.file(inode)?.length();
         let zeroes = mode & (libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE) != 0;
         let known = libc::FALLOC_FL_KEEP_SIZE | libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE;
