@@ -19,6 +19,34 @@ fn set(key: &str, value: &str) -> Operation {
     }
 }
 
+fn brief(key: &str, ttl_ms: u64) -> Operation {
+    Operation::Set {
+        key: key.into(),
+        value: "v".into(),
+        ttl_ms: Some(ttl_ms),
+    }
+}
+
+fn delete(key: &str) -> Operation {
+    Operation::Delete { key: key.into() }
+}
+
+fn txn(compare: &[(&str, Expected)], then: Vec<Operation>, otherwise: Vec<Operation>) -> Operation {
+    let owned = |(key, expected): &(&str, Expected)| ((*key).into(), expected.clone());
+    Operation::Txn(Arc::new(Txn {
+        compare: compare.iter().map(owned).collect(),
+        then,
+        otherwise,
+    }))
+}
+
+fn request_id(client: &str, number: u64) -> RequestId {
+    RequestId {
+        client: client.into(),
+        number,
+    }
+}
+
 fn cas(key: &str, expected: Expected, value: &str) -> Operation {
     Operation::Cas {
         key: key.into(),
@@ -48,13 +76,7 @@ impl Replica {
     }
 
     fn request(&mut self, client: &str, number: u64, operation: Operation) -> Outcome {
-        self.apply_as(
-            Some(RequestId {
-                client: client.into(),
-                number,
-            }),
-            operation,
-        )
+        self.apply_as(Some(request_id(client, number)), operation)
     }
 
     fn apply_as(&mut self, request: Option<RequestId>, operation: Operation) -> Outcome {
@@ -90,27 +112,17 @@ impl Replica {
 fn a_cas_writes_only_what_it_expected() {
     let mut replica = Replica::default();
     let mismatch = |current: Option<Versioned>| Outcome::Mismatch { current };
-    assert_eq!(
-        replica.apply(cas("k", Expected::Value("a".into()), "b")),
-        mismatch(None)
-    );
-    assert_eq!(replica.apply(cas("k", Expected::Absent, "a")), Outcome::Written);
-    assert_eq!(
-        replica.apply(cas("k", Expected::Absent, "x")),
-        mismatch(Some(versioned("a", 2)))
-    );
-    assert_eq!(
-        replica.apply(cas("k", Expected::Version(1), "x")),
-        mismatch(Some(versioned("a", 2)))
-    );
-    assert_eq!(
-        replica.apply(cas("k", Expected::Version(2), "b")),
-        Outcome::Written
-    );
-    assert_eq!(
-        replica.apply(cas("k", Expected::Value("b".into()), "c")),
-        Outcome::Written
-    );
+    for (expected, value, outcome) in [
+        (Expected::Value("a".into()), "b", mismatch(None)),
+        (Expected::Absent, "a", Outcome::Written),
+        (Expected::Absent, "x", mismatch(Some(versioned("a", 2)))),
+        (Expected::Version(1), "x", mismatch(Some(versioned("a", 2)))),
+        (Expected::Version(2), "b", Outcome::Written),
+        (Expected::Value("b".into()), "c", Outcome::Written),
+    ] {
+        let operation = cas("k", expected, value);
+        assert_eq!(replica.apply(operation.clone()), outcome, "{operation:?}");
+    }
     assert_eq!(replica.state.get("k"), Some(&versioned("c", 6)));
 }
 
@@ -128,14 +140,8 @@ fn append_and_delete() {
         replica.apply(append("k", &"x".repeat(MAX_VALUE_BYTES - 2))),
         Outcome::Written
     );
-    assert_eq!(
-        replica.apply(Operation::Delete { key: "k".into() }),
-        Outcome::Deleted(true)
-    );
-    assert_eq!(
-        replica.apply(Operation::Delete { key: "k".into() }),
-        Outcome::Deleted(false)
-    );
+    assert_eq!(replica.apply(delete("k")), Outcome::Deleted(true));
+    assert_eq!(replica.apply(delete("k")), Outcome::Deleted(false));
     assert_eq!(
         (replica.state.len(), replica.state.bytes(), replica.state.get("k")),
         (0, 0, None)
@@ -255,11 +261,6 @@ fn keys_end_by_the_replicated_clock() {
         clock_ms: 1000,
         ..Replica::default()
     };
-    let brief = |key: &str, ttl| Operation::Set {
-        key: key.into(),
-        value: "v".into(),
-        ttl_ms: Some(ttl),
-    };
     replica.apply(brief("a", 10));
     replica.apply(brief("b", 20));
     replica.apply(brief("c", 10));
@@ -301,11 +302,7 @@ fn many_keys_that_end_at_once_are_removed_in_turns() {
     let mut replica = Replica::default();
     let keys = 2 * MOST_ENDS + 10;
     for n in 0..keys {
-        replica.apply(Operation::Set {
-            key: format!("k{n:05}").into(),
-            value: "v".into(),
-            ttl_ms: Some(10),
-        });
+        replica.apply(brief(&format!("k{n:05}"), 10));
     }
     replica.clock_ms = 10;
     replica.changes.clear();
@@ -315,10 +312,7 @@ fn many_keys_that_end_at_once_are_removed_in_turns() {
     let last = format!("k{:05}", keys - 1);
     assert_eq!(replica.state.get(&last), None);
     assert_eq!(replica.state.scan("", None).count(), 0);
-    let delete = Operation::Delete {
-        key: last.as_str().into(),
-    };
-    assert_eq!(replica.apply(delete), Outcome::Deleted(false));
+    assert_eq!(replica.apply(delete(&last)), Outcome::Deleted(false));
     replica.changes.clear();
     assert_eq!(
         replica.apply(cas(&last, Expected::Absent, "new")),
@@ -345,17 +339,6 @@ fn many_keys_that_end_at_once_are_removed_in_turns() {
 fn a_transaction_does_all_or_nothing() {
     let mut replica = Replica::default();
     replica.apply(set("a", "1"));
-    let txn = |compare: &[(&str, Expected)], then: Vec<Operation>, otherwise: Vec<Operation>| {
-        let compare = compare
-            .iter()
-            .map(|(key, expected)| ((*key).into(), expected.clone()))
-            .collect();
-        Operation::Txn(Arc::new(Txn {
-            compare,
-            then,
-            otherwise,
-        }))
-    };
     let holds = [("a", Expected::Value("1".into())), ("b", Expected::Absent)];
     let steps = vec![
         set("b", "2"),
@@ -401,11 +384,7 @@ fn a_transaction_that_would_answer_too_much_does_nothing() {
     let digest = replica.state.digest();
     let reads = |count: usize| {
         let read = Operation::Get { key: "big".into() };
-        Operation::Txn(Arc::new(Txn {
-            compare: Vec::new(),
-            then: [vec![set("a", "1")], vec![read; count]].concat(),
-            otherwise: Vec::new(),
-        }))
+        txn(&[], [vec![set("a", "1")], vec![read; count]].concat(), vec![])
     };
     assert_eq!(replica.apply(reads(5)), Outcome::TooMuchRead);
     assert_eq!(replica.state.digest(), digest);
@@ -418,13 +397,7 @@ fn a_transaction_that_would_write_too_much_does_nothing() {
     let mut replica = Replica::default();
     replica.apply(set("long", &"x".repeat(MAX_VALUE_BYTES - 10)));
     let digest = replica.state.digest();
-    let appends = |count: usize| {
-        Operation::Txn(Arc::new(Txn {
-            compare: Vec::new(),
-            then: vec![append("long", "y"); count],
-            otherwise: Vec::new(),
-        }))
-    };
+    let appends = |count: usize| txn(&[], vec![append("long", "y"); count], vec![]);
     assert_eq!(replica.apply(appends(5)), Outcome::TooMuchWritten);
     assert_eq!(replica.state.digest(), digest);
     assert!(matches!(replica.apply(appends(4)), Outcome::Txn { .. }));
@@ -464,16 +437,11 @@ fn the_digest_is_that_of_the_parts_however_they_came_about() {
                 ttl_ms: Some(n % 7 * 9_000),
             },
             1 => append(&key, "x"),
-            2 => Operation::Delete {
-                key: key.as_str().into(),
-            },
+            2 => delete(&key),
             3 => cas(&key, Expected::Absent, "new"),
             _ => set(&key, "plain"),
         };
-        let request = (n % 3 == 0).then(|| RequestId {
-            client: format!("c{}", n % 4).into(),
-            number: n,
-        });
+        let request = (n % 3 == 0).then(|| request_id(&format!("c{}", n % 4), n));
         replica.apply_as(request, operation);
         if n % 50 == 49 {
             let rebuilt = replica.rebuilt();
@@ -513,12 +481,9 @@ fn only_what_makes_the_data_larger_outgrows_a_limit() {
     assert!(!outgrows(9, cas("k", Expected::Absent, "123456789")), "it fails");
     assert!(!outgrows(10, append("k", "9")));
     assert!(!outgrows(1, set("k", "87654321")), "as long as before");
-    assert!(!outgrows(1, Operation::Delete { key: "k".into() }));
+    assert!(!outgrows(1, delete("k")));
     let again = Command {
-        request: Some(RequestId {
-            client: "c".into(),
-            number: 1,
-        }),
+        request: Some(request_id("c", 1)),
         ..Command::new(append("k", "5678"))
     };
     assert!(
@@ -530,10 +495,7 @@ fn only_what_makes_the_data_larger_outgrows_a_limit() {
 #[test]
 fn many_answers_that_are_old_at_once_are_forgotten_in_turns() {
     let mut sessions = Sessions::default();
-    let request = |number| RequestId {
-        client: "c".into(),
-        number,
-    };
+    let request = |number| request_id("c", number);
     for number in 0..10 {
         sessions.keep(
             &request(number),

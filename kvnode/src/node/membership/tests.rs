@@ -200,6 +200,18 @@ fn a_learner(number: usize) -> ChangeMembers<NodeId, Peer> {
     ChangeMembers::AddNodes(BTreeMap::from([(name(number), Peer::default())]))
 }
 
+fn removal(id: &NodeId) -> Admin {
+    Admin::Remove {
+        id: id.clone(),
+        force: false,
+    }
+}
+
+fn in_background(leader: &Arc<Node>, admin: Admin) -> tokio::task::JoinHandle<Result<(), AdminError>> {
+    let leader = leader.clone();
+    tokio::spawn(async move { carry_out(&leader, admin).await })
+}
+
 #[tokio::test]
 async fn a_change_is_made_only_to_the_members_it_was_decided_on() {
     let company = Company::begun(3, 1).await;
@@ -218,11 +230,7 @@ async fn a_change_is_made_only_to_the_members_it_was_decided_on() {
     assert_eq!(now.peer(&name(5)), None);
     assert_eq!(now.voters().len(), 4);
     // What is decided on them as they are is done.
-    let removed = Admin::Remove {
-        id: name(4),
-        force: false,
-    };
-    assert_eq!(carry_out(&leader, removed).await, Ok(()));
+    assert_eq!(carry_out(&leader, removal(&name(4))).await, Ok(()));
     assert_eq!(Basis::now(&leader).unwrap().peer(&name(4)), None);
 }
 
@@ -233,11 +241,7 @@ async fn a_leader_that_has_removed_itself_changes_nothing_more() {
     company.gate.send_replace(true);
     let leader = company.leader().await;
     let before = Basis::now(&leader).unwrap();
-    let itself = Admin::Remove {
-        id: leader.id().clone(),
-        force: false,
-    };
-    assert_eq!(carry_out(&leader, itself).await, Ok(()));
+    assert_eq!(carry_out(&leader, removal(leader.id())).await, Ok(()));
     // Looked before, asked after.
     let late = before.change(&leader, a_learner(5), Departing::Stay).await;
     assert!(
@@ -285,19 +289,12 @@ async fn an_idle_link_bears_a_long_request() {
 async fn nobody_is_told_that_nothing_was_done_when_a_learner_was_added() {
     let company = Company::begun(3, 1).await;
     let leader = company.leader().await;
-    let adding = tokio::spawn({
-        let (leader, add) = (leader.clone(), company.add(4));
-        async move { carry_out(&leader, add).await }
-    });
+    let adding = in_background(&leader, company.add(4));
     eventually("it is a learner", || {
         (company.sent.load(Ordering::SeqCst) > 0).then_some(())
     })
     .await;
-    let itself = Admin::Remove {
-        id: leader.id().clone(),
-        force: false,
-    };
-    assert_eq!(carry_out(&leader, itself).await, Ok(()));
+    assert_eq!(carry_out(&leader, removal(leader.id())).await, Ok(()));
     company.gate.send_replace(true);
     let told = adding.await.expect("an answer");
     let begun = matches!(told, Err(AdminError::Unknown(_) | AdminError::HalfWay(_)));
@@ -322,10 +319,7 @@ async fn a_new_node_votes_when_it_has_caught_up_and_holds_nobody_up_before() {
         );
     };
     set().await;
-    let adding = tokio::spawn({
-        let (leader, add) = (leader.clone(), company.add(2));
-        async move { carry_out(&leader, add).await }
-    });
+    let adding = in_background(&leader, company.add(2));
     eventually("it is a learner, and is sent entries", || {
         (company.sent.load(Ordering::SeqCst) > 2).then_some(())
     })
@@ -350,10 +344,7 @@ async fn a_change_that_was_left_half_way_is_ended_by_asking_again() {
     company.gate.send_replace(true);
     let first = company.leader().await;
     company.half_way.store(true, Ordering::SeqCst);
-    let asked = tokio::spawn({
-        let (first, add) = (first.clone(), company.add(4));
-        async move { carry_out(&first, add).await }
-    });
+    let asked = in_background(&first, company.add(4));
     let joint = |node: &Arc<Node>| {
         let metrics = node.metrics();
         metrics.committed_membership_config.get_joint_config().len() == 2
