@@ -7,6 +7,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Empty};
 use hyper::Request;
 use hyper::client::conn::http1::SendRequest;
+use tokio::task::JoinHandle;
 
 use super::grpc::Etcd;
 use crate::client;
@@ -62,12 +63,7 @@ pub(super) async fn turn(
         .enumerate()
         .map(|(number, connection)| tokio::spawn(connection.run(kind, number * 37, begun + limit)))
         .collect();
-    let (mut latencies, mut errors) = (Vec::new(), 0);
-    for ended in loops {
-        let (done, failed) = ended.await.map_err(io::Error::other)?;
-        latencies.extend(done);
-        errors += failed;
-    }
+    let (mut latencies, errors) = joined(loops).await?;
     let took = begun.elapsed();
     latencies.sort_unstable();
     let at = |share: f64| {
@@ -206,13 +202,18 @@ pub(super) async fn paced(
             })
         })
         .collect();
-    let (mut took, mut failed) = (Vec::new(), 0);
+    joined(loops).await
+}
+
+/// The latencies and the number of errors of all loops together.
+async fn joined(loops: Vec<JoinHandle<(Vec<Duration>, usize)>>) -> io::Result<(Vec<Duration>, usize)> {
+    let (mut latencies, mut errors) = (Vec::new(), 0);
     for ended in loops {
-        let (more, lost) = ended.await.map_err(io::Error::other)?;
-        took.extend(more);
-        failed += lost;
+        let (done, failed) = ended.await.map_err(io::Error::other)?;
+        latencies.extend(done);
+        errors += failed;
     }
-    Ok((took, failed))
+    Ok((latencies, errors))
 }
 
 /// Sets keys `from..to` once each, over so many connections.

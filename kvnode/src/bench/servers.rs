@@ -34,6 +34,17 @@ pub(super) struct Servers {
 }
 
 impl Servers {
+    fn new(name: &'static str, target: Target, ports: Vec<u16>, folder: &Path) -> Servers {
+        Servers {
+            name,
+            commands: Vec::new(),
+            children: Vec::new(),
+            target,
+            ports,
+            folder: folder.to_owned(),
+        }
+    }
+
     /// Three kvnodes of this very binary, with a leader.
     pub(super) async fn kvnode(folder: &Path) -> anyhow::Result<Servers> {
         let mut servers = Servers::kvnodes(folder, 3)?;
@@ -48,25 +59,11 @@ impl Servers {
         let members: Vec<String> = (0..count)
             .map(|n| format!("n{}=127.0.0.1:{}:{}", n + 1, http[n], raft[n]))
             .collect();
-        let mut servers = Servers {
-            name: "kvnode",
-            commands: Vec::new(),
-            children: Vec::new(),
-            target: Target::Kvnode(String::new()),
-            ports: http,
-            folder: folder.to_owned(),
-        };
+        let mut servers = Servers::new("kvnode", Target::Kvnode(String::new()), http, folder);
         for n in 1..=count {
             let mut command = Command::new(&program);
-            command
-                .args([
-                    "--node",
-                    &format!("n{n}"),
-                    "--cluster",
-                    &members.join(","),
-                    "--data-dir",
-                ])
-                .arg(servers.data(n - 1));
+            command.args(["--node", &format!("n{n}"), "--cluster", &members.join(",")]);
+            command.arg("--data-dir").arg(servers.data(n - 1));
             let child = quiet(&mut command).spawn().context("cannot start kvnode")?;
             servers.commands.push(command);
             servers.children.push(child);
@@ -148,14 +145,7 @@ impl Servers {
         let members: Vec<String> = (0..3)
             .map(|n| format!("n{}=http://127.0.0.1:{}", n + 1, peer[n]))
             .collect();
-        let mut servers = Servers {
-            name: "etcd",
-            commands: Vec::new(),
-            children: Vec::new(),
-            target: Target::Etcd(String::new()),
-            ports: client.clone(),
-            folder: folder.to_owned(),
-        };
+        let mut servers = Servers::new("etcd", Target::Etcd(String::new()), client.clone(), folder);
         for n in 0..3 {
             let (client, peer) = (
                 format!("http://127.0.0.1:{}", client[n]),
@@ -164,20 +154,12 @@ impl Servers {
             let mut command = Command::new(program);
             command
                 .args(["--name", &format!("n{}", n + 1), "--data-dir"])
-                .arg(folder.join(format!("etcd-{n}")));
-            command.args([
-                "--listen-client-urls",
-                &client,
-                "--advertise-client-urls",
-                &client,
-            ]);
-            command.args([
-                "--listen-peer-urls",
-                &peer,
-                "--initial-advertise-peer-urls",
-                &peer,
-            ]);
-            command.args(["--initial-cluster", &members.join(",")]);
+                .arg(folder.join(format!("etcd-{n}")))
+                .args(["--listen-client-urls", &client])
+                .args(["--advertise-client-urls", &client])
+                .args(["--listen-peer-urls", &peer])
+                .args(["--initial-advertise-peer-urls", &peer])
+                .args(["--initial-cluster", &members.join(",")]);
             let child = quiet(&mut command).spawn();
             servers
                 .children

@@ -216,27 +216,13 @@ async fn add(node: &Arc<Node>, id: NodeId, mut peer: Peer, voter: bool) -> Resul
             .call(&Request::Probe)
             .await
     };
-    let standing = match clock::timeout(ANSWER, ask).await {
-        Ok(Ok(Reply::Probe(standing))) => standing,
-        Ok(Ok(_)) => {
-            return Err(AdminError::Refused(format!(
-                "{} responds, but is not a kvnode",
-                peer.raft
-            )));
-        }
-        Ok(Err(error)) => {
-            return Err(AdminError::Refused(format!(
-                "cannot reach {id} at {}: {error}",
-                peer.raft
-            )));
-        }
-        Err(_) => {
-            return Err(AdminError::Refused(format!(
-                "{id} does not respond at {}",
-                peer.raft
-            )));
-        }
+    let probed = match clock::timeout(ANSWER, ask).await {
+        Ok(Ok(Reply::Probe(standing))) => Ok(standing),
+        Ok(Ok(_)) => Err(format!("{} responds, but is not a kvnode", peer.raft)),
+        Ok(Err(error)) => Err(format!("cannot reach {id} at {}: {error}", peer.raft)),
+        Err(_) => Err(format!("{id} does not respond at {}", peer.raft)),
     };
+    let standing = probed.map_err(AdminError::Refused)?;
     let mut member_since = *basis.members.log_id();
     if known.is_none() {
         if !standing.pristine {

@@ -214,18 +214,15 @@ impl State {
     }
 
     fn execute(&mut self, index: u64, operation: &Operation, changes: &mut Changes) -> Outcome {
+        let written = |value, expires_ms| Versioned {
+            value,
+            version: index,
+            expires_ms,
+        };
         match operation {
             Operation::Set { key, value, ttl_ms } => {
                 let expires_ms = ttl_ms.map(|ttl| self.clock_ms.saturating_add(ttl.max(1)));
-                self.write(
-                    key,
-                    Versioned {
-                        value: value.clone(),
-                        version: index,
-                        expires_ms,
-                    },
-                    changes,
-                )
+                self.write(key, written(value.clone(), expires_ms), changes)
             }
             Operation::Cas { key, expected, value } => {
                 let current = self.get(key);
@@ -235,15 +232,7 @@ impl State {
                     };
                 }
                 let expires_ms = current.and_then(|current| current.expires_ms);
-                self.write(
-                    key,
-                    Versioned {
-                        value: value.clone(),
-                        version: index,
-                        expires_ms,
-                    },
-                    changes,
-                )
+                self.write(key, written(value.clone(), expires_ms), changes)
             }
             Operation::Append { key, value } => {
                 let current = self.get(key);
@@ -253,15 +242,7 @@ impl State {
                 }
                 let expires_ms = current.and_then(|current| current.expires_ms);
                 let value = Arc::from(format!("{before}{value}"));
-                self.write(
-                    key,
-                    Versioned {
-                        value,
-                        version: index,
-                        expires_ms,
-                    },
-                    changes,
-                )
+                self.write(key, written(value, expires_ms), changes)
             }
             Operation::Delete { key } => {
                 let existed = self.get(key).is_some();

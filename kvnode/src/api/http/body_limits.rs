@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
+use hyper::Method;
 use hyper::body::{Body, Incoming};
-use hyper::{Method, StatusCode};
 
 use super::reply::Failure;
 use super::request::MAX_BODY_BYTES;
@@ -43,8 +43,7 @@ impl Held<'_> {
             )));
         }
         if held > MAX_HELD_BYTES && self.counted > SHORT_BYTES {
-            return Err(Failure::new(
-                StatusCode::SERVICE_UNAVAILABLE,
+            return Err(Failure::unavailable(
                 "busy",
                 "too many large requests are in flight: retry later",
             ));

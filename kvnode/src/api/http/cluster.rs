@@ -146,7 +146,7 @@ pub async fn snapshot<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::POST], "POST")?;
     let node = ask.service.node();
     let wanted = node.machine().look(crate::state::State::applied);
-    let failed = |message: String| Failure::new(StatusCode::SERVICE_UNAVAILABLE, "no_snapshot", message);
+    let failed = |message: String| Failure::unavailable("no_snapshot", message);
     let deadline = clock::now() + LIMIT;
     let trigger = async || {
         let asked = node.raft().trigger().snapshot().await;
@@ -176,7 +176,7 @@ pub async fn backup<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     let node = ask.service.node().clone();
     let busy = || {
         let message = "this node is already sending backups: retry later, or use another node";
-        Failure::new(StatusCode::SERVICE_UNAVAILABLE, "busy", message)
+        Failure::unavailable("busy", message)
     };
     let room = node
         .backups()
@@ -225,15 +225,11 @@ async fn carried_out<S: Service>(ask: &Ask<'_, S>, admin: Admin) -> Result<Reply
     let answer = asked.map_err(|_| Failure::deadline(LIMIT, Fate::Unknown))?;
     let failure = match answer {
         Ok(()) => return Ok(json_reply(StatusCode::OK, &json!({ "ok": true }))),
-        Err(AdminError::NotLeader(_)) => Failure::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "no_leader",
-            "no leader accepted the request",
-        ),
+        Err(AdminError::NotLeader(_)) => Failure::unavailable("no_leader", "no leader accepted the request"),
         Err(AdminError::Refused(why)) => Failure::new(StatusCode::CONFLICT, "refused", why),
         Err(AdminError::Unknown(why) | AdminError::HalfWay(why)) => Failure {
             fate: Fate::Unknown,
-            ..Failure::new(StatusCode::SERVICE_UNAVAILABLE, "unknown", why)
+            ..Failure::unavailable("unknown", why)
         },
     };
     Err(failure)

@@ -85,11 +85,7 @@ impl<S: Service> Ask<'_, S> {
             .leader()
             .and_then(|leader| node.http_of(&leader).map(|http| (leader, http)));
         let Some((leader, http)) = leader else {
-            return Err(Failure::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "no_leader",
-                "no leader is known",
-            ));
+            return Err(Failure::unavailable("no_leader", "no leader is known"));
         };
         let target = self.parts.uri.path_and_query().map_or("/", |path| path.as_str());
         let mut failure = Failure::new(

@@ -255,8 +255,7 @@ fn told(applied: &Applied) -> Result<Value, Failure> {
                  use a new client name for new requests",
             )
         }),
-        Outcome::TooManyClients => Err(Failure::new(
-            StatusCode::SERVICE_UNAVAILABLE,
+        Outcome::TooManyClients => Err(Failure::unavailable(
             "too_many_clients",
             "too many distinct client names in Idempotency-Key; nothing was written: reuse a name, or retry later",
         )),

@@ -67,6 +67,11 @@ impl Failure {
         Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message)
     }
 
+    /// 503: the node cannot serve the request now.
+    pub(super) fn unavailable(code: &'static str, message: impl Into<String>) -> Failure {
+        Failure::new(StatusCode::SERVICE_UNAVAILABLE, code, message)
+    }
+
     /// 404: there is no such key.
     pub fn no_key(key: &str) -> Failure {
         Failure::new(
@@ -108,17 +113,17 @@ impl From<WriteError> for Failure {
     fn from(error: WriteError) -> Failure {
         let message = error.to_string();
         match error {
-            WriteError::NoLeader => Failure::new(StatusCode::SERVICE_UNAVAILABLE, "no_leader", message),
+            WriteError::NoLeader => Failure::unavailable("no_leader", message),
             WriteError::DiskFull => Failure::new(StatusCode::INSUFFICIENT_STORAGE, "disk_full", message),
             WriteError::DataFull => Failure::new(StatusCode::INSUFFICIENT_STORAGE, "data_full", message),
-            WriteError::Busy => Failure::new(StatusCode::SERVICE_UNAVAILABLE, "busy", message),
+            WriteError::Busy => Failure::unavailable("busy", message),
             WriteError::Timeout => Failure {
                 fate: Fate::Unknown,
                 ..Failure::new(StatusCode::GATEWAY_TIMEOUT, "deadline", message)
             },
             WriteError::Unknown(_) => Failure {
                 fate: Fate::Unknown,
-                ..Failure::new(StatusCode::SERVICE_UNAVAILABLE, "unknown", message)
+                ..Failure::unavailable("unknown", message)
             },
         }
     }
@@ -128,7 +133,7 @@ impl From<ReadError> for Failure {
     fn from(error: ReadError) -> Failure {
         let message = error.to_string();
         match error {
-            ReadError::NoLeader => Failure::new(StatusCode::SERVICE_UNAVAILABLE, "no_leader", message),
+            ReadError::NoLeader => Failure::unavailable("no_leader", message),
             ReadError::Timeout => Failure::new(StatusCode::GATEWAY_TIMEOUT, "deadline", message),
         }
     }

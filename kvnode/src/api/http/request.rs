@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::de::DeserializeSeed;
+use serde::de::{DeserializeSeed, Deserializer, Visitor};
 use serde_json::Value;
 
 use super::reply::Failure;
@@ -46,7 +46,7 @@ impl Fields {
         if !body.is_empty() {
             let left = Cell::new(MAX_VALUES);
             let mut reader = serde_json::Deserializer::from_slice(body);
-            let object = Unrepeated(&left).deserialize(&mut reader);
+            let object = reader.deserialize_map(Unrepeated(&left));
             let object = object
                 .and_then(|object| reader.end().map(|()| object))
                 .map_err(|error| {
@@ -154,11 +154,8 @@ impl Fields {
         match self.fields.remove(name) {
             None => Ok(otherwise),
             Some(Value::Bool(flag)) => Ok(flag),
-            Some(Value::String(text)) => match text.as_str() {
-                "" | "1" | "true" => Ok(true),
-                "0" | "false" => Ok(false),
-                _ => Err(Failure::bad_request(format!("the field '{name}' must be 1 or 0"))),
-            },
+            Some(Value::String(text)) if matches!(text.as_str(), "" | "1" | "true") => Ok(true),
+            Some(Value::String(text)) if matches!(text.as_str(), "0" | "false") => Ok(false),
             Some(_) => Err(Failure::bad_request(format!("the field '{name}' must be 1 or 0"))),
         }
     }
@@ -269,27 +266,19 @@ pub fn percent_decoded(text: &str) -> Result<String, Failure> {
 /// It may have so many values.
 struct Unrepeated<'c>(&'c Cell<usize>);
 
-impl<'de> DeserializeSeed<'de> for Unrepeated<'_> {
+impl<'de> Visitor<'de> for Unrepeated<'_> {
     type Value = Vec<(String, Value)>;
 
-    fn deserialize<D: serde::Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
-        struct Visitor<'c>(&'c Cell<usize>);
-        impl<'de> serde::de::Visitor<'de> for Visitor<'_> {
-            type Value = Vec<(String, Value)>;
+    fn expecting(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str("an object")
+    }
 
-            fn expecting(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                out.write_str("an object")
-            }
-
-            fn visit_map<A: serde::de::MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
-                let mut fields = Vec::new();
-                while let Some(name) = map.next_key()? {
-                    fields.push((name, map.next_value_seed(Strict(self.0))?));
-                }
-                Ok(fields)
-            }
+    fn visit_map<A: serde::de::MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        let mut fields = Vec::new();
+        while let Some(name) = map.next_key()? {
+            fields.push((name, map.next_value_seed(Strict(self.0))?));
         }
-        deserializer.deserialize_map(Visitor(self.0))
+        Ok(fields)
     }
 }
 
@@ -299,68 +288,68 @@ struct Strict<'c>(&'c Cell<usize>);
 impl<'de> DeserializeSeed<'de> for Strict<'_> {
     type Value = Value;
 
-    fn deserialize<D: serde::Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
-        struct Visitor<'c>(&'c Cell<usize>);
-        impl<'de> serde::de::Visitor<'de> for Visitor<'_> {
-            type Value = Value;
-
-            fn expecting(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                out.write_str("a JSON value")
-            }
-
-            fn visit_bool<E>(self, value: bool) -> Result<Value, E> {
-                Ok(value.into())
-            }
-
-            fn visit_i64<E>(self, value: i64) -> Result<Value, E> {
-                Ok(value.into())
-            }
-
-            fn visit_u64<E>(self, value: u64) -> Result<Value, E> {
-                Ok(value.into())
-            }
-
-            fn visit_f64<E>(self, value: f64) -> Result<Value, E> {
-                Ok(value.into())
-            }
-
-            fn visit_str<E>(self, value: &str) -> Result<Value, E> {
-                Ok(value.into())
-            }
-
-            fn visit_string<E>(self, value: String) -> Result<Value, E> {
-                Ok(value.into())
-            }
-
-            fn visit_unit<E>(self) -> Result<Value, E> {
-                Ok(Value::Null)
-            }
-
-            fn visit_seq<A: serde::de::SeqAccess<'de>>(self, mut list: A) -> Result<Value, A::Error> {
-                let mut values = Vec::new();
-                while let Some(value) = list.next_element_seed(Strict(self.0))? {
-                    values.push(value);
-                }
-                Ok(Value::Array(values))
-            }
-
-            fn visit_map<A: serde::de::MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
-                let mut object = serde_json::Map::new();
-                while let Some(name) = map.next_key::<String>()? {
-                    let value = map.next_value_seed(Strict(self.0))?;
-                    if object.contains_key(&name) {
-                        let twice = format!("the field '{name}' is given twice");
-                        return Err(serde::de::Error::custom(twice));
-                    }
-                    object.insert(name, value);
-                }
-                Ok(Value::Object(object))
-            }
-        }
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
         let left = self.0.get().checked_sub(1);
         let too_many = || serde::de::Error::custom(format!("it has more than {MAX_VALUES} values"));
         self.0.set(left.ok_or_else(too_many)?);
-        deserializer.deserialize_any(Visitor(self.0))
+        deserializer.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for Strict<'_> {
+    type Value = Value;
+
+    fn expecting(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str("a JSON value")
+    }
+
+    fn visit_bool<E>(self, value: bool) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_i64<E>(self, value: i64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_u64<E>(self, value: u64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_f64<E>(self, value: f64) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_string<E>(self, value: String) -> Result<Value, E> {
+        Ok(value.into())
+    }
+
+    fn visit_unit<E>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_seq<A: serde::de::SeqAccess<'de>>(self, mut list: A) -> Result<Value, A::Error> {
+        let mut values = Vec::new();
+        while let Some(value) = list.next_element_seed(Strict(self.0))? {
+            values.push(value);
+        }
+        Ok(Value::Array(values))
+    }
+
+    fn visit_map<A: serde::de::MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
+        let mut object = serde_json::Map::new();
+        while let Some(name) = map.next_key::<String>()? {
+            let value = map.next_value_seed(Strict(self.0))?;
+            if object.contains_key(&name) {
+                let twice = format!("the field '{name}' is given twice");
+                return Err(serde::de::Error::custom(twice));
+            }
+            object.insert(name, value);
+        }
+        Ok(Value::Object(object))
     }
 }
 

@@ -88,10 +88,6 @@ async fn ready<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::GET], "GET")?;
     match ask.service.barrier(clock::now() + READY).await {
         Ok(()) => Ok(json_reply(StatusCode::OK, &json!({ "ready": true }))),
-        Err(error) => Err(Failure::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "not_ready",
-            error.to_string(),
-        )),
+        Err(error) => Err(Failure::unavailable("not_ready", error.to_string())),
     }
 }

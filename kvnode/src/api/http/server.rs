@@ -8,7 +8,7 @@ use hyper::body::{Body as _, Incoming};
 use hyper::header::{CACHE_CONTROL, HeaderName, HeaderValue};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Method, Request, StatusCode};
+use hyper::{Method, Request};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::Semaphore;
@@ -160,7 +160,7 @@ async fn connection<S: Service>(service: Arc<S>, stream: net::TcpStream) {
 
 fn busy() -> Reply {
     let message = "too many large responses are waiting for slow clients: retry later";
-    Failure::new(StatusCode::SERVICE_UNAVAILABLE, "busy", message).into()
+    Failure::unavailable("busy", message).into()
 }
 
 async fn handle<S: Service>(service: &Arc<S>, request: Request<Incoming>) -> Reply {

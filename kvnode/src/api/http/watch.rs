@@ -78,12 +78,9 @@ pub async fn watch<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     let (events, pieces) = mpsc::channel(QUEUE);
     tokio::spawn(tell(node, which, after, events));
     let mut reply = Response::new(Body::Pieces(pieces));
-    reply
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
-    reply
-        .headers_mut()
-        .insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    let headers = reply.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     Ok(reply)
 }
 
