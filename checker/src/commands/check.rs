@@ -7,16 +7,17 @@ use std::path::{Path, PathBuf};
 use checker::history::{History, Value};
 use checker::{
     Analysis, CheckError, CheckOptions, ModelName, Monitor, SetFull, Stale, StaleBound, StaleLimits,
-    Validity, Verdict, Violations, check, model_of, set_full, stale_bound,
+    Validity, Violations, check, model_of, set_full, stale_bound,
 };
 use clap::Args;
+use serde::Serialize;
 
 use super::input::{Reading, Unsaid, about};
 use super::limits::{Limits, in_order};
-use super::measures::{self, Manner, Question};
-use super::output::{Output, failed, json_line, nobody_reads, spare};
+use super::measures::{self, Question};
+use super::output::{Output, explain_verdict, failed, json_line, printed, spare, verdict_line};
 use super::transactions::{self, Asked, Flags};
-use super::{BAD_INPUT, INTERNAL, complain, explain};
+use super::{INTERNAL, complain, explain, refuse};
 
 #[derive(Debug, Args)]
 pub(crate) struct Check {
@@ -66,13 +67,10 @@ pub(crate) struct Check {
 }
 
 impl Check {
-    pub(crate) fn run(&self) -> u8 {
-        let spared = self.output.as_deref().map_or(Ok(()), |output| {
-            self.files.iter().try_for_each(|file| spare(file, output))
-        });
-        if let Err(problem) = self.fit().and(spared) {
-            complain(problem);
-            return BAD_INPUT;
+    pub(crate) fn run(&self) -> Result<u8, String> {
+        self.fit()?;
+        if let Some(output) = &self.output {
+            self.files.iter().try_for_each(|file| spare(file, output))?;
         }
         let options = CheckOptions {
             violations: if self.all {
@@ -84,7 +82,7 @@ impl Check {
         };
         let mut results = match self.output.as_deref().map(Results::create).transpose() {
             Ok(results) => results,
-            Err(code) => return code,
+            Err(code) => return Ok(code),
         };
         let mut worst = 0;
         for file in &self.files {
@@ -96,8 +94,8 @@ impl Check {
         }
         match results.map(Results::finish) {
             // Where nobody reads the results, the verdict is still the exit code's to tell.
-            Some(Err(code)) if code != 0 => code,
-            _ => worst,
+            Some(Err(code)) if code != 0 => Ok(code),
+            _ => Ok(worst),
         }
     }
 
@@ -107,25 +105,8 @@ impl Check {
             results.add(file, judged);
         }
         match judged {
-            Ok(Ok(Judged::Operations(analysis))) => {
-                told(self.tell(file, &analysis), analysis.verdict.exit_code())
-            }
-            Ok(Ok(Judged::Transactions(analysis))) => {
-                let code = transactions::exit_code(&analysis);
-                told(transactions::tell(file, &analysis, self.json, self.quiet), code)
-            }
-            Ok(Ok(Judged::Set(found))) => {
-                let code = measures::exit_code(found.valid);
-                told(measures::tell(file, &*found, &self.manner()), code)
-            }
-            Ok(Ok(Judged::Staleness(found))) => {
-                let code = measures::exit_code(found.valid);
-                told(measures::tell(file, &*found, &self.manner()), code)
-            }
-            Ok(Err(problem)) => {
-                complain(problem);
-                BAD_INPUT
-            }
+            Ok(Ok(judged)) => printed(self.tell(file, &judged), judged.exit_code()),
+            Ok(Err(problem)) => refuse(problem),
             Err(_) => {
                 complain(format_args!(
                     "{}: internal error (see above); please report it",
@@ -207,7 +188,7 @@ impl Check {
         let judged = self.by_model(&history, model, options)?;
         let guessed =
             self.unsaid.rules.model.is_none() && history.header().model.is_none() && !history.is_empty();
-        if guessed && judged.is_illegal() && !self.quiet {
+        if guessed && judged.valid() == Validity::False && !self.quiet {
             explain(format_args!(
                 "{}: checked as {model}, inferred from its operations; use --model to override",
                 file.display()
@@ -243,51 +224,41 @@ impl Check {
         judged.map_err(|error| error.to_string())
     }
 
-    fn manner(&self) -> Manner {
-        Manner {
-            json: self.json,
-            quiet: self.quiet,
-        }
-    }
-
-    fn tell(&self, file: &Path, analysis: &Analysis) -> io::Result<u8> {
+    /// Prints the verdict, or everything as JSON, and for people what was found.
+    fn tell(&self, file: &Path, judged: &Judged) -> io::Result<()> {
         let mut out = io::stdout().lock();
-        if self.json {
-            json_line(&mut out, file, analysis)?;
-        } else {
-            let word = match &analysis.verdict {
-                Verdict::Linearizable(_) => "legal",
-                Verdict::Illegal(_) => "illegal",
-                Verdict::Unknown(_) => "unknown",
-            };
-            writeln!(out, "{word}\t{}", file.display())?;
-        }
+        verdict_line(&mut out, file, judged.valid(), judged, self.json)?;
         out.flush()?;
-        if !self.quiet {
-            if analysis.init_guessed {
-                explain(format_args!(
-                    "{}: assumed the initial value {}; use --init to override",
-                    file.display(),
-                    analysis.init
-                ));
-            }
-            match &analysis.verdict {
-                Verdict::Linearizable(_) => {}
-                Verdict::Illegal(found) => explain(format_args!("{}: {}", file.display(), found.sentence)),
-                Verdict::Unknown(limit) => explain(format_args!("{}: {limit}", file.display())),
-            }
-            if !analysis.illegal_keys.is_empty() {
-                let keys: Vec<String> = analysis.illegal_keys.iter().map(Value::to_string).collect();
-                explain(format_args!(
-                    "{}: violations on {} of {} keys: {}",
-                    file.display(),
-                    keys.len(),
-                    analysis.subhistories,
-                    keys.join(", ")
-                ));
-            }
+        match judged {
+            _ if self.quiet => {}
+            Judged::Operations(analysis) => explain_analysis(file, analysis),
+            Judged::Transactions(analysis) => transactions::explain_anomalies(file, analysis),
+            _ if self.json => {}
+            Judged::Set(found) => out.write_all(measures::set_table(found).as_bytes())?,
+            Judged::Staleness(found) => out.write_all(measures::staleness_table(found).as_bytes())?,
         }
-        Ok(analysis.verdict.exit_code())
+        out.flush()
+    }
+}
+
+fn explain_analysis(file: &Path, analysis: &Analysis) {
+    if analysis.init_guessed {
+        explain(format_args!(
+            "{}: assumed the initial value {}; use --init to override",
+            file.display(),
+            analysis.init
+        ));
+    }
+    explain_verdict(file, &analysis.verdict);
+    if !analysis.illegal_keys.is_empty() {
+        let keys: Vec<String> = analysis.illegal_keys.iter().map(Value::to_string).collect();
+        explain(format_args!(
+            "{}: violations on {} of {} keys: {}",
+            file.display(),
+            keys.len(),
+            analysis.subhistories,
+            keys.join(", ")
+        ));
     }
 }
 
@@ -314,13 +285,7 @@ impl Results {
         if matches!(self.written, Some(Err(_))) {
             return;
         }
-        let out = &mut self.out;
-        self.written = Some(match judged {
-            Judged::Operations(analysis) => json_line(out, file, analysis),
-            Judged::Transactions(analysis) => json_line(out, file, analysis),
-            Judged::Set(found) => json_line(out, file, found),
-            Judged::Staleness(found) => json_line(out, file, found),
-        });
+        self.written = Some(json_line(&mut self.out, file, judged));
     }
 
     /// Puts the file into its place, unless there is nothing to put there; or says how to exit.
@@ -335,6 +300,8 @@ impl Results {
     }
 }
 
+#[derive(Serialize)]
+#[serde(untagged)]
 enum Judged {
     Operations(Analysis),
     Transactions(checker::transactions::TransactionAnalysis),
@@ -343,25 +310,20 @@ enum Judged {
 }
 
 impl Judged {
-    /// Whether a violation of a model was found.
-    fn is_illegal(&self) -> bool {
+    fn valid(&self) -> Validity {
         match self {
-            Judged::Operations(found) => matches!(found.verdict, Verdict::Illegal(_)),
-            Judged::Transactions(found) => found.valid == Validity::False,
-            Judged::Set(_) | Judged::Staleness(_) => false,
+            Judged::Operations(found) => found.verdict.valid(),
+            Judged::Transactions(found) => found.valid,
+            Judged::Set(found) => found.valid,
+            Judged::Staleness(found) => found.valid,
         }
     }
-}
 
-/// The exit code of a verdict that was to be told. A reader that went away takes nothing from the verdict; what
-/// could not be written for another reason, as on a full disk, is a failure.
-fn told(written: io::Result<u8>, verdict: u8) -> u8 {
-    match written {
-        Ok(code) => code,
-        Err(error) if nobody_reads(&error) => verdict,
-        Err(error) => {
-            complain(format_args!("standard output: {error}"));
-            INTERNAL
+    fn exit_code(&self) -> u8 {
+        match self.valid() {
+            Validity::True => 0,
+            Validity::False => 1,
+            Validity::Unknown => 2,
         }
     }
 }

@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 
 use super::input::Input;
 use super::output::{Output, failed};
-use super::{BAD_INPUT, complain};
+use super::refuse;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -65,33 +65,24 @@ impl Form {
 }
 
 impl Convert {
-    pub(crate) fn run(&self) -> u8 {
+    pub(crate) fn run(&self) -> Result<u8, String> {
         let output = self.output.clone().unwrap_or_else(|| "-".into());
         let Some(form) = self.to.or_else(|| Form::of(&output)) else {
-            complain(format_args!(
+            return Err(format!(
                 "{}: cannot tell the format from the file name; use --to jsonl, edn, edn-lines or kv-log",
                 output.display()
             ));
-            return BAD_INPUT;
         };
-        match self.explicit(&output) {
-            Ok(explicit) => write(explicit, form, &output),
-            Err(problem) => {
-                complain(problem);
-                BAD_INPUT
-            }
-        }
-    }
-
-    fn explicit(&self, output: &Path) -> Result<Explicit, String> {
-        let history = self.input.open_for(output)?;
-        let explicit = Explicit::of(&history, &self.input.options()).map_err(|error| error.to_string())?;
-        match self.keys_in_values {
-            true => explicit
+        let history = self.input.open_for(&output)?;
+        let mut explicit =
+            Explicit::of(&history, &self.input.options()).map_err(|error| error.to_string())?;
+        drop(history);
+        if self.keys_in_values {
+            explicit = explicit
                 .with_keys_in_values()
-                .map_err(|error| format!("{}: {error}", self.input.file.display())),
-            false => Ok(explicit),
+                .map_err(|error| format!("{}: {error}", self.input.file.display()))?;
         }
+        Ok(write(explicit, form, &output))
     }
 }
 
@@ -106,9 +97,6 @@ pub(crate) fn write(history: Explicit, form: Form, output: &Path) -> u8 {
     match written {
         Ok(()) => 0,
         Err(ConvertError::Io(error)) => failed(output, &error),
-        Err(problem) => {
-            complain(problem);
-            BAD_INPUT
-        }
+        Err(problem) => refuse(problem),
     }
 }

@@ -10,7 +10,7 @@ use clap::Args;
 
 use super::convert::{Form, write};
 use super::input::{self, Input};
-use super::{BAD_INPUT, complain, limits};
+use super::{complain, limits};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -63,17 +63,7 @@ fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
 }
 
 impl Cut {
-    pub(crate) fn run(&self) -> u8 {
-        match self.part() {
-            Ok(code) => code,
-            Err(problem) => {
-                complain(problem);
-                BAD_INPUT
-            }
-        }
-    }
-
-    fn part(&self) -> Result<u8, String> {
+    pub(crate) fn run(&self) -> Result<u8, String> {
         if let (Some(from), Some(to)) = (self.from, self.to)
             && from > to
         {

@@ -9,7 +9,7 @@ use clap::Args;
 
 use super::input::Judged;
 use super::output::text_to;
-use super::{BAD_INPUT, complain, printable_lines};
+use super::printable_lines;
 
 #[derive(Debug, Args)]
 pub(crate) struct Explain {
@@ -21,21 +21,11 @@ pub(crate) struct Explain {
 }
 
 impl Explain {
-    pub(crate) fn run(&self) -> u8 {
-        let (text, code) = match self.judge() {
-            Ok((history, analysis)) => (told(&history, &analysis), analysis.verdict.exit_code()),
-            Err(problem) => {
-                complain(problem);
-                return BAD_INPUT;
-            }
-        };
-        text_to(&self.output, &printable_lines(&text), code)
-    }
-
-    fn judge(&self) -> Result<(History, Analysis), String> {
+    pub(crate) fn run(&self) -> Result<u8, String> {
         let history = self.judged.input.open_for(&self.output)?;
         let analysis = self.judged.judge(&history)?;
-        Ok((history, analysis))
+        let text = printable_lines(&told(&history, &analysis));
+        Ok(text_to(&self.output, &text, analysis.verdict.exit_code()))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The `checker follow` command.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
+use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::process;
 use std::sync::Arc;
@@ -16,10 +16,9 @@ use clap::Args;
 use nix::sys::signal::{SigSet, Signal};
 
 use super::input::Rules;
-use super::limits::Limits;
-use super::output::{json_line, nobody_reads};
+use super::limits::{self, Limits};
+use super::output::{explain_verdict, printed, verdict_line};
 use super::transactions::{Asked, Flags};
-use super::{BAD_INPUT, INTERNAL, complain, explain, limits};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -67,14 +66,20 @@ enum End {
 }
 
 impl Follow {
-    pub(crate) fn run(&self) -> u8 {
-        match self.follow() {
-            Ok(analysis) => self.tell(&analysis),
-            Err(problem) => {
-                complain(problem);
-                BAD_INPUT
-            }
+    pub(crate) fn run(&self) -> Result<u8, String> {
+        let analysis = self.follow()?;
+        let (file, verdict) = (&self.file, &analysis.verdict);
+        let written = verdict_line(
+            &mut io::stdout().lock(),
+            file,
+            verdict.valid(),
+            &analysis,
+            self.json,
+        );
+        if !self.quiet {
+            explain_verdict(file, verdict);
         }
+        Ok(printed(written, verdict.exit_code()))
     }
 
     fn follow(&self) -> Result<Analysis, String> {
@@ -209,32 +214,6 @@ impl Follow {
         match self.file == Path::new("-") {
             true => "standard input".to_owned(),
             false => self.file.display().to_string(),
-        }
-    }
-
-    fn tell(&self, analysis: &Analysis) -> u8 {
-        let word = match &analysis.verdict {
-            Verdict::Linearizable(_) => "legal",
-            Verdict::Illegal(_) => "illegal",
-            Verdict::Unknown(_) => "unknown",
-        };
-        let mut out = io::stdout().lock();
-        let told = match self.json {
-            true => json_line(&mut out, &self.file, analysis),
-            false => writeln!(out, "{word}\t{}", self.file.display()),
-        };
-        match &analysis.verdict {
-            _ if self.quiet => {}
-            Verdict::Linearizable(_) => {}
-            Verdict::Illegal(found) => explain(format_args!("{}: {}", self.file.display(), found.sentence)),
-            Verdict::Unknown(limit) => explain(format_args!("{}: {limit}", self.file.display())),
-        }
-        match told {
-            Err(error) if !nobody_reads(&error) => {
-                complain(format_args!("standard output: {error}"));
-                INTERNAL
-            }
-            _ => analysis.verdict.exit_code(),
         }
     }
 }

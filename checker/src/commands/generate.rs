@@ -9,7 +9,6 @@ use clap::{Args, ValueEnum};
 
 use super::limits::duration;
 use super::output::{Output, failed};
-use super::{BAD_INPUT, complain};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -117,15 +116,12 @@ fn mix(text: &str) -> Result<Mix, String> {
 }
 
 impl Generate {
-    pub(crate) fn run(&self) -> u8 {
-        if let Err(problem) = self.fit() {
-            complain(problem);
-            return BAD_INPUT;
-        }
-        match self.write() {
+    pub(crate) fn run(&self) -> Result<u8, String> {
+        self.fit()?;
+        Ok(match self.write() {
             Ok(()) => 0,
             Err(error) => failed(&self.output, &error),
-        }
+        })
     }
 
     /// Refuses what would play no part: a bug that never shows, and its share where there is none.

@@ -1,15 +1,11 @@
 //! Arguments and output of `checker check --checker set-full` and `stale-bound`.
 
 use std::fmt::{Display, Write as _};
-use std::io::{self, Write};
-use std::path::Path;
 
-use checker::{Duplicate, Element, ModelName, Quantiles, SetFull, StaleBound, Validity};
+use checker::{Duplicate, Element, ModelName, Quantiles, SetFull, StaleBound};
 use clap::{Args, ValueEnum};
-use serde::Serialize;
 
 use super::limits::duration;
-use super::output::json_line;
 
 /// What a history is asked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -77,153 +73,101 @@ fn milliseconds(text: &str) -> Result<f64, String> {
     number.ok_or_else(|| "expected a number of milliseconds, or a duration such as 2s".to_owned())
 }
 
-/// How a measurement is printed.
-pub(crate) struct Manner {
-    pub(crate) json: bool,
-    pub(crate) quiet: bool,
-}
-
-/// Prints the verdict and what was measured; says how to exit.
-pub(crate) fn tell<M: Measured>(file: &Path, measured: &M, manner: &Manner) -> io::Result<u8> {
-    let word = match measured.valid() {
-        Validity::True => "legal",
-        Validity::False => "illegal",
-        Validity::Unknown => "unknown",
+/// What became of the elements of sets, in lines for a person.
+pub(crate) fn set_table(found: &SetFull) -> String {
+    let mut text = String::new();
+    let rows = [
+        ("attempts", found.attempt_count),
+        ("acknowledged", found.acknowledged_count),
+        ("ok (stable)", found.stable_count),
+        ("lost", found.lost_count),
+        ("never read", found.never_read_count),
+        ("stale", found.stale_count),
+        ("duplicated", found.duplicated_count),
+        ("recovered", found.recovered_count),
+        ("unexpected", found.unexpected_count),
+    ];
+    for (name, count) in rows {
+        let _ = writeln!(text, "  {name:<22}{count:>10}");
+    }
+    heads(&mut text);
+    row(&mut text, "ms until stable", found.stable_latencies.as_ref(), 3);
+    row(&mut text, "ms until lost", found.lost_latencies.as_ref(), 3);
+    row(
+        &mut text,
+        "ms until recovered",
+        found.recovered_latencies.as_ref(),
+        3,
+    );
+    let named = |element: &Element| match &element.key {
+        Some(key) => format!("{} of {key}", element.element),
+        None => element.element.to_string(),
     };
-    let mut out = io::stdout().lock();
-    if manner.json {
-        json_line(&mut out, file, measured)?;
-    } else {
-        writeln!(out, "{word}\t{}", file.display())?;
-        if !manner.quiet {
-            out.write_all(measured.table().as_bytes())?;
-        }
-    }
-    out.flush()?;
-    Ok(exit_code(measured.valid()))
+    list(&mut text, "lost", found.lost.iter().map(named), found.lost_count);
+    let stale = found.worst_stale.iter();
+    let stale = stale.map(|element| format!("{} ({:.3} ms)", named(element), element.latency_ms));
+    list(&mut text, "stale", stale, found.stale_count);
+    let doubled = |it: &Duplicate| match &it.key {
+        Some(key) => format!("{} of {key} ({} times)", it.element, it.times),
+        None => format!("{} ({} times)", it.element, it.times),
+    };
+    list(
+        &mut text,
+        "duplicated",
+        found.duplicated.iter().map(doubled),
+        found.duplicated_count,
+    );
+    list(
+        &mut text,
+        "unexpected",
+        found.unexpected.iter().map(named),
+        found.unexpected_count,
+    );
+    text
 }
 
-/// How to exit after a verdict.
-pub(crate) fn exit_code(valid: Validity) -> u8 {
-    match valid {
-        Validity::True => 0,
-        Validity::False => 1,
-        Validity::Unknown => 2,
+/// How stale reads were, in lines for a person.
+pub(crate) fn staleness_table(found: &StaleBound) -> String {
+    let mut text = String::new();
+    let share = |count: usize| match found.reads {
+        0 => String::new(),
+        reads => format!("  {:.3} %", count as f64 * 100.0 / reads as f64),
+    };
+    let rows = [
+        ("reads", found.reads, String::new()),
+        ("stale", found.stale, share(found.stale)),
+        ("value never written", found.phantoms, share(found.phantoms)),
+        ("value written later", found.early, share(found.early)),
+        ("ambiguous write", found.ambiguous, share(found.ambiguous)),
+    ];
+    for (name, count, share) in rows {
+        let _ = writeln!(text, "  {name:<22}{count:>10}{share}");
     }
-}
-
-/// Something that is measured rather than decided.
-pub(crate) trait Measured: Serialize {
-    fn valid(&self) -> Validity;
-    /// Lines for a person.
-    fn table(&self) -> String;
-}
-
-impl Measured for SetFull {
-    fn valid(&self) -> Validity {
-        self.valid
-    }
-
-    fn table(&self) -> String {
-        let mut text = String::new();
-        let rows = [
-            ("attempts", self.attempt_count),
-            ("acknowledged", self.acknowledged_count),
-            ("ok (stable)", self.stable_count),
-            ("lost", self.lost_count),
-            ("never read", self.never_read_count),
-            ("stale", self.stale_count),
-            ("duplicated", self.duplicated_count),
-            ("recovered", self.recovered_count),
-            ("unexpected", self.unexpected_count),
-        ];
-        for (name, count) in rows {
-            let _ = writeln!(text, "  {name:<22}{count:>10}");
-        }
-        heads(&mut text);
-        row(&mut text, "ms until stable", self.stable_latencies.as_ref(), 3);
-        row(&mut text, "ms until lost", self.lost_latencies.as_ref(), 3);
-        row(
-            &mut text,
-            "ms until recovered",
-            self.recovered_latencies.as_ref(),
-            3,
+    heads(&mut text);
+    row(&mut text, "ms, all reads", found.ms.as_ref(), 3);
+    row(&mut text, "ms, stale reads", found.stale_ms.as_ref(), 3);
+    row(&mut text, "versions, all reads", found.versions.as_ref(), 0);
+    row(
+        &mut text,
+        "versions, stale reads",
+        found.stale_versions.as_ref(),
+        0,
+    );
+    for read in found.worst.iter().take(MOST_LISTED) {
+        let _ = writeln!(
+            text,
+            "  event {} {}: {} versions and {:.3} ms stale",
+            read.index, read.said, read.versions, read.ms
         );
-        let named = |element: &Element| match &element.key {
-            Some(key) => format!("{} of {key}", element.element),
-            None => element.element.to_string(),
-        };
-        list(&mut text, "lost", self.lost.iter().map(named), self.lost_count);
-        let stale = self.worst_stale.iter();
-        let stale = stale.map(|element| format!("{} ({:.3} ms)", named(element), element.latency_ms));
-        list(&mut text, "stale", stale, self.stale_count);
-        let doubled = |it: &Duplicate| match &it.key {
-            Some(key) => format!("{} of {key} ({} times)", it.element, it.times),
-            None => format!("{} ({} times)", it.element, it.times),
-        };
-        list(
-            &mut text,
-            "duplicated",
-            self.duplicated.iter().map(doubled),
-            self.duplicated_count,
-        );
-        list(
-            &mut text,
-            "unexpected",
-            self.unexpected.iter().map(named),
-            self.unexpected_count,
-        );
-        text
     }
-}
-
-impl Measured for StaleBound {
-    fn valid(&self) -> Validity {
-        self.valid
-    }
-
-    fn table(&self) -> String {
-        let mut text = String::new();
-        let share = |count: usize| match self.reads {
-            0 => String::new(),
-            reads => format!("  {:.3} %", count as f64 * 100.0 / reads as f64),
-        };
-        let rows = [
-            ("reads", self.reads, String::new()),
-            ("stale", self.stale, share(self.stale)),
-            ("value never written", self.phantoms, share(self.phantoms)),
-            ("value written later", self.early, share(self.early)),
-            ("ambiguous write", self.ambiguous, share(self.ambiguous)),
-        ];
-        for (name, count, share) in rows {
-            let _ = writeln!(text, "  {name:<22}{count:>10}{share}");
-        }
-        heads(&mut text);
-        row(&mut text, "ms, all reads", self.ms.as_ref(), 3);
-        row(&mut text, "ms, stale reads", self.stale_ms.as_ref(), 3);
-        row(&mut text, "versions, all reads", self.versions.as_ref(), 0);
-        row(
-            &mut text,
-            "versions, stale reads",
-            self.stale_versions.as_ref(),
-            0,
+    for read in found.impossible.iter().take(MOST_LISTED) {
+        let _ = writeln!(
+            text,
+            "  event {} {}: no write of that value had been invoked yet",
+            read.index, read.said
         );
-        for read in self.worst.iter().take(MOST_LISTED) {
-            let _ = writeln!(
-                text,
-                "  event {} {}: {} versions and {:.3} ms stale",
-                read.index, read.said, read.versions, read.ms
-            );
-        }
-        for read in self.impossible.iter().take(MOST_LISTED) {
-            let _ = writeln!(
-                text,
-                "  event {} {}: no write of that value had been invoked yet",
-                read.index, read.said
-            );
-        }
-        text
     }
+    text
 }
 
 /// More are in the JSON.

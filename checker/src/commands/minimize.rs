@@ -7,9 +7,9 @@ use checker::history::{Event, Header, History, Writer};
 use checker::{Verdict, minimize};
 use clap::Args;
 
+use super::explain;
 use super::input::Judged;
 use super::output::{Output, failed};
-use super::{BAD_INPUT, complain, explain};
 
 #[derive(Debug, Args)]
 pub(crate) struct Minimize {
@@ -21,17 +21,7 @@ pub(crate) struct Minimize {
 }
 
 impl Minimize {
-    pub(crate) fn run(&self) -> u8 {
-        match self.minimize() {
-            Ok(code) => code,
-            Err(problem) => {
-                complain(problem);
-                BAD_INPUT
-            }
-        }
-    }
-
-    fn minimize(&self) -> Result<u8, String> {
+    pub(crate) fn run(&self) -> Result<u8, String> {
         let file = self.judged.input.file.display();
         let history = self.judged.input.open_for(&self.output)?;
         let analysis = self.judged.judge(&history)?;

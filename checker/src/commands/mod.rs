@@ -21,6 +21,8 @@ use std::io::Write;
 
 use clap::{CommandFactory, Subcommand};
 
+use output::printed;
+
 /// Exit code for arguments or input that cannot be used.
 pub(crate) const BAD_INPUT: u8 = 254;
 /// Exit code for a failure of the checker itself.
@@ -88,7 +90,7 @@ pub(crate) enum Command {
 
 /// Runs a command and says how to exit.
 pub(crate) fn run(command: Command) -> u8 {
-    match command {
+    let ran = match command {
         Command::Check(check) => check.run(),
         Command::Follow(follow) => follow.run(),
         Command::Render(render) => render.run(),
@@ -99,22 +101,23 @@ pub(crate) fn run(command: Command) -> u8 {
         Command::Explain(explain) => explain.run(),
         Command::Minimize(minimize) => minimize.run(),
         Command::VerifyProof(verify) => verify.run(),
-        Command::Bench(bench) => bench.run(),
-        Command::Completion { shell } => completion(shell),
-    }
+        Command::Bench(bench) => Ok(bench.run()),
+        Command::Completion { shell } => Ok(completion(shell)),
+    };
+    ran.unwrap_or_else(refuse)
+}
+
+/// Complains of arguments or input that cannot be used; says how to exit.
+fn refuse(problem: impl std::fmt::Display) -> u8 {
+    complain(problem);
+    BAD_INPUT
 }
 
 fn completion(shell: clap_complete::Shell) -> u8 {
     // Into memory first: the generator panics if its output is closed.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut crate::Arguments::command(), "checker", &mut script);
-    match std::io::stdout().write_all(&script) {
-        Err(error) if error.kind() != std::io::ErrorKind::BrokenPipe => {
-            complain(format_args!("standard output: {error}"));
-            INTERNAL
-        }
-        _ => 0,
-    }
+    printed(std::io::stdout().write_all(&script), 0)
 }
 
 /// One line on stderr about what went wrong.

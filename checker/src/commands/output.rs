@@ -8,13 +8,14 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process;
 
+use checker::{Validity, Verdict};
 #[cfg(target_os = "linux")]
 use nix::fcntl::OFlag;
 use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::unistd::linkat;
 use serde::Serialize;
 
-use super::{BAD_INPUT, INTERNAL, complain};
+use super::{BAD_INPUT, INTERNAL, complain, explain};
 
 /// A file on its way, or standard output.
 ///
@@ -191,13 +192,56 @@ pub(crate) fn json_line(out: &mut impl Write, file: &Path, found: &impl Serializ
     writeln!(out)
 }
 
+/// Writes a verdict as one word before the file's name, or else all that was found as JSON.
+pub(crate) fn verdict_line(
+    out: &mut impl Write,
+    file: &Path,
+    valid: Validity,
+    found: &impl Serialize,
+    json: bool,
+) -> io::Result<()> {
+    if json {
+        return json_line(out, file, found);
+    }
+    let word = match valid {
+        Validity::True => "legal",
+        Validity::False => "illegal",
+        Validity::Unknown => "unknown",
+    };
+    writeln!(out, "{word}\t{}", file.display())
+}
+
+/// Says on stderr why a history is invalid or unknown, if it is.
+pub(crate) fn explain_verdict(file: &Path, verdict: &Verdict) {
+    match verdict {
+        Verdict::Linearizable(_) => {}
+        Verdict::Illegal(found) => explain(format_args!("{}: {}", file.display(), found.sentence)),
+        Verdict::Unknown(limit) => explain(format_args!("{}: {limit}", file.display())),
+    }
+}
+
+/// The exit code of a verdict that was to be told. A reader that went away takes nothing from the verdict; what
+/// could not be written for another reason, as on a full disk, is a failure.
+pub(crate) fn printed(written: io::Result<()>, verdict: u8) -> u8 {
+    match written {
+        Err(error) if !nobody_reads(&error) => {
+            complain(format_args!("standard output: {error}"));
+            INTERNAL
+        }
+        _ => verdict,
+    }
+}
+
+/// Writes a text as the whole of an output.
+pub(crate) fn write_text(path: &Path, text: &str) -> io::Result<()> {
+    let mut out = Output::create(path)?;
+    out.write_all(text.as_bytes())?;
+    out.finish()
+}
+
 /// Writes a text; says how to exit, with this code if all went well.
 pub(crate) fn text_to(path: &Path, text: &str, code: u8) -> u8 {
-    let written = Output::create(path).and_then(|mut out| {
-        out.write_all(text.as_bytes())?;
-        out.finish()
-    });
-    match written {
+    match write_text(path, text) {
         Err(error) if !nobody_reads(&error) => failed(path, &error),
         _ => code,
     }

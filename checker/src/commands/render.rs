@@ -1,15 +1,14 @@
 //! The `checker render` command.
 
 use std::fs;
-use std::io::Write;
 use std::path::PathBuf;
 
 use checker::render::{Found, page};
 use clap::Args;
 
+use super::explain;
 use super::input::Judged;
-use super::output::{Output, failed};
-use super::{BAD_INPUT, complain, explain};
+use super::output::{failed, write_text};
 
 #[derive(Debug, Args)]
 pub(crate) struct Render {
@@ -32,30 +31,18 @@ const JUDGING: [&str; 4] = ["Rules", "Unsaid", "Limits", "Flags"];
 
 impl Render {
     /// A page is drawn whatever the verdict: that is told by `check`.
-    pub(crate) fn run(&self) -> u8 {
-        let drawn = match self.draw() {
-            Ok(drawn) => drawn,
-            Err(problem) => {
-                complain(problem);
-                return BAD_INPUT;
-            }
-        };
-        let written = Output::create(&self.output).and_then(|mut out| {
-            out.write_all(drawn.as_bytes())?;
-            out.finish()
-        });
-        match written {
-            Ok(()) if self.output.as_os_str() == "-" => 0,
-            Ok(()) => {
-                explain(format_args!(
-                    "{}: rendered to {}",
-                    self.judged.input.file.display(),
-                    self.output.display()
-                ));
-                0
-            }
-            Err(error) => failed(&self.output, &error),
+    pub(crate) fn run(&self) -> Result<u8, String> {
+        if let Err(error) = write_text(&self.output, &self.draw()?) {
+            return Ok(failed(&self.output, &error));
         }
+        if self.output.as_os_str() != "-" {
+            explain(format_args!(
+                "{}: rendered to {}",
+                self.judged.input.file.display(),
+                self.output.display()
+            ));
+        }
+        Ok(0)
     }
 
     fn draw(&self) -> Result<String, String> {

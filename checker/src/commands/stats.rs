@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::input::Reading;
 use super::output::{spare, text_to};
-use super::{BAD_INPUT, complain, printable_lines};
+use super::printable_lines;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -30,22 +30,16 @@ pub(crate) struct Stats {
 }
 
 impl Stats {
-    pub(crate) fn run(&self) -> u8 {
-        let history = spare(&self.file, &self.output).and_then(|()| self.reading.open(&self.file));
-        let history = match history {
-            Ok(history) => history,
-            Err(problem) => {
-                complain(problem);
-                return BAD_INPUT;
-            }
-        };
+    pub(crate) fn run(&self) -> Result<u8, String> {
+        spare(&self.file, &self.output)?;
+        let history = self.reading.open(&self.file)?;
         let stats = Counted::of(&history);
         let text = if self.json {
             serde_json::to_string(&stats).expect("counts are JSON") + "\n"
         } else {
             printable_lines(&table(&stats).expect("a text takes everything"))
         };
-        text_to(&self.output, &text, 0)
+        Ok(text_to(&self.output, &text, 0))
     }
 }
 

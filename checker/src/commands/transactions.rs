@@ -1,17 +1,15 @@
 //! Arguments and output of `checker check` for transactional models.
 
-use std::io::{self, Write};
 use std::path::Path;
 use std::str::FromStr;
 
+use checker::ModelName;
 use checker::transactions::{
     BankOptions, ConsistencyModel, RegisterOptions, TransactionAnalysis, TransactionOptions, Unwritten,
 };
-use checker::{ModelName, Validity};
 use clap::Args;
 
 use super::explain;
-use super::output::json_line;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Transactions (list-append, rw-register, long-fork, bank, watch, monotonic)")]
@@ -163,24 +161,8 @@ impl Flags {
     }
 }
 
-/// Prints the verdict, or everything as JSON, and for people what was found; says how to exit.
-pub(crate) fn tell(file: &Path, analysis: &TransactionAnalysis, json: bool, quiet: bool) -> io::Result<u8> {
-    let mut out = io::stdout().lock();
-    let code = exit_code(analysis);
-    let word = match analysis.valid {
-        Validity::True => "legal",
-        Validity::False => "illegal",
-        Validity::Unknown => "unknown",
-    };
-    if json {
-        json_line(&mut out, file, analysis)?;
-    } else {
-        writeln!(out, "{word}\t{}", file.display())?;
-    }
-    out.flush()?;
-    if quiet {
-        return Ok(code);
-    }
+/// Says on stderr what was found.
+pub(crate) fn explain_anomalies(file: &Path, analysis: &TransactionAnalysis) {
     let mut lines: Vec<String> = analysis.notes.clone();
     lines.extend(analysis.sentence.clone().or_else(|| analysis.unknown.clone()));
     if let Some(worst) = analysis.anomalies.first().filter(|found| found.forbidden) {
@@ -203,15 +185,5 @@ pub(crate) fn tell(file: &Path, analysis: &TransactionAnalysis, json: bool, quie
     }
     for line in lines {
         explain(format_args!("{}: {line}", file.display()));
-    }
-    Ok(code)
-}
-
-/// How to exit with a verdict.
-pub(crate) fn exit_code(analysis: &TransactionAnalysis) -> u8 {
-    match analysis.valid {
-        Validity::True => 0,
-        Validity::False => 1,
-        Validity::Unknown => 2,
     }
 }

@@ -8,9 +8,9 @@ use checker::{Fault, Proof, model_of, verify};
 use clap::Args;
 
 use super::input::{Input, about};
-use super::output::nobody_reads;
+use super::output::printed;
 use super::transactions::{Asked, Flags};
-use super::{BAD_INPUT, INTERNAL, complain, explain, printable};
+use super::{explain, printable};
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyProof {
@@ -25,20 +25,9 @@ pub(crate) struct VerifyProof {
 }
 
 impl VerifyProof {
-    pub(crate) fn run(&self) -> u8 {
-        match self.verify() {
-            Ok(proof) => match self.tell(&proof) {
-                Err(error) if !nobody_reads(&error) => {
-                    complain(format_args!("standard output: {error}"));
-                    INTERNAL
-                }
-                _ => proof.exit_code(),
-            },
-            Err(problem) => {
-                complain(problem);
-                BAD_INPUT
-            }
-        }
+    pub(crate) fn run(&self) -> Result<u8, String> {
+        let proof = self.verify()?;
+        Ok(printed(self.tell(&proof), proof.exit_code()))
     }
 
     fn verify(&self) -> Result<Proof, String> {
