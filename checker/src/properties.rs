@@ -33,20 +33,18 @@ use shrink::hold;
 #[cfg(test)]
 pub(crate) use late::late;
 
+fn number_from(variable: &str) -> Option<u64> {
+    std::env::var(variable).ok()?.parse().ok()
+}
+
 /// How many histories each property is tried on; the nightly sets more.
 pub(crate) fn cases() -> u64 {
-    std::env::var("CHECKER_CASES")
-        .ok()
-        .and_then(|cases| cases.parse().ok())
-        .unwrap_or(3000)
+    number_from("CHECKER_CASES").unwrap_or(3000)
 }
 
 /// The first of a series; printed with every failure.
 pub(crate) fn first_seed() -> u64 {
-    std::env::var("CHECKER_SEED")
-        .ok()
-        .and_then(|seed| seed.parse().ok())
-        .unwrap_or(20_261_121)
+    number_from("CHECKER_SEED").unwrap_or(20_261_121)
 }
 
 /// How many cases are many enough that chance does not decide which shares of them are of which kind. Fewer are tried to
@@ -81,35 +79,11 @@ fn small(seed: u64) -> Simulation {
         3 => Bug::SplitCas(0.7),
         _ => Bug::Noise(0.3),
     };
-    let mix = match random.random_range(0..4) {
-        0 => Mix {
-            get: 2,
-            set: 1,
-            cas: 1,
-            append: 0,
-            delete: 0,
-        },
-        1 => Mix {
-            get: 1,
-            set: 1,
-            cas: 2,
-            append: 0,
-            delete: 1,
-        },
-        2 => Mix {
-            get: 2,
-            set: 0,
-            cas: 0,
-            append: 2,
-            delete: 0,
-        },
-        _ => Mix {
-            get: 2,
-            set: 1,
-            cas: 1,
-            append: 1,
-            delete: 1,
-        },
+    let (get, set, cas, append, delete) = match random.random_range(0..4) {
+        0 => (2, 1, 1, 0, 0),
+        1 => (1, 1, 2, 0, 1),
+        2 => (2, 0, 0, 2, 0),
+        _ => (2, 1, 1, 1, 1),
     };
     Simulation {
         seed,
@@ -120,7 +94,13 @@ fn small(seed: u64) -> Simulation {
         } else {
             Values::Distinct
         },
-        mix,
+        mix: Mix {
+            get,
+            set,
+            cas,
+            append,
+            delete,
+        },
         unknown: [0.0, 0.2, 0.5][random.random_range(0..3)],
         rest: [0.0, 0.5][random.random_range(0..2)],
         clock: [1, 1, 700_000, 3_000_000][random.random_range(0..4)],
@@ -384,45 +364,36 @@ fn counts(history: &History, domain: &Registers, op: OpId) -> bool {
     call.is_some_and(|call| call.result != crate::model::Observed::Unknown)
 }
 
-#[test]
-fn engines_agree_with_the_oracle_on_simulated_stores() {
+/// Holds [`agree`] for the history of each seed from the first on; `case` makes it, and says what it is. Each verdict
+/// must be more than such a part.
+fn all_agree(first: u64, init: &Value, part: u64, case: impl Fn(u64) -> (History, String)) {
     let mut verdicts = [0u64; 2];
-    for seed in crate::generate::seeds(first_seed(), cases()) {
-        let simulation = small(seed);
-        let history = simulation.history().expect("simulations are valid");
-        let context = format!("seed {seed}, {simulation:?}");
+    for seed in crate::generate::seeds(first, cases()) {
+        let (history, context) = case(seed);
         let legal = hold(&history, &context, |history| {
-            Ok(agree(history, Value::Nil, &context))
+            Ok(agree(history, init.clone(), &context))
         });
         verdicts[usize::from(legal)] += 1;
     }
-    println!(
-        "seed {}: {} illegal, {} legal",
-        first_seed(),
-        verdicts[0],
-        verdicts[1]
-    );
-    each_is_common(&verdicts, cases(), 10);
+    let [illegal, legal] = verdicts;
+    println!("seed {}: {illegal} illegal, {legal} legal", first_seed());
+    each_is_common(&verdicts, cases(), part);
+}
+
+#[test]
+fn engines_agree_with_the_oracle_on_simulated_stores() {
+    all_agree(first_seed(), &Value::Nil, 10, |seed| {
+        let simulation = small(seed);
+        let history = simulation.history().expect("simulations are valid");
+        (history, format!("seed {seed}, {simulation:?}"))
+    });
 }
 
 #[test]
 fn engines_agree_with_the_oracle_on_arbitrary_histories() {
-    let mut verdicts = [0u64; 2];
-    for seed in crate::generate::seeds(first_seed() ^ 0xa5a5, cases()) {
-        let history = arbitrary(seed);
-        let context = format!("seed {seed}");
-        let legal = hold(&history, &context, |history| {
-            Ok(agree(history, Value::Int(0), &context))
-        });
-        verdicts[usize::from(legal)] += 1;
-    }
-    println!(
-        "seed {}: {} illegal, {} legal",
-        first_seed(),
-        verdicts[0],
-        verdicts[1]
-    );
-    each_is_common(&verdicts, cases(), 20);
+    all_agree(first_seed() ^ 0xa5a5, &Value::Int(0), 20, |seed| {
+        (arbitrary(seed), format!("seed {seed}"))
+    });
 }
 
 #[test]

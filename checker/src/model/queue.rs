@@ -296,6 +296,15 @@ mod tests {
         }
     }
 
+    fn operation(f: &'static str, input: Value, result: Observed) -> Invocation {
+        Invocation {
+            f: f.into(),
+            input,
+            asked_rev: None,
+            result,
+        }
+    }
+
     fn empty() -> Bag {
         Bag {
             init: Held::default(),
@@ -322,12 +331,7 @@ mod tests {
                         ("dequeue", Value::Nil, Observed::Ok(taken, None))
                     }
                 };
-                let operation = Invocation {
-                    f: f.into(),
-                    input,
-                    asked_rev: None,
-                    result,
-                };
+                let operation = operation(f, input, result);
                 let (next, expected) = (bag.step(&held, &operation), plain.step(&all, &operation));
                 assert_eq!(
                     next.is_some(),
@@ -356,12 +360,6 @@ mod tests {
     /// Every possibility would be one of 10^29.
     #[test]
     fn many_unknown_dequeues_are_counted() {
-        let operation = |f: &str, input, result| Invocation {
-            f: f.to_owned().into(),
-            input,
-            asked_rev: None,
-            result,
-        };
         let bag = empty();
         let mut held = bag.init();
         for value in 0..100 {

@@ -8,7 +8,7 @@ use super::online::Online;
 use super::*;
 use crate::check::check;
 use crate::generate::{Bug, Mix, Simulation, Values, seeds};
-use crate::history::{EventKind, Nanos, ProcessId, Value};
+use crate::history::{EventKind, History, Nanos, ProcessId, Value};
 use crate::properties::{cases, each_is_common, first_seed};
 use crate::verdict::{Explain, Limit, Verdict};
 
@@ -18,6 +18,32 @@ fn word(verdict: &Verdict) -> &'static str {
         Verdict::Illegal(_) => "illegal",
         Verdict::Unknown(_) => "unknown",
     }
+}
+
+fn monitor_of(model: &str, options: &CheckOptions) -> Monitor {
+    Monitor::new(&Header::for_model(model), options).expect("a model")
+}
+
+fn online_of(header: Header, options: &CheckOptions, model: ModelName) -> Online {
+    Online::new(Builder::new(header, Form::Ordeal, None), options, model)
+}
+
+/// Hands on an event that must be accepted.
+fn push(monitor: &mut Monitor, event: &Event) -> Status {
+    monitor.push(event).expect("an event")
+}
+
+fn plain() -> CheckOptions {
+    CheckOptions {
+        explain: Explain::Prefix,
+        ..CheckOptions::default()
+    }
+}
+
+/// What the checker says of these events, when it sees all of them at once.
+fn expected(header: &Header, events: &[Event]) -> &'static str {
+    let history = History::from_events(header.clone(), events.to_vec()).expect("a history");
+    word(&check(&history, &plain()).expect("judged").verdict)
 }
 
 fn simulation(at: usize, seed: u64, operations: u64) -> Simulation {
@@ -69,19 +95,12 @@ fn the_monitor_says_what_the_checker_says() {
     for (at, seed) in seeds(first_seed() + 41, cases() / 5).enumerate() {
         let simulation = simulation(at, seed, 40 + at as u64 % 300);
         let events: Vec<Event> = simulation.events().collect();
-        let plain = CheckOptions {
-            explain: Explain::Prefix,
-            ..CheckOptions::default()
-        };
-        let history = crate::history::History::from_events(simulation.header(), events.clone());
-        let expected = check(&history.expect("a history"), &plain)
-            .expect("judged")
-            .verdict;
+        let expected = expected(&simulation.header(), &events);
         let options = forgetful([64, 200, 600][at % 3]);
         let mut monitor = Monitor::new(&simulation.header(), &options).expect("a model");
         let mut violated = false;
         for event in &events {
-            violated = matches!(monitor.push(event).expect("an event"), Status::Violated { .. });
+            violated = matches!(push(&mut monitor, event), Status::Violated { .. });
             if violated {
                 break;
             }
@@ -111,7 +130,7 @@ fn the_monitor_says_what_the_checker_says() {
             unknown += 1;
             continue;
         }
-        assert_eq!(word(&found), word(&expected), "seed {seed}, {simulation:?}");
+        assert_eq!(word(&found), expected, "seed {seed}, {simulation:?}");
     }
     println!("{judged} judged, {illegal} illegal, {unknown} unknown");
     each_is_common(&[illegal, judged - illegal], judged, 6);
@@ -157,8 +176,7 @@ fn what_has_passed_is_forgotten() {
         },
         ..Simulation::default()
     };
-    let builder = Builder::new(simulation.header(), Form::Ordeal, None);
-    let mut online = Online::new(builder, &forgetful(8000), ModelName::Kv);
+    let mut online = online_of(simulation.header(), &forgetful(8000), ModelName::Kv);
     within_the_window(&mut online, simulation.events(), 8000);
     assert_eq!(word(&online.finish().expect("judged").verdict), "legal");
 }
@@ -179,8 +197,7 @@ fn a_key_without_a_pause_stays_within_the_window() {
             bug,
             ..Simulation::default()
         };
-        let builder = Builder::new(simulation.header(), Form::Ordeal, None);
-        let mut online = Online::new(builder, &forgetful(1000), ModelName::CasRegister);
+        let mut online = online_of(simulation.header(), &forgetful(1000), ModelName::CasRegister);
         within_the_window(&mut online, simulation.events(), 1000);
         let expected = if bug == Bug::None { "legal" } else { "illegal" };
         assert_eq!(word(&online.finish().expect("judged").verdict), expected);
@@ -203,8 +220,11 @@ fn looking_ahead_costs_no_more_than_what_comes() {
             },
             ..Simulation::default()
         };
-        let builder = Builder::new(simulation.header(), Form::Ordeal, None);
-        let mut online = Online::new(builder, &CheckOptions::default(), ModelName::CasRegister);
+        let mut online = online_of(
+            simulation.header(),
+            &CheckOptions::default(),
+            ModelName::CasRegister,
+        );
         let events = within_the_window(&mut online, simulation.events(), 1 << 20);
         let looked_through = online.looked_through();
         assert!(
@@ -217,7 +237,6 @@ fn looking_ahead_costs_no_more_than_what_comes() {
 /// To look for every invocation among what is open would take 10^10 steps.
 #[test]
 fn very_many_open_writes_complete_in_order() {
-    use crate::history::EventKind;
     const OPEN: u64 = 100_000;
     let all = |kind, first| {
         let event = move |process| {
@@ -226,8 +245,11 @@ fn very_many_open_writes_complete_in_order() {
         };
         (0..OPEN).map(event)
     };
-    let builder = Builder::new(Header::for_model("register"), Form::Ordeal, None);
-    let mut online = Online::new(builder, &CheckOptions::default(), ModelName::Register);
+    let mut online = online_of(
+        Header::for_model("register"),
+        &CheckOptions::default(),
+        ModelName::Register,
+    );
     for (event, line) in all(EventKind::Invoke, 0).chain(all(EventKind::Ok, OPEN)).zip(1..) {
         online.push_event(event, line).expect("an event");
     }
@@ -241,9 +263,11 @@ fn what_waits_for_an_answer_that_never_comes_is_given_up() {
     let event = |at: u64, process: u64, kind, value| {
         Event::new(at, Nanos(at), ProcessId(process), kind, "set", Value::Int(value))
     };
-    let header = Header::for_model("register");
-    let builder = Builder::new(header, Form::Ordeal, None);
-    let mut online = Online::new(builder, &forgetful(1000), ModelName::Register);
+    let mut online = online_of(
+        Header::for_model("register"),
+        &forgetful(1000),
+        ModelName::Register,
+    );
     let others = (0..20_000).map(|at| {
         let kind = if at % 2 == 0 { Invoke } else { Ok };
         event(at + 1, 0, kind, at as i64 / 2)
@@ -289,7 +313,7 @@ fn a_late_violation_is_explained_from_the_window() {
     };
     let mut monitor = Monitor::new(&simulation.header(), &options).expect("a model");
     for event in &events {
-        monitor.push(event).expect("an event");
+        push(&mut monitor, event);
     }
     let Status::Violated { key } = monitor.look() else {
         panic!("the value was never written");
@@ -323,7 +347,7 @@ fn hundreds_of_open_operations_on_one_key_are_left_to_the_engines() {
         };
         let mut monitor = Monitor::new(&simulation.header(), &forgetful(10_000)).expect("a model");
         for event in simulation.events() {
-            if monitor.push(&event).expect("an event") != Status::Fine {
+            if push(&mut monitor, &event) != Status::Fine {
                 break;
             }
         }
@@ -337,7 +361,6 @@ fn hundreds_of_open_operations_on_one_key_are_left_to_the_engines() {
 /// write accuses the read of it.
 #[test]
 fn a_write_that_failed_hides_none_of_unknown_outcome() {
-    use crate::history::ProcessId;
     use EventKind::{Fail, Info, Invoke, Ok};
     let (mut events, mut now): (Vec<Event>, u64) = (Vec::new(), 0);
     let put = |events: &mut Vec<Event>, at: u64, process: u64, kind, f: &'static str, value| {
@@ -378,10 +401,9 @@ fn a_write_that_failed_hides_none_of_unknown_outcome() {
         .for_each(|value| set(&mut events, &mut now, value));
     put(&mut events, now + 10, 0, Invoke, "get", Value::Nil);
     put(&mut events, now + 11, 0, Ok, "get", Value::Int(99));
-    let mut monitor =
-        Monitor::new(&Header::for_model("register"), &CheckOptions::default()).expect("a model");
+    let mut monitor = monitor_of("register", &CheckOptions::default());
     for event in &events {
-        assert_eq!(monitor.push(event).expect("an event"), Status::Fine, "{event:?}");
+        assert_eq!(push(&mut monitor, event), Status::Fine, "{event:?}");
     }
     assert_eq!(monitor.look(), Status::Fine);
     assert_eq!(word(&monitor.finish().expect("judged").verdict), "legal");
@@ -389,12 +411,12 @@ fn a_write_that_failed_hides_none_of_unknown_outcome() {
 
 /// Whether the monitor accuses somebody of these events, and what the checker says of them.
 fn accused(header: &Header, events: &[Event], options: &CheckOptions) -> (bool, bool) {
-    let history = crate::history::History::from_events(header.clone(), events.to_vec()).expect("a history");
+    let history = History::from_events(header.clone(), events.to_vec()).expect("a history");
     let illegal = word(&check(&history, &CheckOptions::default()).expect("judged").verdict) == "illegal";
     let mut monitor = Monitor::new(header, options).expect("a model");
     let seen = events
         .iter()
-        .any(|event| monitor.push(event).expect("an event") != Status::Fine);
+        .any(|event| push(&mut monitor, event) != Status::Fine);
     let verdict = monitor.finish().expect("judged").verdict;
     (seen || word(&verdict) == "illegal", illegal)
 }
@@ -506,10 +528,8 @@ fn what_comes_after_the_end_of_the_question_changes_nothing() {
             ("set", "get")
         };
         // A completion that nobody had asked for, in the middle of a history that is fine.
-        let mut monitor = Monitor::new(&Header::for_model(model), &forgetful(64)).expect("a model");
-        monitor
-            .push(&event(0, 0, Invoke, put, Value::Int(1)))
-            .expect("an event");
+        let mut monitor = monitor_of(model, &forgetful(64));
+        push(&mut monitor, &event(0, 0, Invoke, put, Value::Int(1)));
         let refused = monitor
             .push(&event(1, 5, Ok, take, Value::Int(1)))
             .expect_err("nobody asked");
@@ -525,7 +545,7 @@ fn what_comes_after_the_end_of_the_question_changes_nothing() {
         assert_eq!(told.to_string(), refused.to_string());
     }
     // An invocation that pairs, but that the model does not know.
-    let mut monitor = Monitor::new(&Header::for_model("register"), &forgetful(64)).expect("a model");
+    let mut monitor = monitor_of("register", &forgetful(64));
     let refused = monitor
         .push(&event(0, 0, Invoke, "enqueue", Value::Int(1)))
         .expect_err("no queue");
@@ -534,16 +554,10 @@ fn what_comes_after_the_end_of_the_question_changes_nothing() {
         .expect_err("no queue");
     assert_eq!(again.to_string(), refused.to_string());
     // After a violation not even what makes no sense is looked at.
-    let mut monitor = Monitor::new(&Header::for_model("register"), &forgetful(64)).expect("a model");
-    monitor
-        .push(&event(0, 0, Invoke, "get", Value::Nil))
-        .expect("an event");
-    monitor
-        .push(&event(1, 0, Ok, "get", Value::Int(1)))
-        .expect("an event");
-    let violated = monitor
-        .push(&event(2, 1, Invoke, "get", Value::Nil))
-        .expect("an event");
+    let mut monitor = monitor_of("register", &forgetful(64));
+    push(&mut monitor, &event(0, 0, Invoke, "get", Value::Nil));
+    push(&mut monitor, &event(1, 0, Ok, "get", Value::Int(1)));
+    let violated = push(&mut monitor, &event(2, 1, Invoke, "get", Value::Nil));
     assert_eq!(violated, Status::Violated { key: None });
     for at in 3..500 {
         let status = monitor.push(&event(at, at % 3, Ok, "set", Value::Int(1)));
@@ -560,13 +574,13 @@ fn texts_that_grow_take_no_more_than_they_may() {
         memory_limit: Some(LIMIT),
         ..CheckOptions::default()
     };
-    let mut monitor = Monitor::new(&Header::for_model("kv"), &options).expect("a model");
+    let mut monitor = monitor_of("kv", &options);
     let (mut index, mut most) = (0, 0);
     for _ in 0..1500 {
         for kind in [EventKind::Invoke, EventKind::Ok] {
             let piece = Value::from("sixteen letters,");
             let event = Event::new(index, Nanos(index), ProcessId(0), kind, "append", piece);
-            assert_eq!(monitor.push(&event).expect("an event"), Status::Fine);
+            assert_eq!(push(&mut monitor, &event), Status::Fine);
             index += 1;
         }
         if let Held::Online(online) = &monitor.held {

@@ -195,23 +195,17 @@ mod tests {
             0 => triple(r#""f":"inc","key":"k""#.into(), "null", (at / 2 + 1).to_string()),
             _ => triple(r#""f":"read","key":"k""#.into(), "null", (at / 2 + 1).to_string()),
         });
-        vec![
-            (
-                ModelName::ListAppend,
-                simulated(Workload::ListAppend, Store::StrictSerializable),
-            ),
-            (
-                ModelName::ListAppend,
-                simulated(Workload::ListAppend, Store::LostUpdates),
-            ),
-            (
-                ModelName::RwRegister,
-                simulated(Workload::RwRegister, Store::StrictSerializable),
-            ),
-            (
-                ModelName::RwRegister,
-                simulated(Workload::RwRegister, Store::LostUpdates),
-            ),
+        let graphs = [
+            (ModelName::ListAppend, Workload::ListAppend),
+            (ModelName::RwRegister, Workload::RwRegister),
+        ];
+        let mut all = Vec::new();
+        for (model, workload) in graphs {
+            for store in [Store::StrictSerializable, Store::LostUpdates] {
+                all.push((model, simulated(workload, store)));
+            }
+        }
+        all.extend([
             (ModelName::Bank, one_by_one(ModelName::Bank, reads)),
             (ModelName::LongFork, one_by_one(ModelName::LongFork, groups)),
             (
@@ -219,7 +213,8 @@ mod tests {
                 one_by_one(ModelName::Watch, changes.chain(watches)),
             ),
             (ModelName::Monotonic, one_by_one(ModelName::Monotonic, numbers)),
-        ]
+        ]);
+        all
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::word;
+use super::{monitor_of, push, word};
 use crate::history::EventKind::{self, Invoke, Ok};
 use crate::history::{Event, Header, Nanos, ProcessId, Value};
 use crate::monitor::{Monitor, Status};
@@ -21,12 +21,8 @@ fn a_pause_within_an_instant_accuses_nobody() {
     let mut all = models.map(|(model, take, put)| {
         let mut monitor =
             Monitor::looking_always(&Header::for_model(model), &CheckOptions::default()).expect("a model");
-        monitor
-            .push(&event(0, 0, 0, Invoke, take, Value::Nil))
-            .expect("an event");
-        monitor
-            .push(&event(1, 100, 0, Ok, take, Value::Int(2)))
-            .expect("an event");
+        push(&mut monitor, &event(0, 0, 0, Invoke, take, Value::Nil));
+        push(&mut monitor, &event(1, 100, 0, Ok, take, Value::Int(2)));
         (monitor, put)
     });
     let begun = Instant::now();
@@ -73,8 +69,7 @@ fn nothing_is_called_fine_before_it_was_judged() {
 /// The nemesis ends an instant as well as a client does.
 #[test]
 fn a_fault_that_comes_later_ends_an_instant() {
-    let mut monitor =
-        Monitor::new(&Header::for_model("register"), &CheckOptions::default()).expect("a model");
+    let mut monitor = monitor_of("register", &CheckOptions::default());
     let mut fault = event(2, 7, 0, EventKind::Info, "kill", Value::Nil);
     fault.process = crate::history::Process::Nemesis;
     for event in [

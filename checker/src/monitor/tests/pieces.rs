@@ -5,27 +5,14 @@ use std::io::{self, Read};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use super::{forgetful, simulation, word};
+use super::{expected, forgetful, plain, simulation, word};
 use crate::check;
 use crate::generate::seeds;
 use crate::history::{Event, Header, History, Writer};
 use crate::monitor::{Monitor, Status};
 use crate::properties::{cases, each_is_common, first_seed, late};
 use crate::read::ReadOptions;
-use crate::verdict::{CheckOptions, Explain};
-
-fn plain() -> CheckOptions {
-    CheckOptions {
-        explain: Explain::Prefix,
-        ..CheckOptions::default()
-    }
-}
-
-/// What the checker says of these events, when it sees all of them at once.
-fn expected(header: &Header, events: &[Event]) -> &'static str {
-    let history = History::from_events(header.clone(), events.to_vec()).expect("a history");
-    word(&check(&history, &plain()).expect("judged").verdict)
-}
+use crate::verdict::CheckOptions;
 
 /// What a monitor says that is handed pieces of any size and looks after each, and whether it knew before the end.
 fn told(header: &Header, mut events: &[Event], options: &CheckOptions, seed: u64) -> (&'static str, bool) {
