@@ -79,13 +79,39 @@ impl WithDomain for Question<'_> {
 
 impl Question<'_> {
     fn run<D: Compile>(self, domain: &D, whole: bool) -> Result<Analysis, CheckError> {
-        let case = Case {
-            history: self.history,
-            domain,
-            options: self.options,
-            budget: self.budget,
+        let Question {
+            history,
+            options,
+            budget,
+            guessed,
+            first,
+        } = self;
+        domain
+            .validate(history)
+            .map_err(|(op, flaw)| history.malformed(op, flaw))?;
+        history.refuse_other_values(domain.name())?;
+        let subhistories = Subhistories::of(history, whole);
+        let judged = match options.threads {
+            None => judge(history, domain, &subhistories, first, options, budget),
+            Some(threads) => {
+                let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build();
+                let pool = pool.map_err(|_| CheckError::Threads(threads))?;
+                pool.install(|| judge(history, domain, &subhistories, first, options, budget))
+            }
         };
-        case.analyse(self.guessed, self.first, || Subhistories::of(self.history, whole))
+        Ok(Analysis {
+            verdict: judged.verdict,
+            question: Asked::Linearizable,
+            consistency_models: Vec::new(),
+            model: domain.name().to_owned(),
+            init: domain.init_value(),
+            init_guessed: guessed,
+            operations: history.len(),
+            subhistories: subhistories.len(),
+            streamed: false,
+            illegal_keys: judged.illegal_keys,
+            elapsed: budget.elapsed(),
+        })
     }
 }
 
@@ -109,15 +135,14 @@ pub fn check_model<M: Model>(
         flaw: |_| None,
         init: Value::Nil,
     };
-    let case = Case {
+    let question = Question {
         history,
-        domain: &domain,
         options,
         budget: &budget,
+        guessed: false,
+        first: None,
     };
-    let judged = panic::catch_unwind(AssertUnwindSafe(|| {
-        case.analyse(false, None, || Subhistories::by_key(history))
-    }));
+    let judged = panic::catch_unwind(AssertUnwindSafe(|| question.run(&domain, false)));
     // States of the caller's own are compared and copied outside the model's methods.
     judged.unwrap_or_else(|panicked| {
         let message = words_of(&*panicked);
@@ -140,56 +165,6 @@ pub fn check_model<M: Model>(
             elapsed: budget.elapsed(),
         })
     })
-}
-
-/// One history with everything that decides how it is judged.
-struct Case<'a, D> {
-    history: &'a History,
-    domain: &'a D,
-    options: &'a CheckOptions,
-    budget: &'a Budget,
-}
-
-impl<D: Compile> Case<'_, D> {
-    fn analyse(
-        &self,
-        guessed: bool,
-        first: Option<&Value>,
-        split: impl FnOnce() -> Subhistories,
-    ) -> Result<Analysis, CheckError> {
-        let Case {
-            history,
-            domain,
-            options,
-            budget,
-        } = *self;
-        domain
-            .validate(history)
-            .map_err(|(op, flaw)| history.malformed(op, flaw))?;
-        history.refuse_other_values(domain.name())?;
-        let subhistories = split();
-        let judged = match options.threads {
-            None => judge(history, domain, &subhistories, first, options, budget),
-            Some(threads) => {
-                let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build();
-                let pool = pool.map_err(|_| CheckError::Threads(threads))?;
-                pool.install(|| judge(history, domain, &subhistories, first, options, budget))
-            }
-        };
-        Ok(Analysis {
-            verdict: judged.verdict,
-            question: Asked::Linearizable,
-            consistency_models: Vec::new(),
-            model: domain.name().to_owned(),
-            init: domain.init_value(),
-            init_guessed: guessed,
-            operations: history.len(),
-            subhistories: subhistories.len(),
-            streamed: false,
-            illegal_keys: judged.illegal_keys,
-            elapsed: budget.elapsed(),
-        })
-    }
 }
 
 struct Found {
@@ -252,9 +227,7 @@ fn judge<D: Compile>(
     } else {
         Vec::new()
     };
-    if let Some(&(at, Finding::Illegal(stuck))) =
-        findings.iter().find(|(_, f)| matches!(f, Finding::Illegal(_)))
-    {
+    if let Some(&(at, Finding::Illegal(stuck))) = findings.iter().find(illegal) {
         let moments = subhistories.moments(history, at);
         let budget = budget.at_most(EXPLAINING);
         let explained = explain::explain(history, domain, &moments, stuck, options.explain, &budget);
@@ -308,7 +281,7 @@ pub(crate) fn search_limit(options: &CheckOptions, budget: &Budget, held: u64, s
     }
 }
 
-fn limit_of(limit: Exhausted, options: &CheckOptions, budget: &Budget, stand: Stand) -> Limit {
+pub(crate) fn limit_of(limit: Exhausted, options: &CheckOptions, budget: &Budget, stand: Stand) -> Limit {
     match limit {
         Exhausted::Time => Limit::Time {
             allowed: options.time_limit.unwrap_or_default(),

@@ -313,20 +313,8 @@ pub(crate) struct Story<'a> {
 
 fn show<D: Domain>(history: &History, domain: &D, op: OpId, weakened: bool) -> CoreOperation {
     let operation = history.operation(op);
-    CoreOperation {
-        id: op,
-        index: operation.invoked_index(),
-        process: operation.process(),
-        f: operation.f().to_owned(),
-        input: operation.input(),
-        output: operation.output(),
-        invoked_at: operation.invoked_at(),
-        completed_at: operation.completed_at(),
-        outcome: operation.outcome(),
-        weakened: weakened && operation.record().completed != NEVER,
-        node: operation.node().map(str::to_owned),
-        said: said(domain, operation),
-    }
+    let weakened = weakened && operation.record().completed != NEVER;
+    CoreOperation::of(operation, weakened, said(domain, operation))
 }
 
 /// What an operation did, for people.

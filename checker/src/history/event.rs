@@ -106,6 +106,14 @@ impl Event {
             other: serde_json::Map::new(),
         }
     }
+
+    /// The same of the nemesis.
+    pub(crate) fn of_nemesis(index: u64, time: Nanos, kind: EventKind, f: &str, value: Value) -> Event {
+        Event {
+            process: Process::Nemesis,
+            ..Event::new(index, time, ProcessId(0), kind, f.to_owned(), value)
+        }
+    }
 }
 
 impl EventKind {

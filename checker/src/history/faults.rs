@@ -175,20 +175,11 @@ fn field<'a>(value: &'a Value, name: &str) -> Option<&'a Value> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::event::{EventKind, Nanos, Process, ProcessId};
+    use crate::history::event::{EventKind, Nanos};
     use crate::history::header::Header;
 
     fn nemesis(index: u64, f: &str, value: Value) -> Event {
-        let mut event = Event::new(
-            index,
-            Nanos(index * 10),
-            ProcessId(0),
-            EventKind::Info,
-            f.to_owned(),
-            value,
-        );
-        event.process = Process::Nemesis;
-        event
+        Event::of_nemesis(index, Nanos(index * 10), EventKind::Info, f, value)
     }
 
     fn note(word: &str, id: i64) -> Value {

@@ -128,7 +128,7 @@ pub fn set_full(history: &History, stale: Stale) -> Result<SetFull, HistoryError
                     model: "set-full".to_owned(),
                     known: "add, read".to_owned(),
                 };
-                return Err(malformed(operation, flaw));
+                return Err(history.malformed(operation.id(), flaw));
             }
         }
     }
@@ -142,13 +142,6 @@ pub fn set_full(history: &History, stale: Stale) -> Result<SetFull, HistoryError
         set.judge(history, key, &init, &mut told);
     }
     Ok(told.conclude(stale))
-}
-
-fn malformed(operation: Operation<'_>, flaw: Flaw) -> HistoryError {
-    HistoryError::Malformed {
-        place: operation.history.place(operation),
-        flaw,
-    }
 }
 
 /// The adds and reads of one set.
@@ -210,7 +203,7 @@ impl Set {
                     wanted: "no argument and returns a list",
                     found: other.to_string(),
                 };
-                return Err(malformed(operation, flaw));
+                return Err(operation.history.malformed(operation.id(), flaw));
             }
         };
         let place = self.reads.len() as u32;

@@ -17,7 +17,7 @@ use serde::Serialize;
 
 use super::quantiles::Quantiles;
 use crate::explain;
-use crate::history::{History, HistoryError, NEVER, Nanos, OpId, Operation, Value, Word};
+use crate::history::{History, NEVER, Nanos, OpId, Operation, Value, Word};
 use crate::model::{CheckError, Domain, Observed, Registers, registers};
 use crate::verdict::{Asked, CheckOptions, ModelName, Validity};
 
@@ -96,10 +96,7 @@ pub fn stale_bound(
     let domain = registers(history, options, options.model.unwrap_or(ModelName::Kv));
     domain
         .validate(history)
-        .map_err(|(op, flaw)| HistoryError::Malformed {
-            place: history.place(history.operation(op)),
-            flaw,
-        })?;
+        .map_err(|(op, flaw)| history.malformed(op, flaw))?;
     let mut keys: FxHashMap<Word, Key> = FxHashMap::default();
     // Within one instant operations may have been told in another order than the one that decides.
     let mut operations: Vec<Operation<'_>> = history.operations().collect();

@@ -16,6 +16,19 @@ pub(crate) struct Judged {
     pub(crate) cas_fail: CasFail,
 }
 
+impl Judged {
+    /// The domain of a model of registers.
+    pub(super) fn registers(&self) -> Registers {
+        Registers {
+            name: self.model.as_str(),
+            rules: Guarded::new(RegisterRules {
+                init: self.init.clone(),
+                cas_fail: self.cas_fail,
+            }),
+        }
+    }
+}
+
 /// Work to do with a domain. Each kind of domain has a method, so that callers can require more of it than
 /// [`Domain`](super::Domain).
 pub(crate) trait WithDomain {
@@ -40,17 +53,7 @@ pub(crate) fn with_domain<W: WithDomain>(
     what: W,
 ) -> Result<W::Output, String> {
     Ok(match by.model {
-        ModelName::Register | ModelName::CasRegister | ModelName::Kv => {
-            let rules = Guarded::new(RegisterRules {
-                init: by.init.clone(),
-                cas_fail: by.cas_fail,
-            });
-            let domain = Registers {
-                name: by.model.as_str(),
-                rules,
-            };
-            what.registers(&domain)
-        }
+        ModelName::Register | ModelName::CasRegister | ModelName::Kv => what.registers(&by.registers()),
         ModelName::Set => what.general(&Set::domain(&by.init)?, false),
         ModelName::Counter => what.general(&Counter::domain(&by.init)?, false),
         ModelName::Lock => what.general(&Lock::domain(&by.init), false),
@@ -69,7 +72,7 @@ pub(crate) fn with_domain<W: WithDomain>(
 }
 
 /// Whether the header says that a queue has no order.
-pub(crate) fn is_bag(history: &History) -> bool {
+fn is_bag(history: &History) -> bool {
     history
         .header()
         .other

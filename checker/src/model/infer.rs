@@ -5,8 +5,7 @@ use thiserror::Error;
 
 use super::dispatch::Judged;
 use super::domain::Registers;
-use super::guarded::Guarded;
-use super::register::{Function, RegisterRules};
+use super::register::Function;
 use crate::history::{Form, History, HistoryError, Operation, Outcome, Value, Word};
 use crate::verdict::{CasFail, CheckOptions, ModelName};
 
@@ -191,14 +190,7 @@ pub(crate) fn judged_by(history: &History, options: &CheckOptions, model: ModelN
 
 /// The register that a history is judged by.
 pub(crate) fn registers(history: &History, options: &CheckOptions, model: ModelName) -> Registers {
-    let by = judged_by(history, options, model);
-    Registers {
-        name: model.as_str(),
-        rules: Guarded::new(RegisterRules {
-            init: by.init,
-            cas_fail: by.cas_fail,
-        }),
-    }
+    judged_by(history, options, model).registers()
 }
 
 pub(crate) struct Init {

@@ -24,7 +24,7 @@ use serde::Serialize;
 use crate::history::{Name, Value};
 
 pub(crate) use counter::Counter;
-pub(crate) use dispatch::{WithDomain, is_bag, with_domain};
+pub(crate) use dispatch::{WithDomain, with_domain};
 pub(crate) use domain::{Domain, Registers};
 pub(crate) use effect::Effect;
 pub(crate) use general::General;

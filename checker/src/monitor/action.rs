@@ -204,8 +204,5 @@ pub(super) fn validate(history: &History, op: OpId, model: &str) -> Result<(), H
         }
         Some(_) => return Ok(()),
     };
-    Err(HistoryError::Malformed {
-        place: history.place(operation),
-        flaw,
-    })
+    Err(history.malformed(op, flaw))
 }

@@ -7,7 +7,7 @@ use memchr::memmem;
 use super::edn::parser::{Parser, Stop};
 use super::{LOGGER, Tuples, is_keyed_read, refuse_unsplit, unreadable};
 use crate::history::{
-    Builder, Event, EventKind, Flaw, Form, Header, History, HistoryError, Name, Nanos, Process, ProcessId,
+    Builder, Event, EventKind, Flaw, Form, Header, History, HistoryError, Nanos, Process, ProcessId,
     RawEvent, Value, Word,
 };
 
@@ -138,15 +138,7 @@ fn push(builder: &mut Builder, said: &str, line: u64, tuples: Tuples) -> Result<
         Process::Nemesis => {
             let index = builder.next_index();
             let said = Value::from(after);
-            let mut event = Event::new(
-                index,
-                Nanos(0),
-                ProcessId(0),
-                kind,
-                Name::from(f.to_owned()),
-                said,
-            );
-            event.process = Process::Nemesis;
+            let event = Event::of_nemesis(index, Nanos(0), kind, f, said);
             builder.push_nemesis(event, line)
         }
     }

@@ -37,7 +37,7 @@ pub(super) fn counterexample<D: Domain>(
     let reduces = question.options.explain == Explain::Minimal && required.len() <= MOST_REDUCED;
     let mut gave_up = !reduces;
     let budget = question.budget.at_most(EXPLAINING);
-    let core = if reduces {
+    let mut core = if reduces {
         let mut reduction = Reduction {
             illegal: |known: &[OpId]| {
                 let mut meter = budget.meter().patient(PATIENCE);
@@ -62,7 +62,6 @@ pub(super) fn counterexample<D: Domain>(
     } else {
         required.clone()
     };
-    let mut core = core;
     core.sort_unstable();
     let left: FxHashSet<OpId> = core.iter().copied().collect();
     let pieces = program.processes.iter().flatten().copied();
@@ -194,20 +193,7 @@ fn tell<D: Domain>(history: &History, domain: &D, story: &Story) -> Counterexamp
     listed.sort_unstable();
     let operations = listed.into_iter().map(|(op, weakened)| {
         let operation = history.operation(op);
-        CoreOperation {
-            id: op,
-            index: operation.invoked_index(),
-            process: operation.process(),
-            f: operation.f().to_owned(),
-            input: operation.input(),
-            output: operation.output(),
-            invoked_at: operation.invoked_at(),
-            completed_at: operation.completed_at(),
-            outcome: operation.outcome(),
-            weakened,
-            node: operation.node().map(str::to_owned),
-            said: explain::said(domain, operation),
-        }
+        CoreOperation::of(operation, weakened, explain::said(domain, operation))
     });
     let last = story.core.iter().map(|&op| history.operation(op));
     let last = last.max_by_key(|operation| operation.record().completed);

@@ -18,17 +18,16 @@ mod search;
 
 use rustc_hash::FxHashMap;
 
-use crate::check::{check, completed};
-use crate::history::{History, HistoryError, NEVER, OpId, ProcessId};
+use crate::check::{check, completed, limit_of};
+use crate::history::{History, NEVER, OpId, ProcessId};
 use crate::model::{
-    Bag, CheckError, Counter, Domain, Fifo, Lock, ModelFailure, MultiRegister, Set, caught, choose_init,
-    is_bag, model_of, registers,
+    CheckError, Domain, General, Model, ModelFailure, Registers, WithDomain, caught, judged_by, model_of,
+    with_domain,
 };
 use crate::reference::replay_processes;
-use crate::search::{Budget, Exhausted};
+use crate::search::Budget;
 use crate::verdict::{
-    Analysis, Asked, CheckOptions, Explain, Limit, Linearization, ModelName, Stand, Verdict, Violations,
-    Witness,
+    Analysis, Asked, CheckOptions, Explain, Limit, Linearization, Stand, Verdict, Violations, Witness,
 };
 use program::{Answer, Program};
 use search::search;
@@ -68,32 +67,14 @@ pub fn sequential(history: &History, options: &CheckOptions) -> Result<Analysis,
             ..first
         });
     }
-    let init = choose_init(history, options, model).value;
-    let wrong = |problem| CheckError::Init { model, problem };
+    let by = judged_by(history, options, model);
     let question = Question {
         history,
         options,
         budget: &budget,
     };
-    let verdict = match model {
-        ModelName::Register | ModelName::CasRegister | ModelName::Kv => {
-            question.judge(&registers(history, options, model))
-        }
-        ModelName::Set => question.judge(&Set::domain(&init).map_err(wrong)?),
-        ModelName::Counter => question.judge(&Counter::domain(&init).map_err(wrong)?),
-        ModelName::Lock => question.judge(&Lock::domain(&init)),
-        ModelName::Queue if is_bag(history) => question.judge(&Bag::domain(&init).map_err(wrong)?),
-        ModelName::Queue => question.judge(&Fifo::domain(&init).map_err(wrong)?),
-        ModelName::MultiRegister => question.judge(&MultiRegister::domain(&init)),
-        ModelName::ListAppend
-        | ModelName::RwRegister
-        | ModelName::LongFork
-        | ModelName::Bank
-        | ModelName::Watch
-        | ModelName::Monotonic => {
-            unreachable!("transactions were refused above")
-        }
-    }?;
+    let verdict =
+        with_domain(history, &by, question).map_err(|problem| CheckError::Init { model, problem })??;
     Ok(Analysis {
         verdict,
         question: Asked::Sequential,
@@ -159,9 +140,23 @@ pub(crate) struct Question<'a> {
     pub(crate) budget: &'a Budget,
 }
 
+impl WithDomain for Question<'_> {
+    type Output = Result<Verdict, CheckError>;
+
+    fn registers(self, domain: &Registers) -> Self::Output {
+        self.judge(domain)
+    }
+
+    fn general<M: Model>(self, domain: &General<M>, _whole: bool) -> Self::Output {
+        self.judge(domain)
+    }
+}
+
 impl Question<'_> {
     fn judge<D: Domain>(&self, domain: &D) -> Result<Verdict, CheckError> {
-        self.validate(domain)?;
+        domain
+            .validate(self.history)
+            .map_err(|(op, flaw)| self.history.malformed(op, flaw))?;
         let judged = caught(|| self.search(domain));
         Ok(judged.unwrap_or_else(|ModelFailure { message }| {
             let stand = Stand {
@@ -188,7 +183,7 @@ impl Question<'_> {
                         explained: taken,
                         of: program.required(),
                     };
-                    unknown = unknown.or(Some(self.limit(limit, stand)));
+                    unknown = unknown.or(Some(limit_of(limit, self.options, self.budget, stand)));
                 }
             }
         }
@@ -201,28 +196,6 @@ impl Question<'_> {
         Verdict::Linearizable(Witness {
             orders: vec![Linearization { key: None, order }],
         })
-    }
-
-    fn validate<D: Domain>(&self, domain: &D) -> Result<(), CheckError> {
-        let malformed = |(op, flaw)| HistoryError::Malformed {
-            place: self.history.place(self.history.operation(op)),
-            flaw,
-        };
-        Ok(domain.validate(self.history).map_err(malformed)?)
-    }
-
-    fn limit(&self, limit: Exhausted, stand: Stand) -> Limit {
-        match limit {
-            Exhausted::Time => Limit::Time {
-                allowed: self.options.time_limit.unwrap_or_default(),
-                stand,
-            },
-            Exhausted::Memory => Limit::Memory {
-                allowed: self.budget.memory(),
-                stand,
-            },
-            Exhausted::Stopped => Limit::Stopped,
-        }
     }
 }
 

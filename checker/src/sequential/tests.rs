@@ -8,8 +8,17 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::history::{Event, EventKind, Header, NEVER, Nanos, Outcome, Value};
-use crate::model::{General, Guarded, Invocation, Model, Registers, fragile};
+use crate::model::{Guarded, Invocation, fragile, registers};
 use crate::proof::Proof;
+use crate::verdict::ModelName;
+
+/// The value of an event: a read asks for nothing, and -1 stands for reading nil.
+fn value_of(f: &str, kind: EventKind, value: i64) -> Value {
+    match (f, kind, value) {
+        ("get", EventKind::Invoke, _) | ("get", _, -1) => Value::Nil,
+        _ => Value::Int(value),
+    }
+}
 
 /// Operations as (process, f, key, value): one after another in time.
 fn one_by_one(steps: &[(u64, &'static str, &str, i64)]) -> History {
@@ -17,10 +26,7 @@ fn one_by_one(steps: &[(u64, &'static str, &str, i64)]) -> History {
     for &(process, f, key, value) in steps {
         for kind in [EventKind::Invoke, EventKind::Ok] {
             let index = events.len() as u64;
-            let said = match (f, kind, value) {
-                ("get", EventKind::Invoke, _) | ("get", _, -1) => Value::Nil,
-                _ => Value::Int(value),
-            };
+            let said = value_of(f, kind, value);
             let mut event = Event::new(index, Nanos(index), ProcessId(process), kind, f, said);
             event.key = Some(Value::from(key));
             events.push(event);
@@ -81,10 +87,7 @@ fn goes_on(seen: [i64; 3]) -> History {
         .into_iter()
         .zip(0..)
         .map(|((process, kind, f, value), at)| {
-            let said = match (f, kind, value) {
-                ("get", EventKind::Invoke, _) | ("get", _, -1) => Value::Nil,
-                _ => Value::Int(value),
-            };
+            let said = value_of(f, kind, value);
             Event::new(at, Nanos(at), ProcessId(process), kind, f, said)
         });
     History::from_events(Header::for_model("register"), events.collect()).expect("valid")
@@ -110,11 +113,7 @@ fn a_process_does_not_wait_for_what_got_no_answer() {
 #[test]
 fn what_is_in_order_for_each_key_may_be_in_none_for_all() {
     let told = |time, process, kind, f, key: &str, value| {
-        let said = if kind == EventKind::Invoke && f == "get" {
-            Value::Nil
-        } else {
-            Value::Int(value)
-        };
+        let said = value_of(f, kind, value);
         let mut event = Event::new(0, Nanos(time), ProcessId(process), kind, f, said);
         event.key = Some(Value::from(key));
         event

@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
 use super::budget::Pace;
-use super::finding::{Finding, Findings};
+use super::finding::{CaseEdge, Finding, Findings};
 use super::order::TransactionOrder;
-use crate::history::{History, OpId, Operation, Value};
+use crate::history::{History, OpId, Value};
 use crate::verdict::{
-    AnomalyKind, Asked, ConsistencyModel, CoreOperation, Evidence, Relation, TransactionOptions, Validity,
-    boundary,
+    AnomalyKind, Asked, ConsistencyModel, CoreOperation, TransactionOptions, Validity, boundary, seconds,
 };
 
 /// Everything that one check of transactions found out.
@@ -84,22 +83,6 @@ pub struct Case {
     pub cycle: Vec<CaseEdge>,
     /// The transactions that are named.
     pub transactions: Vec<CoreOperation>,
-}
-
-/// Why one transaction precedes another.
-#[derive(Clone, Debug, Serialize)]
-pub struct CaseEdge {
-    /// The earlier one.
-    pub from: OpId,
-    /// The later one.
-    pub to: OpId,
-    /// By what.
-    pub relation: Relation,
-    /// In a sentence.
-    pub because: String,
-    /// Whether the order of processes or of time was needed to know it.
-    #[serde(skip)]
-    pub evidence: Evidence,
 }
 
 /// What a check needs to say beside what it found.
@@ -209,43 +192,15 @@ impl TransactionAnalysis {
 
 impl Case {
     fn new(history: &History, finding: Finding, said: &impl Fn(OpId) -> String) -> Case {
-        let cycle = finding.cycle.into_iter().map(|edge| CaseEdge {
-            from: edge.from,
-            to: edge.to,
-            relation: edge.relation,
-            because: edge.because,
-            evidence: edge.evidence,
-        });
         let transactions = finding
             .transactions
             .iter()
-            .map(|&id| core(history.operation(id), said(id)));
+            .map(|&id| CoreOperation::of(history.operation(id), false, said(id)));
         Case {
             sentence: finding.sentence,
             key: finding.key,
-            cycle: cycle.collect(),
+            cycle: finding.cycle,
             transactions: transactions.collect(),
         }
     }
-}
-
-fn core(operation: Operation<'_>, said: String) -> CoreOperation {
-    CoreOperation {
-        id: operation.id(),
-        index: operation.invoked_index(),
-        process: operation.process(),
-        f: operation.f().to_owned(),
-        input: operation.input(),
-        output: operation.output(),
-        invoked_at: operation.invoked_at(),
-        completed_at: operation.completed_at(),
-        outcome: operation.outcome(),
-        weakened: false,
-        node: operation.node().map(str::to_owned),
-        said,
-    }
-}
-
-fn seconds<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_f64(duration.as_secs_f64())
 }

@@ -1,6 +1,6 @@
 //! Explains each edge of a dependency cycle.
 
-use super::finding::{Dependency, Finding};
+use super::finding::{CaseEdge, Finding};
 use super::graph::Grounds;
 use super::transaction::{Transactions, WriteId};
 use crate::history::{Form, History, OpId, Operation};
@@ -43,7 +43,7 @@ pub(super) fn cycle(
             (Relation::Process, _) => in_process(transactions.history, edge),
             (_, _) => in_time(transactions.history, edge),
         };
-        cycle.push(Dependency {
+        cycle.push(CaseEdge {
             from: edge.from,
             to: edge.to,
             relation: edge.relation,

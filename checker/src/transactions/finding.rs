@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::Serialize;
+
 use crate::history::{OpId, Value};
 use crate::verdict::{AnomalyKind, Evidence, Relation};
 
@@ -14,17 +16,23 @@ pub(super) struct Finding {
     /// The transactions that are named in it.
     pub(super) transactions: Vec<OpId>,
     /// The cycle, if it is one.
-    pub(super) cycle: Vec<Dependency>,
+    pub(super) cycle: Vec<CaseEdge>,
 }
 
-/// One edge of a cycle, explained.
-#[derive(Clone, Debug)]
-pub(super) struct Dependency {
-    pub(super) from: OpId,
-    pub(super) to: OpId,
-    pub(super) relation: Relation,
-    pub(super) evidence: Evidence,
-    pub(super) because: String,
+/// Why one transaction precedes another.
+#[derive(Clone, Debug, Serialize)]
+pub struct CaseEdge {
+    /// The earlier one.
+    pub from: OpId,
+    /// The later one.
+    pub to: OpId,
+    /// By what.
+    pub relation: Relation,
+    /// In a sentence.
+    pub because: String,
+    /// Whether the order of processes or of time was needed to know it.
+    #[serde(skip)]
+    pub evidence: Evidence,
 }
 
 /// All cases by their kind.

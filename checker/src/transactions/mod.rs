@@ -103,7 +103,8 @@ pub use crate::verdict::{
     AnomalyKind, BankOptions, ConsistencyModel, Evidence, RegisterOptions, Relation, Shape,
     TransactionOptions, Unwritten,
 };
-pub use analysis::{Anomalies, Case, CaseEdge, TransactionAnalysis};
+pub use analysis::{Anomalies, Case, TransactionAnalysis};
+pub use finding::CaseEdge;
 pub use invariants::bank::bank;
 pub use invariants::long_fork::long_fork;
 pub use invariants::monotonic::monotonic;
@@ -281,8 +282,6 @@ fn judge(
 ) -> TransactionAnalysis {
     graph.link_orders(transactions, |id| happened[id.0 as usize]);
     let deadline = pace.bounds().deadline;
-    let expected = &options.consistency_models;
-    let forbidden = |kind: AnomalyKind| expected.iter().any(|model| model.forbids(kind));
     let mut given_up = Vec::new();
     let mut exhausted = None;
     let mut witness = None;
@@ -296,7 +295,7 @@ fn judge(
                     explain::cycle(transactions, explain, cycle.shape, cycle.evidence, &cycle.edges)
                 });
             }
-            if !findings.kinds().into_iter().any(forbidden) {
+            if !findings.kinds().into_iter().any(|kind| options.forbids(kind)) {
                 let seeker = Seeker {
                     transactions,
                     graph: &graph,
@@ -305,7 +304,7 @@ fn judge(
                     deadline,
                     snapshots: false,
                 };
-                witness = seek(seeker, expected, &mut findings, &mut notes, &mut given_up);
+                witness = seek(seeker, options, &mut findings, &mut notes, &mut given_up);
             }
         }
     }
@@ -323,7 +322,7 @@ fn judge(
         history: transactions.history,
         model: transactions.form.as_str(),
         doubt: None,
-        expected: expected.clone(),
+        expected: options.consistency_models.clone(),
         given_up,
         exhausted,
         witness,
@@ -338,19 +337,21 @@ fn judge(
 /// finding.
 fn seek(
     seeker: Seeker<'_, '_>,
-    expected: &[ConsistencyModel],
+    options: &TransactionOptions,
     findings: &mut Findings,
     notes: &mut Vec<String>,
     given_up: &mut Vec<AnomalyKind>,
 ) -> Option<TransactionOrder> {
-    let forbidden = |kind: AnomalyKind| expected.iter().any(|model| model.forbids(kind));
     let strongest_first = [Evidence::Realtime, Evidence::Process, Evidence::Data];
     let whole = strongest_first.map(|respects| (respects, false));
     // Of snapshots just what was asked for.
     let apart = strongest_first.map(|respects| (respects, true)).into_iter().rev();
     let proves = |&(respects, snapshots): &(Evidence, bool)| {
         let satisfied = ConsistencyModel::of_order(respects, snapshots);
-        expected.iter().all(|&model| satisfied.implies(model))
+        options
+            .consistency_models
+            .iter()
+            .all(|&model| satisfied.implies(model))
     };
     let none = |respects: Evidence, snapshots: bool| match snapshots {
         true => AnomalyKind::NoSnapshotOrder(respects),
@@ -358,7 +359,7 @@ fn seek(
     };
     // Of several models one may need an order that does not prove the others.
     let needed = whole.into_iter().chain(apart.clone().rev());
-    let needed = needed.filter(|order| !proves(order) && forbidden(none(order.0, order.1)));
+    let needed = needed.filter(|order| !proves(order) && options.forbids(none(order.0, order.1)));
     let apart = apart.filter(proves).take(1);
     let (mut given_up_whole, snapshots_do) = (false, apart.clone().count() > 0);
     for (respects, snapshots) in whole.into_iter().filter(proves).chain(apart).chain(needed) {
@@ -367,7 +368,7 @@ fn seek(
             continue;
         }
         let none = |respects: Evidence| none(respects, snapshots);
-        let asked = forbidden(none(respects));
+        let asked = options.forbids(none(respects));
         let seeker = Seeker { snapshots, ..seeker };
         match seeker.seek(respects, asked) {
             Sought::Found(order) if proves(&(respects, snapshots)) => return Some(order),

@@ -150,14 +150,12 @@ impl<'a> Transactions<'a> {
         let Some(write) = self.writes.iter().find(|write| write.value == Node::Plain(init)) else {
             return Ok(());
         };
-        Err(HistoryError::Malformed {
-            place: self.history.place(self.history.operation(write.by)),
-            flaw: Flaw::Field(format!(
-                "{init} is written to key {}, but it is the initial value: reads cannot be traced to their \
-                 writes; write unique values to each key",
-                self.key(write.key),
-            )),
-        })
+        let flaw = Flaw::Field(format!(
+            "{init} is written to key {}, but it is the initial value: reads cannot be traced to their \
+             writes; write unique values to each key",
+            self.key(write.key),
+        ));
+        Err(self.history.malformed(write.by, flaw))
     }
 
     /// Whether an `ok` says the steps that were asked for: what it leaves out, or writes to another key, cannot be told from
@@ -262,16 +260,14 @@ impl<'a> Transactions<'a> {
         let known = self.by_value.put(key, value, new);
         if known != new {
             let before = self.history.operation(self.writes[known as usize].by);
-            return Err(HistoryError::Malformed {
-                place: self.history.place(operation),
-                flaw: Flaw::Field(format!(
-                    "{} is written to key {} a second time, after {}: reads cannot be traced to their \
-                     writes; write unique values to each key",
-                    value.to_value(),
-                    self.key(key),
-                    self.history.place(before),
-                )),
-            });
+            let flaw = Flaw::Field(format!(
+                "{} is written to key {} a second time, after {}: reads cannot be traced to their \
+                 writes; write unique values to each key",
+                value.to_value(),
+                self.key(key),
+                self.history.place(before),
+            ));
+            return Err(self.history.malformed(operation.id(), flaw));
         }
         if let Some(last) = last_write.replace(WriteId(new)) {
             let last = &mut self.writes[last.0 as usize];

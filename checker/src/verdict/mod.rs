@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::history::{Nanos, OpId, Outcome, ProcessId, Value};
+use crate::history::{Nanos, OpId, Operation, Outcome, ProcessId, Value};
 
 pub use anomaly::{AnomalyKind, Evidence, Relation, Shape};
 pub use consistency::ConsistencyModel;
@@ -127,6 +127,26 @@ pub struct CoreOperation {
     pub node: Option<String>,
     /// What it did, for people: `write 5`, `read 4`, `cas 4 to 5`.
     pub said: String,
+}
+
+impl CoreOperation {
+    /// An operation of the history, with the words for it.
+    pub(crate) fn of(operation: Operation<'_>, weakened: bool, said: String) -> CoreOperation {
+        CoreOperation {
+            id: operation.id(),
+            index: operation.invoked_index(),
+            process: operation.process(),
+            f: operation.f().to_owned(),
+            input: operation.input(),
+            output: operation.output(),
+            invoked_at: operation.invoked_at(),
+            completed_at: operation.completed_at(),
+            outcome: operation.outcome(),
+            weakened,
+            node: operation.node().map(str::to_owned),
+            said,
+        }
+    }
 }
 
 /// One step of a cycle: an operation that must come before the next one of the cycle.
@@ -406,6 +426,6 @@ fn verdict_fields<S: Serializer>(verdict: &Verdict, serializer: S) -> Result<S::
     fields.serialize(serializer)
 }
 
-fn seconds<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn seconds<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_f64(duration.as_secs_f64())
 }

@@ -302,15 +302,8 @@ impl Line<'_> {
             Process::Nemesis => {
                 let pool = &self.builder.history.pool;
                 let value = pool.value(event.value);
-                let mut nemesis = Event::new(
-                    event.index,
-                    event.time,
-                    ProcessId(0),
-                    event.kind,
-                    name(event.f).to_owned(),
-                    value,
-                );
-                nemesis.process = Process::Nemesis;
+                let mut nemesis =
+                    Event::of_nemesis(event.index, event.time, event.kind, name(event.f), value);
                 nemesis.key = event.key.present().map(|key| pool.value(key));
                 if let Some(more) = more {
                     nemesis.current = more.current.present().map(|current| pool.value(current));
