@@ -61,7 +61,14 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
+    /// The driver picks a free IPv6 port, and exits if the same IPv4 port is taken. It therefore gets several attempts.
     pub(crate) fn start(programs: &Programs) -> Self {
+        let mut output = String::new();
+        let driver = (0..5).find_map(|_| Self::attempt(programs, &mut output));
+        driver.unwrap_or_else(|| panic!("{} names no port:\n{output}", programs.driver.display()))
+    }
+
+    fn attempt(programs: &Programs, output: &mut String) -> Option<Self> {
         let mut child = Command::new(&programs.driver)
             .arg("--port=0")
             .stdin(Stdio::null())
@@ -71,6 +78,7 @@ impl Driver {
             .unwrap_or_else(|error| panic!("{}: {error}", programs.driver.display()));
         let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
         let port = lines.by_ref().map_while(Result::ok).find_map(|line| {
+            output.extend([&line, "\n"]);
             let (_, rest) = line.split_once("started successfully on port ")?;
             rest.trim_end_matches('.').parse::<u16>().ok()
         });
@@ -78,11 +86,10 @@ impl Driver {
             child,
             address: String::new(),
         };
-        let port = port.unwrap_or_else(|| panic!("{} names no port", programs.driver.display()));
-        driver.address = format!("http://127.0.0.1:{port}/");
+        driver.address = format!("http://127.0.0.1:{}/", port?);
         // Nobody may wait because nobody listens to what else it says.
         thread::spawn(move || lines.map_while(Result::ok).for_each(drop));
-        driver
+        Some(driver)
     }
 }
 
