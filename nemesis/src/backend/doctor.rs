@@ -520,7 +520,7 @@ mod tests {
     fn what_kernels_lack_is_told_from_what_they_refuse() {
         let machine = Pretended::new(USER);
         for (errno, expected) in [
-            (Errno::ENOSPC, "in use"),
+            (Errno::ENOSPC, "namespace limit is reached"),
             (Errno::EINVAL, "CONFIG_USER_NS"),
             (Errno::EPERM, "run as root"),
         ] {

@@ -170,7 +170,7 @@ fn refused(name: &str, error: &str, folder: &Path) -> ExitCode {
             );
         }
         "no-tun-switch" => assert!(
-            error.starts_with("cannot start the lab: ") && error.contains("tun; "),
+            error.starts_with("cannot start the lab: ") && error.contains("tun does not exist; "),
             "{error}"
         ),
         _ => panic!("{error}"),
