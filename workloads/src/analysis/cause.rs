@@ -157,7 +157,7 @@ fn usual_cause(anomaly: Anomaly) -> &'static str {
             | Kind::NonMonotonic
             | Kind::Cycle(Shape::GSingle, Evidence::Process | Evidence::Realtime),
         ) => {
-            "a node served the read from outdated state, such as a deposed leader or a lagging follower; or the write was lost"
+            "a node served the read from outdated state, such as a deposed leader or a lagging follower. If no client read the newer value, its write may have been lost instead"
         }
         Anomaly::LostWrite => {
             "the write was lost because it was not yet durable or replicated, or a node served an outdated state"

@@ -60,7 +60,7 @@ pub(super) fn section(input: &ReportInput<'_>, operations: &[ProofOperation]) ->
 
 fn proof_text(found: &Counterexample) -> String {
     let mut text = String::from(if found.minimal {
-        "This counterexample is minimal: without any one of these operations, the rest would be valid."
+        "This counterexample is minimal: without any one of these operations, the rest would be valid. An operation that is marked as not needed is only context."
     } else {
         "These operations contradict each other. A smaller counterexample may exist."
     });
