@@ -30,7 +30,7 @@ impl Grounds {
     };
 
     /// Reads and writes, of which some may have been aborted although they were read: if so, that alone is
-    /// [`G1a`](crate::verdict::AnomalyKind::G1a), which whoever forbids `G1c` forbids.
+    /// [`G1a`](crate::verdict::AnomalyKind::G1a), which any model that forbids `G1c` forbids.
     pub(super) const UNLESS_ABORTED: Grounds = Grounds {
         evidence: Evidence::Data,
         least: Shape::G1c,

@@ -103,7 +103,7 @@ impl Unwritten {
         })
     }
 
-    /// What the header says of it where a history is written anew.
+    /// What the header records of it when a history is rewritten.
     pub(crate) fn said_of(history: &History, told: Option<Unwritten>) -> &'static str {
         match Unwritten::of(history, told) {
             Unwritten::Garbage => "garbage",

@@ -14,7 +14,7 @@ pub struct Schedule {
     pub every: Duration,
     /// How many of this cluster's are kept.
     pub keep: usize,
-    /// Who makes them; whoever leads if nobody is named.
+    /// The node that makes them; the leader by default.
     pub node: Option<NodeId>,
 }
 

@@ -127,7 +127,7 @@ impl Backups {
         };
     }
 
-    /// There is this one already, whoever made it.
+    /// This one already exists.
     pub(crate) fn found(&self, backup: Stored) {
         let mut last = self.last.lock();
         if last.backup.as_ref() != Some(&backup) {

@@ -52,7 +52,7 @@ pub enum NemesisError {
     Unsupported {
         /// What it needs.
         ability: Ability,
-        /// Why not, and what would mend it.
+        /// The reason, and how to fix it.
         why: Unsupported,
     },
     /// The cluster refused. What had been applied was undone, if it could be.
