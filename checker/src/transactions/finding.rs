@@ -76,6 +76,11 @@ impl Findings {
         }
     }
 
+    /// Counts a case that resembles an earlier one, and keeps no example of it.
+    pub(super) fn count(&mut self, kind: AnomalyKind) {
+        self.kinds.entry(kind).or_default().count += 1;
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.kinds.is_empty()
     }

@@ -29,7 +29,7 @@ mod floors;
 mod placing;
 mod registers;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
 
@@ -356,6 +356,8 @@ impl Case<'_> {
     fn sequence(&self, watch: &Watch, findings: &mut Findings, pace: &mut Pace) -> bool {
         let by = watch.by;
         let mut last = watch.from;
+        // One watch can repeat thousands of changes. It gives one example of a kind, so that other watches are shown too.
+        let mut reported = BTreeSet::new();
         for (place, (rev, key, value)) in watch.told.iter().enumerate() {
             let earlier = watch.told[..place].iter().rev();
             let mut looked_at = 1;
@@ -366,23 +368,30 @@ impl Case<'_> {
             if !pace.goes_on(looked_at) {
                 return false;
             }
-            let what = |why: String| {
-                let sentence = format!(
-                    "T{} reported that key {key} became {value} at revision {rev} {why}",
-                    by.0
-                );
-                Finding::new(Some(key.clone()), sentence, vec![by])
+            let mut report = |kind: AnomalyKind, why: std::fmt::Arguments<'_>| {
+                if !reported.insert(kind) {
+                    return findings.count(kind);
+                }
+                findings.add(kind, || {
+                    let sentence = format!(
+                        "T{} reported that key {key} became {value} at revision {rev} {why}",
+                        by.0
+                    );
+                    Finding::new(Some(key.clone()), sentence, vec![by])
+                });
             };
             if again {
-                findings.add(AnomalyKind::WatchDuplicate, || what("twice".to_owned()));
+                report(AnomalyKind::WatchDuplicate, format_args!("twice"));
             } else if *rev <= watch.from {
-                findings.add(AnomalyKind::WatchDuplicate, || {
-                    what(format!("although it watched from revision {}", watch.from))
-                });
+                report(
+                    AnomalyKind::WatchDuplicate,
+                    format_args!("although it watched from revision {}", watch.from),
+                );
             } else if *rev < last {
-                findings.add(AnomalyKind::WatchOrder, || {
-                    what(format!("after one at revision {last}"))
-                });
+                report(
+                    AnomalyKind::WatchOrder,
+                    format_args!("after one at revision {last}"),
+                );
             }
             last = last.max(*rev);
         }

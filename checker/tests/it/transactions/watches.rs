@@ -2,7 +2,7 @@
 
 use checker::Validity;
 use checker::history::History;
-use checker::transactions::{ConsistencyModel, TransactionOptions, watch};
+use checker::transactions::{AnomalyKind, ConsistencyModel, TransactionOptions, watch};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
@@ -317,4 +317,21 @@ fn a_key_that_is_no_register_is_illegal_wherever_time_counts() {
         let timeless = watch(&history, &under(ConsistencyModel::Serializable)).expect("watches");
         assert_ne!(timeless.valid, Validity::False, "{told}");
     }
+}
+
+#[test]
+fn a_watch_with_many_wrong_events_does_not_hide_another() {
+    let writes = (1..=20).map(|rev| format!("{rev}..{rev} set a {rev} -> ok {rev} rev {rev}\n"));
+    let events: Vec<String> = (1..=20).map(|rev| format!(r#"[{rev},"a",{rev}]"#)).collect();
+    let script = format!(
+        r#"{}30..40 watch - {{"from":1000}} -> ok [{}]
+           50..60 watch - {{"from":19}} -> ok [[19,"a",19],[20,"a",20]]"#,
+        writes.collect::<String>(),
+        events.join(",")
+    );
+    let history = streams::history("watch", &script);
+    let analysis = watch(&history, &TransactionOptions::default()).expect("watches");
+    let duplicates = analysis.anomaly(AnomalyKind::WatchDuplicate).expect("found");
+    assert_eq!((duplicates.count, duplicates.cases.len()), (21, 2));
+    assert!(duplicates.cases[1].sentence.ends_with("watched from revision 19"));
 }
