@@ -27,6 +27,10 @@ class Settings:
     out: Path
     budget_s: int
 
+    @property
+    def checker(self) -> Path:
+        return self.workloads.with_name("checker")
+
 
 @dataclass(frozen=True)
 class Result:
@@ -37,9 +41,12 @@ class Result:
     version: str = ""
     runs: int = 0
     findings: tuple[Finding, ...] = ()
+    budget_s: int = 0
 
     def first_of(self, row: Row) -> Finding | None:
-        return next((finding for finding in self.findings if row.signature.matches(finding)), None)
+        """The last run may outlast the budget. What it finds then does not count."""
+        in_time = (finding for finding in self.findings if finding.seconds <= self.budget_s)
+        return next((finding for finding in in_time if row.signature.matches(finding)), None)
 
 
 @dataclass(frozen=True)
@@ -65,12 +72,14 @@ class Hunt:
             return Result()
         summary = json.loads((folder / "hunt/hunt.json").read_text())
         findings = tuple(
-            Finding(it["seconds"], it["workload"], it["anomaly"], ",".join(it["faults"]), Path(it["folder"]))
+            Finding(
+                it["seconds"], it["workload"], it["anomaly"], ",".join(it["faults"]), Path(it["folder"]), settings.checker
+            )
             for it in summary["findings"]
         )
         is_finished = summary["finished"] and summary["budget_s"] >= settings.budget_s
         version = (folder / "version.txt").read_text()
-        return Result(summary["verdict"], is_finished, version, summary["runs"], findings)
+        return Result(summary["verdict"], is_finished, version, summary["runs"], findings, settings.budget_s)
 
     def has_found_all(self, settings: Settings) -> bool:
         result = self.result(settings)

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from .histories import all_cases, loses_commit_in_crash
 from .install import Build
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -44,6 +45,11 @@ class Finding:
     anomaly: str
     faults: str
     folder: Path
+    checker: Path
+
+    @property
+    def history(self) -> Path:
+        return self.folder / "history.jsonl"
 
     def contains(self, files: str, pattern: str) -> bool:
         texts = (file.read_text(errors="replace") for file in self.folder.glob(files))
@@ -52,7 +58,7 @@ class Finding:
 
 @dataclass(frozen=True)
 class Signature:
-    """Regular expressions that tell a finding of one bug from other findings. A hunt never sees them."""
+    """What tells a finding of one bug from other findings; strings are regular expressions. A hunt never sees it."""
 
     workload: str = ""
     anomaly: str = ""
@@ -60,12 +66,17 @@ class Signature:
     # For the run's results.json, and for the log of any of its nodes.
     results: str = ""
     log: str = ""
+    # For the violations that the checker lists in the run's history.
+    cases: str = ""
+    loses_commit_in_crash: bool = False
 
     def matches(self, finding: Finding) -> bool:
         return (
             all(re.search(getattr(self, it), getattr(finding, it)) for it in ("workload", "anomaly", "faults"))
             and finding.contains("results.json", self.results)
             and finding.contains("*/node.log", self.log)
+            and (not self.cases or bool(re.search(self.cases, all_cases(finding.checker, finding.history))))
+            and (not self.loses_commit_in_crash or loses_commit_in_crash(finding.history))
         )
 
 

@@ -2,9 +2,14 @@
 
 import json
 import subprocess
+import sys
 import tempfile
 import unittest
 from pathlib import Path
+
+sys.dont_write_bytecode = True
+
+from histories import loses_commit_in_crash  # noqa: E402
 
 SCRIPT = Path(__file__).resolve().parents[1] / "real-bugs"
 # Logs its flags, and reports the anomalies that script.json has for its system and seed.
@@ -61,6 +66,11 @@ class RealBugs(unittest.TestCase):
         self.assertEqual(code, 1, output)
         self.assertIn("| 1 of 3 | - |", output)
 
+    def test_a_finding_after_the_budget_does_not_count(self):
+        code, output, _ = self.run_with(FOUND, "--budget", "25s")
+        self.assertEqual(code, 1, output)
+        self.assertIn("| 1 of 3 | - |", output)
+
     def test_an_invalid_control_fails(self):
         code, output, _ = self.run_with(FOUND | {"nats:safe 2": ["stale-read"]})
         self.assertEqual(code, 1, output)
@@ -76,6 +86,23 @@ class RealBugs(unittest.TestCase):
     def test_no_results_and_bad_input_do_not_pass(self):
         self.assertEqual(self.run_with({}, "--report")[::2], (2, []))
         self.assertEqual(self.run_with({}, "--budget", "soon")[::2], (254, []))
+
+    def test_only_a_commit_just_before_a_crash_is_lost_in_it(self):
+        def is_lost(outcome, second, last_read):
+            crash = {"event": "applied", "effect": {"processes": {"n1": {}, "n2": {}}}}
+            events = [
+                {"time": second * 10**9, "f": "txn", "type": outcome, "value": [["append", "k", 7]]},
+                {"time": 10 * 10**9, "f": "power-failure", "type": "info", "value": crash},
+                {"time": 20 * 10**9, "f": "txn", "type": "ok", "value": [["r", "k", last_read]]},
+            ]
+            history = self.folder / f"{outcome}-{second}-{last_read}"
+            history.write_text("\n".join(map(json.dumps, [{"ordeal": 1}, *events])))
+            return loses_commit_in_crash(history)
+
+        self.assertTrue(is_lost("ok", 9, None))
+        self.assertFalse(is_lost("ok", 9, [7]))
+        self.assertFalse(is_lost("ok", 5, None))
+        self.assertFalse(is_lost("info", 9, None))
 
 
 if __name__ == "__main__":
