@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use clap::Args;
+use nemesis::Span;
 
 use super::RunConfig;
-use super::args::{CHECKING, FAULTS, RunArgs};
+use super::args::{CHECKING, FAULTS, RunArgs, duration};
 use super::jobs::{JobOptions, require_lab};
 use super::placement::Placement;
 use crate::analysis::consistency::Consistency;
@@ -15,7 +16,7 @@ use crate::cluster::kubernetes::Link;
 use crate::system::{DurationRange, System};
 use crate::workload::{WORKLOADS, Workload};
 
-/// The longest that a run without `--time-limit` extends its load to.
+/// The longest that a run without `--time-limit` extends its load to, unless `--extend-to` is given.
 const LONGEST_LOAD: Duration = Duration::from_secs(300);
 
 /// Further flags of `run`, `soak` and `matrix`. They travel beside a [`RunConfig`].
@@ -35,6 +36,9 @@ pub struct RunOptions {
     /// 3m after a fault are reported as a failure to recover. Default: measured
     #[arg(long, value_name = "TIME[..TIME]", help_heading = FAULTS)]
     pub recovery: Option<DurationRange>,
+    /// Without --time-limit, the longest that the load may last while faults are still due. Default: 5m
+    #[arg(long, value_parser = duration, value_name = "TIME", help_heading = FAULTS)]
+    pub extend_to: Option<Duration>,
     /// Delete the nodes' data directories after a valid run; their logs are kept
     #[arg(long, help_heading = CHECKING)]
     pub discard_data: bool,
@@ -104,7 +108,7 @@ impl RunOptions {
     /// The longest that the load of `config` may last.
     pub(crate) fn longest_load(&self, config: &RunConfig) -> Duration {
         match self.open_ended && !config.families.is_empty() {
-            true => config.time_limit.max(LONGEST_LOAD),
+            true => config.time_limit.max(self.extend_to.unwrap_or(LONGEST_LOAD)),
             false => config.time_limit,
         }
     }
@@ -114,6 +118,7 @@ impl RunOptions {
         let values = [
             ("consistency", self.consistency.clone()),
             ("fault-duration", self.fault_duration.map(|it| it.to_string())),
+            ("extend-to", self.extend_to.map(|it| Span(it).to_string())),
             ("recovery", self.recovery.map(|it| it.to_string())),
         ];
         values

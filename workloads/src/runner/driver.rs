@@ -2,7 +2,7 @@
 //!
 //! A fault that isolates a minority is held until the other nodes have taken over; after a slow failover the same fault
 //! comes once more, too short for one. The next fault starts when the system serves again. A plan given with `--plan`
-//! keeps its own times.
+//! keeps its own times, unless the system recovers much later than planned.
 //!
 //! A fault with a trigger waits for its event. Unless a plan is given, the driver provokes events that need a fault.
 
@@ -51,6 +51,8 @@ const OVERHEAD: Duration = Duration::from_secs(1);
 const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 /// The same as a multiple of the system's slowest start, failover or recovery.
 const RECOVERY_FACTOR: u32 = 5;
+/// While the other nodes serve, a plan waits for a node for this multiple of the startup time.
+const STRAGGLER_FACTOR: u32 = 3;
 /// How long nodes are without power after a write was acknowledged while their fsyncs were held.
 const OUTAGE: Duration = Duration::from_millis(200);
 /// Steps of a plan that start within this time start together.
@@ -736,6 +738,7 @@ impl<'a> Driver<'a> {
             while !self.stopped()
                 && self.due_trigger(self.now()).is_none()
                 && !self.is_trigger_next(self.now())
+                && !self.is_straggling(healed)
             {
                 self.tick(self.now()).await;
             }
@@ -744,14 +747,20 @@ impl<'a> Driver<'a> {
             is_ready = ready => Some(is_ready),
             () = interruption => None,
         };
-        self.owes_recovery = is_ready.is_none();
+        self.owes_recovery = is_ready.is_none() && !self.is_straggling(healed);
         if is_ready.is_some() {
             self.resume_countdowns();
         }
         if is_ready == Some(true) {
             Note::Ready {}.record(&self.run.recorder, "ready");
         }
-        if !self.is_paced() || !self.waiting.is_empty() {
+        if !self.waiting.is_empty() {
+            return;
+        }
+        if !self.is_paced() {
+            if let Some(is_ready) = is_ready {
+                self.resume_plan(is_ready).await;
+            }
             return;
         }
         if !self.await_writes(healed).await {
@@ -765,8 +774,47 @@ impl<'a> Driver<'a> {
             (None, took) => took.min(SETTLE),
         };
         self.next_start = self.next_start.max(serving + rest);
-        let enough = self.run.observer.acknowledged() + FRESH_WRITES;
-        while self.run.observer.acknowledged() < enough && self.now() < serving + SETTLE && !self.stopped() {
+        self.await_fresh_writes().await;
+    }
+
+    /// Whether a given plan should go on without the nodes that are not ready. A node that never catches up is a state
+    /// in which further faults lose data, so the plan must not spend its time waiting.
+    fn is_straggling(&self, healed: Duration) -> bool {
+        let (now, observer) = (self.now(), &self.run.observer);
+        // Only a cluster that the run has started has a startup time.
+        !self.is_paced()
+            && !self.run.options.placement.is_own()
+            && now > healed + self.run.startup * STRAGGLER_FACTOR + QUICK
+            && !observer.writers(now.saturating_sub(JUST_NOW)).is_empty()
+    }
+
+    /// Continues a given plan after the wait for the nodes, if the load can be extended for it.
+    async fn resume_plan(&mut self, is_ready: bool) {
+        let (now, config) = (self.now(), self.run.config);
+        if !self.run.options.open_ended {
+            return;
+        }
+        let due = match self.schedule.turns.is_empty() {
+            true => config.time_limit,
+            false => self.next_start,
+        };
+        if is_ready && now > due + QUICK {
+            // The recovery took the time in which the plan meant the system to serve.
+            self.announce_extension(now);
+            self.await_fresh_writes().await;
+        } else if !is_ready && now > config.time_limit {
+            self.say("the nodes are not ready and the plan's time is over; stopping the load");
+            self.run.stop.send_replace(true);
+        }
+    }
+
+    /// Waits a short time for some more acknowledged writes.
+    async fn await_fresh_writes(&mut self) {
+        let (enough, end) = (
+            self.run.observer.acknowledged() + FRESH_WRITES,
+            self.now() + SETTLE,
+        );
+        while self.run.observer.acknowledged() < enough && self.observe() < end && !self.stopped() {
             self.sleep_until(self.now() + TICK).await;
         }
     }

@@ -520,7 +520,7 @@ impl Run<'_> {
         }
         let not_ready = self.heal(&crew.client, patience).await;
         // Nothing that is still to come can make the run valid; who is silent now is not worth a long wait.
-        let hopeless = decided && !not_ready.is_empty();
+        let hopeless = !not_ready.is_empty() && (decided || recovery.is_none());
         Note::Healed { not_ready }.record(recorder, "healed");
         // Every node is asked, however few workers there were.
         crew.concurrency = crew.concurrency.max(node_count);

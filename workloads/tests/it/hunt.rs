@@ -178,3 +178,18 @@ fn a_failed_assertion_is_a_finding_even_if_a_restart_erases_it() {
     );
     schema::history(&dir.path().join("store/latest/history.jsonl")).expect("as its schema says");
 }
+
+#[test]
+fn a_store_that_restarts_more_slowly_than_planned_gets_all_its_faults() {
+    let dir = folder();
+    let system = after_script(dir.path(), "[ ! -e started ] || sleep 2.5; touch started");
+    let out = dir.path().join("hunt");
+    let line = format!(
+        "hunt --system {system} {GENTLY} --nemesis kill-all --runs 2 --out {}",
+        out.display()
+    );
+    let text = exits(dir.path(), &line, 0);
+    let result = summary(&out);
+    assert!(result["faults"]["kill"].as_u64() >= Some(3), "{text}");
+    assert_eq!(result["tally"]["valid"], 2, "{text}");
+}

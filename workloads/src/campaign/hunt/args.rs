@@ -31,9 +31,6 @@ pub(crate) struct HuntArgs {
     /// Use only timed faults, none that wait for an event
     #[arg(long)]
     pub(crate) no_triggers: bool,
-    /// Do not prefer or mutate the plans that produced something new
-    #[arg(long)]
-    pub(crate) no_feedback: bool,
     /// Do not reduce the finding
     #[arg(long)]
     pub(crate) no_reduce: bool,

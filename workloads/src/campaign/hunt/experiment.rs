@@ -75,8 +75,6 @@ pub(super) enum Faults {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Experiment {
     pub(super) scenario: Scenario,
-    /// The run that it is a mutation of, counted from 0.
-    pub(super) parent: Option<usize>,
     pub(super) workload: String,
     pub(super) nodes: u8,
     pub(super) seed: u64,

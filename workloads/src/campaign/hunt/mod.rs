@@ -8,7 +8,6 @@ mod args;
 mod experiment;
 mod faults;
 mod load;
-mod mutate;
 mod observe;
 mod pace;
 mod page;
@@ -43,6 +42,7 @@ use observe::{Behaviours, Observation};
 use search::Search;
 use space::Space;
 use summary::{End, Summary};
+use timeline::whole_millis;
 
 /// The hunt gives up when this many runs in a row have no verdict, if none ever had one.
 const BROKEN_AT_FIRST: usize = 3;
@@ -51,6 +51,8 @@ const BROKEN_IN_A_ROW: usize = 8;
 /// A cluster of an untried size gets this multiple of the usual startup time, plus [`START_MARGIN`].
 const START_FACTOR: u32 = 4;
 const START_MARGIN: Duration = Duration::from_secs(8);
+/// The load of a run lasts at most this multiple of its plan's length.
+const EXTENSION: u32 = 6;
 
 /// A hunt whose settings are valid.
 #[derive(Debug)]
@@ -117,7 +119,7 @@ impl Hunt {
             format!("seed {}", args.seed),
             format!("faults {}", self.space.config.nemesis.join(",")),
             format!("except {}", args.except.join(",")),
-            format!("triggers {}, feedback {}", !args.no_triggers, !args.no_feedback),
+            format!("triggers {}", !args.no_triggers),
         ]);
         settings
     }
@@ -170,8 +172,13 @@ impl Hunt {
         }
     }
 
-    /// The run of an experiment, whose plan is written to `plan`.
-    fn configure(&self, experiment: &Experiment, plan: &Path) -> Result<(RunConfig, RunOptions)> {
+    /// The run of an experiment, whose plan is written to `plan`. It may take the time that is `left`.
+    fn configure(
+        &self,
+        experiment: &Experiment,
+        plan: &Path,
+        left: Duration,
+    ) -> Result<(RunConfig, RunOptions)> {
         let pins = &self.space.pins;
         let mut flags = experiment.load.clone();
         // These flags restrict each other, so a typed one replaces all of its group.
@@ -197,8 +204,16 @@ impl Hunt {
             ("workload", experiment.workload.clone()),
             ("nodes", experiment.nodes.to_string()),
             ("seed", experiment.seed.to_string()),
-            ("time-limit", experiment.length.to_string()),
         ];
+        // A plan has its own length, and extends the load if the system recovers more slowly than planned.
+        let (limit, time) = match experiment.plan() {
+            Some(_) => (
+                "extend-to",
+                left.clamp(experiment.length.0, experiment.length.0 * EXTENSION),
+            ),
+            None => ("time-limit", experiment.length.0),
+        };
+        flags.insert(limit.to_owned(), nemesis::Span(whole_millis(time)).to_string());
         flags.extend(pins.clone());
         flags.extend(chosen.map(|(name, value)| (name.to_owned(), value)));
         args::configure(&flags)
@@ -345,14 +360,15 @@ impl Strategy for Session<'_> {
             let plan = self
                 .out
                 .join(format!("plans/{}-{}.json", past.len() + 1, experiment.seed));
-            let (config, options) = match hunt.configure(&experiment, &plan) {
-                Ok(run) => run,
-                Err(error) => {
-                    tracing::debug!(?experiment, "`run` refuses this candidate: {error:#}");
-                    refusal = Some(error);
-                    continue;
-                }
-            };
+            let (config, options) =
+                match hunt.configure(&experiment, &plan, left.saturating_sub(pace.overhead)) {
+                    Ok(run) => run,
+                    Err(error) => {
+                        tracing::debug!(?experiment, "`run` refuses this candidate: {error:#}");
+                        refusal = Some(error);
+                        continue;
+                    }
+                };
             let started = || past.iter().filter(|entry| !entry.is_broken());
             let is_untried =
                 started().next().is_some() && started().all(|it| it.experiment.nodes != experiment.nodes);
@@ -361,7 +377,7 @@ impl Strategy for Session<'_> {
                 label: summary::label(past.len() + 1, &experiment),
                 arguments: config.arguments_with(&options),
                 estimate,
-                timeout: bound(config.time_limit, config.check_limit),
+                timeout: bound(options.longest_load(&config), config.check_limit),
                 log: None,
             };
             return Ok(Some((job, (experiment, config, options))));

@@ -1,8 +1,8 @@
 //! What a finished run shows of the system: its pace, and the behaviours that count as coverage.
 //!
 //! A behaviour is the template of a log line or of an error, a change of role, a reached assertion, or one of these
-//! directly after another. As in Mallory (Meng et al., CCS 2023), a plan is interesting if it produces one that no
-//! earlier run did.
+//! directly after another, as in Mallory (Meng et al., CCS 2023). Their number shows whether a hunt still reaches
+//! anything new.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -34,18 +34,6 @@ pub(super) enum Kind {
     Order,
 }
 
-impl Kind {
-    /// How much a new behaviour of this kind says about a plan.
-    fn weight(self) -> f64 {
-        match self {
-            Self::Assertion => 4.0,
-            Self::Log => 2.0,
-            Self::Role | Self::Error => 1.0,
-            Self::Order => 0.3,
-        }
-    }
-}
-
 /// A set of behaviours.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Behaviours(BTreeMap<Kind, BTreeSet<String>>);
@@ -71,12 +59,6 @@ impl Behaviours {
 
     pub(super) fn count(&self) -> usize {
         self.0.values().map(BTreeSet::len).sum()
-    }
-
-    /// How interesting a run is that produced these first; zero for none.
-    pub(super) fn score(&self) -> f64 {
-        let each = |(kind, texts): (&Kind, &BTreeSet<String>)| kind.weight() * (texts.len() as f64).ln_1p();
-        self.0.iter().map(each).sum()
     }
 
     fn without(mut self, known: &Self) -> Self {
@@ -312,10 +294,6 @@ mod tests {
         let reordered = new("voted for n1\nsnapshot 10 installed\nvoted for n1\n");
         assert_eq!(reordered.counts(), [(Kind::Order, 1)].into());
         let unseen = new("voted for n1\nlog truncated at 7\n");
-        assert_eq!(
-            unseen.of_kind(Kind::Log).collect::<Vec<_>>(),
-            ["log truncated at"]
-        );
-        assert!(unseen.score() > reordered.score());
+        assert_eq!(unseen.0[&Kind::Log], ["log truncated at".to_owned()].into());
     }
 }

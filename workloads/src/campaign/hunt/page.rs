@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 
 use super::observe::Kind;
-use super::summary::{Finding, Outcome, Summary, origin, result};
+use super::summary::{Finding, Outcome, Summary, result};
 use crate::campaign::Verdict;
 use crate::record::folder::write_whole;
 use crate::report::{Escaped, STYLE, document, markdown};
@@ -133,7 +133,7 @@ fn runs(summary: &Summary<'_>, out: &Path) -> String {
                 out,
             ),
             format!("{:.0} s", entry.elapsed_s),
-            origin(experiment),
+            experiment.scenario.name(),
             Escaped(&experiment.workload).to_string(),
             experiment.nodes.to_string(),
             Escaped(faults.join(", ")).to_string(),
@@ -171,7 +171,7 @@ fn plot(summary: &Summary<'_>) -> String {
             dots,
             "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"4\" fill=\"var(--{colour})\"><title>run {number}, {}: {count} \
              behaviours</title></circle>",
-            origin(&entry.experiment)
+            entry.experiment.scenario.name()
         );
     }
     format!(

@@ -405,8 +405,12 @@ fn overlap(plan: &mut Timeline<'_>, faults: Vec<Fault>) -> Option<()> {
     while plan.has_time() {
         let first = deck.next()?;
         let (lasting, recovery) = (plan.duration(&first), plan.recovery(&first));
-        let end = plan.now + plan.start(first, lasting) + recovery;
-        plan.wait(0..lasting.as_millis() as u64 + 1);
+        let end = plan.now + plan.start(first.clone(), lasting) + recovery;
+        // No fault has an effect on a single node while it is down.
+        match plan.faults.nodes == 1 && (killed(&first).is_some() || matches!(first, Fault::Pause { .. })) {
+            true => plan.now = end,
+            false => plan.wait(0..lasting.as_millis() as u64 + 1),
+        }
         plan.inject(deck.next()?);
         plan.now = plan.now.max(end);
     }

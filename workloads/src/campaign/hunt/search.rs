@@ -1,8 +1,7 @@
 //! Chooses the next run: a pure function of the search space, the seed and the runs so far.
 //!
 //! A sweep first tries each scenario and each distinct workload once, those that find most bugs first. After that the
-//! scenarios share the time by weight. Feedback raises the weight of those that still produce new behaviours, and spends
-//! some runs on mutations of the plans that did.
+//! scenarios share the time by weight. Mutating the plans that produced new behaviours gained nothing (`docs/hunt.md`).
 
 use std::time::Duration;
 
@@ -11,14 +10,12 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::args::HuntArgs;
-use super::experiment::{Entry, Experiment, Faults, Random, Scenario};
+use super::experiment::{Entry, Experiment, Random, Scenario};
 use super::faults::FaultSet;
-use super::observe::Kind;
 use super::pace::{Failover, Pace};
 use super::space::{LONG_WATCH, Space, Supported, WATCH_DELETE};
 use super::timeline::whole_millis;
-use super::{load, mutate, scenarios, triggered};
-use crate::campaign::Verdict;
+use super::{load, scenarios};
 
 /// The scenarios in the order of the sweep, each with its share of the time after it.
 const SCENARIOS: [(Scenario, f64); 17] = [
@@ -44,8 +41,6 @@ const SCENARIOS: [(Scenario, f64); 17] = [
 const OPENING: usize = 3;
 /// The share of quiet runs is this much larger for transactions, whose anomalies need many interleavings and no fault.
 const TRANSACTIONS: f64 = 4.0;
-/// The share of the runs after the sweep that are mutations.
-const MUTATIONS: f64 = 0.3;
 /// With `--keep-going`, a scenario is dropped after this many findings.
 const FINDINGS: usize = 3;
 /// The load of the first run.
@@ -63,7 +58,6 @@ type Choice<'a> = (Scenario, &'a Supported, &'a FaultSet);
 /// Where a candidate for the next run comes from.
 enum Source<'a> {
     Sweep(Choice<'a>),
-    Mutation,
     Variation(Scenario),
 }
 
@@ -83,18 +77,14 @@ impl<'a> Search<'a> {
     pub(super) fn candidates(&self) -> impl Iterator<Item = Experiment> {
         let mut random = Random::seed_from_u64(self.args.seed);
         random.set_stream(self.past.len() as u64);
-        let mutates = !self.args.no_feedback && random.random_bool(MUTATIONS);
-        let sources = (self.sweep().into_iter().map(Source::Sweep))
-            .chain(mutates.then_some(Source::Mutation))
-            .chain(
-                self.scenarios_by_need(&mut random)
-                    .into_iter()
-                    .map(Source::Variation),
-            );
-        sources.filter_map(move |source| {
+        let sweep = self.sweep().into_iter().map(Source::Sweep);
+        let variations = self
+            .scenarios_by_need(&mut random)
+            .into_iter()
+            .map(Source::Variation);
+        sweep.chain(variations).filter_map(move |source| {
             let mut experiment = match source {
                 Source::Sweep(choice) => self.fresh(choice, false, &mut random),
-                Source::Mutation => (0..8).find_map(|_| self.mutation(&mut random)),
                 Source::Variation(scenario) => (0..4).find_map(|_| self.variation(scenario, &mut random)),
             }?;
             if let Some(length) = self.space.length() {
@@ -223,17 +213,11 @@ impl<'a> Search<'a> {
     fn scenarios_by_need(&self, random: &mut Random) -> Vec<Scenario> {
         let mut needs: Vec<(f64, Scenario)> = Vec::new();
         for (scenario, mut share) in SCENARIOS.into_iter().filter(|(it, _)| self.is_open(*it)) {
-            let runs: Vec<&Entry> = self
-                .runs(|it| it.scenario == scenario && it.parent.is_none())
-                .collect();
             if scenario == Scenario::Quiet && self.space.workloads[0].is_transactional() {
                 share *= TRANSACTIONS;
             }
-            // The first run of a scenario is always new.
-            if let Some(last) = runs.last().filter(|_| !self.args.no_feedback && runs.len() > 1) {
-                share *= 1.0 + (last.observation.new.score() / 4.0).min(1.5);
-            }
-            let spent: f64 = runs.iter().map(|entry| entry.trial.wall_s).sum();
+            let runs = self.runs(|it| it.scenario == scenario);
+            let spent: f64 = runs.map(|entry| entry.trial.wall_s).sum();
             needs.push(((spent + 1.0) / share * random.random_range(0.8..1.2), scenario));
         }
         needs.sort_by(|one, other| one.0.total_cmp(&other.0));
@@ -305,71 +289,12 @@ impl<'a> Search<'a> {
         let (faults, length) = scenarios::draw(scenario, set, &pace, length, round, random)?;
         Some(Experiment {
             scenario,
-            parent: None,
             workload: workload.workload.name.to_owned(),
             nodes: set.nodes,
             seed: random.random_range(0..1_000_000),
             load: load::draw(self.space, workload, scenario, set.nodes, varied, random),
             length: Span(length),
             faults,
-        })
-    }
-
-    /// A mutation of a plan that produced something new, preferring those that were not mutated often.
-    fn mutation(&self, random: &mut Random) -> Option<Experiment> {
-        let workloads = self.workloads();
-        let is_useful = |entry: &Entry| {
-            matches!(entry.trial.verdict, Verdict::Valid | Verdict::Unknown(_))
-                && entry.experiment.plan().is_some()
-                && self.is_open(entry.experiment.scenario)
-                && workloads
-                    .iter()
-                    .any(|it| it.workload.name == entry.experiment.workload)
-        };
-        let corpus: Vec<(usize, &Entry)> = self
-            .past
-            .iter()
-            .enumerate()
-            .filter(|(_, it)| is_useful(it))
-            .collect();
-        let energy = |(number, entry): &(usize, &Entry)| {
-            let children = self.runs(|it| it.parent == Some(*number)).count();
-            entry.observation.new.score() / entry.trial.wall_s.max(1.0) / (1 + children).pow(2) as f64
-        };
-        let (number, parent) = *corpus.choose_weighted(random, energy).ok()?;
-        let mut child = parent.experiment.clone();
-        let set = *self.sizes().iter().find(|set| set.nodes == child.nodes)?;
-        let other = corpus.choose_weighted(random, energy).ok()?.1;
-        let other = other
-            .experiment
-            .plan()
-            .filter(|_| other.experiment.nodes == child.nodes);
-        let (mut steps, mut length) = (child.plan()?.steps, child.length.0);
-        let lines: Vec<&String> = parent.observation.new.of_kind(Kind::Log).collect();
-        let waiting = triggered::at_log_lines(&lines, set, length, random);
-        if !waiting.is_empty() && random.random_bool(0.5) {
-            // The plan provokes those lines again, and this time a fault follows them.
-            steps = set.restrict([waiting, steps].concat());
-            length += whole_millis(self.pace(child.nodes).restart);
-        } else {
-            (steps, length) = mutate::mutate(
-                (steps, length),
-                other.as_ref().map(|it| &it.steps[..]),
-                set,
-                random,
-            )?;
-        }
-        if random.random_bool(0.3) {
-            let workload = self.workload_for(child.scenario, random)?;
-            child.load = load::draw(self.space, workload, child.scenario, child.nodes, true, random);
-            workload.workload.name.clone_into(&mut child.workload);
-        }
-        Some(Experiment {
-            parent: Some(number),
-            seed: random.random_range(0..1_000_000),
-            length: Span(length),
-            faults: Faults::Planned(steps),
-            ..child
         })
     }
 }

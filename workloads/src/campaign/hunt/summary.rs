@@ -1,6 +1,6 @@
 //! The result of a hunt: its verdict, `hunt.json`, and the text for the terminal.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
@@ -130,7 +130,7 @@ impl<'a> Summary<'a> {
                 .iter()
                 .filter_map(|entry| entry.observation.failover_ms)
                 .max(),
-            skipped: skipped(space, past, &faults),
+            skipped: skipped(space, past),
             faults,
             behaviours: behaviours.counts(),
             coverage,
@@ -251,22 +251,29 @@ pub(super) fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, S
     } else if has_faults && valid().all(|entry| entry.observation.faults.is_empty()) {
         unknown("no run with faults was valid; increase --budget or --runs")
     } else {
-        (
-            Outcome::Valid,
-            format!(
-                "VALID: no violation in {} runs, of which {} were conclusive",
-                past.len(),
-                valid().count()
-            ),
-        )
+        let mut sentence = format!(
+            "VALID: no violation in {} runs, of which {} were conclusive",
+            past.len(),
+            valid().count()
+        );
+        let undecided = Vec::from_iter(&families(past.iter()) - &families(valid()));
+        if !undecided.is_empty() {
+            sentence += &format!(". Every run with {} was inconclusive", undecided.join(" or "));
+        }
+        (Outcome::Valid, sentence)
     }
 }
 
-/// What the hunt left out, or did not get to.
-fn skipped(space: &Space, past: &[Entry], injected: &BTreeMap<String, usize>) -> Vec<String> {
-    let has_run = |wanted: &dyn Fn(&Experiment) -> bool| {
-        past.iter().any(|it| !it.is_broken() && wanted(&it.experiment))
-    };
+/// The families of the faults that took effect in these runs.
+fn families<'a>(runs: impl Iterator<Item = &'a Entry>) -> BTreeSet<&'a str> {
+    let faults = runs.flat_map(|entry| entry.observation.faults.keys());
+    faults.map(String::as_str).collect()
+}
+
+/// What the hunt left out, or had in no conclusive run.
+fn skipped(space: &Space, past: &[Entry]) -> Vec<String> {
+    let conclusive = || (past.iter()).filter(|it| it.is_finding() || it.trial.verdict == Verdict::Valid);
+    let has_run = |wanted: &dyn Fn(&Experiment) -> bool| conclusive().any(|it| wanted(&it.experiment));
     let workloads = space.workloads.iter().map(|it| it.workload.name);
     let workloads = workloads
         .filter(|name| !has_run(&|it| it.workload == *name))
@@ -275,14 +282,12 @@ fn skipped(space: &Space, past: &[Entry], injected: &BTreeMap<String, usize>) ->
         .sizes
         .iter()
         .filter(|set| !has_run(&|it| it.nodes == set.nodes));
-    let faults = space.sizes[0].all().iter().map(|fault| fault.label().to_owned());
-    let mut faults: Vec<String> = faults.filter(|family| !injected.contains_key(family)).collect();
-    faults.sort();
-    faults.dedup();
-    let missed = [
+    let faults: BTreeSet<&str> = space.sizes[0].all().iter().map(|fault| fault.label()).collect();
+    let faults = &faults - &families(conclusive());
+    let missed: [(&str, Vec<String>); 3] = [
         ("workloads", workloads.collect()),
         ("nodes", sizes.map(|set| set.nodes.to_string()).collect()),
-        ("faults", faults),
+        ("faults", faults.into_iter().map(str::to_owned).collect()),
     ];
     let missed = missed.into_iter().filter(|(_, names)| !names.is_empty());
     let missed = missed.map(|(what, names)| format!("{what} {}", names.join(", ")));
@@ -295,12 +300,6 @@ fn skipped(space: &Space, past: &[Entry], injected: &BTreeMap<String, usize>) ->
         .collect()
 }
 
-/// The scenario of a run, and the run that it is a mutation of.
-pub(super) fn origin(experiment: &Experiment) -> String {
-    let parent = experiment.parent.map(|parent| format!(" (from {})", parent + 1));
-    format!("{}{}", experiment.scenario.name(), parent.unwrap_or_default())
-}
-
 /// The name of a run in the progress display.
 pub(super) fn label(number: usize, experiment: &Experiment) -> String {
     let nodes = format!(
@@ -309,8 +308,8 @@ pub(super) fn label(number: usize, experiment: &Experiment) -> String {
         if experiment.nodes == 1 { "" } else { "s" }
     );
     format!(
-        "{number:>4}  {:21} {:13} {nodes:7}",
-        origin(experiment),
+        "{number:>4}  {:10} {:13} {nodes:7}",
+        experiment.scenario.name(),
         experiment.workload
     )
 }

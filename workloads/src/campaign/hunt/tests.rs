@@ -7,7 +7,6 @@ use nemesis::{Ability, Fault, NodeId, Target};
 
 use super::experiment::Scenario;
 use super::faults::{is_damage, killed, plain, target};
-use super::observe::Kind;
 use super::summary::{Outcome, verdict};
 use super::*;
 use crate::campaign::tally::tests::trial;
@@ -24,7 +23,6 @@ fn passed(experiment: Experiment) -> Entry {
         failover_ms: (experiment.scenario == Scenario::Failover).then_some(500),
         ..Observation::default()
     };
-    observation.new.insert(Kind::Log, experiment.seed.to_string());
     observation
         .faults
         .extend(experiment.plan().map(|_| ("kill".to_owned(), 1)));
@@ -86,10 +84,14 @@ fn run_accepts_every_experiment() {
     ] {
         let hunt = hunt(flags).expect(flags);
         for entry in simulate(&hunt, 32, |_| {}) {
-            let configured = hunt.configure(&entry.experiment, &folder.path().join("plan.json"));
-            if let Err(error) = configured {
-                panic!("{flags}: {error:#}: {:?}", entry.experiment);
-            }
+            let (experiment, left) = (&entry.experiment, Duration::from_secs(20));
+            let configured = hunt.configure(experiment, &folder.path().join("plan.json"), left);
+            let (config, options) =
+                configured.unwrap_or_else(|error| panic!("{flags}: {error:#}: {experiment:?}"));
+            assert!(
+                options.longest_load(&config) <= left.max(experiment.length.0),
+                "{flags}: {experiment:?}"
+            );
         }
     }
 }
@@ -282,55 +284,36 @@ fn a_size_that_does_not_start_is_tried_once() {
 }
 
 #[test]
-fn only_plans_that_showed_something_new_are_mutated() {
-    let only_relay_is_new = |entry: &mut Entry| {
-        if entry.experiment.scenario != Scenario::Relay {
-            entry.observation.new = Behaviours::default();
-        }
-    };
-    let past = simulate(&hunt("").expect("valid"), 80, only_relay_is_new);
-    let children: Vec<_> = past
-        .iter()
-        .filter_map(|it| Some((it, &past[it.experiment.parent?])))
-        .collect();
-    assert!(children.len() >= 5, "{}", children.len());
-    assert!(
-        children
-            .iter()
-            .all(|(_, parent)| parent.experiment.scenario == Scenario::Relay)
-    );
-    assert!(
-        children
-            .iter()
-            .any(|(child, parent)| child.experiment.faults != parent.experiment.faults)
-    );
-    assert_eq!(values(&runs("--no-feedback", 80), |it| it.parent), [None].into());
-}
-
-#[test]
-fn faults_wait_for_events_and_for_new_log_lines_unless_triggers_are_off() {
+fn faults_wait_for_events_unless_triggers_are_off() {
     let events = |flags: &str| {
-        let logs = |entry: &mut Entry| {
-            entry
-                .observation
-                .new
-                .insert(Kind::Log, "log truncated".to_owned());
-        };
-        let past = simulate(&hunt(flags).expect("valid"), 120, logs);
-        let steps = past
-            .iter()
-            .filter_map(|it| it.experiment.plan())
-            .flat_map(|plan| plan.steps);
+        let past = runs(flags, 120);
+        let plans = past.iter().filter_map(|it| it.experiment.plan());
+        let steps = plans.flat_map(|plan| plan.steps);
         steps
             .filter_map(|step| Some(step.fault.trigger()?.0.event))
             .collect::<Vec<_>>()
     };
-    let pattern = "log.*truncated".to_owned();
+    let pattern = "[Ss]napshot".to_owned();
     let all = events("--workload mix");
     for event in [Event::LeaderChange, Event::Rejoin, Event::Log { pattern }] {
         assert!(all.contains(&event), "{event:?}");
     }
     assert_eq!(events("--workload mix --no-triggers"), []);
+}
+
+#[test]
+fn a_single_node_gets_no_fault_while_it_is_down() {
+    let past = runs("--system valkey --nodes 1", 120);
+    let mixed = past.iter().filter(|it| it.experiment.scenario == Scenario::Mixed);
+    let steps: Vec<_> = mixed
+        .filter_map(|it| it.experiment.plan())
+        .map(|it| it.steps)
+        .collect();
+    assert!(steps.len() > 2);
+    for pair in steps.iter().flat_map(|steps| steps.windows(2)) {
+        let is_up = killed(&pair[0].fault).is_none() || pair[0].at.0 + pair[0].lasting.0 <= pair[1].at.0;
+        assert!(is_up, "{pair:?}");
+    }
 }
 
 #[test]
@@ -374,4 +357,20 @@ fn a_hunt_that_tested_little_is_no_pass() {
     ] {
         assert_eq!(outcome(verdicts, end), expected, "{verdicts}");
     }
+}
+
+#[test]
+fn a_fault_that_was_in_no_conclusive_run_is_not_tested() {
+    let hunt = hunt("").expect("the default");
+    let mut past = simulate(&hunt, 4, |_| {});
+    past[2].observation.faults.insert("power-failure".to_owned(), 3);
+    let report = |past: &[Entry]| {
+        let out = Path::new("hunt");
+        let summary = Summary::of(hunt.name(), &hunt.args, &hunt.space, past, out, End::Finished);
+        let (_, untested) = summary.facts().pop().expect("a last topic");
+        [&summary.sentence, &untested].map(|text| text.contains("power-failure"))
+    };
+    assert_eq!(report(&past), [false, false]);
+    past[2].trial.verdict = Verdict::Unknown(vec!["too few".to_owned()]);
+    assert_eq!(report(&past), [true, true]);
 }

@@ -178,7 +178,7 @@ impl<'a> Timeline<'a> {
 }
 
 /// A step; its times are rounded to milliseconds.
-pub(super) fn step(at: Duration, fault: Fault, lasting: Duration) -> Step {
+fn step(at: Duration, fault: Fault, lasting: Duration) -> Step {
     Step {
         at: Span(whole_millis(at)),
         fault,

@@ -3,17 +3,18 @@
 use std::time::Duration;
 
 use nemesis::fault::{Event, Side, Trigger};
-use nemesis::plan::Step;
 use nemesis::{Fault, Span, Target};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::experiment::Random;
 use super::faults::{FaultSet, aimed, at_node, killed, target};
-use super::timeline::{Timeline, step, whole_millis};
+use super::timeline::{Timeline, whole_millis};
 
 /// Most stores log this word when a node sends or installs a snapshot.
 const SNAPSHOT: &str = "[Ss]napshot";
+/// An fsync is expected within this many operations.
+const SYNCED_OPERATIONS: u32 = 200;
 
 /// The plan of `Scenario::Triggered`: each event that the cluster can observe, in turn.
 pub(super) fn scenario(plan: &mut Timeline<'_>) -> Option<()> {
@@ -76,8 +77,11 @@ fn episode(plan: &mut Timeline<'_>, event: &Event) -> Option<()> {
             plan.pace.restart + Duration::from_secs(1)
         }
         _ => {
-            trigger.nth = plan.random.random_range(1..=10);
-            Duration::from_millis(600)
+            // A system that is slow to write may sync only once a second.
+            let (least, most) = (Duration::from_millis(600), Duration::from_secs(3));
+            let within = plan.pace.time_for(SYNCED_OPERATIONS, most).max(least);
+            trigger.nth = plan.random.random_range(1..=if within > least { 2 } else { 10 });
+            within
         }
     };
     trigger.within = Some(Span(whole_millis(within)));
@@ -106,32 +110,4 @@ fn response(faults: &FaultSet, event: &Event, random: &mut Random) -> Option<Fau
         Some(Target::One) => aimed(fault, Trigger::target()),
         _ => fault.clone(),
     })
-}
-
-/// Steps that wait, during a load of `length`, for a node to log a line with one of these templates.
-pub(super) fn at_log_lines(
-    templates: &[&String],
-    faults: &FaultSet,
-    length: Duration,
-    random: &mut Random,
-) -> Vec<Step> {
-    let mut steps = Vec::new();
-    for template in templates.sample(random, 2) {
-        // A template consists of letters and spaces.
-        let event = Event::Log {
-            pattern: template.replace(' ', ".*"),
-        };
-        if let Some(fault) = response(faults, &event, random).filter(|_| faults.observes(&event)) {
-            let mut trigger = Trigger::new(event);
-            trigger.within = Some(Span(
-                length.saturating_sub(Duration::from_secs(1)).max(length / 2),
-            ));
-            steps.push(step(
-                Duration::ZERO,
-                fault.when(trigger),
-                Duration::from_millis(200),
-            ));
-        }
-    }
-    steps
 }
