@@ -293,7 +293,14 @@ fn transactions_watches_and_retries_stay_within_the_prefix() {
     let kvnode = Kvnode::start(home.path());
     kvnode.request("POST /set", r#"{"key":"k0","value":"mine"}"#);
     // `retries` twice, because the second run would otherwise repeat the request ids of the first.
-    for workload in ["watch", "list-append", "bank", "retries", "retries"] {
+    for workload in [
+        "watch",
+        "watch-delete",
+        "list-append",
+        "bank",
+        "retries",
+        "retries",
+    ] {
         let mut command = workloads(dir.path());
         command.args(["run", "--endpoints", &kvnode.1, "--workload", workload]);
         command.args("--ops 400 --time-limit 60s --rate 200 --seed 1".split(' '));
