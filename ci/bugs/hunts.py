@@ -71,10 +71,9 @@ class Hunt:
         if not (folder / "hunt/hunt.json").exists():
             return Result()
         summary = json.loads((folder / "hunt/hunt.json").read_text())
+        checker = settings.checker
         findings = tuple(
-            Finding(
-                it["seconds"], it["workload"], it["anomaly"], ",".join(it["faults"]), Path(it["folder"]), settings.checker
-            )
+            Finding(it["seconds"], it["workload"], it["anomaly"], ",".join(it["faults"]), Path(it["folder"]), checker)
             for it in summary["findings"]
         )
         is_finished = summary["finished"] and summary["budget_s"] >= settings.budget_s

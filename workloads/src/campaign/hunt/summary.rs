@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use nemesis::Fault;
 use serde::Serialize;
 
 use super::args::HuntArgs;
@@ -228,6 +229,8 @@ pub(super) fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, S
     let last_failure = past.iter().rfind(|entry| entry.trial.verdict != Verdict::Valid);
     let why = last_failure.map_or_else(String::new, |entry| entry.trial.verdict.describe(None));
     let unknown = |reason: &str| (Outcome::Unknown, format!("UNKNOWN: {reason}"));
+    let decided = families(valid());
+    let undecided = Vec::from_iter(&families(past.iter()) - &decided);
     if let Some(first) = past.iter().find(|entry| entry.is_finding()) {
         let anomaly = first.trial.anomaly.as_deref().unwrap_or("a violation");
         (
@@ -248,15 +251,19 @@ pub(super) fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, S
             valid().count(),
             past.len()
         ))
-    } else if has_faults && valid().all(|entry| entry.observation.faults.is_empty()) {
+    } else if has_faults && decided.is_empty() {
         unknown("no run with faults was valid; increase --budget or --runs")
+    } else if undecided.len() > decided.len() {
+        unknown(&format!(
+            "every run with {} was inconclusive; increase --budget or --runs",
+            undecided.join(" or ")
+        ))
     } else {
         let mut sentence = format!(
             "VALID: no violation in {} runs, of which {} were conclusive",
             past.len(),
             valid().count()
         );
-        let undecided = Vec::from_iter(&families(past.iter()) - &families(valid()));
         if !undecided.is_empty() {
             sentence += &format!(". Every run with {} was inconclusive", undecided.join(" or "));
         }
@@ -282,7 +289,7 @@ fn skipped(space: &Space, past: &[Entry]) -> Vec<String> {
         .sizes
         .iter()
         .filter(|set| !has_run(&|it| it.nodes == set.nodes));
-    let faults: BTreeSet<&str> = space.sizes[0].all().iter().map(|fault| fault.label()).collect();
+    let faults: BTreeSet<&str> = space.sizes[0].all().iter().map(Fault::label).collect();
     let faults = &faults - &families(conclusive());
     let missed: [(&str, Vec<String>); 3] = [
         ("workloads", workloads.collect()),

@@ -227,7 +227,7 @@ fn typed_flags_hold_for_every_run() {
     let past = simulate(&hunt, 20, |_| {});
     for entry in &past {
         let (config, _) = hunt
-            .configure(&entry.experiment, &folder.path().join("plan"))
+            .configure(&entry.experiment, &folder.path().join("plan"), Duration::MAX)
             .expect("valid");
         assert_eq!(
             (config.workload.name, config.nodes, config.rate),
@@ -373,4 +373,7 @@ fn a_fault_that_was_in_no_conclusive_run_is_not_tested() {
     assert_eq!(report(&past), [false, false]);
     past[2].trial.verdict = Verdict::Unknown(vec!["too few".to_owned()]);
     assert_eq!(report(&past), [true, true]);
+    assert_eq!(verdict(&past, true, End::Finished).0, Outcome::Valid);
+    past[2].observation.faults.insert("torn-write".to_owned(), 1);
+    assert_eq!(verdict(&past, true, End::Finished).0, Outcome::Unknown);
 }
