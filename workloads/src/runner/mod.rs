@@ -72,7 +72,7 @@ const SETTLED: Duration = Duration::from_secs(1);
 /// How long a node may leave every final read without an answer. In all they may take as long, or as long as the
 /// load where that was longer: it may have written more keys than can be read in that time.
 const FINAL_READS: Duration = Duration::from_secs(20);
-/// The same where it is known already that somebody does not answer, and that the run is invalid.
+/// The same if a node is known not to answer, so that the run cannot be valid.
 const READ_AGAIN: Duration = Duration::from_secs(5);
 /// How long a healed cluster may take to be ready once a violation was found: it is waited for only since what it says
 /// then shows more of it.
