@@ -190,6 +190,10 @@ fn a_store_that_restarts_more_slowly_than_planned_gets_all_its_faults() {
     );
     let text = exits(dir.path(), &line, 0);
     let result = summary(&out);
-    assert!(result["faults"]["kill"].as_u64() >= Some(3), "{text}");
+    let plan = fs::read_dir(out.join("plans")).expect("a folder").next();
+    let plan = fs::read(plan.expect("a plan").expect("listed").path()).expect("read");
+    let plan: Value = serde_json::from_slice(&plan).expect("JSON");
+    let steps = plan["steps"].as_array().expect("steps").len();
+    assert_eq!(result["faults"]["kill"], steps, "{text}");
     assert_eq!(result["tally"]["valid"], 2, "{text}");
 }
