@@ -89,6 +89,8 @@ class Row:
     signature: Signature
     # A miss of such a row does not fail the command.
     is_known_miss: bool
+    # Nor does its control, if that has other bugs which a hunt finds.
+    has_faulty_control: bool
 
 
 def read_table() -> tuple[dict[str, Row], dict[str, Subject]]:
@@ -102,6 +104,7 @@ def read_table() -> tuple[dict[str, Row], dict[str, Subject]]:
             Subject.parse(row | row["control"]) if "control" in row else None,
             Signature(**row["signature"]),
             row.get("known_miss", False),
+            row.get("faulty_control", False),
         )
         for name, row in table["row"].items()
     }

@@ -57,7 +57,9 @@ def score_rows(rows: list[Row], hunts: list[Hunt], settings: Settings) -> Score:
         is_found = 2 * len(times) > len(affected)
         found_rows += is_found
         has_failed |= bool(affected) and not is_found and not row.is_known_miss
-        has_failed |= any(result.verdict != "valid" for result in control)
+        expected = ("valid", "invalid") if row.has_faulty_control else ("valid",)
+        has_failed |= any(result.verdict not in expected for result in control)
+        has_failed |= any(result.first_of(row) for result in control)
         # A miss counts as slower than any finding.
         middle = median(times + [float("inf")] * (len(affected) - len(times))) if is_found else None
         incomplete = [it for it in affected if not it.first_of(row) and (not it.is_finished or it.verdict == "error")]
