@@ -1,5 +1,6 @@
 //! The entry point of a check: picks the model, splits by key, searches, and merges the verdicts.
 
+mod durable;
 mod warnings;
 
 use std::panic::{self, AssertUnwindSafe};
@@ -20,6 +21,7 @@ use crate::verdict::{
     Analysis, Asked, CheckOptions, Limit, Linearization, ModelName, Stand, Verdict, Violations, Witness,
 };
 
+pub use durable::durable;
 pub use warnings::{Warning, warnings};
 
 /// Decides whether a history is linearizable.

@@ -102,18 +102,18 @@ mod sequential;
 pub mod transactions;
 mod verdict;
 
-pub use check::{Warning, check, check_key_first, check_model, warnings};
+pub use check::{Warning, check, check_key_first, check_model, durable, warnings};
 pub use compat::*;
 pub use explain::timeline;
 pub use measure::{
     Audit, Duplicate, Element, Quantiles, SetFull, Stale, StaleBound, StaleLimits, StaleRead, comments,
-    set_full, stale_bound, stats, subkeys, unique_ids,
+    pn_counter, set_full, stale_bound, stats, subkeys, unique_ids,
 };
 pub use minimize::minimize;
 pub use model::infer::{CheckError, model_of};
 pub use monitor::{Monitor, Status};
 pub use proof::{ClaimError, Fault, Proof, ProofError, verify};
-pub use read::{ReadOptions, Tuples};
+pub use read::{ReadOptions, Renames, Tuples};
 pub use search::report_progress;
 pub use sequential::sequential;
 pub use verdict::{

@@ -4,16 +4,16 @@ use std::io::{self, Write};
 use std::panic;
 use std::path::{Path, PathBuf};
 
-use checker::history::{History, Value};
+use checker::history::{Header, History, HistoryError, Value};
 use checker::{
     Analysis, Audit, CheckError, CheckOptions, ModelName, Monitor, SetFull, Stale, StaleBound, StaleLimits,
-    Validity, Violations, Warning, check, comments, model_of, set_full, stale_bound, subkeys, unique_ids,
-    warnings,
+    Validity, Violations, Warning, check, comments, durable, model_of, pn_counter, set_full, stale_bound,
+    subkeys, unique_ids, warnings,
 };
 use clap::Args;
 use serde::Serialize;
 
-use super::conventions::{Choice, implied_checker};
+use super::conventions::{Choice, implied_checker, is_eventual_counter};
 use super::input::{Reading, Unsaid, about};
 use super::limits::{Limits, in_order};
 use super::measures::{self, Question};
@@ -57,7 +57,7 @@ pub(crate) struct Check {
     /// For register models, operations that can no longer matter are dropped. A long valid history gets no
     /// witness; a counterexample starts at the last point where the key's value was known. Other models keep
     /// the whole history, and the verdict is unknown if it exceeds --memory-limit (default 256M).
-    #[arg(long, conflicts_with_all = ["all", "independent", "cas_fail", "Conventions", "checker", "Flags"])]
+    #[arg(long, conflicts_with_all = ["all", "independent", "rename", "cas_fail", "Conventions", "checker", "Flags"])]
     stream: bool,
     #[command(flatten)]
     transactions: Flags,
@@ -183,7 +183,11 @@ impl Check {
             Err(unread) => return unread.into_unknown().map(|it| Report::of(Judged::Operations(it))),
         };
         let implied = || implied_checker(self.unsaid.rules.model, &history);
-        let question = self.checker.or_else(implied).unwrap_or_default();
+        let question = self
+            .checker
+            .or_else(implied)
+            .or_else(|| self.eventual_counter(&history));
+        let question = question.unwrap_or_default();
         self.fit_question(question)
             .map_err(|problem| about(&history, problem))?;
         let judged = self.answer(question, &history, options).map_err(|problem| {
@@ -211,9 +215,34 @@ impl Check {
         Ok(report)
     }
 
+    /// Maelstrom's checker for a counter with final reads, unless an option asks for something else.
+    fn eventual_counter(&self, history: &History) -> Option<Question> {
+        let rules = &self.unsaid.rules;
+        if rules.model.is_some()
+            || rules.init.is_some()
+            || self.transactions.are_given()
+            || !is_eventual_counter(history)
+        {
+            return None;
+        }
+        let note = "checked as pn-counter, because reads are marked as final: all other reads are ignored; use \
+                    --model counter to check linearizability";
+        explain(format_args!("warning: {}", about(history, note)));
+        Some(Question::PnCounter)
+    }
+
     fn judge_stream(&self, file: &Path, options: &CheckOptions) -> Result<Report, String> {
         self.unsaid.rules.model.map(Choice::online).transpose()?;
-        let analysis = Monitor::stream(file, options).map_err(|error| error.to_string())?;
+        let analysis = Monitor::stream_with(file, |header| {
+            let mut options = options.clone();
+            if let Some(model) = options.model.or_else(|| header.model.as_deref()?.parse().ok()) {
+                let asked = self.transactions.asked_or_recorded(model, header);
+                let online = asked.and_then(|asked| asked.online(&mut options));
+                online.map_err(|problem| CheckError::NoMeasure(format!("{}: {problem}", file.display())))?;
+            }
+            Ok(options)
+        });
+        let analysis = analysis.map_err(|error| error.to_string())?;
         let model: ModelName = analysis.model.parse()?;
         let fits = self.unsaid.rules.fit(model);
         fits.map_err(|problem| format!("{}: {problem}", file.display()))?;
@@ -231,6 +260,11 @@ impl Check {
         history: &History,
         options: &CheckOptions,
     ) -> Result<Judged, String> {
+        let audit = |found: Result<Audit, HistoryError>| {
+            let found = found?;
+            let sentence = measures::audit_sentence(&found, question);
+            Ok(Judged::Audit(Explained::new(found, sentence)))
+        };
         let judged = match question {
             Question::Linearizable => return self.by_inferred_model(history, options),
             Question::Sequential => in_order(history, options).map(Judged::Operations),
@@ -240,18 +274,25 @@ impl Check {
                     false => Stale::Told,
                 };
                 let found = set_full(history, stale).map_err(CheckError::from);
-                found.map(|found| Judged::Set(Box::new(found)))
+                found.map(|found| {
+                    let sentence = measures::set_sentence(&found);
+                    Judged::Set(Explained::new(found, sentence))
+                })
             }
             Question::StaleBound => {
                 let bounds = StaleLimits {
                     ms: self.bounds.stale_ms,
                     versions: self.bounds.stale_versions,
                 };
-                stale_bound(history, options, bounds).map(|found| Judged::Staleness(Box::new(found)))
+                stale_bound(history, options, bounds).map(|found| {
+                    let sentence = measures::staleness_sentence(&found, &self.bounds);
+                    Judged::Staleness(Explained::new(found, sentence))
+                })
             }
-            Question::UniqueIds => unique_ids(history).map(Judged::Audit).map_err(CheckError::from),
-            Question::Comments => comments(history).map(Judged::Audit).map_err(CheckError::from),
-            Question::Subkeys => subkeys(history).map(Judged::Audit).map_err(CheckError::from),
+            Question::UniqueIds => audit(unique_ids(history)),
+            Question::Comments => audit(comments(history)),
+            Question::Subkeys => audit(subkeys(history)),
+            Question::PnCounter => audit(pn_counter(history)),
         };
         judged.map_err(|error| error.to_string())
     }
@@ -273,8 +314,23 @@ impl Check {
         model: ModelName,
         options: &CheckOptions,
     ) -> Result<Judged, String> {
-        let asked = self.forbidden.asked(&self.transactions, model);
-        let judged = match asked.map_err(|problem| about(history, problem))? {
+        // --checker linearizable overrides the recorded model too.
+        let overridden = Header::default();
+        let header = if self.checker.is_some() {
+            &overridden
+        } else {
+            history.header()
+        };
+        let asked = self.forbidden.asked(&self.transactions, model, header);
+        let asked = asked.map_err(|problem| about(history, problem))?;
+        if let Some(note) = self.transactions.note_on_recorded(header)
+            && self.forbidden.kinds().is_empty()
+            && !self.quiet
+        {
+            explain(about(history, note));
+        }
+        let judged = match asked {
+            Asked::Durable => durable(history, options).map(Judged::Operations),
             Asked::Linearizable => check(history, options).map(Judged::Operations),
             Asked::Sequential if self.all => {
                 return Err(about(
@@ -302,14 +358,17 @@ impl Check {
         verdict_line(&mut out, file, judged.valid(), judged, self.json)?;
         out.flush()?;
         report.warnings.iter().for_each(|warning| warn(file, warning));
+        if let Some(sentence) = judged.sentence().filter(|_| !self.quiet) {
+            explain(format_args!("{}: {sentence}", file.display()));
+        }
         match judged {
             _ if self.quiet => {}
             Judged::Operations(analysis) => explain_analysis(file, analysis),
             Judged::Transactions(analysis) => transactions::explain_anomalies(file, analysis),
             _ if self.json => {}
-            Judged::Set(found) => out.write_all(measures::set_table(found).as_bytes())?,
-            Judged::Staleness(found) => out.write_all(measures::staleness_table(found).as_bytes())?,
-            Judged::Audit(found) => out.write_all(measures::audit_table(found).as_bytes())?,
+            Judged::Set(found) => out.write_all(measures::set_table(&found.result).as_bytes())?,
+            Judged::Staleness(found) => out.write_all(measures::staleness_table(&found.result).as_bytes())?,
+            Judged::Audit(found) => out.write_all(measures::audit_table(&found.result).as_bytes())?,
         }
         for hint in report.hints.iter().filter(|_| !self.quiet) {
             explain(format_args!("{}: {hint}", file.display()));
@@ -399,19 +458,47 @@ impl Report {
 enum Judged {
     Operations(Analysis),
     Transactions(checker::transactions::TransactionAnalysis),
-    Set(Box<SetFull>),
-    Staleness(Box<StaleBound>),
-    Audit(Audit),
+    Set(Explained<SetFull>),
+    Staleness(Explained<StaleBound>),
+    Audit(Explained<Audit>),
+}
+
+/// The result of a single-pass checker, with the reason why it is not valid.
+#[derive(Serialize)]
+struct Explained<T> {
+    #[serde(flatten)]
+    result: Box<T>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sentence: Option<String>,
+}
+
+impl<T> Explained<T> {
+    fn new(result: T, sentence: Option<String>) -> Explained<T> {
+        Explained {
+            result: Box::new(result),
+            sentence,
+        }
+    }
 }
 
 impl Judged {
+    /// The explanation of a single-pass checker. The other results have their own.
+    fn sentence(&self) -> Option<&str> {
+        match self {
+            Judged::Operations(_) | Judged::Transactions(_) => None,
+            Judged::Set(found) => found.sentence.as_deref(),
+            Judged::Staleness(found) => found.sentence.as_deref(),
+            Judged::Audit(found) => found.sentence.as_deref(),
+        }
+    }
+
     fn valid(&self) -> Validity {
         match self {
             Judged::Operations(found) => found.verdict.valid(),
             Judged::Transactions(found) => found.valid,
-            Judged::Set(found) => found.valid,
-            Judged::Staleness(found) => found.valid,
-            Judged::Audit(found) => found.valid,
+            Judged::Set(found) => found.result.valid,
+            Judged::Staleness(found) => found.result.valid,
+            Judged::Audit(found) => found.result.valid,
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use checker::history::{Form, History, Value};
+use checker::history::{Form, History, Operation, Value};
 use checker::{CheckOptions, ModelName, model_of};
 use clap::{Args, ValueEnum};
 
@@ -28,11 +28,12 @@ impl FromStr for Choice {
         Ok(match name {
             "unordered-queue" => Choice::UnorderedQueue,
             "set-full" | "g-set" | "broadcast" => Choice::Checker(Question::SetFull),
+            "g-counter" | "pn-counter" => Choice::Checker(Question::PnCounter),
             "unique-ids" => Choice::Checker(Question::UniqueIds),
             "comments" => Choice::Checker(Question::Comments),
             "sequential" => Choice::Checker(Question::Subkeys),
             _ => Choice::Model(name.parse().map_err(|problem| {
-                format!("{problem}, unordered-queue, set-full, broadcast, unique-ids, comments, sequential")
+                format!("{problem}, unordered-queue, set-full, broadcast, g-counter, pn-counter, unique-ids, comments, sequential")
             })?),
         })
     }
@@ -71,6 +72,13 @@ pub(crate) fn implied_checker(choice: Option<Choice>, history: &History) -> Opti
         }
         _ => None,
     }
+}
+
+/// Whether a history that names no model is one of Maelstrom's eventually consistent counters.
+pub(crate) fn is_eventual_counter(history: &History) -> bool {
+    history.header().model.is_none()
+        && history.operations().any(Operation::is_marked_final)
+        && model_of(history, &CheckOptions::default()).ok() == Some(ModelName::Counter)
 }
 
 /// The event of a write that has the value which was stored.

@@ -18,7 +18,7 @@ use nix::sys::signal::{SigSet, Signal};
 use super::input::Rules;
 use super::limits::{self, Limits};
 use super::output::{explain_verdict, printed, verdict_line};
-use super::transactions::{Asked, Flags};
+use super::transactions::Flags;
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -198,14 +198,10 @@ impl Follow {
         match options.model.map(Ok).or(named).transpose().map_err(about)? {
             Some(model) => {
                 self.rules.fit(model).map_err(about)?;
-                match self.transactions.asked(model).map_err(about)? {
-                    Asked::Linearizable => {}
-                    Asked::Sequential => {
-                        let problem = "sequential consistency needs a complete history; use `checker check`";
-                        return Err(about(problem.to_owned()));
-                    }
-                    Asked::Transactions(asked) => options.transactions = asked,
-                }
+                let asked = self.transactions.asked_or_recorded(model, header);
+                asked
+                    .and_then(|asked| asked.online(&mut options))
+                    .map_err(about)?;
             }
             None if self.rules.init.is_some() || self.transactions.are_given() => {
                 return Err(about("the history names no model; use --model".to_owned()));

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use checker::history::{Form, History, Operation, Outcome, Value};
 use checker::{
-    Analysis, CasFail, CheckOptions, Counterexample, Explain, ModelName, Validity, Verdict, Violations, check,
+    Analysis, CasFail, CheckOptions, Counterexample, Explain, ModelName, Validity, Verdict, Violations,
+    check, pn_counter,
 };
 
 /// Each other reading may take this long, or twice as long as the check itself.
@@ -67,6 +68,14 @@ pub(crate) fn if_invalid(history: &History, options: &CheckOptions, analysis: &A
         );
     }
     let model = analysis.model.parse::<ModelName>().ok();
+    if model == Some(ModelName::Counter)
+        && pn_counter(history).is_ok_and(|found| found.valid == Validity::True)
+    {
+        hints.push(
+            "valid with --model pn-counter, which checks only the final reads of an eventually consistent counter"
+                .to_owned(),
+        );
+    }
     let reads_nil = found.operations.iter().any(|op| {
         op.outcome == Outcome::Ok && op.output.is_nil() && matches!(op.f.as_str(), "read" | "get" | "r")
     });

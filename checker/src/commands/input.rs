@@ -7,7 +7,9 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use checker::history::{Form, History, Value};
-use checker::{Analysis, CasFail, CheckOptions, ModelName, ReadOptions, Tuples, check, model_of};
+use checker::{
+    Analysis, CasFail, CheckOptions, ModelName, ReadOptions, Renames, Tuples, check, durable, model_of,
+};
 use clap::Args;
 
 use super::conventions::{Choice, Conventions};
@@ -23,6 +25,9 @@ pub(crate) struct Reading {
     /// Read values as [key value] pairs, as jepsen.independent writes them.
     #[arg(long)]
     independent: bool,
+    /// Read functions under other names, as in lock=acquire,unlock=release.
+    #[arg(long, value_name = "OLD=NEW,...")]
+    rename: Option<Renames>,
 }
 
 impl Reading {
@@ -38,7 +43,8 @@ impl Reading {
         } else {
             Tuples::Values
         };
-        let history = History::open_within(file, &ReadOptions { tuples }, memory_limit)?;
+        let renames = self.rename.clone().unwrap_or_default();
+        let history = History::open_renamed(file, &ReadOptions { tuples }, memory_limit, &renames)?;
         if self.independent && history.form() == Form::Ordeal && !history.was_split() {
             return Err(Unread::Refused(about(
                 &history,
@@ -190,12 +196,19 @@ impl Judged {
 
     /// Judges the history that was opened.
     pub(crate) fn judge(&self, history: &History) -> Result<Analysis, String> {
+        if let Some(note) = self.transactions.note_on_recorded(history.header()) {
+            explain(about(history, note));
+        }
         self.ask(history, self.input.options())
     }
 
     /// Judges a history that says everything itself, and is asked the same.
     pub(crate) fn judge_again(&self, history: &History) -> Result<Analysis, String> {
-        self.ask(history, CheckOptions::default())
+        match self.question(history, CheckOptions::default())? {
+            // A lost write violates linearizability too, and an excerpt has no final reads.
+            (options, Asked::Durable) => check(history, &options).map_err(|error| error.to_string()),
+            _ => self.ask(history, CheckOptions::default()),
+        }
     }
 
     /// By what the history that was opened is judged.
@@ -205,30 +218,25 @@ impl Judged {
     }
 
     fn ask(&self, history: &History, options: CheckOptions) -> Result<Analysis, String> {
-        let (options, sequential) = self.question(history, options)?;
-        let analysis = match sequential {
-            true => in_order(history, &options),
-            false => check(history, &options),
+        let (options, asked) = self.question(history, options)?;
+        let analysis = match asked {
+            Asked::Sequential => in_order(history, &options),
+            Asked::Durable => durable(history, &options),
+            Asked::Linearizable | Asked::Transactions(_) => check(history, &options),
         };
         analysis.map_err(|error| error.to_string())
     }
 
-    /// With what is asked of transactions, and whether it is only the order of each process that is asked for.
-    fn question(&self, history: &History, options: CheckOptions) -> Result<(CheckOptions, bool), String> {
-        let options = self.limits.of(options);
+    /// The consistency model to check, and the options with what it requires of transactions.
+    fn question(&self, history: &History, options: CheckOptions) -> Result<(CheckOptions, Asked), String> {
+        let mut options = self.limits.of(options);
         let model = model_of(history, &options).map_err(|error| error.to_string())?;
-        let asked = self.transactions.asked(model);
-        Ok(match asked.map_err(|problem| about(history, problem))? {
-            Asked::Linearizable => (options, false),
-            Asked::Sequential => (options, true),
-            Asked::Transactions(transactions) => (
-                CheckOptions {
-                    transactions,
-                    ..options
-                },
-                false,
-            ),
-        })
+        let asked = self.transactions.asked_or_recorded(model, history.header());
+        let asked = asked.map_err(|problem| about(history, problem))?;
+        if let Asked::Transactions(transactions) = &asked {
+            options.transactions = transactions.clone();
+        }
+        Ok((options, asked))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt::{Display, Write as _};
 
-use checker::{Audit, Duplicate, Element, ModelName, Quantiles, SetFull, StaleBound};
+use checker::{Audit, Duplicate, Element, ModelName, Quantiles, SetFull, StaleBound, Validity};
 use clap::{Args, ValueEnum};
 
 use super::limits::duration;
@@ -26,6 +26,8 @@ pub(crate) enum Question {
     Comments,
     /// Jepsen's sequential test: a read that sees a subkey also sees those written before it.
     Subkeys,
+    /// Maelstrom's g-counter and pn-counter: each final read returns a possible sum of the adds.
+    PnCounter,
 }
 
 impl Question {
@@ -36,6 +38,7 @@ impl Question {
             Question::UniqueIds => Some(("unique-ids", &[])),
             Question::Comments => Some(("comments", &[])),
             Question::Subkeys => Some(("subkeys", &[])),
+            Question::PnCounter => Some(("pn-counter", &[ModelName::Counter])),
             Question::SetFull => Some(("set-full", &[ModelName::Set])),
             Question::StaleBound => Some((
                 "stale-bound",
@@ -83,6 +86,106 @@ fn milliseconds(text: &str) -> Result<f64, String> {
     number.ok_or_else(|| "expected a number of milliseconds, or a duration such as 2s".to_owned())
 }
 
+fn named(element: &Element) -> String {
+    match &element.key {
+        Some(key) => format!("{} of {key}", element.element),
+        None => element.element.to_string(),
+    }
+}
+
+/// Why the verdict on a set is not valid.
+pub(crate) fn set_sentence(found: &SetFull) -> Option<String> {
+    match found.valid {
+        Validity::True => return None,
+        Validity::Unknown => {
+            return Some(
+                "no read returned an added element, so nothing was tested; add a final read".to_owned(),
+            );
+        }
+        Validity::False => {}
+    }
+    let lost = found.lost.first().map(|element| {
+        let name = named(element);
+        format!(
+            "element {name} was lost: it was added, and the last read does not have it ({} lost in all)",
+            found.lost_count
+        )
+    });
+    let duplicated = found.duplicated.first().map(|duplicate| {
+        let of_key = duplicate
+            .key
+            .as_ref()
+            .map(|key| format!(" of {key}"))
+            .unwrap_or_default();
+        format!(
+            "element {}{of_key} is duplicated: one read returned it {} times ({} duplicated in all)",
+            duplicate.element, duplicate.times, found.duplicated_count
+        )
+    });
+    let unexpected = found.unexpected.first().map(|element| {
+        format!(
+            "element {} was read, but its add had failed or had not been invoked ({} unexpected in all)",
+            named(element),
+            found.unexpected_count
+        )
+    });
+    let reasons: Vec<String> = [lost, duplicated, unexpected].into_iter().flatten().collect();
+    if !reasons.is_empty() {
+        return Some(reasons.join("; "));
+    }
+    found.worst_stale.first().map(|element| {
+        format!(
+            "element {} was missing from a read {:.3} ms after it was added, which --no-stale forbids ({} stale in all)",
+            named(element),
+            element.latency_ms,
+            found.stale_count
+        )
+    })
+}
+
+/// Why the verdict on the staleness of reads is not valid.
+pub(crate) fn staleness_sentence(found: &StaleBound, bounds: &Bounds) -> Option<String> {
+    match found.valid {
+        Validity::True => return None,
+        Validity::Unknown => return Some("no read succeeded, so nothing was measured".to_owned()),
+        Validity::False => {}
+    }
+    if let Some(read) = found.impossible.first() {
+        return Some(format!(
+            "event {} {}, but no write of that value had been invoked yet",
+            read.index, read.said
+        ));
+    }
+    let versions = found.versions.as_ref().map(|versions| versions.max);
+    if let Some((most, allowed)) = versions
+        .zip(bounds.stale_versions)
+        .filter(|(most, allowed)| most > allowed)
+    {
+        return Some(format!(
+            "a read was {most} versions behind, and --stale-versions allows {allowed}"
+        ));
+    }
+    let (most, allowed) = (found.ms.as_ref()?.max, bounds.stale_ms?);
+    Some(format!(
+        "a read was {most:.3} ms stale, and --stale-ms allows {allowed}"
+    ))
+}
+
+/// Why the verdict of an audit is not valid.
+pub(crate) fn audit_sentence(found: &Audit, question: Question) -> Option<String> {
+    let unknown = match (found.valid, question) {
+        (Validity::True | Validity::False, _) => return found.violations.first().cloned(),
+        (Validity::Unknown, Question::PnCounter) if found.checked_count > 0 => {
+            "the indeterminate adds have too many different sums to list; use smaller amounts"
+        }
+        (Validity::Unknown, Question::PnCounter) => {
+            "no final read succeeded, so nothing was tested; end the test with a read on each node"
+        }
+        (Validity::Unknown, _) => "no operation that this checker tests succeeded, so nothing was tested",
+    };
+    Some(unknown.to_owned())
+}
+
 /// What became of the elements of sets, in lines for a person.
 pub(crate) fn set_table(found: &SetFull) -> String {
     let mut text = String::new();
@@ -109,10 +212,6 @@ pub(crate) fn set_table(found: &SetFull) -> String {
         found.recovered_latencies.as_ref(),
         3,
     );
-    let named = |element: &Element| match &element.key {
-        Some(key) => format!("{} of {key}", element.element),
-        None => element.element.to_string(),
-    };
     list(&mut text, "lost", found.lost.iter().map(named), found.lost_count);
     let stale = found.worst_stale.iter();
     let stale = stale.map(|element| format!("{} ({:.3} ms)", named(element), element.latency_ms));

@@ -3,21 +3,25 @@
 use std::path::Path;
 use std::str::FromStr;
 
-use checker::ModelName;
+use checker::history::Header;
 use checker::transactions::{
     AnomalyKind, BankOptions, ConsistencyModel, RegisterOptions, TransactionAnalysis, TransactionOptions,
     Unwritten,
 };
+use checker::{CheckOptions, ModelName};
 use clap::Args;
 
 use super::explain;
 
-#[derive(Debug, Args)]
+/// The header's field for the consistency model that a run was checked against.
+const RECORDED: &str = "consistency";
+
+#[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Transactions (list-append, rw-register, long-fork, bank, watch, monotonic)")]
 pub(crate) struct Flags {
     /// Comma-separated consistency models to check, by Elle's names: read-committed, snapshot-isolation,
-    /// serializable, ... Default: strict-serializable. Non-transactional models take linearizable (the default)
-    /// or, on a complete history, sequential.
+    /// serializable, ... Non-transactional models take linearizable or, on a complete history, sequential or
+    /// durable. Default: the one that the run recorded, or else strict-serializable or linearizable.
     #[arg(long, short = 'c', value_name = "MODELS", value_delimiter = ',')]
     consistency_models: Vec<Promise>,
     /// Assume that each key on its own is sequentially consistent.
@@ -62,17 +66,18 @@ impl Forbidden {
         self.anomalies.concat()
     }
 
-    /// [`Flags::asked`], with the weakest default model if anomalies are named.
-    pub(crate) fn asked(&self, flags: &Flags, model: ModelName) -> Result<Asked, String> {
-        let named = !self.anomalies.is_empty();
-        if named && !matches!(model, ModelName::ListAppend | ModelName::RwRegister) {
+    /// [`Flags::asked_or_recorded`], but with the weakest default model if anomalies are named.
+    pub(crate) fn asked(&self, flags: &Flags, model: ModelName, header: &Header) -> Result<Asked, String> {
+        if self.anomalies.is_empty() {
+            return flags.asked_or_recorded(model, header);
+        }
+        if !matches!(model, ModelName::ListAppend | ModelName::RwRegister) {
             return Err(format!(
                 "--anomalies applies to models list-append and rw-register, not to {model}"
             ));
         }
         let mut asked = flags.asked(model)?;
         if let Asked::Transactions(options) = &mut asked
-            && named
             && !flags.names_models()
         {
             options.consistency_models = vec![ConsistencyModel::ReadUncommitted];
@@ -104,6 +109,7 @@ fn unwritten(word: &str) -> Result<Unwritten, String> {
 enum Promise {
     Linearizable,
     Sequential,
+    Durable,
     Transactions(ConsistencyModel),
 }
 
@@ -114,6 +120,7 @@ impl FromStr for Promise {
         match name.to_ascii_lowercase().as_str() {
             "linearizable" => Ok(Promise::Linearizable),
             "sequential" => Ok(Promise::Sequential),
+            "durable" => Ok(Promise::Durable),
             // How elle-cli is asked for --anomalies alone.
             "" => Ok(Promise::Transactions(ConsistencyModel::ReadUncommitted)),
             _ => name.parse().map(Promise::Transactions),
@@ -125,7 +132,26 @@ impl FromStr for Promise {
 pub(crate) enum Asked {
     Linearizable,
     Sequential,
+    Durable,
     Transactions(TransactionOptions),
+}
+
+impl Asked {
+    /// Completes the options of a check that runs while the history is read.
+    pub(crate) fn online(self, options: &mut CheckOptions) -> Result<(), String> {
+        let name = match self {
+            Asked::Linearizable => return Ok(()),
+            Asked::Transactions(transactions) => {
+                options.transactions = transactions;
+                return Ok(());
+            }
+            Asked::Sequential => "sequential consistency",
+            Asked::Durable => "durability",
+        };
+        Err(format!(
+            "{name} needs a complete history; use `checker check` without --stream"
+        ))
+    }
 }
 
 impl Flags {
@@ -139,6 +165,39 @@ impl Flags {
     /// Whether a consistency model was asked for by name.
     pub(crate) fn names_models(&self) -> bool {
         !self.consistency_models.is_empty()
+    }
+
+    /// [`Flags::asked`], with the consistency model that the run recorded unless one is named.
+    pub(crate) fn asked_or_recorded(&self, model: ModelName, header: &Header) -> Result<Asked, String> {
+        let default = self.asked(model)?;
+        let Some(name) = self.recorded(header) else {
+            return Ok(default);
+        };
+        let promise = name.as_str().filter(|name| !name.is_empty());
+        let promise = promise.map_or(Err("expected the name of a model".to_owned()), str::parse);
+        let asked = promise.and_then(|promise| {
+            let flags = Flags {
+                consistency_models: vec![promise],
+                ..self.clone()
+            };
+            flags.asked(model)
+        });
+        asked
+            .map_err(|problem| format!("the header's {RECORDED:?} is {name} (use -c to override): {problem}"))
+    }
+
+    /// Says which consistency model is taken from the header, if one is.
+    pub(crate) fn note_on_recorded(&self, header: &Header) -> Option<String> {
+        let name = self.recorded(header)?.as_str()?;
+        Some(format!(
+            "checked as {name}, which the run recorded; use -c to override"
+        ))
+    }
+
+    /// The header's consistency model, unless it is overridden or is the default.
+    fn recorded<'a>(&self, header: &'a Header) -> Option<&'a serde_json::Value> {
+        let name = header.other.get(RECORDED)?;
+        (!self.names_models() && !name.is_null() && *name != "linearizable").then_some(name)
     }
 
     /// What is asked of a history of this model; refuses what plays no part in it.
@@ -155,6 +214,9 @@ impl Flags {
                 "--total-amount and --allow-negative-balances apply to model bank, not to {model}"
             ));
         }
+        if self.consistency_models.contains(&Promise::Durable) && model != ModelName::Set {
+            return Err(format!("durable applies to model set, not to {model}"));
+        }
         if model.is_transactional() {
             self.options().map(Asked::Transactions)
         } else {
@@ -167,6 +229,7 @@ impl Flags {
     fn order(&self, model: ModelName) -> Result<Asked, String> {
         let mut asked = match self.consistency_models[..] {
             [] => Asked::Linearizable,
+            [Promise::Durable] => Asked::Durable,
             _ => Asked::Sequential,
         };
         for promise in &self.consistency_models {
@@ -175,6 +238,10 @@ impl Flags {
                     asked = Asked::Linearizable;
                 }
                 Promise::Sequential | Promise::Transactions(ConsistencyModel::StrongSessionSerializable) => {}
+                Promise::Durable if self.consistency_models.len() == 1 => {}
+                Promise::Durable => {
+                    return Err("durable cannot be combined with other consistency models".to_owned());
+                }
                 Promise::Transactions(other) => {
                     return Err(format!(
                         "{other} applies to transactions, and model {model} has none; use linearizable or \
@@ -192,6 +259,7 @@ impl Flags {
             // These say what to ask instead.
             Promise::Linearizable => "linearizable".parse(),
             Promise::Sequential => "sequential".parse(),
+            Promise::Durable => "durable".parse(),
         });
         let models = models.collect::<Result<Vec<ConsistencyModel>, String>>()?;
         let default = TransactionOptions::default();

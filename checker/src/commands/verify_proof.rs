@@ -55,7 +55,8 @@ impl VerifyProof {
         let asked = asked.map_err(|problem| about(&history, problem))?;
         let insists = self.transactions.names_models();
         let wanted = match asked {
-            Asked::Linearizable => checker::Asked::Linearizable,
+            // A lost write is proved as a violation of linearizability.
+            Asked::Linearizable | Asked::Durable => checker::Asked::Linearizable,
             Asked::Sequential => checker::Asked::Sequential,
             Asked::Transactions(mut transactions) => {
                 if !insists {

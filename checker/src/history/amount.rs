@@ -70,7 +70,9 @@ impl Amount {
             match operation.output() {
                 Value::Map(entries) => entries.iter().for_each(|(_, balance)| see(balance)),
                 Value::List(steps) => {
-                    let balances = steps.iter().filter_map(|step| step.as_list()?.get(2));
+                    let balances = steps
+                        .iter()
+                        .filter_map(|step| step.as_list().map_or(Some(step), <[Value]>::last));
                     balances.for_each(&mut see);
                 }
                 _ => {}

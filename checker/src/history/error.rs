@@ -108,7 +108,7 @@ pub enum Flaw {
     #[error("index {0} is used by two events")]
     IndexTwice(u64),
     /// The model does not know the function.
-    #[error("unknown function {f:?}: model {model} supports {known}")]
+    #[error("unknown function {f:?}: model {model} supports {known}; if it is one of these, use --rename")]
     UnknownFunction {
         /// The function.
         f: String,

@@ -30,6 +30,17 @@ fn audit<'a>(
     history: &'a History,
     question: &'static str,
     functions: &[&str],
+    rule: impl FnMut(Operation<'a>) -> Result<Option<String>, HistoryError>,
+) -> Result<Audit, HistoryError> {
+    audit_some(history, question, functions, |_| true, rule)
+}
+
+/// The same for those of the operations that are `selected`.
+pub(super) fn audit_some<'a>(
+    history: &'a History,
+    question: &'static str,
+    functions: &[&str],
+    selected: impl Fn(Operation<'a>) -> bool,
     mut rule: impl FnMut(Operation<'a>) -> Result<Option<String>, HistoryError>,
 ) -> Result<Audit, HistoryError> {
     let (mut checked_count, mut violation_count, mut violations) = (0, 0, Vec::new());
@@ -42,7 +53,7 @@ fn audit<'a>(
             };
             return Err(history.malformed(operation.id(), flaw));
         }
-        if operation.f() != functions[0] || operation.outcome() != Outcome::Ok {
+        if operation.f() != functions[0] || operation.outcome() != Outcome::Ok || !selected(operation) {
             continue;
         }
         checked_count += 1;

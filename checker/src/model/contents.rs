@@ -17,7 +17,7 @@ pub(crate) struct Contents<'h> {
 #[derive(Debug)]
 enum State {
     Set(Members),
-    Counter(i64),
+    Counter(i128),
     Fifo(VecDeque<u32>),
     Bag(Copies),
 }
@@ -49,7 +49,7 @@ impl<'h> Contents<'h> {
         let roles = Role::all(moments.history());
         let mut state = match collection {
             Collection::Set => State::Set(Members::default()),
-            Collection::Counter => State::Counter(init.as_int().unwrap_or(0)),
+            Collection::Counter => State::Counter(init.as_int().unwrap_or(0).into()),
             Collection::Fifo => State::Fifo(VecDeque::new()),
             Collection::Bag => State::Bag(Copies::wanted_by(moments, &roles, &mut numbering)),
         };
@@ -73,7 +73,7 @@ impl<'h> Contents<'h> {
         let numbering = &mut self.numbering;
         let possible = match (self.roles[usize::from(record.f)], &mut self.state) {
             (Role::Insert, State::Counter(count)) => {
-                *count = count.wrapping_add(amount(pool, record.input));
+                *count += i128::from(amount(pool, record.input));
                 true
             }
             (Role::Insert, state) => {
@@ -81,7 +81,7 @@ impl<'h> Contents<'h> {
                 true
             }
             (_, state) if !known => return state.take_any(),
-            (_, State::Counter(count)) => *count == amount(pool, record.output),
+            (_, State::Counter(count)) => *count == i128::from(amount(pool, record.output)),
             (_, State::Set(members)) => {
                 members.are(returned(operation).iter().map(|one| numbering.value(one)))
             }

@@ -4,6 +4,8 @@ use super::{Collection, General, Guarded, Invocation, Model, Observed};
 use crate::history::Value;
 
 /// `add` n, `read` -> n. A read of nil counts as 0: many stores have no counter before the first add.
+///
+/// The count is exact: fewer than 2^32 adds of 64 bits each cannot overflow it.
 #[derive(Clone, Debug)]
 pub(crate) struct Counter {
     init: i64,
@@ -43,16 +45,18 @@ fn flaw(operation: &Invocation) -> Option<&'static str> {
 }
 
 impl Model for Counter {
-    type State = i64;
+    type State = i128;
 
-    fn init(&self) -> i64 {
-        self.init
+    fn init(&self) -> i128 {
+        self.init.into()
     }
 
-    fn step(&self, count: &i64, operation: &Invocation) -> Option<i64> {
+    fn step(&self, count: &i128, operation: &Invocation) -> Option<i128> {
         match (&*operation.f, &operation.result) {
-            ("add", _) => Some(count.wrapping_add(operation.input.as_int()?)),
-            (_, Observed::Ok(seen, _)) => (seen.as_int().unwrap_or(0) == *count).then_some(*count),
+            ("add", _) => Some(count + i128::from(operation.input.as_int()?)),
+            (_, Observed::Ok(seen, _)) => {
+                (i128::from(seen.as_int().unwrap_or(0)) == *count).then_some(*count)
+            }
             _ => Some(*count),
         }
     }
@@ -66,19 +70,17 @@ impl Model for Counter {
     }
 
     fn only_grows(&self, operation: &Invocation) -> bool {
-        // Not where it may begin anew from below: there are fewer than 2^32 operations.
-        let stays_below = |more: i64| (0..1 << 29).contains(&more) && self.init < 1 << 61;
-        operation.f == "read" || operation.input.as_int().is_some_and(stays_below)
+        operation.f == "read" || operation.input.as_int().is_some_and(|amount| amount >= 0)
     }
 
-    fn outgrown(&self, count: &i64, operation: &Invocation) -> bool {
+    fn outgrown(&self, count: &i128, operation: &Invocation) -> bool {
         match &operation.result {
-            Observed::Ok(seen, _) if operation.f == "read" => seen.as_int().unwrap_or(0) < *count,
+            Observed::Ok(seen, _) if operation.f == "read" => i128::from(seen.as_int().unwrap_or(0)) < *count,
             _ => false,
         }
     }
 
-    fn describe(&self, count: &i64) -> String {
+    fn describe(&self, count: &i128) -> String {
         format!("the count is {count}")
     }
 }

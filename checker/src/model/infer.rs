@@ -20,7 +20,9 @@ pub enum CheckError {
     #[error("{0}")]
     UnknownModel(String),
     /// No model was named, and the functions of the history belong to none.
-    #[error("cannot infer a model from the history's functions ({functions}); use --model")]
+    #[error(
+        "cannot infer a model from the history's functions ({functions}); use --model, or --rename if they are known by other names"
+    )]
     NoModel {
         /// The functions of the history.
         functions: String,

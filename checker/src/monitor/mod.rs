@@ -158,6 +158,17 @@ impl Monitor {
     /// Those of reading, and of [`check`](crate::check()); a file in another form, in which the order of events may be another
     /// than that of the file, cannot be streamed.
     pub fn stream(path: impl AsRef<Path>, options: &CheckOptions) -> Result<Analysis, CheckError> {
+        Monitor::stream_with(path, |_| Ok(options.clone()))
+    }
+
+    /// The same with options that depend on the history's header.
+    ///
+    /// # Errors
+    /// Those of [`Monitor::stream`], and that of `options`.
+    pub fn stream_with(
+        path: impl AsRef<Path>,
+        options: impl FnOnce(&Header) -> Result<CheckOptions, CheckError>,
+    ) -> Result<Analysis, CheckError> {
         let name = name_of(path.as_ref());
         let source = Source::open(path.as_ref()).map_err(|error| unreadable(Some(&name), error))?;
         stream(source, Some(name), options)
@@ -173,7 +184,7 @@ impl Monitor {
         options: &CheckOptions,
     ) -> Result<Analysis, CheckError> {
         let source = Source::new(from).map_err(|error| unreadable(name.as_deref(), error))?;
-        stream(source, name, options)
+        stream(source, name, |_| Ok(options.clone()))
     }
 
     /// Takes the next event and says what is known.
@@ -323,7 +334,7 @@ fn or_noticed(judged: Analysis, noticed: Option<Analysis>) -> Analysis {
 fn stream(
     mut source: Source<'_>,
     name: Option<String>,
-    options: &CheckOptions,
+    options: impl FnOnce(&Header) -> Result<CheckOptions, CheckError>,
 ) -> Result<Analysis, CheckError> {
     match Shape::of_source(&mut source, name.as_deref())? {
         Shape::JsonLines => {}
@@ -336,7 +347,7 @@ fn stream(
     }
     let mut lines = JsonLines::new(source, name.clone());
     let header = lines.header()?.unwrap_or_default();
-    let mut monitor = Monitor::named(&header, options, name)?;
+    let mut monitor = Monitor::named(&header, &options(&header)?, name)?;
     match &mut monitor.held {
         Held::Online(online) => {
             lines.feed(online.as_mut())?;

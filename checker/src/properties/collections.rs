@@ -16,7 +16,7 @@ use crate::proof::{Proof, verify};
 use crate::reference::{brute_force, refutes, replay, replay_on_values};
 use crate::search::collections::{Decision, decide};
 use crate::search::{Answer, Budget, Compile, order, search};
-use crate::verdict::{CheckOptions, Verdict};
+use crate::verdict::{CheckOptions, Explain, Verdict};
 
 /// A store that is sometimes wrong, and the clients of one small history.
 struct World {
@@ -108,7 +108,7 @@ impl World {
 }
 
 /// A history of up to so many operations, its initial value, and whether its values repeat.
-fn simulated(kind: CollectionKind, seed: u64, most: u64) -> (History, Value, bool) {
+fn simulated(kind: CollectionKind, seed: u64, most: u64, repeating: f64) -> (History, Value, bool) {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let initial = [0, 0, 0, 1, 2][random.random_range(0..5)];
     let init = match kind {
@@ -127,7 +127,7 @@ fn simulated(kind: CollectionKind, seed: u64, most: u64) -> (History, Value, boo
         kind,
         elements: (1..=initial).collect(),
         faults: [0.0, 0.15, 0.4][random.random_range(0..3)],
-        repeats: random.random_bool(0.25),
+        repeats: random.random_bool(repeating),
         amounts: amounts[random.random_range(0..amounts.len())],
         last_value: initial,
         random: ChaCha8Rng::seed_from_u64(!seed),
@@ -289,18 +289,24 @@ fn agrees<D: Compile>(domain: &D, history: &History, may_be_undecided: bool) -> 
     }
 }
 
-fn compare(kind: CollectionKind) {
+/// `repeating` is the share of histories whose values repeat.
+fn compare(kind: CollectionKind, repeating: f64) {
     let (count, mut verdicts) = (cases() / 2, [0; 2]);
     for (seed, nth) in seeds(first_seed() ^ 0xc011, count).zip(0..) {
         // One in eight is longer, and is mostly compared with the general search.
-        let (history, init, repeats) = simulated(kind, seed, if nth % 8 == 0 { 14 } else { SMALL as u64 });
+        let (history, init, repeats) = simulated(
+            kind,
+            seed,
+            if nth % 8 == 0 { 14 } else { SMALL as u64 },
+            repeating,
+        );
         let legal = hold(
             &history,
             &format!("{kind:?}, seed {seed}"),
             |history| match kind {
                 CollectionKind::Set => agrees(&Set::domain(&init)?, history, false),
                 CollectionKind::Counter => agrees(&Counter::domain(&init)?, history, false),
-                CollectionKind::Queue => agrees(&Fifo::domain(&init)?, history, repeats),
+                CollectionKind::Queue => agrees(&Fifo::domain(&init)?, history, false),
                 CollectionKind::Bag => agrees(&Bag::domain(&init)?, history, repeats),
             },
         );
@@ -317,22 +323,27 @@ fn compare(kind: CollectionKind) {
 
 #[test]
 fn sets_agree_with_brute_force() {
-    compare(CollectionKind::Set);
+    compare(CollectionKind::Set, 0.25);
 }
 
 #[test]
 fn counters_agree_with_brute_force() {
-    compare(CollectionKind::Counter);
+    compare(CollectionKind::Counter, 0.25);
 }
 
 #[test]
 fn queues_agree_with_brute_force() {
-    compare(CollectionKind::Queue);
+    compare(CollectionKind::Queue, 0.25);
+}
+
+#[test]
+fn queues_with_repeated_values_agree_with_brute_force() {
+    compare(CollectionKind::Queue, 1.0);
 }
 
 #[test]
 fn bags_agree_with_brute_force() {
-    compare(CollectionKind::Bag);
+    compare(CollectionKind::Bag, 0.25);
 }
 
 /// Far beyond the general search, which would reach the memory limit.
@@ -386,5 +397,43 @@ fn long_histories_get_verdicts_that_verify() {
             );
             assert!(matches!(proof, Ok(Proof::Holds { .. })), "{context}: {proof:?}");
         }
+    }
+}
+
+/// The contents of such a queue can have exponentially many orders, which the general search would try.
+#[test]
+fn long_queues_with_repeated_values_are_decided() {
+    let options = CheckOptions {
+        memory_limit: Some(64 << 20),
+        explain: Explain::Nothing,
+        ..CheckOptions::default()
+    };
+    for (values, unknown, bug) in [
+        (2, 0.0, Bug::None),
+        (5, 0.0, Bug::None),
+        (5, 0.01, Bug::None),
+        (50, 0.01, Bug::None),
+        (20, 0.1, Bug::None),
+        (5, 0.0, Bug::LostUpdates(0.5)),
+    ] {
+        let simulation = Simulation {
+            seed: first_seed(),
+            operations: 3000,
+            processes: 5,
+            values: Values::Few(values),
+            unknown,
+            bug,
+            ..Simulation::default()
+        };
+        let mut simulation = CollectionSimulation::new(CollectionKind::Queue, simulation);
+        simulation.correct_for = 2000;
+        let history = simulation.history().expect("simulations are well-formed");
+        let analysis = check(&history, &options).expect("the model is known");
+        let context = format!("seed {}, {values} values, {unknown}, {bug:?}", first_seed());
+        assert_eq!(
+            analysis.verdict.exit_code(),
+            u8::from(bug != Bug::None),
+            "{context}"
+        );
     }
 }

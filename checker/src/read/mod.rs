@@ -8,6 +8,7 @@ mod jepsen_log;
 mod jsonl;
 mod limits;
 mod records;
+mod renames;
 mod source;
 mod stamp;
 
@@ -19,6 +20,7 @@ use source::STANDARD_INPUT;
 
 pub(crate) use edn::KEYS_IN_VALUES;
 pub(crate) use jsonl::{Clock, JsonLines, Sink, event_of};
+pub use renames::Renames;
 pub(crate) use source::Source;
 
 /// What a reader must be told because the file does not say it.
@@ -61,11 +63,25 @@ impl History {
         options: &ReadOptions,
         memory_limit: Option<u64>,
     ) -> Result<History, HistoryError> {
+        History::open_renamed(path, options, memory_limit, &Renames::default())
+    }
+
+    /// Like [`History::open_within`], and gives functions other names while it reads.
+    ///
+    /// # Errors
+    /// Those of [`History::open_within`].
+    pub fn open_renamed(
+        path: impl AsRef<Path>,
+        options: &ReadOptions,
+        memory_limit: Option<u64>,
+        renames: &Renames,
+    ) -> Result<History, HistoryError> {
         let path = History::locate(path)?;
         let name = name_of(&path);
         let mut source = Source::open(&path).map_err(|error| unreadable(Some(&name), error))?;
         let memory_limit = memory_limit.or_else(available).unwrap_or(u64::MAX);
         source.memory_limit = memory_limit.max(limits::LEAST_MEMORY);
+        source.renames = renames.clone();
         from_source(source, Some(name), options)
     }
 
@@ -120,9 +136,10 @@ fn from_source(
     options: &ReadOptions,
 ) -> Result<History, HistoryError> {
     let shape = Shape::of_source(&mut source, name.as_deref())?;
+    let renames = source.renames.clone();
     let keyed = |first: &[u8]| match shape {
-        Shape::Edn => edn::is_keyed(first),
-        Shape::JepsenLog => jepsen_log::is_keyed(first),
+        Shape::Edn => edn::is_keyed(first, &renames),
+        Shape::JepsenLog => jepsen_log::is_keyed(first, &renames),
         _ => false,
     };
     let first = source.peek(LOOKED_AT);

@@ -13,8 +13,8 @@ use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
 use super::encoding::{self, Encoding};
-use super::folder;
 use super::limits::{ALWAYS_EXPANDED, MOST_EXPANSION};
+use super::{Renames, folder};
 
 /// The path that stands for standard input.
 pub(crate) const STANDARD_INPUT: &str = "-";
@@ -27,6 +27,7 @@ pub(crate) struct Source<'a> {
     at: usize,
     /// The most bytes that the history may take once it is read.
     pub(super) memory_limit: u64,
+    pub(super) renames: Renames,
 }
 
 /// A file is read in pieces of so many bytes.
@@ -70,6 +71,7 @@ impl<'a> Source<'a> {
             head: Vec::new(),
             at: 0,
             memory_limit: u64::MAX,
+            renames: Renames::default(),
         }
     }
 
@@ -91,6 +93,7 @@ impl<'a> Source<'a> {
     fn filter(&mut self, filter: impl FnOnce(Source<'a>) -> Box<dyn Read + Send + 'a>) {
         let rest = std::mem::replace(self, Source::plain(Box::new(io::empty())));
         self.memory_limit = rest.memory_limit;
+        self.renames = rest.renames.clone();
         self.bytes = filter(rest);
     }
 

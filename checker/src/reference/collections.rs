@@ -122,11 +122,6 @@ pub(crate) fn out_of_bounds<D: Domain>(domain: &D, moments: &Moments<'_>) -> Opt
         )
     });
     let adds: Vec<(u32, u32, i64)> = adds.collect();
-    let total: i128 = adds.iter().map(|&(.., amount)| i128::from(amount).abs()).sum();
-    if init.abs() + total > i128::from(i64::MAX) {
-        // It may wrap around.
-        return None;
-    }
     let value = |read: &Timed<'_>| i128::from(amount(pool, read.operation.record().output));
     let beyond = |since: Option<&Timed<'_>>, read: &Timed<'_>| {
         let start = since.map_or(init, value);

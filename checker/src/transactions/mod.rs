@@ -66,8 +66,8 @@
 //! (`tests/it/transactions/random.rs` prints it).
 //!
 //! All passes but two are linear in the history, in time and in memory. The search for cycles with exactly one rw edge
-//! may go a long way; it is bounded by the edges of the component. Where registers are put in order, who precedes whom
-//! is held for all pairs of transactions, up to some 100 MB. Everything is bounded by
+//! may go a long way; it is bounded by the edges of the component. The search for an order of registers takes a
+//! bounded number of steps for each transaction. Everything is bounded by
 //! [`TransactionOptions::time_limit`]: a kind of cycle that was given up makes the verdict unknown if the models in
 //! question forbid it and nothing worse was found.
 

@@ -291,7 +291,8 @@ fn the_model_names_of_other_tools_select_the_same_rules() {
         ("sequential", "0 do write 4; 1 do read 4 -> [4 [nil \"4_0\"]]", 0),
         ("sequential", "0 do write 4; 1 do read 4 -> [4 [\"4_1\" nil]]", 1),
         ("sequential", "0 do read nil -> 1", 254),
-        ("pn-counter", "0 do add 1", 254),
+        ("pn-counter", "0 do add 1", 2),
+        ("lww-counter", "0 do add 1", 254),
     ] {
         assert_check(&edn(script), &format!("-m {model}"), code, "");
     }
@@ -361,4 +362,207 @@ fn the_model_is_inferred_from_steps_and_values() {
             "{script}: {printed}"
         );
     }
+}
+
+#[test]
+fn a_counter_does_not_wrap_around() {
+    let (max, min) = (i64::MAX, i64::MIN);
+    for (script, code) in [
+        (format!("0 do add {max}; 0 do add 1; 0 do read nil -> {min}"), 1),
+        (
+            format!("0 do add {min}; 1 info add -1; 0 do read nil -> {max}"),
+            1,
+        ),
+        (
+            format!("0 do add {max}; 0 do add {max}; 0 do add 2; 0 do read nil -> 0"),
+            1,
+        ),
+        (
+            format!(
+                "0 do add {max}; 0 do add 2; 0 do add -3; 0 do read nil -> {}",
+                max - 1
+            ),
+            0,
+        ),
+    ] {
+        assert_proven(&edn(&script), "", code);
+        assert_check(&jsonl(&script), "-m counter --stream", code, "");
+        assert_check(&edn(&script), "-m pn-counter", code, "");
+    }
+}
+
+#[test]
+fn an_eventual_counter_is_checked_by_its_final_reads() {
+    let load = "0 do add 5; 1 do add -2; 2 info add 10; 3 fail add 100; 1 do read nil -> -2";
+    let ending = |count: i64| format!("{load}; 0 do read nil -> 3; 1 do read nil -> {count}");
+    for (count, code) in [(3, 0), (13, 0), (8, 1), (103, 1), (-2, 1)] {
+        let marked = edn(&format!(
+            "{load}; 0 do read nil -> 3 :final? true; 1 do read nil -> {count} :final? true"
+        ));
+        let said = if code == 0 {
+            "legal"
+        } else {
+            "in a final read, but the acknowledged adds bring the count to 3"
+        };
+        assert!(assert_check(&marked, "", code, said).contains("checked as pn-counter"));
+        assert_check(&marked, "-m counter", 1, "");
+        assert_check(&marked, "-m g-counter", code, said);
+        assert_check(&log(&ending(count)), "-m pn-counter", code, said);
+    }
+    assert_check(&log(&ending(3)), "", 1, "valid with --model pn-counter");
+    assert_check(
+        &edn(&format!("{load}; 1 do add 1")),
+        "-m pn-counter",
+        2,
+        "no final read succeeded",
+    );
+    let unanswered = edn(&format!("{load}; 0 info read nil :final? true"));
+    assert_check(&unanswered, "-m pn-counter", 2, "no final read succeeded");
+    assert_check(
+        &edn("0 do add 1; 0 do read nil -> [1]"),
+        "-m pn-counter",
+        254,
+        "an integer",
+    );
+}
+
+#[test]
+fn functions_are_renamed_in_every_format() {
+    let locks = "0 do lock 0; 0 do unlock 0; 1 do lock 1; 2 do lock 2";
+    let flags = "--rename lock=acquire,:unlock=:release";
+    for history in [edn(locks), log(locks), jsonl(locks)] {
+        assert_check(&history, "-m lock", 254, "use --rename");
+        assert_proven(&history, flags, 1);
+    }
+    // The readers go by the new names: in finding keys, and in telling arguments from results.
+    for (seen, code) in [(1, 0), (2, 1)] {
+        let keyed = format!("0 do store [7 1]; 0 do store [8 2]; 1 do fetch [7 nil] -> [7 {seen}]");
+        for history in [edn(&keyed), log(&keyed), jsonl(&keyed)] {
+            assert_proven(&history, "--rename store=write,fetch=read", code);
+        }
+        let table = format!("op,value,call,return\n1,1,1,2\nFetch,{seen},3,4\n");
+        assert_proven(&table, "--rename 1=put,fetch=get", code);
+    }
+    let swapped = "0 do read 1; 0 do write nil -> 1";
+    assert_proven(&jsonl(swapped), "--rename read=write,write=read", 0);
+    assert_check(&edn(locks), "--rename lock", 254, "expected OLD=NEW");
+    assert_check(&edn(locks), "--rename a=b,a=c", 254, "renamed twice");
+}
+
+#[test]
+fn a_bank_may_read_a_vector_of_balances() {
+    let bank = |from: u8, after: &str| {
+        let transfer = format!("0 do transfer {{:from {from} :to 0 :amount 3}}");
+        edn(&format!(
+            "0 do read nil -> [10 10 10]; {transfer}; 0 do read nil -> {after}"
+        ))
+    };
+    assert_check(&bank(1, "[13 7 10]"), "", 0, "");
+    for wrong in ["[13 10 10]", "[13 10 7]", "[13 nil 10]", "[13 17]"] {
+        assert_proven(&bank(1, wrong), "", 1);
+    }
+    assert_check(&bank(3, "[13 10 7]"), "", 254, "names account 3");
+}
+
+#[test]
+fn the_single_pass_checkers_explain_an_invalid_verdict() {
+    let stale = "0 do write 1; 0 do write 2; 0 do read nil -> 1";
+    for (script, flags, sentence) in [
+        (
+            "0 do broadcast 4; 1 do read nil -> [4 4]",
+            "",
+            "element 4 is duplicated",
+        ),
+        (
+            "0 do add 4; 1 do read nil -> []",
+            "-m set-full",
+            "element 4 was lost",
+        ),
+        (
+            "0 fail add 4; 1 do read nil -> [4]",
+            "-m set-full",
+            "element 4 was read, but",
+        ),
+        (
+            "0 do add 4; 1 do read nil -> []; 1 do read nil -> [4]",
+            "-m set-full --no-stale",
+            "element 4 was missing",
+        ),
+        (
+            "0 do generate nil -> 4; 1 do generate nil -> 4",
+            "",
+            "process 1 (line 3) got the id 4",
+        ),
+        (
+            stale,
+            "--checker stale-bound --stale-versions 0",
+            "a read was 1 versions behind",
+        ),
+        ("0 do read nil -> 4", "--checker stale-bound", "event 0 "),
+    ] {
+        assert_check(&edn(script), flags, 1, &format!("h: {sentence}"));
+        assert_check(
+            &edn(script),
+            &format!("{flags} --json -q"),
+            1,
+            &format!("\"sentence\":\"{sentence}"),
+        );
+    }
+}
+
+/// A run's history whose header records a consistency model.
+fn recorded(model: &str, consistency: &str, script: &str) -> String {
+    let events = jsonl(script).replace(":9,\"type\":\"info\"", ":\"nemesis\",\"type\":\"info\"");
+    let timed = events
+        .lines()
+        .zip(0..)
+        .map(|(line, at)| format!("{{\"index\":{at},\"time\":{at},{}\n", &line[1..]));
+    let header = format!("{{\"ordeal\":1,\"model\":\"{model}\",\"consistency\":\"{consistency}\"}}\n");
+    timed
+        .filter(|line| !line.contains("\"invoke\",\"f\":\"load-over\""))
+        .fold(header, |text, line| text + &line)
+}
+
+#[test]
+fn a_run_is_checked_against_the_model_that_it_recorded() {
+    let stale = recorded("kv", "sequential", "0 do set 1; 1 do get nil");
+    assert_check(&stale, "", 0, "checked as sequential");
+    assert_proven(&stale, "", 0);
+    assert_check(&stale, "-c linearizable", 1, "");
+    assert_check(&stale, "--checker linearizable", 1, "");
+    assert_check(&stale, "--stream", 254, "needs a complete history");
+    assert_eq!(run(&stale, &["explain h"]).0, 0);
+
+    let script = r#"0 do txn [["w" 1 1]]; 1 do txn [["r" 1 nil]]"#;
+    let stale = recorded("rw-register", "serializable", script);
+    assert_proven(&stale, "", 0);
+    assert_check(&stale, "--stream", 0, "");
+    assert_eq!(run(&stale, &["follow --idle 0 h"]).0, 0);
+    assert_check(&stale, "-c strict-serializable", 1, "");
+    assert_check(&recorded("rw-register", "linearizable", script), "", 1, "");
+    assert_check(
+        &recorded("rw-register", "eventual", script),
+        "",
+        254,
+        "use -c to override",
+    );
+}
+
+#[test]
+fn a_durable_run_is_checked_by_its_final_reads() {
+    let durable = |ending: &str| {
+        recorded(
+            "set",
+            "durable",
+            &format!("0 do add 1; 0 do add 2; 1 do read nil -> []; 9 info load-over nil; {ending}"),
+        )
+    };
+    let kept = durable("0 do read nil -> [1]; 1 do read nil -> [2]");
+    assert_check(&kept, "", 0, "checked as durable");
+    assert_check(&kept, "-c linearizable", 1, "");
+    let lost = durable("0 do read nil -> [1]; 1 do read nil -> [1]");
+    assert_proven(&lost, "", 1);
+    assert_eq!(run(&lost, &["minimize -o m h", "check m"]).0, 1);
+    assert_check(&durable("0 info read nil"), "", 2, "no successful read after");
+    assert_check(&edn("0 do write 1"), "-c durable", 254, "applies to model set");
 }

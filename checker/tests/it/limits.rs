@@ -52,13 +52,14 @@ fn number(number: u64) -> Value {
     Value::Int(number as i64)
 }
 
-/// The last of those that are being enqueued are dequeued first, one after another. Then values that were enqueued twice
-/// come out in the wrong order, which only the general search can show.
+/// The last of those that are being enqueued are dequeued first, all at once. Then values that were enqueued twice
+/// come out in the wrong order, which a search shows only after it has tried every subset of those dequeues.
 fn queue() -> History {
     let dequeue = |value| together(OPEN, "dequeue", vec![number(value)]);
     let enqueue =
         |value| [EventKind::Invoke, EventKind::Ok].map(|kind| (OPEN, kind, "enqueue", number(value)));
-    let dequeues = (0..20).flat_map(|turn| dequeue(OPEN - 1 - turn));
+    let last = (0..20).map(|turn| number(OPEN - 1 - turn));
+    let dequeues = together(OPEN, "dequeue", last.collect()).into_iter();
     let repeated = [OPEN, OPEN, OPEN + 1, OPEN + 1].into_iter().flat_map(enqueue);
     let meanwhile = dequeues
         .chain(repeated)

@@ -210,7 +210,7 @@ fn functions_and_values_that_no_model_knows() {
     refused(
         &(HEADER.to_owned() + &line(1, "invoke", "frobnicate")),
         "h:2: unknown function \"frobnicate\": model kv supports get (read), set (write, put), cas \
-         (compare-and-set), append, delete",
+         (compare-and-set), append, delete; if it is one of these, use --rename",
     );
     refused(
         &(HEADER.to_owned() + &line(1, "invoke", "cas")),

@@ -12,7 +12,7 @@ use crate::verdict::Evidence;
 const MOST: usize = 1_000_000;
 
 /// Checks that no order of the named transactions explains what they read. Whoever is not named may have done
-/// anything, so every value that is read must be the initial one, or written by one that is named.
+/// anything, so only reads of the initial value, or of what a named transaction wrote, are looked at.
 /// Of a list, only the elements that the named ones appended are looked at.
 pub(super) fn check(
     told: &Told<'_>,
@@ -27,19 +27,6 @@ pub(super) fn check(
         let fault = |problem: String| Fault::at(facts.history, id, told.place.clone(), problem);
         if !facts.happened(id) {
             return Err(fault(format!("T{} may not have happened", id.0)));
-        }
-        let steps = facts.of_id(id).steps.iter().enumerate();
-        for (_, step) in steps.filter(|&(at, step)| !facts.lists && !step.writes && binds(facts, id, at)) {
-            let known = match facts.writer(&step.key, &step.value) {
-                Some((by, _)) => named.contains(&by),
-                None => step.value == *facts.start(&step.key),
-            };
-            if !known && facts.of_id(id).outcome == Outcome::Ok {
-                return Err(fault(format!(
-                    "what T{} read was written by none of the listed transactions",
-                    id.0
-                )));
-            }
         }
     }
     let mut orders = Orders {
@@ -182,7 +169,9 @@ impl Orders<'_, '_> {
         let Step { key, value, .. } = &self.facts.of_id(id).steps[at];
         let there = state.get(key).unwrap_or(self.facts.start(key));
         if !self.facts.lists {
-            return there == value || !binds(self.facts, id, at);
+            let writer = self.facts.writer(key, value);
+            let is_of_other = writer.is_some_and(|(by, _)| !self.named.contains(&by));
+            return there == value || is_of_other || !binds(self.facts, id, at);
         }
         let is_named = |element: &&Value| {
             let writer = self.facts.writer(key, element);

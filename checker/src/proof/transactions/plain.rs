@@ -24,6 +24,13 @@ fn read(history: &History, id: OpId) -> Option<Read> {
             .map(|(key, value)| (by_name(key.clone()), value.clone()));
         return Some(named.collect());
     }
+    if let Some(vector) = output
+        .as_list()
+        .filter(|list| list.iter().all(|one| one.as_list().is_none()))
+    {
+        let accounts = (0..).map(|account| by_name(Value::Int(account)));
+        return Some(accounts.zip(vector.iter().cloned()).collect());
+    }
     let told = match output.is_nil() {
         true => operation.input(),
         false => output,

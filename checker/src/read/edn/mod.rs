@@ -12,7 +12,7 @@ use rustc_hash::FxHashMap;
 use super::jsonl::{header_of, misplaced_result};
 use super::source::Source;
 use super::stamp::displayed;
-use super::{Tuples, is_keyed_read, refuse_unsplit, unreadable};
+use super::{Renames, Tuples, is_keyed_read, refuse_unsplit, unreadable};
 use crate::history::{
     Builder, Event, EventKind, Flaw, Form, History, HistoryError, Name, Nanos, Place, Process, ProcessId,
     RawEvent, Value, Word, weight_of_fields, writes,
@@ -23,14 +23,14 @@ use parser::{ODD_MAP, Parser, Spot, Stop};
 const HEADER_COMMENT: &str = "; ordeal ";
 
 /// Whether the first operations bear keys in their values, as `jepsen.independent` writes them.
-pub(super) fn is_keyed(first: &[u8]) -> bool {
+pub(super) fn is_keyed(first: &[u8], renames: &Renames) -> bool {
     let mut parser = Parser::new(first);
     if let Ok(Some('[' | '(')) = parser.peek() {
         parser.skip();
     }
     while let Ok(Some('{')) = parser.peek() {
         let spot = parser.spot();
-        let Ok(Numbered { event, .. }) = event(&mut parser, spot, Tuples::Values) else {
+        let Ok(Numbered { event, .. }) = event(&mut parser, spot, Tuples::Values, renames) else {
             return false;
         };
         let begins = event.kind == EventKind::Invoke && event.process != Process::Nemesis;
@@ -50,7 +50,7 @@ pub(super) fn begins_with_event(first: &[u8]) -> bool {
 
 /// Reads a whole stream. The order is that of the indexes where every event has one, else that of the file.
 pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Result<History, HistoryError> {
-    let memory_limit = from.memory_limit;
+    let (memory_limit, renames) = (from.memory_limit, from.renames.clone());
     let mut parser = Parser::new(from);
     let told = |stop| stopped(&name, stop);
     let comment = parser.first_comment().map_err(told)?;
@@ -84,7 +84,7 @@ pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Re
     parser.keeps_floats = converted;
     let close = parser.open_events().map_err(told)?;
     while let Some(spot) = parser.next_event(close).map_err(told)? {
-        let event = event(&mut parser, spot, tuples).map_err(told)?;
+        let event = event(&mut parser, spot, tuples, &renames).map_err(told)?;
         let begins = event.event.kind == EventKind::Invoke && event.event.process != Process::Nemesis;
         refuse_unsplit(tuples, begins, &event.event.f, &event.event.value)
             .map_err(|flaw| malformed(&name, spot, flaw))?;
@@ -421,7 +421,12 @@ struct Numbered {
 }
 
 /// The event that begins here.
-fn event<R: Read>(parser: &mut Parser<R>, opened: Spot, tuples: Tuples) -> Result<Numbered, Stop> {
+fn event<R: Read>(
+    parser: &mut Parser<R>,
+    opened: Spot,
+    tuples: Tuples,
+    renames: &Renames,
+) -> Result<Numbered, Stop> {
     let field = |flaw: String| Stop::Flaw(opened, Flaw::Field(flaw));
     let (mut process, mut process_name) = (Process::Client(ProcessId(0)), None);
     let (mut kind, mut f, mut index, mut has_value) = (None, Value::Nil, None, false);
@@ -493,6 +498,9 @@ fn event<R: Read>(parser: &mut Parser<R>, opened: Spot, tuples: Tuples) -> Resul
         Value::Nil => return Err(field("the event has no :f".to_owned())),
         other => return Err(field(format!("a function must be a keyword, not {other}"))),
     };
+    if let Some(new) = renames.get(&event.f).filter(|_| process != Process::Nemesis) {
+        event.f = Name::from(new.to_owned());
+    }
     if tuples == Tuples::Independent
         && process != Process::Nemesis
         && let Some([key, value]) = event.value.as_list()

@@ -10,7 +10,7 @@ use memchr::memmem;
 use super::edn::parser::{Parser, Stop};
 use super::limits::{LONGEST, MOST_SKIPPED, TOO_LONG, TOO_MANY_SKIPPED};
 use super::source::Source;
-use super::{Tuples, is_keyed_read, refuse_unsplit, unreadable};
+use super::{Renames, Tuples, is_keyed_read, refuse_unsplit, unreadable};
 use crate::history::{
     Builder, Event, EventKind, Flaw, Form, Header, History, HistoryError, Nanos, ProcessId, RawEvent, Value,
     Word, reads, writes,
@@ -36,13 +36,17 @@ pub(super) fn is_json_log(line: &[u8]) -> bool {
 }
 
 /// Whether the first operations of a log bear keys in their values, as `jepsen.independent` writes them.
-pub(super) fn is_keyed(first: &[u8]) -> bool {
+pub(super) fn is_keyed(first: &[u8], renames: &Renames) -> bool {
     let asked = lines(first).find_map(|line| {
         let (Line::Logged(columns) | Line::Bare(columns)) = Line::of(&line) else {
             return None;
         };
         let value = Parser::new(columns.rest.as_bytes()).value(0).ok()?;
-        is_keyed_read(columns.kind == EventKind::Invoke, name(columns.f), &value)
+        is_keyed_read(
+            columns.kind == EventKind::Invoke,
+            renames.apply(name(columns.f)),
+            &value,
+        )
     });
     asked == Some(true)
 }
@@ -73,7 +77,9 @@ fn name(word: &str) -> &str {
 
 /// Reads line by line. A line that looks like an operation is read, refused or noted, and never just skipped.
 pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Result<History, HistoryError> {
+    let renames = from.renames.clone();
     let mut log = Log {
+        renames: &renames,
         builder: Builder::new(Header::default(), Form::JepsenLog, name.clone()),
         tuples,
         layout: None,
@@ -114,7 +120,8 @@ enum Layout {
     Bare,
 }
 
-struct Log {
+struct Log<'a> {
+    renames: &'a Renames,
     builder: Builder,
     tuples: Tuples,
     layout: Option<Layout>,
@@ -126,7 +133,7 @@ struct Log {
     last_line: u64,
 }
 
-impl Log {
+impl Log<'_> {
     fn take(&mut self, bytes: &[u8], line: u64) -> Result<(), HistoryError> {
         let text = text(bytes);
         let columns = match (Line::of(&text), self.layout) {
@@ -191,6 +198,7 @@ impl Log {
             }
             (_, name) => (self.builder.process_named(name), false),
         };
+        let f = self.renames.apply(f);
         if !is_exact
             && rest
                 .split('\t')
@@ -271,7 +279,7 @@ impl Log {
         };
         let history = &self.builder.history;
         let is_closed = rest.ends_with([']', ')', '}', '"']) || rest == "nil";
-        if kind == EventKind::Ok && reads(name(f)) && !is_closed {
+        if kind == EventKind::Ok && reads(self.renames.apply(name(f))) && !is_closed {
             let values = history
                 .operations()
                 .flat_map(|operation| [operation.input(), operation.output()]);

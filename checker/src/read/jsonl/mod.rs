@@ -16,6 +16,7 @@ use std::sync::Mutex;
 
 use rayon::prelude::*;
 
+use super::Renames;
 use super::source::Source;
 use crate::history::{
     Builder, Event, FORM_VERSION, Flaw, Form, Header, History, HistoryError, Nanos, OrderBy, Pool, Process,
@@ -30,7 +31,7 @@ use parsed::{Parsed, Said};
 
 /// Reads a whole text. A last line that was cut off in the middle, as a killed run leaves it, is left out.
 pub(super) fn read(source: Source<'_>, name: Option<String>) -> Result<History, HistoryError> {
-    let memory_limit = source.memory_limit;
+    let (memory_limit, renames) = (source.memory_limit, source.renames.clone());
     let mut lines = JsonLines::new(source, name.clone());
     let header = lines.header()?;
     let is_foreign = header.is_none();
@@ -40,7 +41,11 @@ pub(super) fn read(source: Source<'_>, name: Option<String>) -> Result<History, 
         builder.irregular.allows_completions_only = true;
         builder.irregular.order = Some(lines.order());
     }
-    lines.feed(&mut builder)?;
+    if renames.is_empty() {
+        lines.feed(&mut builder)?;
+    } else {
+        lines.feed(&mut Renaming(&mut builder, &renames))?;
+    }
     builder.finish()
 }
 
@@ -98,6 +103,44 @@ impl Sink for Builder {
 
     fn check_memory(&self, line: u64) -> Result<(), HistoryError> {
         Builder::check_memory(self, line)
+    }
+}
+
+/// Renames the functions of clients on their way to a builder.
+struct Renaming<'a>(&'a mut Builder, &'a Renames);
+
+impl Sink for Renaming<'_> {
+    fn pool(&mut self) -> &mut Pool {
+        self.0.pool()
+    }
+
+    fn next_index(&self) -> u64 {
+        self.0.next_index()
+    }
+
+    fn push(&mut self, event: RawEvent<'_>) -> Result<(), HistoryError> {
+        let f = self.1.apply(event.f);
+        self.0.push(RawEvent { f, ..event }).map(drop)
+    }
+
+    fn push_event(&mut self, mut event: Event, line: u64) -> Result<(), HistoryError> {
+        if let Some(new) = self.1.get(&event.f).filter(|_| event.process != Process::Nemesis) {
+            if let Some(flaw) =
+                misplaced_result(event.kind, new, &event.other).filter(|_| event.value.is_nil())
+            {
+                return Err(self.0.malformed(line, flaw));
+            }
+            event.f = new.to_owned().into();
+        }
+        self.0.push_event(event, line)
+    }
+
+    fn process_named(&mut self, name: &str) -> Option<ProcessId> {
+        Some(self.0.process_named(name))
+    }
+
+    fn check_memory(&self, line: u64) -> Result<(), HistoryError> {
+        self.0.check_memory(line)
     }
 }
 

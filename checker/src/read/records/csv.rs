@@ -2,6 +2,7 @@
 
 use std::io::{self, BufRead, Read};
 
+use super::marks::Marks;
 use super::roles::{Role, Row};
 use crate::history::{Flaw, Value};
 use crate::read::atom::atom;
@@ -160,12 +161,9 @@ impl<R: BufRead> Rows<R> {
 pub(super) struct Columns {
     names: Vec<String>,
     roles: Vec<Option<Role>>,
-    /// What may be a decimal mark as well as a thousands separator.
-    marks: &'static [char],
-    /// Whether some time had no such mark, some had it where thousands are separated, and some had it elsewhere.
-    has_plain: bool,
-    grouped: Option<String>,
-    has_decimal: bool,
+    separator: u8,
+    times: Marks,
+    values: Marks,
 }
 
 impl Columns {
@@ -182,10 +180,9 @@ impl Columns {
         Ok(Columns {
             names,
             roles,
-            marks: if separator == b';' { &[',', '.'] } else { &[','] },
-            has_plain: false,
-            grouped: None,
-            has_decimal: false,
+            separator,
+            times: Marks::default(),
+            values: Marks::default(),
         })
     }
 
@@ -219,7 +216,14 @@ impl Columns {
         let mut row = Row::default();
         for (at, cell) in cells.into_iter().enumerate().take(self.roles.len()) {
             match self.roles[at] {
-                Some(Role::Reply) if self.has(Role::Return) => row.set(Role::Reply, value(cell)),
+                Some(Role::Reply) if self.has(Role::Return) => {
+                    row.set(Role::Reply, self.number_or_value(cell));
+                }
+                Some(
+                    role @ (Role::Value | Role::Input | Role::Output | Role::From | Role::To | Role::Amount),
+                ) => {
+                    row.set(role, self.number_or_value(cell));
+                }
                 Some(role @ (Role::Call | Role::Return | Role::Reply | Role::Time)) => {
                     row.set(role, self.time(cell));
                 }
@@ -236,23 +240,22 @@ impl Columns {
         if is_nil(&cell) {
             return Value::Nil;
         }
-        match cell.split_once(self.marks) {
-            None => self.has_plain = true,
-            Some((units, rest))
-                if matches!(units.len(), 1..=3) && !units.starts_with('0') && rest.len() == 3 =>
-            {
-                self.grouped.get_or_insert_with(|| cell.clone());
-            }
-            Some(_) => self.has_decimal = true,
-        }
+        self.times.see(&cell);
         Value::from(cell.replace(',', "."))
     }
 
-    /// A time such as 1,250 whose order among the others depends on how its mark is read.
-    pub(super) fn ambiguous_time(&self) -> Option<&str> {
-        self.grouped
-            .as_deref()
-            .filter(|_| self.has_plain && !self.has_decimal)
+    fn number_or_value(&mut self, cell: String) -> Value {
+        self.values.see(&cell);
+        value(cell)
+    }
+
+    /// A time or value whose meaning depends on how its mark is read. A value with a comma is text, and so has one meaning.
+    pub(super) fn ambiguous_number(&self) -> Option<(&'static str, &str)> {
+        let time = self.times.ambiguous_point(self.separator);
+        match time.or_else(|| self.times.ambiguous_comma()) {
+            Some(time) => Some(("time", time)),
+            None => Some(("value", self.values.ambiguous_point(self.separator)?)),
+        }
     }
 }
 

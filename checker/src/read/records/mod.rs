@@ -4,6 +4,7 @@
 //! one row for each event.
 
 mod csv;
+mod marks;
 mod operation;
 mod roles;
 mod timeline;
@@ -44,7 +45,7 @@ pub(super) fn begins_with_record(first: &[u8]) -> bool {
 
 /// Reads JSON objects or EDN maps, in an array or one after another.
 pub(super) fn read_maps(source: Source<'_>, name: Option<String>) -> Result<History, HistoryError> {
-    let mut timeline = Timeline::new(name.clone(), source.memory_limit);
+    let mut timeline = Timeline::new(name.clone(), &source);
     let mut parser = Parser::new(source);
     let stopped = |stop| stopped(&name, stop);
     let close = parser.open_events().map_err(stopped)?;
@@ -64,7 +65,7 @@ pub(super) fn read_csv(
     name: Option<String>,
     table: Table,
 ) -> Result<History, HistoryError> {
-    let mut timeline = Timeline::new(name.clone(), source.memory_limit);
+    let mut timeline = Timeline::new(name.clone(), &source);
     let mut rows = Rows::new(BufReader::new(source), table.separator);
     let skipped = rows.skip_lines(table.preamble);
     skipped.map_err(|error| unreadable(name.as_deref(), error))?;
@@ -86,9 +87,10 @@ pub(super) fn read_csv(
             Some(row) => timeline.add_event(row, line)?,
         }
     }
-    if let Some(time) = columns.ambiguous_time() {
+    if let Some((what, number)) = columns.ambiguous_number() {
         let problem = format!(
-            "the time {time:?} may have a decimal mark or a thousands separator; write plain integers"
+            "the {what} {number:?} may have a decimal mark or a thousands separator; remove thousands separators, \
+             or write all fractions with the same mark and four digits"
         );
         return Err(super::malformed(name.as_deref(), header, Flaw::Field(problem)));
     }

@@ -2,6 +2,7 @@
 
 use super::roles::{Role, Row};
 use crate::history::{EventKind, Pool, Value, reads, writes};
+use crate::read::Renames;
 
 /// What a record says, without its process, key and times.
 #[derive(Debug)]
@@ -12,6 +13,92 @@ pub(super) struct Meaning {
     pub(super) input: Option<Value>,
     pub(super) output: Value,
     pub(super) error: Option<String>,
+    pub(super) assumption: Option<Assumption>,
+}
+
+/// How a response was read that the recorder may have meant otherwise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Assumption {
+    /// A read's error says that the key does not exist, so it returned nil.
+    MissingKey,
+    /// A read did not succeed, which may also mean that the key does not exist.
+    FailedRead,
+    /// Another operation did not succeed, which may also mean that it certainly had no effect.
+    FailedWrite,
+}
+
+impl Assumption {
+    /// The warning about so many records, of which the first is on this line.
+    pub(super) fn note(self, count: u64, line: u64) -> String {
+        let which = format!("({count} in all; the first is on line {line})");
+        match self {
+            Assumption::MissingKey => {
+                format!("reads whose error says that the key does not exist count as reads of null {which}")
+            }
+            Assumption::FailedRead => format!(
+                "reads that returned an error or \"ok\": false are not checked {which}; if that means that the key \
+                 does not exist, record \"found\": false instead, or a lost key goes unnoticed"
+            ),
+            Assumption::FailedWrite => format!(
+                "operations that returned an error or false count as indeterminate {which}; if they certainly had \
+                 no effect, record the status \"fail\""
+            ),
+        }
+    }
+}
+
+/// The letters of a message, in lower case.
+fn letters(message: &str) -> String {
+    let letters = message.chars().filter(char::is_ascii_alphabetic).take(256);
+    letters.map(|letter| letter.to_ascii_lowercase()).collect()
+}
+
+/// Whether an error says that the key does not exist. "Leader not found" does not.
+fn means_missing_key(message: &str) -> bool {
+    const WHOLE: [&str; 5] = ["nokey", "notfound", "notexist", "doesnotexist", "redisnil"];
+    const PARTS: [&str; 5] = [
+        "errnokey",
+        "keynotfound",
+        "nosuchkey",
+        "keynotexist",
+        "keydoesnotexist",
+    ];
+    let letters = letters(message);
+    let mut names = ["", "err", "error"]
+        .iter()
+        .filter_map(|prefix| letters.strip_prefix(prefix));
+    names.any(|name| WHOLE.contains(&name)) || PARTS.iter().any(|part| letters.contains(part))
+}
+
+/// Whether an error says that no response arrived, so that the outcome is certainly unknown.
+fn means_no_response(message: &str) -> bool {
+    const PARTS: [&str; 7] = [
+        "timeout",
+        "timedout",
+        "deadline",
+        "connection",
+        "brokenpipe",
+        "unavailable",
+        "errmaybe",
+    ];
+    let letters = letters(message);
+    letters == "eof" || PARTS.iter().any(|part| letters.contains(part))
+}
+
+/// Whether a register's read has an error, a status or a result that says that the key does not exist. A result that
+/// was written is a value.
+fn found_no_key(row: &Row, f: &str, pool: &Pool) -> bool {
+    let says_so = |role| {
+        row.get(role)
+            .and_then(Value::as_str)
+            .is_some_and(means_missing_key)
+    };
+    let was_written = || {
+        row.get(Role::Output)
+            .is_some_and(|word| pool.find(word).is_some())
+    };
+    matches!(f, "read" | "get" | "r")
+        && (says_so(Role::Error) || says_so(Role::Status) || says_so(Role::Output) && !was_written())
 }
 
 /// The outcome that a word stands for. An error or a timeout may have come after the effect.
@@ -54,10 +141,16 @@ fn is_cas(f: &str) -> bool {
     matches!(f, "cas" | "compare-and-set")
 }
 
-pub(super) fn function(row: &mut Row) -> Result<String, String> {
+pub(super) fn function(row: &mut Row, renames: &Renames) -> Result<String, String> {
     match row.take_first(&[Role::Function, Role::Type]) {
+        Some(Value::Int(code)) => renames.get(&code.to_string()).map(str::to_owned).ok_or_else(|| {
+            format!(
+                "a record with call and return times must name its function, such as \"get\", not {code}; use \
+                 --rename {code}=NAME"
+            )
+        }),
         Some(Value::Str(name)) if !name.trim_start_matches(':').is_empty() => {
-            Ok(name.trim_start_matches(':').to_lowercase())
+            Ok(renames.apply(name.trim_start_matches(':')).to_lowercase())
         }
         None | Some(Value::Nil) => {
             Err("the record has a call time but no function; add \"op\" or \"f\"".to_owned())
@@ -79,9 +172,26 @@ pub(super) fn error(row: &mut Row) -> Option<String> {
 
 impl Meaning {
     /// `returned` says whether the record has a return time. `pool` has the values of earlier records.
-    pub(super) fn of(row: &mut Row, returned: bool, pool: &Pool) -> Result<Meaning, String> {
-        let status = status(row)?;
-        let f = function(row)?;
+    pub(super) fn of(
+        row: &mut Row,
+        returned: bool,
+        pool: &Pool,
+        renames: &Renames,
+    ) -> Result<Meaning, String> {
+        let in_type = status_in_type(row);
+        let f = function(row, renames)?;
+        if returned && found_no_key(row, &f, pool) {
+            return Ok(Meaning {
+                f,
+                kind: EventKind::Ok,
+                input: None,
+                output: Value::Nil,
+                error: None,
+                assumption: Some(Assumption::MissingKey),
+            });
+        }
+        let is_false = row.get(Role::Status) == Some(&Value::Bool(false));
+        let status = in_type.or(status(row)?);
         let mut error = error(row);
         let in_output = status
             .is_none()
@@ -111,6 +221,16 @@ impl Meaning {
         if let Some(success) = row.get(Role::Success).filter(|success| truth(success).is_none()) {
             return Err(format!("success must be true or false, not {success}"));
         }
+        let is_unclear = kind == EventKind::Info
+            && returned
+            && (status.is_none() || is_false)
+            && !is(Role::Unknown, true)
+            && !error.as_deref().is_some_and(means_no_response);
+        let assumption = is_unclear.then_some(if matches!(&*f, "read" | "get" | "r") {
+            Assumption::FailedRead
+        } else {
+            Assumption::FailedWrite
+        });
         let is_decided = status.is_some() || row.has(Role::Success) || kind != EventKind::Ok;
         let (input, output) = values(row, &f, kind, is_decided)?;
         Ok(Meaning {
@@ -119,20 +239,20 @@ impl Meaning {
             input,
             output,
             error,
+            assumption,
         })
     }
 }
 
-/// The outcome in a `status` column, or in a `type` column beside the function.
+/// The outcome in a `type` column beside the function, unless there is a status.
+fn status_in_type(row: &mut Row) -> Option<EventKind> {
+    let kind = outcome(row.get(Role::Type)?).filter(|_| row.get(Role::Status).is_none())?;
+    row.take(Role::Type);
+    Some(kind)
+}
+
+/// The outcome in a `status` column.
 fn status(row: &mut Row) -> Result<Option<EventKind>, String> {
-    if let Some(kind) = row
-        .get(Role::Type)
-        .and_then(outcome)
-        .filter(|_| row.get(Role::Status).is_none())
-    {
-        row.take(Role::Type);
-        return Ok(Some(kind));
-    }
     match row.take(Role::Status) {
         None | Some(Value::Nil) => Ok(None),
         Some(Value::Bool(truth)) => Ok(Some(if truth { EventKind::Ok } else { EventKind::Info })),

@@ -1,14 +1,17 @@
 //! Collects the events of records and puts them in order.
 
+use std::collections::BTreeMap;
+
 use rustc_hash::FxHashMap;
 
-use super::operation::{Meaning, argument, error, event_kind, function};
+use super::operation::{Assumption, Meaning, argument, error, event_kind, function};
 use super::roles::{Role, Row};
 use crate::history::{
     Builder, Event, EventKind, Flaw, Form, Header, History, HistoryError, Nanos, Outcome, ProcessId,
     RawEvent, Value, Word, reads, request_of, writes,
 };
 use crate::read::stamp::{Stamp, Unit};
+use crate::read::{Renames, Source};
 
 /// The events of a table, in the order of its rows.
 pub(super) struct Timeline {
@@ -22,6 +25,9 @@ pub(super) struct Timeline {
     has_return: bool,
     /// Whether the entries have times; without them they are in the order of their rows or indexes.
     has_times: Option<bool>,
+    renames: Renames,
+    /// For each assumption, the number of records that needed it and the line of the first.
+    assumptions: BTreeMap<Assumption, (u64, u64)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -45,9 +51,9 @@ enum Actor {
 }
 
 impl Timeline {
-    pub(super) fn new(name: Option<String>, memory_limit: u64) -> Timeline {
+    pub(super) fn new(name: Option<String>, source: &Source<'_>) -> Timeline {
         let mut builder = Builder::new(Header::default(), Form::Ordeal, name);
-        builder.memory_limit = memory_limit;
+        builder.memory_limit = source.memory_limit;
         Timeline {
             builder,
             entries: Vec::new(),
@@ -55,6 +61,8 @@ impl Timeline {
             is_paired: false,
             has_return: false,
             has_times: None,
+            renames: source.renames.clone(),
+            assumptions: BTreeMap::new(),
         }
     }
 
@@ -65,9 +73,17 @@ impl Timeline {
     /// Adds a record with call and return times.
     pub(super) fn add_operation(&mut self, mut row: Row, line: u64) -> Result<(), HistoryError> {
         let (call, returned) = interval(&row).map_err(|problem| self.refusal(line, problem))?;
-        let meaning = Meaning::of(&mut row, returned.is_some(), &self.builder.history.pool)
-            .map_err(|problem| self.refusal(line, problem))?;
+        let meaning = Meaning::of(
+            &mut row,
+            returned.is_some(),
+            &self.builder.history.pool,
+            &self.renames,
+        )
+        .map_err(|problem| self.refusal(line, problem))?;
         (self.is_paired, self.has_times) = (true, Some(true));
+        if let Some(assumption) = meaning.assumption {
+            self.assumptions.entry(assumption).or_insert((0, line)).0 += 1;
+        }
         self.has_return |= returned.is_some();
         let mut completion = self.entry(&mut row, line, meaning.kind, &meaning.f, meaning.output);
         completion.error = meaning.error.map(|error| self.text(&error));
@@ -109,7 +125,7 @@ impl Timeline {
         if row.get(Role::Status).or(row.get(Role::Success)).is_some() {
             return Err("the outcome of an event belongs in its type: ok, fail or info".to_owned());
         }
-        let f = function(row)?;
+        let f = function(row, &self.renames)?;
         let value = match reads(&f) || f == "txn" {
             true => row.take_first(&[Role::Output, Role::Value, Role::Input]),
             false => Some(argument(row, &f)?),
@@ -197,6 +213,9 @@ impl Timeline {
             let problem =
                 "no operation has a return time beside its call time; name it \"return\" or \"end\"";
             return Err(self.refusal(first.line, problem));
+        }
+        for (assumption, &(count, line)) in &self.assumptions {
+            self.builder.history.notes.push(assumption.note(count, line));
         }
         let is_indexed = self.entries.iter().all(|entry| entry.index.is_some());
         if self.is_paired {
@@ -304,6 +323,10 @@ fn interval(row: &Row) -> Result<(Stamp, Option<Stamp>), String> {
         Some(time) if time >= Stamp::whole(i64::MAX) || time == Stamp::whole(-1) && time < call => {
             Ok((call, None))
         }
+        Some(time) if time < call && !time.is_whole() => Err(
+            "the return time is before the call time; if times have thousands separators, remove them"
+                .to_owned(),
+        ),
         Some(time) if time < call => Err("the return time is before the call time".to_owned()),
         returned => Ok((call, returned)),
     }

@@ -70,7 +70,7 @@ pub(crate) fn decide<D: Domain>(domain: &D, moments: &Moments<'_>, meter: &mut M
     let mut solve = |timeline: &Timeline<'_>, goal| match collection {
         Collection::Set => set::decide(timeline, elements),
         Collection::Counter => counter::decide(timeline, init.as_int().unwrap_or(0), goal, meter),
-        Collection::Fifo | Collection::Bag => queue::decide(timeline, elements, collection),
+        Collection::Fifo | Collection::Bag => queue::decide(timeline, elements, collection, meter),
     };
     let timeline = Timeline::of(moments, elements.len());
     let Some(narrowed) = timeline.narrowed(moments) else {

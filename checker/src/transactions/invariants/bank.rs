@@ -1,11 +1,12 @@
 //! The bank checker: every read must show the same total, and balances that the transfers allow.
 //!
 //! Operations are Jepsen's: `transfer` of `{"from", "to", "amount"}`, and `read` of all accounts, a map from
-//! account to balance. A read may also be a `txn` of `[["r", account, balance], ...]`.
+//! account to balance. A read may also return a vector of the balances of the accounts 0, 1, ..., or be a `txn` of
+//! `[["r", account, balance], ...]`.
 
 mod flows;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::{Amount, Flaw, History, HistoryError, OpId, Operation, Outcome, Value, by_name};
 use crate::transactions::analysis::{Frame, TransactionAnalysis};
@@ -33,6 +34,7 @@ pub(in crate::transactions) fn paced(
     options: &TransactionOptions,
     pace: &mut Pace,
 ) -> Result<TransactionAnalysis, HistoryError> {
+    refuse_accounts_beyond_vector(history)?;
     let bank = &options.bank;
     let mut findings = Findings::default();
     let tolerance = Amount::tolerance(history);
@@ -277,9 +279,48 @@ impl Untouched {
 
 /// Refuses what [`bank`] refuses.
 pub(in crate::transactions) fn validate(history: &History) -> Result<(), HistoryError> {
+    refuse_accounts_beyond_vector(history)?;
     history
         .operations()
         .try_for_each(|operation| seen(history, operation).map(|_| ()))
+}
+
+/// The balances of a read that returned them by position.
+fn as_vector(output: &Value) -> Option<&[Value]> {
+    let is_vector =
+        |list: &&[Value]| !list.is_empty() && list.iter().all(|element| element.as_list().is_none());
+    output.as_list().filter(is_vector)
+}
+
+/// A vector does not name its accounts. If transfers number them otherwise than from 0, balances would be misread.
+fn refuse_accounts_beyond_vector(history: &History) -> Result<(), HistoryError> {
+    let reads = history
+        .operations()
+        .filter(|op| op.f() == "read" && op.outcome() == Outcome::Ok);
+    let lengths = reads.map_while(|read| as_vector(&read.output()).map(<[Value]>::len));
+    let Some(count) = lengths.max() else {
+        return Ok(());
+    };
+    let accounts: BTreeSet<Value> = (0..count as i64)
+        .map(|account| by_name(Value::Int(account)))
+        .collect();
+    for transfer in history
+        .operations()
+        .filter(|op| op.f() == "transfer" && op.outcome() != Outcome::Fail)
+    {
+        for (field, account) in transfer.input().as_map().unwrap_or_default() {
+            if matches!(field.as_str(), Some("from" | "to")) && !accounts.contains(&by_name(account.clone()))
+            {
+                let problem = format!(
+                    "this transfer names account {account}, but reads return a vector of the accounts 0 to {}; \
+                     record reads as maps from account to balance",
+                    count - 1
+                );
+                return Err(history.malformed(transfer.id(), Flaw::Field(problem)));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// What an operation saw, if it is a read that was answered.
@@ -337,6 +378,10 @@ fn balances(history: &History, operation: Operation<'_>) -> Result<Vec<Balance>,
     if let Some(entries) = output.as_map() {
         for (account, value) in entries {
             balances.push((by_name(account.clone()), balance(value)?));
+        }
+    } else if let Some(vector) = as_vector(&output) {
+        for (account, value) in (0..).zip(vector) {
+            balances.push((by_name(Value::Int(account)), balance(value)?));
         }
     } else {
         for step in output.as_list().ok_or_else(wrong)? {

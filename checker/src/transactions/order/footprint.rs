@@ -29,7 +29,7 @@ impl Footprint {
         let mut met = Met::of_keys(seeker.transactions.keys.len());
         match seeker.transactions.form {
             Form::RwRegister => ids
-                .map(|id| (id.0 as usize, on_registers(seeker, id, &mut met)))
+                .map(|id| (id.0 as usize, on_registers(seeker, id, among, &mut met)))
                 .collect(),
             Form::ListAppend => {
                 let lists = Projection::of(seeker.transactions, among);
@@ -59,7 +59,9 @@ pub(super) fn longest_reads<'a>(
     longest
 }
 
-fn on_registers(seeker: Seeker<'_, '_>, id: OpId, met: &mut Met) -> Footprint {
+/// A read of what another transaction than these wrote is left out: an order that explains the whole history explains the
+/// rest too, so a few transactions can show that there is none.
+fn on_registers(seeker: Seeker<'_, '_>, id: OpId, among: &[bool], met: &mut Met) -> Footprint {
     let transactions = seeker.transactions;
     let mut footprint = Footprint::default();
     let mut versions: Vec<(u32, u32)> = Vec::new();
@@ -87,6 +89,13 @@ fn on_registers(seeker: Seeker<'_, '_>, id: OpId, met: &mut Met) -> Footprint {
         }
     }
     versions.retain(|version| version.1 != OUTSIDE && !footprint.finds.contains(version));
+    let is_left_out = |write: u32| {
+        let writer = transactions.write(WriteId(write)).by.0 as usize;
+        seeker.happened[writer] && !among[writer]
+    };
+    footprint
+        .finds
+        .retain(|&(_, version)| version == INITIAL || !is_left_out(version));
     Footprint {
         leaves: versions,
         ..footprint

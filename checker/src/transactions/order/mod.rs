@@ -3,18 +3,15 @@
 //! An order that respects real time is sought first, without a graph ([`sweep`]).
 //!
 //! Of lists the dependency graph is complete, and any topological order of it will do. Of registers it is not:
-//! writes that nobody relates must be put somewhere ([`arrangement`]). A transaction may come next if
-//! the graph lets it, it reads what is there, and nobody is still to read what it overwrites; to take whoever may come is
-//! mostly enough. Where it is not, most writes can be put in one way only, and of the others any will do
-//! ([`polygraph`]). Where that comes to nothing they are tried, depth first; whoever only reads comes as
-//! soon as it can. Where nothing is left to try, no order explains the history, whatever its graph says (view
-//! serializability, Papadimitriou 1979), and a few transactions of which that is so are the proof. Since the
-//! question is NP-complete the search is bounded: given up, it says nothing.
+//! the order of writes that no read relates is searched for ([`arrangement`], [`polygraph`]). If there is none, no order
+//! explains the history, whatever its graph says (view serializability, Papadimitriou 1979), and a few transactions of
+//! which that is so are the proof. The question is NP-complete, so the search is bounded.
 //!
 //! Where snapshots are enough, the snapshots and commits of the transactions are put in order in the same way.
 //! Of lists, only appends that nobody read leave a choice then ([`overlaps`]).
 
 mod arrangement;
+mod clauses;
 mod footprint;
 mod overlaps;
 mod polygraph;
@@ -34,7 +31,7 @@ use super::prefilled::Prefilled;
 use super::transaction::{Form, Step, Transactions};
 use crate::history::OpId;
 use crate::verdict::{AnomalyKind, Evidence, Relation, Shape};
-use arrangement::{Arrangement, Parts, Tried};
+use arrangement::{Parts, Tried, arrange};
 use footprint::longest_reads;
 use overlaps::Entangled;
 
@@ -108,6 +105,9 @@ pub(super) struct Seeker<'s, 'a> {
 
 /// Beyond this many transactions an impossible order is not made small enough to be told.
 const MOST_TOLD: usize = 64;
+/// A refutation of registers that needs more transactions than this is not reduced.
+const MOST_REDUCED: usize = 16 * MOST_TOLD;
+
 impl Seeker<'_, '_> {
     /// Looks for an order that contradicts none of the dependencies that rest on such evidence.
     ///
@@ -127,7 +127,7 @@ impl Seeker<'_, '_> {
             },
             Form::ListAppend => self.topological(permitted).map_or(Tried::Open, Tried::Found),
             Form::RwRegister if self.topological(permitted).is_none() => Tried::Open,
-            Form::RwRegister => self.arrange(&all, permitted),
+            Form::RwRegister => arrange(self, &all, permitted, asked),
         };
         match found {
             Tried::Found(order)
@@ -139,8 +139,8 @@ impl Seeker<'_, '_> {
                     order,
                 })
             }
-            Tried::Nothing if asked => self.impossible(all, respects),
-            Tried::Found(_) | Tried::Open | Tried::Nothing => Sought::Open,
+            Tried::Nothing(_) if asked => self.impossible(all, respects),
+            Tried::Found(_) | Tried::Open | Tried::Nothing(_) => Sought::Open,
             Tried::Unclear => Sought::Unclear,
         }
     }
@@ -200,20 +200,19 @@ impl Seeker<'_, '_> {
         (met == waits.len()).then_some(order)
     }
 
-    /// Tries the orders of some of the transactions.
-    fn arrange(self, among: &[bool], permitted: impl Fn(&Link) -> bool) -> Tried {
-        Arrangement::new(self, among, permitted).arrange(self.deadline)
-    }
-
     /// A few of the transactions that no order explains, by what they read and the order of processes or of time
     /// alone.
     fn impossible(self, all: Vec<bool>, respects: Evidence) -> Sought {
         let none = |among: &[bool]| self.has_none(among, respects);
-        let mut core = all;
-        if !none(&core) {
+        let Some(needed) = self.refutation(&all, respects) else {
+            return Sought::Open;
+        };
+        // Of lists, the order of appends may rest on reads that the refutation does not name.
+        let mut core = if none(&needed) { needed } else { all };
+        let mut size = core.iter().filter(|&&there| there).count();
+        if self.transactions.form == Form::RwRegister && size > MOST_REDUCED {
             return Sought::Open;
         }
-        let mut size = core.iter().filter(|&&there| there).count();
         let mut step = size.div_ceil(2);
         while step > 0 {
             let there: Vec<usize> = (0..core.len()).filter(|&at| core[at]).collect();
@@ -224,9 +223,6 @@ impl Seeker<'_, '_> {
                 let mut less = core.clone();
                 for &at in part {
                     less[at] = false;
-                }
-                if self.transactions.form == Form::RwRegister {
-                    self.add_writers(&mut less);
                 }
                 let now = less.iter().filter(|&&there| there).count();
                 if now < size && none(&less) {
@@ -251,11 +247,19 @@ impl Seeker<'_, '_> {
 
     /// Whether no order of these explains what they read, by the order of processes or of time alone.
     fn has_none(self, among: &[bool], respects: Evidence) -> bool {
+        self.refutation(among, respects).is_some()
+    }
+
+    /// If that is so, the transactions that it takes to show it.
+    fn refutation(self, among: &[bool], respects: Evidence) -> Option<Vec<bool>> {
         let in_order = |link: &Link| {
             link.grounds.evidence <= respects
                 && matches!(link.relation, Relation::Process | Relation::Realtime)
         };
-        matches!(self.arrange(among, in_order), Tried::Nothing)
+        match arrange(self, among, in_order, true) {
+            Tried::Nothing(needed) => Some(needed),
+            Tried::Found(_) | Tried::Open | Tried::Unclear => None,
+        }
     }
 
     /// Some transactions on lists, and for each key that they append to whoever read most of it: that shows their order.
@@ -273,22 +277,5 @@ impl Seeker<'_, '_> {
             }
         }
         among
-    }
-
-    /// Whoever is there needs those who wrote what it read.
-    fn add_writers(self, among: &mut [bool]) {
-        let mut stack: Vec<usize> = (0..among.len()).filter(|&at| among[at]).collect();
-        while let Some(at) = stack.pop() {
-            for step in self.transactions.steps(OpId(at as u32)) {
-                let Step::Read { key, seen } = step else { continue };
-                let Some(write) = self.transactions.writer(key, seen) else {
-                    continue;
-                };
-                let by = self.transactions.write(write).by.0 as usize;
-                if !std::mem::replace(&mut among[by], true) {
-                    stack.push(by);
-                }
-            }
-        }
     }
 }

@@ -1,329 +1,445 @@
-//! Resolves the unknown order of pairs of register versions.
+//! Searches for an order of the versions of each register that leaves the dependencies acyclic.
 //!
-//! Who reads a version comes before whoever wrote a later one (Papadimitriou 1979 calls the two ways to put a pair of
-//! versions a choice of his polygraph). One of the two ways often closes a cycle, and then it was the other; where both
-//! do, no order explains the history. What is left is put in the order in which the writers completed, one pair after
-//! the other, as long as that contradicts nothing.
+//! Of two versions of a key one comes first, and its writer and readers then precede the writer of the other. These
+//! choices and the known edges form a polygraph (Papadimitriou 1979). Cobra (Tan et al. 2020) and PolySI (Huang et al.
+//! 2023) list all choices, prune those of which one side closes a cycle, and give the rest to a SAT solver. Here choices
+//! are made on demand: the search replays a topological order that starts close to the order of commits, and chooses
+//! only where a read finds the wrong version. A choice that closes a cycle yields a clause that excludes it, which prunes
+//! it for good if no other choice is on the cycle. Taking a choice back leaves the order as it is, so the work stays near
+//! the places where the order of commits is wrong.
 
 use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
 use std::time::Instant;
 
-/// Larger sets of who precedes whom are not held, in words of 64 transactions: 64 MB.
-const MOST_WORDS: usize = 8 << 20;
-/// Nor are more pairs of versions: 16 MB, each of which is looked at once for every choice.
-const MOST_PAIRS: usize = 1 << 20;
+use petgraph::unionfind::UnionFind;
+use rustc_hash::FxHashMap;
 
-/// After so many choices it is kept what has come of them.
-const CHOICES_KEPT: usize = 64;
-/// How many pairs are looked at before nobody knows: a second or two.
-const MOST_LOOKS: usize = 1 << 26;
+use super::clauses::{Clauses, Literal};
+use crate::history::NEVER;
 
-/// A version of a key: who wrote it, if anybody did, and who else read it.
+/// The search stops when its clauses take so many words of 4 bytes, and some more for each node.
+const MOST_WORDS: usize = 16 << 20;
+const WORDS_PER_NODE: usize = 64;
+/// The clock is read once in so many steps.
+const STEPS_PER_LOOK: usize = 1 << 16;
+
+/// A transaction, its snapshot or its commit, or a relay of the dependency graph.
+#[derive(Clone, Debug)]
+pub(super) struct Node {
+    /// When its transaction was invoked and completed. Times only guide the search.
+    pub(super) invoked: u32,
+    pub(super) completed: u32,
+    /// The versions that it reads, and those that it then writes.
+    finds: Vec<u32>,
+    leaves: Vec<u32>,
+    /// The edges that lead to it; those of choices come last.
+    predecessors: Vec<(u32, Cause)>,
+}
+
+/// Why one node precedes another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cause {
+    Given,
+    Read,
+    Choice(Literal),
+}
+
 #[derive(Clone, Debug, Default)]
-pub(super) struct Version {
-    pub(super) writer: Option<u32>,
-    pub(super) readers: Vec<u32>,
+struct Version {
+    key: u32,
+    writer: Option<u32>,
+    readers: Vec<u32>,
 }
 
-/// What came of putting the versions in order.
+/// The result of a search.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Put {
-    /// This order of the transactions contradicts nothing.
+pub(super) enum Solution {
+    /// In this order of the nodes, each finds the versions that it read.
     Ordered(Vec<u32>),
-    /// There is none.
-    Never,
-    /// Nobody knows.
-    Open,
+    /// There is no order. The reads and writes of these nodes show that, with the given edges.
+    Impossible(Vec<u32>),
+    /// A limit was reached.
+    Unknown,
 }
 
-/// Who precedes whom among the transactions.
-#[derive(Clone)]
-struct Precedence {
-    words: usize,
-    /// By transaction, a bit for each that comes after it.
-    after: Vec<u64>,
+/// Nodes, the edges between them, and the versions that they read and write.
+pub(super) struct Polygraph {
+    pub(super) nodes: Vec<Node>,
+    /// The initial version of each key has the key's number.
+    versions: Vec<Version>,
+    keys: usize,
 }
 
-/// How long it may go on.
-struct Patience {
-    deadline: Option<Instant>,
-    /// How many pairs may still be looked at.
-    looks: usize,
-}
-
-impl Patience {
-    fn is_over(&self) -> bool {
-        self.looks == 0 || self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
-    }
-}
-
-/// Two versions of a key, by place.
-type Pair = (usize, usize);
-
-/// Puts the transactions that are `there` in an order in which everybody finds the version that he read. `leads` says
-/// for each vertex of the dependency graph where its edges lead; the first so many vertices are transactions.
-pub(super) fn put(
-    leads: &[Vec<u32>],
-    there: &[bool],
-    keys: &[Vec<Version>],
-    completed: &[u32],
-    deadline: Option<Instant>,
-) -> Put {
-    let mut patience = Patience {
-        deadline,
-        looks: MOST_LOOKS,
-    };
-    let all_pairs: usize = keys.iter().map(|versions| versions.len().pow(2) / 2).sum();
-    let Some(mut order) = Precedence::of(leads, there.len()).filter(|_| all_pairs <= MOST_PAIRS) else {
-        return Put::Open;
-    };
-    for versions in keys {
-        let writers = || versions.iter().filter_map(|version| version.writer);
-        for version in versions {
-            if patience.is_over() {
-                return Put::Open;
-            }
-            let after_all = |reader: &u32| version.writer.is_none_or(|writer| order.add(writer, *reader));
-            if !version.readers.iter().all(after_all) {
-                return Put::Never;
-            }
-            // What was there at first comes before everything.
-            let first =
-                |reader: &u32| writers().all(|writer| writer == *reader || order.add(*reader, writer));
-            if version.writer.is_none() && !version.readers.iter().all(first) {
-                return Put::Never;
-            }
-        }
-    }
-    let mut open: Vec<Vec<Pair>> = keys.iter().map(|versions| pairs(versions, completed)).collect();
-    if !order.settle(keys, &mut open, &mut patience) {
-        return Put::Never;
-    }
-    // The rest is a matter of taste, as long as it goes well, which it mostly does: so what was is kept only now and then.
-    let mut key = 0;
-    let mut kept: Option<(Precedence, Vec<Vec<Pair>>, usize)> = None;
-    let (mut since, mut with_care) = (0usize, 0usize);
-    while key < open.len() {
-        let Some(&(one, two)) = open[key].first() else {
-            key += 1;
-            continue;
+impl Polygraph {
+    pub(super) fn new(nodes: usize, keys: usize, versions: usize) -> Polygraph {
+        let node = Node {
+            invoked: 0,
+            completed: NEVER,
+            finds: Vec::new(),
+            leaves: Vec::new(),
+            predecessors: Vec::new(),
         };
-        if patience.is_over() {
-            return Put::Open;
-        }
-        if kept.is_none() || with_care > 0 || since >= CHOICES_KEPT {
-            // That takes time as well.
-            let size = order.after.len() / 8 + open.iter().map(Vec::len).sum::<usize>();
-            patience.looks = patience.looks.saturating_sub(size);
-            (kept, since) = (Some((order.clone(), open.clone(), key)), 0);
-        }
-        let (one, two) = (&keys[key][one], &keys[key][two]);
-        if order.replace(one, two) && order.settle(keys, &mut open, &mut patience) {
-            (since, with_care) = (since + 1, with_care.saturating_sub(1));
-            continue;
-        }
-        (order, open, key) = kept.take().expect("it was kept before the first choice");
-        if since > 0 {
-            // One of these was wrong: once more, each by itself.
-            with_care = since + 1;
-        } else if order.replace(two, one) && order.settle(keys, &mut open, &mut patience) {
-            with_care = with_care.saturating_sub(1);
-        } else {
-            return Put::Open;
+        Polygraph {
+            nodes: vec![node; nodes],
+            versions: vec![Version::default(); versions],
+            keys,
         }
     }
-    Put::Ordered(order.sorted(there, completed))
-}
 
-/// All pairs of written versions, by when their writers completed: neighbours first, since where they are in order the
-/// others mostly are as well.
-fn pairs(versions: &[Version], completed: &[u32]) -> Vec<Pair> {
-    let end = |place: usize| versions[place].writer.map(|writer| completed[writer as usize]);
-    let mut places: Vec<usize> = (0..versions.len())
-        .filter(|&at| versions[at].writer.is_some())
-        .collect();
-    places.sort_by_key(|&place| end(place));
-    let apart = |distance: usize| {
-        let later = places[distance..].iter().copied();
-        places.iter().copied().zip(later)
-    };
-    (1..places.len()).flat_map(apart).collect()
-}
+    pub(super) fn add_edge(&mut self, from: usize, to: usize) {
+        self.nodes[to].predecessors.push((from as u32, Cause::Given));
+    }
 
-impl Precedence {
-    /// Nothing if that is too much to hold, or if there is a cycle already.
-    fn of(leads: &[Vec<u32>], transactions: usize) -> Option<Precedence> {
-        let words = transactions.div_ceil(64);
-        if leads.len().saturating_mul(words) > MOST_WORDS {
-            return None;
-        }
-        let mut precedence = Precedence {
-            words,
-            after: vec![0; leads.len() * words],
-        };
-        // Whoever leads nowhere first.
-        let mut comes_from: Vec<Vec<u32>> = vec![Vec::new(); leads.len()];
-        let mut waits: Vec<usize> = leads.iter().map(Vec::len).collect();
-        for (from, leads) in leads.iter().enumerate() {
-            leads
-                .iter()
-                .for_each(|&to| comes_from[to as usize].push(from as u32));
-        }
-        let mut next: Vec<usize> = (0..leads.len()).filter(|&at| waits[at] == 0).collect();
-        let mut met = 0;
-        while let Some(to) = next.pop() {
-            met += 1;
-            for &from in &comes_from[to] {
-                let from = from as usize;
-                precedence.take_over(from, to, to < transactions);
-                waits[from] -= 1;
-                if waits[from] == 0 {
-                    next.push(from);
-                }
+    pub(super) fn add_read(&mut self, node: usize, key: u32, version: u32) {
+        self.nodes[node].finds.push(version);
+        self.versions[version as usize].key = key;
+        self.versions[version as usize].readers.push(node as u32);
+    }
+
+    pub(super) fn add_write(&mut self, node: usize, key: u32, version: u32) {
+        self.nodes[node].leaves.push(version);
+        self.versions[version as usize].key = key;
+        self.versions[version as usize].writer = Some(node as u32);
+    }
+
+    /// Searches for at most so many steps, each of which visits a node, an edge or a clause.
+    pub(super) fn solve(mut self, steps: usize, deadline: Option<Instant>) -> Solution {
+        for version in &self.versions[self.keys..] {
+            for &reader in &version.readers {
+                let Some(writer) = version.writer else {
+                    return Solution::Impossible((0..self.nodes.len() as u32).collect());
+                };
+                self.nodes[reader as usize]
+                    .predecessors
+                    .push((writer, Cause::Read));
             }
         }
-        precedence.after.truncate(transactions * words);
-        (met == leads.len()).then_some(precedence)
-    }
-
-    /// What comes after `to` comes after `from`, and `to` itself if it `counts`.
-    fn take_over(&mut self, from: usize, to: usize, counts: bool) {
-        for word in 0..self.words {
-            self.after[from * self.words + word] |= self.after[to * self.words + word];
-        }
-        if counts {
-            self.after[from * self.words + to / 64] |= 1 << (to % 64);
+        match self.first_order() {
+            Some(order) => Search::new(self, order).run(steps, deadline),
+            None => Solution::Impossible((0..self.nodes.len() as u32).collect()),
         }
     }
 
-    fn precedes(&self, one: u32, two: u32) -> bool {
-        let (one, two) = (one as usize, two as usize);
-        self.after[one * self.words + two / 64] >> (two % 64) & 1 == 1
-    }
-
-    /// Puts one before another; false if it comes after it.
-    fn add(&mut self, one: u32, two: u32) -> bool {
-        if one == two || self.precedes(two, one) {
-            return false;
-        }
-        if !self.precedes(one, two) {
-            for at in 0..(self.after.len() / self.words) as u32 {
-                if at == one || self.precedes(at, one) {
-                    self.take_over(at as usize, two as usize, true);
-                }
+    /// A topological order, if there is one. Writers come as they completed, and other nodes as early as they can, which
+    /// suits stale reads. Independent parts follow each other, the smallest first, so a hard one hides no easy one.
+    fn first_order(&self) -> Option<Vec<u32>> {
+        let count = self.nodes.len();
+        let mut successors: Vec<Vec<u32>> = vec![Vec::new(); count];
+        for (node, to) in self.nodes.iter().zip(0..) {
+            for &(from, _) in &node.predecessors {
+                successors[from as usize].push(to);
             }
         }
-        true
+        // A node took effect before any of its successors completed, which also places indeterminate transactions.
+        let mut deadlines: Vec<u32> = self.nodes.iter().map(|node| node.completed).collect();
+        for &at in self.topological(&successors, |_| ())?.iter().rev() {
+            for &(from, _) in &self.nodes[at as usize].predecessors {
+                deadlines[from as usize] = deadlines[from as usize].min(deadlines[at as usize]);
+            }
+        }
+        let mut order = self.topological(&successors, |at| {
+            let node = &self.nodes[at];
+            (!node.leaves.is_empty()).then_some((deadlines[at], node.completed))
+        })?;
+        let parts = self.independent_parts();
+        let mut sizes = vec![0_u32; parts.len()];
+        order.iter().for_each(|&at| sizes[parts[at as usize]] += 1);
+        order.sort_by_key(|&at| (sizes[parts[at as usize]], parts[at as usize]));
+        Some(order)
     }
 
-    /// Whether one version may have been replaced by another one.
-    fn may_replace(&self, before: &Version, after: &Version) -> bool {
-        let Some(writer) = after.writer else { return false };
-        let too_late = |reader: &u32| *reader != writer && self.precedes(writer, *reader);
-        before.writer.is_none_or(|before| !self.precedes(writer, before))
-            && !before.readers.iter().any(too_late)
-    }
-
-    /// Puts one version before another one; false if that contradicts what is known.
-    fn replace(&mut self, before: &Version, after: &Version) -> bool {
-        let Some(writer) = after.writer else { return false };
-        before.writer.is_none_or(|before| self.add(before, writer))
-            && before
-                .readers
-                .iter()
-                .all(|&reader| reader == writer || self.add(reader, writer))
-    }
-
-    /// Orders every pair that can be ordered in one way only, until none is left or patience is over; false if one cannot be
-    /// in any.
-    fn settle(&mut self, keys: &[Vec<Version>], open: &mut [Vec<Pair>], patience: &mut Patience) -> bool {
+    fn topological<P: Ord>(
+        &self,
+        successors: &[Vec<u32>],
+        priority: impl Fn(usize) -> P,
+    ) -> Option<Vec<u32>> {
+        let mut waits: Vec<usize> = self.nodes.iter().map(|node| node.predecessors.len()).collect();
+        let mut ready = BinaryHeap::new();
+        let mut sources: Vec<_> = (0..waits.len())
+            .filter(|&at| waits[at] == 0)
+            .map(|at| (priority(at), at))
+            .collect();
+        // Kept out of the heap, which they would make deep.
+        sources.sort_unstable();
+        let mut sources = sources.into_iter().peekable();
+        let mut order = Vec::with_capacity(waits.len());
         loop {
-            let (mut found, mut late) = (false, patience.is_over());
-            for (versions, open) in keys.iter().zip(open.iter_mut()) {
-                let mut possible = true;
-                patience.looks = patience.looks.saturating_sub(open.len());
-                open.retain(|&(one, two)| {
-                    if late {
-                        return true;
-                    }
-                    let (one, two) = (&versions[one], &versions[two]);
-                    let stays = match (self.may_replace(one, two), self.may_replace(two, one)) {
-                        (true, true) => return true,
-                        (true, false) => self.replace(one, two),
-                        (false, true) => self.replace(two, one),
-                        (false, false) => false,
-                    };
-                    possible &= stays;
-                    (found, late) = (true, patience.is_over());
-                    false
-                });
-                if !possible {
-                    return false;
+            let source = sources.next_if(|source| ready.peek().is_none_or(|Reverse(next)| source < next));
+            let Some((_, at)) = source.or_else(|| ready.pop().map(|Reverse(next)| next)) else {
+                return (order.len() == waits.len()).then_some(order);
+            };
+            order.push(at as u32);
+            for &to in &successors[at] {
+                let to = to as usize;
+                waits[to] -= 1;
+                if waits[to] == 0 {
+                    ready.push(Reverse((priority(to), to)));
                 }
-            }
-            if !found || late {
-                return true;
             }
         }
     }
 
-    /// The transactions that are there: who has more behind him comes first.
-    fn sorted(&self, there: &[bool], completed: &[u32]) -> Vec<u32> {
-        let behind = |at: usize| -> u32 {
-            let words = &self.after[at * self.words..(at + 1) * self.words];
-            words.iter().map(|word| word.count_ones()).sum()
+    /// By node, a number that it shares with those that edges or keys connect it to.
+    fn independent_parts(&self) -> Vec<usize> {
+        let count = self.nodes.len();
+        let mut parts = UnionFind::new(count + self.keys);
+        for (at, node) in self.nodes.iter().enumerate() {
+            for &(from, _) in &node.predecessors {
+                parts.union(at, from as usize);
+            }
+            for &version in node.finds.iter().chain(&node.leaves) {
+                parts.union(at, count + self.versions[version as usize].key as usize);
+            }
+        }
+        parts.into_labeling()
+    }
+}
+
+/// Invariant: `order` is a topological order of the given edges and of those of the choices that were applied.
+struct Search {
+    graph: Polygraph,
+    order: Vec<u32>,
+    /// By node, its place in the order.
+    places: Vec<u32>,
+    /// How many nodes of the order were replayed and found what they read.
+    replayed: usize,
+    /// By key, its version after those nodes. By version, the one that it replaced.
+    current: Vec<u32>,
+    replaced: Vec<u32>,
+    clauses: Clauses,
+    /// By variable, its two versions; its positive literal puts the first one first.
+    pairs: Vec<(u32, u32)>,
+    variables: FxHashMap<(u32, u32), Literal>,
+    /// By node, the edge by which the running traversal reached it.
+    reached: Vec<Option<(u32, Cause)>>,
+    steps: usize,
+}
+
+impl Search {
+    fn new(graph: Polygraph, order: Vec<u32>) -> Search {
+        let mut places = vec![0; order.len()];
+        for (&node, place) in order.iter().zip(0..) {
+            places[node as usize] = place;
+        }
+        Search {
+            places,
+            replayed: 0,
+            current: (0..graph.keys as u32).collect(),
+            replaced: vec![0; graph.versions.len()],
+            clauses: Clauses::default(),
+            pairs: Vec::new(),
+            variables: FxHashMap::default(),
+            reached: vec![None; order.len()],
+            steps: 0,
+            order,
+            graph,
+        }
+    }
+
+    fn run(mut self, most_steps: usize, deadline: Option<Instant>) -> Solution {
+        let most_words = MOST_WORDS + WORDS_PER_NODE * self.order.len();
+        let mut next_look = 0;
+        loop {
+            let steps = self.steps + self.clauses.steps;
+            if steps > most_steps || self.clauses.words > most_words {
+                return Solution::Unknown;
+            }
+            if steps >= next_look {
+                next_look = steps + STEPS_PER_LOOK;
+                if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                    return Solution::Unknown;
+                }
+            }
+            let Some(literal) = self.clauses.next_to_apply() else {
+                match self.next_choice() {
+                    Some(literal) => self.clauses.decide(literal),
+                    None => return Solution::Ordered(self.order),
+                }
+                continue;
+            };
+            let Some(conflict) = self.apply(literal).or_else(|| self.clauses.propagate(literal)) else {
+                continue;
+            };
+            match self.clauses.learn(conflict) {
+                Ok(undone) => undone.into_iter().rev().for_each(|literal| self.retract(literal)),
+                Err(support) => return Solution::Impossible(support),
+            }
+        }
+    }
+
+    /// Replays the order up to a read that finds another version than its own, and chooses an order for the two.
+    fn next_choice(&mut self) -> Option<Literal> {
+        let Polygraph { nodes, versions, .. } = &self.graph;
+        loop {
+            let node = &nodes[*self.order.get(self.replayed)? as usize];
+            self.steps += 1 + node.finds.len() + node.leaves.len();
+            for &read in &node.finds {
+                let found = self.current[versions[read as usize].key as usize];
+                if found == read {
+                    continue;
+                }
+                let writer = |version: u32| versions[version as usize].writer.map(|at| &nodes[at as usize]);
+                // Unless times suggest otherwise, the writers keep their order and the reader moves.
+                let swaps = writer(read).zip(writer(found)).is_some_and(|(first, second)| {
+                    second.invoked < first.completed && second.completed < node.invoked
+                });
+                let literal = self.literal(read, found);
+                return Some(if swaps { !literal } else { literal });
+            }
+            for &version in &node.leaves {
+                let current = &mut self.current[versions[version as usize].key as usize];
+                self.replaced[version as usize] = std::mem::replace(current, version);
+            }
+            self.replayed += 1;
+        }
+    }
+
+    /// The literal that puts one version before another.
+    fn literal(&mut self, first: u32, second: u32) -> Literal {
+        let pair = (first.min(second), first.max(second));
+        let literal = *self.variables.entry(pair).or_insert_with(|| {
+            self.pairs.push(pair);
+            self.clauses.add_variable()
+        });
+        if first < second { literal } else { !literal }
+    }
+
+    /// The versions of a literal, in the order that it gives them.
+    fn versions(&self, literal: Literal) -> (usize, usize) {
+        let (one, other) = self.pairs[literal.variable()];
+        if literal.is_positive() {
+            (one as usize, other as usize)
+        } else {
+            (other as usize, one as usize)
+        }
+    }
+
+    /// Adds the edges of a choice, or returns a clause that it violates.
+    fn apply(&mut self, literal: Literal) -> Option<u32> {
+        let (first, second) = self.versions(literal);
+        let first = &self.graph.versions[first];
+        let Some(target) = self.graph.versions[second].writer else {
+            // Nothing precedes an initial version.
+            return Some(
+                self.clauses
+                    .add_conflict(vec![!literal], Vec::from_iter(first.writer)),
+            );
         };
-        let mut order: Vec<u32> = (0..there.len() as u32).filter(|&at| there[at as usize]).collect();
-        order.sort_by_cached_key(|&at| (Reverse(behind(at as usize)), completed[at as usize]));
-        order
+        let sources = first.writer.iter().chain(&first.readers);
+        let edges: Vec<(u32, Cause)> = sources
+            .filter(|&&source| source != target)
+            .map(|&source| (source, Cause::Choice(literal)))
+            .collect();
+        let (ancestors, has_cycle) = self.ancestors_after(target, &edges);
+        let conflict = has_cycle.then(|| self.exclude_cycle(target));
+        if !has_cycle {
+            self.move_before(target, &ancestors);
+            self.clauses.words += 2 * edges.len();
+            self.graph.nodes[target as usize].predecessors.extend(edges);
+        }
+        for node in ancestors {
+            self.reached[node as usize] = None;
+        }
+        conflict
+    }
+
+    fn retract(&mut self, literal: Literal) {
+        if let Some(target) = self.graph.versions[self.versions(literal).1].writer {
+            let edges = &mut self.graph.nodes[target as usize].predecessors;
+            while edges.pop_if(|edge| edge.1 == Cause::Choice(literal)).is_some() {
+                self.clauses.words -= 2;
+            }
+        }
+    }
+
+    /// Marks the nodes that would precede `target` through these new edges but follow it in the order, and says whether
+    /// it is one of them itself. Paths without choices are followed first, so that a cycle has few choices.
+    fn ancestors_after(&mut self, target: u32, edges: &[(u32, Cause)]) -> (Vec<u32>, bool) {
+        let lowest = self.places[target as usize];
+        let (mut plain, mut chosen) = (VecDeque::new(), VecDeque::new());
+        let mut ancestors = Vec::new();
+        let (mut node, mut edges) = (target, edges);
+        loop {
+            self.steps += 1 + edges.len();
+            for &(from, cause) in edges {
+                if self.places[from as usize] >= lowest && self.reached[from as usize].is_none() {
+                    let is_choice = matches!(cause, Cause::Choice(_));
+                    let queue = if is_choice { &mut chosen } else { &mut plain };
+                    queue.push_back((from, node, cause));
+                }
+            }
+            loop {
+                let Some((from, to, cause)) = plain.pop_front().or_else(|| chosen.pop_front()) else {
+                    return (ancestors, false);
+                };
+                if self.reached[from as usize].is_none() {
+                    self.reached[from as usize] = Some((to, cause));
+                    node = from;
+                    break;
+                }
+            }
+            ancestors.push(node);
+            if node == target {
+                return (ancestors, true);
+            }
+            edges = &self.graph.nodes[node as usize].predecessors;
+        }
+    }
+
+    /// Adds the clause that forbids the choices on the marked cycle through a node to hold together.
+    fn exclude_cycle(&mut self, start: u32) -> u32 {
+        let (mut literals, mut support) = (Vec::new(), Vec::new());
+        let mut from = start;
+        while let Some((to, cause)) = self.reached[from as usize] {
+            if cause != Cause::Given {
+                support.extend([from, to]);
+            }
+            if let Cause::Choice(literal) = cause {
+                literals.push(!literal);
+                support.extend(self.graph.versions[self.versions(literal).0].writer);
+            }
+            from = to;
+            if from == start {
+                break;
+            }
+        }
+        self.clauses.add_conflict(literals, support)
+    }
+
+    /// Moves the marked nodes to just before `target` (Marchetti-Spaccamela, Nanni and Rohnert 1996).
+    fn move_before(&mut self, target: u32, marked: &[u32]) {
+        let Some(last) = marked.iter().map(|&node| self.places[node as usize]).max() else {
+            return;
+        };
+        let first = self.places[target as usize];
+        self.rewind(first as usize);
+        let region = &mut self.order[first as usize..=last as usize];
+        self.steps += region.len();
+        let (moved, others): (Vec<u32>, Vec<u32>) = region
+            .iter()
+            .partition(|&&node| self.reached[node as usize].is_some());
+        for ((slot, node), place) in region
+            .iter_mut()
+            .zip(moved.into_iter().chain(others))
+            .zip(first..)
+        {
+            *slot = node;
+            self.places[node as usize] = place;
+        }
+    }
+
+    /// Takes the replay back to a place.
+    fn rewind(&mut self, place: usize) {
+        while self.replayed > place {
+            self.replayed -= 1;
+            for &version in &self.graph.nodes[self.order[self.replayed] as usize].leaves {
+                let key = self.graph.versions[version as usize].key;
+                self.current[key as usize] = self.replaced[version as usize];
+            }
+        }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn version(writer: u32, readers: &[u32]) -> Version {
-        Version {
-            writer: Some(writer),
-            readers: readers.to_vec(),
-        }
-    }
-
-    fn put_free(transactions: usize, keys: &[Vec<Version>]) -> Put {
-        let completed: Vec<u32> = (0..transactions as u32).collect();
-        put(
-            &vec![Vec::new(); transactions],
-            &vec![true; transactions],
-            keys,
-            &completed,
-            None,
-        )
-    }
-
-    /// Two write x, and each of two readers saw one of them and the other's second write: whichever write of x came
-    /// last, somebody missed it.
-    #[test]
-    fn where_both_ways_close_a_cycle_there_is_no_order() {
-        let x = vec![version(0, &[2]), version(1, &[3])];
-        let (p, q) = (vec![version(0, &[3])], vec![version(1, &[2])]);
-        assert_eq!(put_free(4, &[x.clone(), p.clone(), q]), Put::Never);
-        let Put::Ordered(order) = put_free(4, &[x, p]) else {
-            panic!("there is one");
-        };
-        assert_eq!(order, [0, 2, 1, 3]);
-    }
-
-    /// The second reader of x saw nothing of it yet.
-    #[test]
-    fn what_was_there_at_first_was_read_before_all_writes() {
-        let initial = Version {
-            writer: None,
-            readers: vec![1],
-        };
-        let Put::Ordered(order) = put_free(2, &[vec![initial, version(0, &[])]]) else {
-            panic!("there is one");
-        };
-        assert_eq!(order, [1, 0]);
-    }
-}
+mod tests;

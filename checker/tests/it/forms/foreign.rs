@@ -360,6 +360,81 @@ fn a_record_that_may_have_taken_effect_is_indeterminate() {
 }
 
 #[test]
+fn a_definite_answer_is_read_as_such_or_warned_about() {
+    let history = |f: &str, output: &str| {
+        format!(
+            "{{\"Input\":{{\"Op\":\"put\",\"Value\":\"a\"}},\"Call\":1,\"Output\":{{\"Ok\":true}},\"Return\":2}}\n\
+             {{\"Input\":{{\"Op\":\"{f}\",\"Value\":\"\"}},\"Call\":3,\"Output\":{{{output}}},\"Return\":4}}\n"
+        )
+    };
+    for (f, output, expected, note) in [
+        (
+            "get",
+            r#""Value":"","Err":"ErrNoKey""#,
+            "illegal",
+            "count as reads of null",
+        ),
+        (
+            "get",
+            r#""Ok":false,"Err":"etcd: key not found""#,
+            "illegal",
+            "line 2",
+        ),
+        (
+            "get",
+            r#""Status":"NOT_FOUND""#,
+            "illegal",
+            "count as reads of null",
+        ),
+        ("get", r#""Value":"","Found":false"#, "illegal", ""),
+        ("get", r#""Value":"","Ok":false"#, "legal", "are not checked"),
+        ("get", r#""Err":"leader not found""#, "legal", "are not checked"),
+        ("get", r#""Err":"context deadline exceeded""#, "legal", ""),
+        ("put", r#""Err":"ErrVersion""#, "legal", "count as indeterminate"),
+        ("put", r#""Ok":false"#, "legal", "count as indeterminate"),
+        ("put", r#""Status":"unknown""#, "legal", ""),
+    ] {
+        let history = history(f, output);
+        assert_eq!(verdict(&history), expected, "{output}");
+        let notes = notes(&history);
+        assert!(
+            notes.contains(note) && notes.is_empty() == note.is_empty(),
+            "{output}: {notes}"
+        );
+    }
+    let table = "op,value,call,return,error\nget,,1,2,ErrNoKey\nput,1,3,4,\nget,1,5,6,\n";
+    assert_eq!(verdict(table), "legal");
+    assert_eq!(verdict(&format!("{table}get,,7,8,ErrNoKey\n")), "illegal");
+}
+
+#[test]
+fn a_mark_that_may_separate_thousands_is_refused() {
+    let table = |separator: &str, rows: &str| {
+        format!("op;value;call;return\n{}\n", rows.replace(' ', "\n")).replace(';', separator)
+    };
+    for separator in [";", "\t"] {
+        for (rows, number) in [
+            ("put;1;10;20 put;2;45,5;48,25 get;2;1.055;1.060", "time \"1.055\""),
+            ("put;1;10;20 put;2;45.5;48.25 get;2;1,055;1,060", "time \"1,055\""),
+            ("put;1;1,500;2,500 get;1;1.055;1.060", "time \"1.055\""),
+            ("put;1;-1.060;-1.055 get;1;-900;-800", "time \"-1.060\""),
+            ("add;500;1;2 add;500;3;4 read;1.000;5;6", "value \"1.000\""),
+        ] {
+            let message = refusal(table(separator, rows));
+            assert!(message.contains(number), "{rows}: {message}");
+        }
+        for rows in [
+            "put;1;1,055;1,5 get;1;2;2,25",
+            "put;1;1.055;1.5 get;1;2;2.25",
+            "put;1;1.055;1.060 get;1;2.000;2.100",
+        ] {
+            assert_eq!(verdict(&table(separator, rows)), "legal", "{rows}");
+        }
+    }
+    assert_eq!(verdict(&table(",", "put;1;1;1.055 get;1;2;2.125")), "legal");
+}
+
+#[test]
 fn tables_keep_intervals_and_values() {
     let table = |rows: &str| {
         format!(

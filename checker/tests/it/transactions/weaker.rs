@@ -1,9 +1,10 @@
 //! A history that is valid under a strong model is valid under every weaker one.
 
 use checker::Validity;
-use checker::history::History;
+use checker::history::{Event, EventKind, History, Nanos, ProcessId, Value};
 use checker::transactions::{
-    ConsistencyModel, Store, TransactionAnalysis, TransactionOptions, TransactionSimulation, Workload, check,
+    AnomalyKind, ConsistencyModel, Evidence, Store, TransactionAnalysis, TransactionOptions,
+    TransactionSimulation, Workload, check,
 };
 
 use super::prefilled::{outside, prefilled};
@@ -97,5 +98,72 @@ fn long_register_histories() {
             );
             proof::proven(&history, "rw-register", &options, &analysis, true);
         }
+    }
+}
+
+fn registers(store: Store, transactions: u64) -> History {
+    let simulation = TransactionSimulation {
+        seed: setting("CHECKER_SEED", 1),
+        transactions,
+        keys: 8,
+        workload: Workload::RwRegister,
+        store,
+        unknown: 0.01,
+        ..TransactionSimulation::default()
+    };
+    println!("seed {}", simulation.seed);
+    simulation.run()
+}
+
+fn proven_under(history: &History, model: ConsistencyModel) -> TransactionAnalysis {
+    let options = TransactionOptions {
+        consistency_models: vec![model],
+        ..TransactionOptions::default()
+    };
+    let analysis = judged(history, Workload::RwRegister, &options, model);
+    assert_eq!(analysis.unknown, None, "{model}");
+    proof::proven(history, "rw-register", &options, &analysis, true);
+    analysis
+}
+
+/// No stronger model holds, and transactions do not complete in the order of their commits.
+#[test]
+fn long_register_histories_with_stale_reads() {
+    let history = registers(Store::StaleReads(6), 20_000);
+    for model in [
+        ConsistencyModel::Serializable,
+        ConsistencyModel::SnapshotIsolation,
+    ] {
+        assert_eq!(proven_under(&history, model).valid, Validity::True, "{model}");
+    }
+}
+
+#[test]
+fn a_small_violation_is_found_after_a_long_valid_history() {
+    let history = registers(Store::SnapshotIsolation, 20_000);
+    let reads = history
+        .operations()
+        .flat_map(|op| op.output().as_list().unwrap_or_default().to_vec());
+    let is_read = |step: &Value| matches!(step.as_list(), Some([f, _, seen]) if f.as_str() == Some("r") && !seen.is_nil());
+    // With this read, the violation depends on much of the history.
+    let late_read = reads.filter(is_read).last().unwrap().json_text();
+    for more in [String::new(), format!(",{late_read}")] {
+        let mut events = history.events();
+        for (process, steps) in [
+            (1 << 20, r#"["w","x",1]"#.to_owned()),
+            (2 << 20, format!(r#"["r","x",1],["r","y",null]{more}"#)),
+            (3 << 20, r#"["w","y",1],["r","x",null],["w","x",2]"#.to_owned()),
+        ] {
+            for kind in [EventKind::Invoke, EventKind::Ok] {
+                let last = events.last().unwrap();
+                let (index, time) = (last.index + 1, Nanos(last.time.0 + 1));
+                let value = Value::from_json(&format!("[{steps}]")).unwrap();
+                events.push(Event::new(index, time, ProcessId(process), kind, "txn", value));
+            }
+        }
+        let longer = History::from_events(history.header().clone(), events).unwrap();
+        let analysis = proven_under(&longer, ConsistencyModel::SnapshotIsolation);
+        let found = analysis.anomaly(AnomalyKind::NoSnapshotOrder(Evidence::Data));
+        assert_eq!(found.expect("a violation").cases[0].transactions.len(), 3);
     }
 }

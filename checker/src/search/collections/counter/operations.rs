@@ -67,7 +67,7 @@ pub(super) enum Earlier {
 const LARGEST: i128 = 1 << 59;
 
 impl Counter {
-    /// `None` if the amounts are so large that the counter may wrap around.
+    /// `None` if the amounts are so large that their sums may not fit 64 bits.
     pub(super) fn of(timeline: &Timeline<'_>, init: i64) -> Option<Counter> {
         let pool = &timeline.history.pool;
         let (mut adds, mut reads, mut optional) = (Vec::new(), Vec::new(), Vec::new());

@@ -61,15 +61,15 @@ pub(super) enum Repeated {
 }
 
 /// The element of a dequeue that found the queue empty.
-const EMPTY: u32 = NEVER;
+pub(super) const EMPTY: u32 = NEVER;
 
 pub(super) struct Queue {
     /// Those of one element are together, by invocation.
-    enqueues: Vec<End>,
+    pub(super) enqueues: Vec<End>,
     /// By element, where its enqueues begin; then where the last end.
-    starts: Vec<u32>,
+    pub(super) starts: Vec<u32>,
     /// Completed dequeues and the steps of completed drains, by invocation, with their elements.
-    dequeues: Vec<(End, u32)>,
+    pub(super) dequeues: Vec<(End, u32)>,
     /// The places in `dequeues` of those that returned an element, by completion.
     returning: Vec<u32>,
     /// By element, how often it was returned.
@@ -143,6 +143,27 @@ impl Queue {
         &self.enqueues[self.starts[element] as usize..self.starts[element + 1] as usize]
     }
 
+    /// Whether the dequeue at this place is a step of a drain, and not its last.
+    pub(super) fn is_followed(&self, place: u32) -> bool {
+        let next = self.dequeues.get(place as usize + 1);
+        next.is_some_and(|(next, _)| next.op == self.dequeues[place as usize].0.op)
+    }
+
+    /// The indeterminate dequeue or drain that can remove an element after so many others were removed.
+    pub(super) fn removal(&self, nth: usize) -> End {
+        let drain = self.unknown_drain.unwrap_or(End::MISSING);
+        let dequeue = self
+            .unknown
+            .get(nth)
+            .filter(|dequeue| dequeue.invoked < drain.invoked);
+        dequeue.copied().unwrap_or(drain)
+    }
+
+    /// How many enqueues and dequeues are indeterminate.
+    pub(super) fn indeterminate(&self) -> usize {
+        self.unknown.len() + self.enqueues.iter().filter(|end| end.completed == NEVER).count()
+    }
+
     fn is_repeated(&self, element: u32) -> bool {
         self.counts[element as usize] > 0 && self.enqueues_of(element).len() > 1
     }
@@ -190,13 +211,7 @@ impl Queue {
             }
         }
         let mut unknown = self.unknown.clone();
-        let mut items = Vec::with_capacity(self.dequeues.len() + unmatched.len());
-        items.extend(self.dequeues.iter().map(|&(dequeue, _)| Item {
-            kind: Kind::Empty,
-            enqueue: dequeue,
-            dequeue,
-            follows: false,
-        }));
+        let mut items = self.empty_items(unmatched.len());
         for &at in &self.returning {
             let (item, element) = (&mut items[at as usize], self.dequeues[at as usize].1);
             if is_ignored(element) {
@@ -211,6 +226,44 @@ impl Queue {
             }
         }
         items.retain(|item| item.kind != Kind::Unmatched);
+        self.with_unmatched(items, unmatched, unknown)
+    }
+
+    /// The same if each dequeue returned the enqueue at the given place.
+    pub(super) fn matched_items(&self, matching: &[Option<u32>]) -> Vec<Item> {
+        let mut items = self.empty_items(0);
+        let mut left: Vec<Option<End>> = self.enqueues.iter().copied().map(Some).collect();
+        for (item, place) in items.iter_mut().zip(matching) {
+            if let Some(enqueue) = place.and_then(|place| left[place as usize].take()) {
+                (item.kind, item.enqueue) = (Kind::Matched, enqueue);
+            }
+        }
+        let unmatched = left
+            .into_iter()
+            .flatten()
+            .filter(|enqueue| enqueue.completed != NEVER);
+        self.with_unmatched(items, unmatched.collect(), self.unknown.clone())
+    }
+
+    /// An item without an element for each completed dequeue, and room for more.
+    fn empty_items(&self, more: usize) -> Vec<Item> {
+        let mut items = Vec::with_capacity(self.dequeues.len() + more);
+        items.extend(self.dequeues.iter().map(|&(dequeue, _)| Item {
+            kind: Kind::Empty,
+            enqueue: dequeue,
+            dequeue,
+            follows: false,
+        }));
+        items
+    }
+
+    /// Appends the unmatched enqueues, each with the indeterminate dequeue that may have removed it.
+    fn with_unmatched(
+        &self,
+        mut items: Vec<Item>,
+        mut unmatched: Vec<End>,
+        mut unknown: Vec<End>,
+    ) -> Vec<Item> {
         for at in 1..items.len() {
             items[at].follows = items[at].dequeue.op == items[at - 1].dequeue.op;
         }

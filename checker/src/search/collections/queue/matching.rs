@@ -1,0 +1,389 @@
+//! Searches for the enqueue that each dequeue of a FIFO queue returned, where values repeat.
+//!
+//! Elements leave in the order in which they entered, so the search takes an enqueue and its dequeue in one move. Its
+//! state is then only the set of operations that are taken, not the contents of the queue, and the number of states
+//! grows with the concurrency instead of the queue's length. An operation can be taken if it was invoked before every
+//! remaining one that must follow it completed. Exchanging operations in a linearization shows that few moves suffice:
+//!
+//! - An empty dequeue goes as soon as it can.
+//! - Of the enqueues of a value, the one that completes first goes.
+//! - So does the dequeue, unless a drain depends on another one or an empty dequeue may lie between the two.
+//! - An indeterminate dequeue removes only the element whose enqueue completes first.
+//!
+//! Indeterminate operations can explain almost anything for a while, and a depth-first search would use them up early.
+//! So the search goes on from the state that has matched the most dequeues for the fewest of them.
+
+use std::collections::BinaryHeap;
+
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt, SeedableRng};
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::items::{EMPTY, End, Queue};
+use crate::history::NEVER;
+use crate::search::budget::{Exhausted, Meter};
+
+/// The result of the search.
+pub(super) enum Matching {
+    /// For each of the queue's dequeues, the place of its enqueue unless it found the queue empty.
+    Found(Vec<Option<u32>>),
+    /// No order explains the operations that were invoked before this time.
+    Impossible(u32),
+    /// A limit was reached after so many operations were matched.
+    Exhausted(Exhausted, usize),
+}
+
+/// The places of an enqueue and of a dequeue. An empty dequeue has no enqueue; an indeterminate one has no place.
+#[derive(Clone, Copy, Default)]
+struct Move {
+    enqueue: Option<u32>,
+    dequeue: Option<u32>,
+}
+
+/// A state, as a move from an earlier one.
+#[derive(Clone, Copy, Default)]
+struct State {
+    parent: u32,
+    made: Move,
+    /// How many moves lead here, how many completed dequeues they take, and how many indeterminate operations.
+    depth: u32,
+    matched: u32,
+    indeterminate: u32,
+}
+
+/// The state in which nothing is taken.
+const START: u32 = 0;
+/// An indeterminate operation costs as much as at most so many matched dequeues gain.
+const HIGHEST_COST: f64 = 32.0;
+/// Listing the moves of a state takes about as long as so many moves of the general search.
+const STEPS_PER_STATE: u64 = 8;
+const STEPS_PER_LOOK: u64 = 512;
+
+/// A list of places from which entries are removed, and put back in the reverse order.
+struct Remaining {
+    /// The list is circular, and its head is the last entry.
+    next: Vec<u32>,
+    previous: Vec<u32>,
+}
+
+impl Remaining {
+    fn of(places: impl Iterator<Item = u32>, count: usize) -> Remaining {
+        let (mut next, mut previous) = (vec![0; count + 1], vec![0; count + 1]);
+        let mut last = count as u32;
+        for place in places.chain([last]) {
+            (next[last as usize], previous[place as usize]) = (place, last);
+            last = place;
+        }
+        Remaining { next, previous }
+    }
+
+    fn iter(&self) -> impl Iterator<Item = u32> {
+        let head = self.next.len() as u32 - 1;
+        let places = std::iter::successors(Some(head), |&place| Some(self.next[place as usize]));
+        places.skip(1).take_while(move |&place| place != head)
+    }
+
+    fn set(&mut self, place: u32, is_there: bool) {
+        let (previous, next) = (self.previous[place as usize], self.next[place as usize]);
+        self.next[previous as usize] = if is_there { place } else { next };
+        self.previous[next as usize] = if is_there { place } else { previous };
+    }
+
+    /// Puts an entry that is not in the list in the place of one that is.
+    fn replace(&mut self, old: u32, new: u32) {
+        self.previous[new as usize] = self.previous[old as usize];
+        self.next[new as usize] = self.next[old as usize];
+        self.set(new, true);
+    }
+}
+
+struct Search<'a> {
+    queue: &'a Queue,
+    /// By enqueue, its element.
+    elements: Vec<u32>,
+    /// By invocation: the completed enqueues, the next step of each completed dequeue or drain, and the empty dequeues.
+    enqueues: Remaining,
+    dequeues: Remaining,
+    empties: Remaining,
+    /// By element, its indeterminate enqueues that are left, the first last.
+    optional: Vec<Vec<u32>>,
+    /// How many indeterminate dequeues are taken.
+    removals: usize,
+    /// After each move, the latest invocation of a dequeue that is taken.
+    dequeued: Vec<u32>,
+    /// A random number for each enqueue and then each dequeue, and the exclusive or of those that are taken: of
+    /// the completed operations, and of the indeterminate enqueues. They determine the rest of the state.
+    marks: Vec<u128>,
+    required_mark: u128,
+    optional_mark: u128,
+    /// The work since the meter was last asked, in moves of the general search.
+    steps: u64,
+}
+
+pub(super) fn search(queue: &Queue, meter: &mut Meter<'_>) -> Matching {
+    let mut search = Search::new(queue);
+    // The score of a linearization that needs every indeterminate operation still grows on average.
+    let cost = (0.6 * queue.dequeues.len() as f64 / queue.indeterminate() as f64).min(HIGHEST_COST);
+    let score =
+        |state: &State| (16.0 * (f64::from(state.matched) - cost * f64::from(state.indeterminate))) as i64;
+    let (mut states, mut path, mut moves) = (vec![State::default()], Vec::new(), Vec::new());
+    // Whether a state is not postponed, its score, and its number: of equal ones the newest goes first.
+    let mut open = BinaryHeap::from([(true, 0, START)]);
+    let mut visited: FxHashSet<u128> = FxHashSet::default();
+    // For each set of completed operations, the fewest indeterminate ones that it was taken with.
+    let mut cheapest: FxHashMap<u64, u32> = FxHashMap::default();
+    let (mut furthest, mut most_matched) = (0, 0);
+    while let Some((is_fresh, state_score, at)) = open.pop() {
+        let state = states[at as usize];
+        if search.steps >= STEPS_PER_LOOK {
+            // A table that grows is held twice for a moment.
+            let bytes = 2 * (size_of::<State>() * states.capacity() + 16 * open.capacity())
+                + 4 * 16 * (visited.capacity() + cheapest.capacity());
+            meter.reached(most_matched, queue.dequeues.len());
+            if let Err(limit) = meter.allow(bytes as u64, std::mem::take(&mut search.steps)) {
+                return Matching::Exhausted(limit, most_matched);
+            }
+        }
+        search.go_to(&states, &mut path, at);
+        if state.matched as usize == queue.dequeues.len() {
+            let mut matching = vec![None; queue.dequeues.len()];
+            for made in path.into_iter().map(|at| states[at as usize].made) {
+                if let Some(dequeue) = made.dequeue {
+                    matching[dequeue as usize] = made.enqueue;
+                }
+            }
+            return Matching::Found(matching);
+        }
+        let fingerprint = search.required_mark ^ search.optional_mark;
+        if visited.contains(&fingerprint) {
+            continue;
+        }
+        // Another choice of as many indeterminate operations seldom helps, so it waits until nothing else is left.
+        if is_fresh && state.indeterminate > 0 {
+            let fewest = cheapest.entry(search.required_mark as u64).or_insert(u32::MAX);
+            if *fewest <= state.indeterminate {
+                open.push((false, state_score, at));
+                continue;
+            }
+            *fewest = state.indeterminate;
+        }
+        visited.insert(fingerprint);
+        search.steps += STEPS_PER_STATE;
+        most_matched = most_matched.max(state.matched as usize);
+        furthest = search.add_moves(&mut moves).max(furthest);
+        for made in moves.drain(..) {
+            let next = search.after(state, at, made);
+            open.push((true, score(&next), states.len() as u32));
+            states.push(next);
+        }
+    }
+    Matching::Impossible(furthest)
+}
+
+impl<'a> Search<'a> {
+    fn new(queue: &'a Queue) -> Search<'a> {
+        let (enqueues, dequeues) = (&queue.enqueues, &queue.dequeues);
+        let (mut elements, mut optional, mut required) = (Vec::new(), Vec::new(), Vec::new());
+        for (range, element) in queue.starts.windows(2).zip(0..) {
+            let is_required = |place: &u32| enqueues[*place as usize].completed != NEVER;
+            elements.resize(range[1] as usize, element);
+            required.extend((range[0]..range[1]).filter(is_required));
+            optional.push(
+                (range[0]..range[1])
+                    .rev()
+                    .filter(|place| !is_required(place))
+                    .collect(),
+            );
+        }
+        required.sort_by_key(|&place| enqueues[place as usize].invoked);
+        let places = || 0..dequeues.len() as u32;
+        let firsts = places().filter(|&place| place == 0 || !queue.is_followed(place - 1));
+        let empties = places().filter(|&place| dequeues[place as usize].1 == EMPTY);
+        let mut random = ChaCha8Rng::seed_from_u64(0);
+        Search {
+            queue,
+            elements,
+            enqueues: Remaining::of(required.into_iter(), enqueues.len()),
+            dequeues: Remaining::of(firsts, dequeues.len()),
+            empties: Remaining::of(empties, dequeues.len()),
+            optional,
+            removals: 0,
+            dequeued: Vec::new(),
+            marks: (0..enqueues.len() + dequeues.len())
+                .map(|_| random.random())
+                .collect(),
+            required_mark: 0,
+            optional_mark: 0,
+            // Setting up takes time too, and a short search must notice a limit.
+            steps: STEPS_PER_LOOK + dequeues.len() as u64,
+        }
+    }
+
+    /// Goes from the state at the end of `path` to another one.
+    fn go_to(&mut self, states: &[State], path: &mut Vec<u32>, goal: u32) {
+        let mut ahead = Vec::new();
+        let mut next = goal;
+        while next != START && path.get(states[next as usize].depth as usize - 1) != Some(&next) {
+            ahead.push(next);
+            next = states[next as usize].parent;
+        }
+        for at in path.drain(states[next as usize].depth as usize..).rev() {
+            self.set(states[at as usize].made, false);
+        }
+        for at in ahead.into_iter().rev() {
+            self.set(states[at as usize].made, true);
+            path.push(at);
+        }
+    }
+
+    /// The state that a move leads to.
+    fn after(&self, state: State, parent: u32, made: Move) -> State {
+        let is_optional = made
+            .enqueue
+            .is_some_and(|place| self.enqueue(place).completed == NEVER);
+        State {
+            parent,
+            made,
+            depth: state.depth + 1,
+            matched: state.matched + u32::from(made.dequeue.is_some()),
+            indeterminate: state.indeterminate + u32::from(is_optional || made.dequeue.is_none()),
+        }
+    }
+
+    fn dequeued(&self) -> u32 {
+        self.dequeued.last().copied().unwrap_or(0)
+    }
+
+    fn enqueue(&self, place: u32) -> End {
+        self.queue.enqueues[place as usize]
+    }
+
+    fn dequeue(&self, place: u32) -> End {
+        self.queue.dequeues[place as usize].0
+    }
+
+    /// Adds the moves of this state, the most promising last. Returns the earliest completion of a remaining dequeue.
+    fn add_moves(&self, moves: &mut Vec<Move>) -> u32 {
+        let (dequeues, dequeue_deadline) = available(&self.dequeues, NEVER, |place| self.dequeue(place));
+        let (enqueues, deadline) = available(&self.enqueues, dequeue_deadline, |place| self.enqueue(place));
+        let element_of = |dequeue: u32| self.queue.dequeues[dequeue as usize].1;
+        let finds_empty = |&&place: &&u32| {
+            element_of(place) == EMPTY && self.dequeued().max(self.dequeue(place).invoked) < deadline
+        };
+        if let Some(&empty) = dequeues.iter().find(finds_empty) {
+            moves.push(Move {
+                enqueue: None,
+                dequeue: Some(empty),
+            });
+            return dequeue_deadline;
+        }
+        let next_empty = self
+            .empties
+            .iter()
+            .next()
+            .map_or(NEVER, |place| self.dequeue(place).invoked);
+        let (first, mut doubtful) = (moves.len(), Vec::new());
+        for (at, &dequeue) in dequeues.iter().enumerate() {
+            let element = element_of(dequeue);
+            let is_better = |&other: &u32| {
+                let End {
+                    invoked, completed, ..
+                } = self.dequeue(other);
+                element_of(other) == element
+                    && !self.queue.is_followed(other)
+                    && (completed < next_empty || invoked < self.dequeue(dequeue).invoked.max(deadline))
+            };
+            if element == EMPTY || !self.queue.is_followed(dequeue) && dequeues[..at].iter().any(is_better) {
+                continue;
+            }
+            let with = |&enqueue: &u32| Move {
+                enqueue: Some(enqueue),
+                dequeue: Some(dequeue),
+            };
+            match enqueues
+                .iter()
+                .find(|&&place| self.elements[place as usize] == element)
+            {
+                Some(enqueue) => moves.push(with(enqueue)),
+                None => {
+                    let optional = self.optional[element as usize].last();
+                    doubtful.extend(
+                        optional
+                            .filter(|&&place| self.enqueue(place).invoked < deadline)
+                            .map(with),
+                    );
+                }
+            }
+        }
+        moves.extend(doubtful);
+        if self.queue.removal(self.removals).invoked < dequeue_deadline {
+            moves.extend(enqueues.first().map(|&enqueue| Move {
+                enqueue: Some(enqueue),
+                dequeue: None,
+            }));
+        }
+        moves[first..].reverse();
+        dequeue_deadline
+    }
+
+    /// Makes a move, or takes back the last one.
+    fn set(&mut self, made: Move, is_taken: bool) {
+        self.steps += 1;
+        if is_taken {
+            let dequeue = made
+                .dequeue
+                .map_or(self.queue.removal(self.removals), |place| self.dequeue(place));
+            self.dequeued.push(self.dequeued().max(dequeue.invoked));
+        } else {
+            self.dequeued.pop();
+        }
+        if let Some(place) = made.enqueue {
+            let optional = &mut self.optional[self.elements[place as usize] as usize];
+            if self.queue.enqueues[place as usize].completed != NEVER {
+                self.required_mark ^= self.marks[place as usize];
+                self.enqueues.set(place, !is_taken);
+            } else {
+                self.optional_mark ^= self.marks[place as usize];
+                if is_taken {
+                    optional.pop();
+                } else {
+                    optional.push(place);
+                }
+            }
+        }
+        let Some(place) = made.dequeue else {
+            if is_taken {
+                self.removals += 1;
+            } else {
+                self.removals -= 1;
+            }
+            return;
+        };
+        self.required_mark ^= self.marks[self.queue.enqueues.len() + place as usize];
+        if made.enqueue.is_none() {
+            self.empties.set(place, !is_taken);
+        }
+        if !self.queue.is_followed(place) {
+            self.dequeues.set(place, !is_taken);
+        } else if is_taken {
+            self.dequeues.replace(place, place + 1);
+        } else {
+            self.dequeues.replace(place + 1, place);
+        }
+    }
+}
+
+/// The remaining operations that were invoked before a deadline and before any of them completed, by completion; and the
+/// earliest of those times.
+fn available(remaining: &Remaining, mut deadline: u32, end: impl Fn(u32) -> End) -> (Vec<u32>, u32) {
+    let mut places = Vec::new();
+    for place in remaining.iter() {
+        if end(place).invoked > deadline {
+            break;
+        }
+        deadline = deadline.min(end(place).completed);
+        places.push(place);
+    }
+    places.sort_unstable_by_key(|&place| end(place).completed);
+    (places, deadline)
+}

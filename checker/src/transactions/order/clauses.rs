@@ -1,0 +1,237 @@
+//! Conflict-driven clause learning (Marques-Silva and Sakallah 1999), for variables and clauses that appear during a search.
+//!
+//! The caller decides literals, applies each literal that becomes true, and reports conflicts of its own as clauses.
+
+use std::ops::Not;
+
+/// A variable or its negation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Literal(u32);
+
+impl Literal {
+    pub(super) fn variable(self) -> usize {
+        self.0 as usize / 2
+    }
+
+    pub(super) fn is_positive(self) -> bool {
+        self.0 & 1 == 0
+    }
+}
+
+impl Not for Literal {
+    type Output = Literal;
+
+    fn not(self) -> Literal {
+        Literal(self.0 ^ 1)
+    }
+}
+
+struct Clause {
+    /// The first two of a learned clause are watched.
+    literals: Vec<Literal>,
+    /// The clauses that it was resolved from.
+    parents: Vec<u32>,
+    /// What the caller's conflict rests on.
+    support: Vec<u32>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Variable {
+    /// Its literal that is true.
+    value: Option<Literal>,
+    /// How many decisions had been made when it got its value.
+    level: usize,
+    /// The clause that forced the value, unless it was decided.
+    reason: Option<u32>,
+    /// Whether the running analysis of a conflict has met it.
+    is_seen: bool,
+}
+
+/// About how many words of 4 bytes a variable or a clause takes, without its lists.
+const OVERHEAD: usize = 32;
+
+/// A partial assignment and the clauses that were learned.
+#[derive(Default)]
+pub(super) struct Clauses {
+    variables: Vec<Variable>,
+    clauses: Vec<Clause>,
+    /// By literal, the clauses to visit when it becomes false.
+    watches: Vec<Vec<u32>>,
+    /// The true literals in the order of their assignment; the first `applied` were given to the caller.
+    trail: Vec<Literal>,
+    applied: usize,
+    /// The place of each decision in the trail.
+    decisions: Vec<usize>,
+    /// The work so far, in literals and clauses visited.
+    pub(super) steps: usize,
+    /// The memory held, in words of 4 bytes.
+    pub(super) words: usize,
+}
+
+impl Clauses {
+    /// The positive literal of a new variable.
+    pub(super) fn add_variable(&mut self) -> Literal {
+        let literal = Literal(self.watches.len() as u32);
+        self.variables.push(Variable::default());
+        self.watches.extend([Vec::new(), Vec::new()]);
+        self.words += OVERHEAD;
+        literal
+    }
+
+    /// Makes an unassigned literal true. All true literals must have been applied.
+    pub(super) fn decide(&mut self, literal: Literal) {
+        self.decisions.push(self.trail.len());
+        self.assign(literal, None);
+    }
+
+    fn assign(&mut self, literal: Literal, reason: Option<u32>) {
+        let variable = &mut self.variables[literal.variable()];
+        assert!(variable.value.is_none(), "a variable is assigned once");
+        (variable.value, variable.level, variable.reason) = (Some(literal), self.decisions.len(), reason);
+        self.trail.push(literal);
+    }
+
+    /// The next true literal that the caller has not seen.
+    pub(super) fn next_to_apply(&mut self) -> Option<Literal> {
+        let literal = *self.trail.get(self.applied)?;
+        self.applied += 1;
+        Some(literal)
+    }
+
+    /// Records a clause whose literals are all false, among them the negation of the one being applied.
+    pub(super) fn add_conflict(&mut self, literals: Vec<Literal>, support: Vec<u32>) -> u32 {
+        self.add(Clause {
+            literals,
+            parents: Vec::new(),
+            support,
+        })
+    }
+
+    fn add(&mut self, clause: Clause) -> u32 {
+        self.words += OVERHEAD + clause.literals.len() + clause.parents.len() + clause.support.len();
+        self.clauses.push(clause);
+        self.clauses.len() as u32 - 1
+    }
+
+    /// Assigns the literals that a true one forces, or returns a clause that has become false.
+    pub(super) fn propagate(&mut self, literal: Literal) -> Option<u32> {
+        let falsified = !literal;
+        let mut at = 0;
+        while let Some(&clause) = self.watches[falsified.0 as usize].get(at) {
+            let literals = &mut self.clauses[clause as usize].literals;
+            let is_true = |literal: Literal| self.variables[literal.variable()].value == Some(literal);
+            if literals[0] == falsified {
+                literals.swap(0, 1);
+            }
+            let other = literals[0];
+            self.steps += 1;
+            if is_true(other) {
+                at += 1;
+                continue;
+            }
+            self.steps += literals.len();
+            if let Some(free) = (2..literals.len()).find(|&place| !is_true(!literals[place])) {
+                literals.swap(1, free);
+                self.watches[literals[1].0 as usize].push(clause);
+                self.watches[falsified.0 as usize].swap_remove(at);
+            } else if is_true(!other) {
+                return Some(clause);
+            } else {
+                self.assign(other, Some(clause));
+                at += 1;
+            }
+        }
+        None
+    }
+
+    /// Learns from a false clause, takes decisions back, and returns the literals that are no longer true, in the order
+    /// of their assignment. If no decision is left to take back, returns the support of the refutation.
+    pub(super) fn learn(&mut self, conflict: u32) -> Result<Vec<Literal>, Vec<u32>> {
+        if self.decisions.is_empty() {
+            return Err(self.support(conflict));
+        }
+        let mut clause = self.analyze(conflict);
+        let level_of = |literal: Literal| self.variables[literal.variable()].level;
+        let literals = &mut clause.literals;
+        let mut level = 0;
+        if let Some(latest) = (1..literals.len()).max_by_key(|&at| level_of(literals[at])) {
+            literals.swap(1, latest);
+            level = level_of(literals[1]);
+            for watched in &literals[..2] {
+                self.watches[watched.0 as usize].push(self.clauses.len() as u32);
+            }
+        }
+        let forced = literals[0];
+        let undone = self.trail.split_off(self.decisions[level]);
+        for literal in &undone {
+            self.variables[literal.variable()].value = None;
+        }
+        self.decisions.truncate(level);
+        self.applied = self.trail.len();
+        let reason = self.add(clause);
+        self.assign(forced, Some(reason));
+        Ok(undone)
+    }
+
+    /// Resolves a conflict until one literal of the last decision's level is left, which comes first in the result.
+    fn analyze(&mut self, conflict: u32) -> Clause {
+        let (mut literals, mut parents, mut seen) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut clause, mut pending, mut place) = (conflict, 0, self.trail.len());
+        loop {
+            parents.push(clause);
+            for &literal in &self.clauses[clause as usize].literals {
+                self.steps += 1;
+                let variable = &mut self.variables[literal.variable()];
+                if variable.level == 0 || std::mem::replace(&mut variable.is_seen, true) {
+                    continue;
+                }
+                seen.push(literal.variable());
+                if variable.level == self.decisions.len() {
+                    pending += 1;
+                } else {
+                    literals.push(literal);
+                }
+            }
+            let is_seen = |literal: &Literal| self.variables[literal.variable()].is_seen;
+            place = self.trail[..place]
+                .iter()
+                .rposition(is_seen)
+                .expect("a conflict involves the last level");
+            pending -= 1;
+            match self.variables[self.trail[place].variable()].reason {
+                Some(reason) if pending > 0 => clause = reason,
+                _ => break,
+            }
+        }
+        for variable in seen {
+            self.variables[variable].is_seen = false;
+        }
+        literals.insert(0, !self.trail[place]);
+        Clause {
+            literals,
+            parents,
+            support: Vec::new(),
+        }
+    }
+
+    /// The support of all clauses that a conflict without decisions follows from.
+    fn support(&self, conflict: u32) -> Vec<u32> {
+        let mut is_visited = vec![false; self.clauses.len()];
+        let (mut stack, mut support) = (vec![conflict], Vec::new());
+        while let Some(at) = stack.pop() {
+            if std::mem::replace(&mut is_visited[at as usize], true) {
+                continue;
+            }
+            let clause = &self.clauses[at as usize];
+            support.extend(&clause.support);
+            stack.extend(&clause.parents);
+            for &literal in &clause.literals {
+                let variable = &self.variables[literal.variable()];
+                stack.extend(variable.reason.filter(|_| variable.value == Some(!literal)));
+            }
+        }
+        support.sort_unstable();
+        support.dedup();
+        support
+    }
+}
