@@ -1,6 +1,6 @@
 //! Fault injection for a cluster: partitions, bad links, kills, pauses, and disk, clock and membership faults.
 //!
-//! A [`Fault`] is a value with a known undo. A [`Nemesis`] writes it to a journal, applies it through a [`Backend`],
+//! A [`FaultSpec`] is a value with a known undo. A [`Nemesis`] writes it to a journal, applies it through a [`Backend`],
 //! and then verifies it: it sends packets over the links that should be cut and reads the state of the processes.
 //! The result includes what it observed, because a test learns nothing from a fault that had no effect.
 //!
@@ -44,8 +44,8 @@ pub use fault::link::{Link, LinkMatrix};
 pub use fault::node::{NodeId, NodeState};
 pub use fault::record::{Applied, FaultId, Healed, Record, Status, Undone};
 pub use fault::target::Target;
-pub use fault::{Ability, Fault};
+pub use fault::{Ability, Fault, FaultKind, FaultSpec};
 pub use injector::ticker::Ticker;
 pub use injector::{Nemesis, NemesisError};
 pub use os::process_tree::ProcessTree;
-pub use plan::{Plan, PlanOptions};
+pub use plan::{FaultPlan, Plan, PlanOptions};

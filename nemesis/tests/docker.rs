@@ -24,6 +24,8 @@ use rand::{RngExt, SeedableRng};
 use node::ask;
 
 const PORT: u16 = 7000;
+/// Set in the copy of this program that the test starts and kills: the project and the journal.
+const OWNER: &str = "NEMESIS_TEST_OWNER";
 /// Longer than anything here takes, even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -188,13 +190,8 @@ fn fault(json: &str) -> Fault {
     serde_json::from_str(json).expect("a fault")
 }
 
-/// Not a test of its own: the tool that the test below kills. It breaks and mends
-/// the cluster in every way that leaves something, as fast as it can.
-#[test]
-fn owner_to_be_killed() {
-    let Ok(order) = std::env::var("NEMESIS_TEST_OWNER") else {
-        return;
-    };
+/// The process that the test kills. It injects and undoes every fault that leaves something behind, as fast as it can.
+fn inject_until_killed(order: &str) -> ! {
     let (project, journal) = order.split_once(' ').expect("a project and a journal");
     let site = Site::Project {
         project: project.to_owned(),
@@ -244,11 +241,12 @@ fn killed_at_any_moment(cluster: &Cluster, folder: &Path) {
             .spawn()
             .expect("starts");
         let mut owner = Command::new(std::env::current_exe().expect("this program"))
-            .args(["--exact", "owner_to_be_killed"])
-            .env(
-                "NEMESIS_TEST_OWNER",
-                format!("{} {}", cluster.project, journal.display()),
-            )
+            .args([
+                "--ignored",
+                "--exact",
+                "containers_are_cut_killed_paused_and_healed",
+            ])
+            .env(OWNER, format!("{} {}", cluster.project, journal.display()))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .spawn()
@@ -280,6 +278,9 @@ fn killed_at_any_moment(cluster: &Cluster, folder: &Path) {
 #[test]
 #[ignore = "needs Docker and root"]
 fn containers_are_cut_killed_paused_and_healed() {
+    if let Ok(order) = std::env::var(OWNER) {
+        inject_until_killed(&order);
+    }
     nemesis::doctor::can_cut_containers().expect("the right to enter containers");
     let folder = tempfile::tempdir().expect("a temporary folder");
     let cluster = Cluster::up(folder.path());

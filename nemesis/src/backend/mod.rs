@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use crate::fault::link::LinkMatrix;
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::{LinkProbe, Probe};
-use crate::fault::{Ability, ClockFault, Damage, DiskFault, FilePattern, Trigger};
+use crate::fault::{Ability, ClockFault, Damage, DiskFault, FilePattern, LostFile, Trigger};
 
 /// How long an engine or another machine may take to do as it is told.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -97,6 +97,12 @@ pub trait Backend: Send {
         ))
     }
 
+    /// The files that the node's last [power failure](Backend::power_off) changed; `None` if the backend cannot list them.
+    fn lost_files(&self, node: &NodeId) -> Option<Vec<LostFile>> {
+        let _ = node;
+        None
+    }
+
     /// Makes the node's disk misbehave in exactly these ways; none mends it.
     ///
     /// # Errors
@@ -104,6 +110,15 @@ pub trait Backend: Send {
     fn set_disk(&mut self, node: &NodeId, faults: &[DiskFault]) -> Result<Probe, BackendError> {
         let _ = faults;
         Err(BackendError::unsupported(self.name(), Ability::Disk, node))
+    }
+
+    /// Like [`Backend::set_disk`], and makes every fsync wait until the next call of that. By default, fsyncs are delayed
+    /// by a day.
+    ///
+    /// # Errors
+    /// If the backend has no such disk.
+    fn hold_fsyncs(&mut self, node: &NodeId, faults: &[DiskFault]) -> Result<Probe, BackendError> {
+        self.set_disk(node, &[faults, &[crate::fault::effect::HELD_FSYNC]].concat())
     }
 
     /// Sets a trap for the fsync or rename that `trigger` waits for. When the node makes that call, `on_call` runs.

@@ -21,10 +21,10 @@ use crate::backend::Backend;
 use crate::backend::docker::DockerBackend;
 use crate::backend::lab::{self, Lab, LabOptions, Net, NodeSpec, address_of};
 use crate::backend::linux::netfilter;
-use crate::fault::Fault;
 use crate::fault::grudge::Direction;
 use crate::fault::link::{Link, LinkMatrix};
 use crate::fault::node::NodeId;
+use crate::fault::{FaultKind, FaultSpec};
 use crate::injector::Nemesis;
 
 const ECHO: u16 = 7000;
@@ -178,13 +178,13 @@ fn partition(mut backend: Box<dyn Backend>, folder: &Path, rounds: usize) -> any
         opened.push(timed(|| backend.set_links(&good))?.1);
     }
     let mut nemesis = Nemesis::new(backend, &folder.join("journal"), 0)?;
-    let fault = Fault::Partition {
+    let fault = FaultSpec::from(FaultKind::Partition {
         shape: "halves".parse()?,
         direction: Direction::Both,
-    };
+    });
     let (mut applied, mut undone) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
-        let (cut, took) = timed(|| nemesis.apply(&fault))?;
+        let (cut, took) = timed(|| nemesis.inject(&fault, None))?;
         ensure!(cut.bit, "the partition had no effect");
         applied.push(took);
         let (healed, took) = timed(|| nemesis.undo(cut.id))?;

@@ -5,11 +5,11 @@ use crate::backend::kubernetes::DELETE_POD;
 use crate::fault::duration::Span;
 use crate::fault::grudge::{Direction, Shape, ShapeError};
 use crate::fault::link::{Delay, Link};
-use crate::fault::{ClockFault, Damage, DiskFault, ExtendedFault, Fault, MembershipChange};
+use crate::fault::{ClockFault, Damage, DiskFault, FaultKind, MembershipChange};
 
 impl Verb {
     /// The fault that this subcommand asks for, and its `--for`.
-    pub(super) fn fault(&self) -> Result<(Fault, Option<Span>), String> {
+    pub(super) fn fault(&self) -> Result<(FaultKind, Option<Span>), String> {
         let (fault, Lasting { lasting }) = match self.clone() {
             Verb::Partition {
                 spec,
@@ -21,7 +21,7 @@ impl Verb {
                     Way::Out => Direction::Out,
                     Way::In => Direction::In,
                 });
-                (Fault::Partition { shape, direction }, lasting)
+                (FaultKind::Partition { shape, direction }, lasting)
             }
             Verb::Flap {
                 spec,
@@ -29,7 +29,7 @@ impl Verb {
                 up,
                 lasting,
             } => {
-                let fault = Fault::Flap {
+                let fault = FaultKind::Flap {
                     shape: shape(&spec)?,
                     direction: Direction::Both,
                     down,
@@ -68,30 +68,30 @@ impl Verb {
                     let flags = "--delay, --loss, --duplicate, --reorder, --corrupt or --bandwidth";
                     return Err(format!("specify at least one of {flags}"));
                 }
-                (Fault::Links { from, to, link, both }, lasting)
+                (FaultKind::Links { from, to, link, both }, lasting)
             }
-            Verb::Kill { target, lasting } => (Fault::Kill { target }, lasting),
-            Verb::KillElection { lasting } => (Fault::KillElection, lasting),
+            Verb::Kill { target, lasting } => (FaultKind::Kill { target }, lasting),
+            Verb::KillElection { lasting } => (FaultKind::KillElection, lasting),
             Verb::DeletePod { target } => {
                 let name = DELETE_POD.to_owned();
-                (ExtendedFault::Action { name, target }.into(), Lasting::default())
+                (FaultKind::Action { name, target }, Lasting::default())
             }
-            Verb::Pause { target, lasting } => (Fault::Pause { target }, lasting),
-            Verb::Restart { target, rolling } => (Fault::Restart { target, rolling }, Lasting::default()),
+            Verb::Pause { target, lasting } => (FaultKind::Pause { target }, lasting),
+            Verb::Restart { target, rolling } => (FaultKind::Restart { target, rolling }, Lasting::default()),
             Verb::CrashLoop {
                 target,
                 up,
                 down,
                 lasting,
-            } => (Fault::CrashLoop { target, up, down }, lasting),
+            } => (FaultKind::CrashLoop { target, up, down }, lasting),
             Verb::PowerFailure {
                 target,
                 torn,
                 lasting,
-            } => (Fault::PowerFailure { target, torn }, lasting),
+            } => (FaultKind::PowerFailure { target, torn }, lasting),
             Verb::Disk { target, disk } => {
                 let (disk, lasting) = disk.fault();
-                (Fault::Disk { target, disk }, lasting)
+                (FaultKind::Disk { target, disk }, lasting)
             }
             Verb::Damage {
                 target,
@@ -102,22 +102,18 @@ impl Verb {
                     DamageVerb::Truncate { bytes, lasting } => (Damage::Truncate { bytes }, lasting),
                     DamageVerb::BitFlip { bits, lasting } => (Damage::BitFlip { bits }, lasting),
                 };
-                match files {
-                    Some(files) => (
-                        ExtendedFault::Damage {
-                            target,
-                            damage,
-                            files,
-                        }
-                        .into(),
-                        lasting,
-                    ),
-                    None => (Fault::Damage { target, damage }, lasting),
-                }
+                (
+                    FaultKind::Damage {
+                        target,
+                        damage,
+                        files,
+                    },
+                    lasting,
+                )
             }
             Verb::Clock { target, clock } => {
                 let (clock, lasting) = clock.fault()?;
-                (Fault::Clock { target, clock }, lasting)
+                (FaultKind::Clock { target, clock }, lasting)
             }
             Verb::Member {
                 change,
@@ -130,7 +126,7 @@ impl Verb {
                     MemberChange::Transfer => MembershipChange::Transfer,
                     MemberChange::Replace => MembershipChange::Replace,
                 };
-                (Fault::Membership { target, change }, lasting)
+                (FaultKind::Membership { target, change }, lasting)
             }
             _ => return Err("this command is not a fault".to_owned()),
         };
@@ -185,7 +181,7 @@ mod tests {
     use super::super::args::Args;
     use super::*;
 
-    fn fault(line: &str) -> Result<(Fault, Option<Span>), String> {
+    fn fault(line: &str) -> Result<(FaultKind, Option<Span>), String> {
         let args = Args::try_parse_from(line.split(' ')).map_err(|error| error.to_string())?;
         args.verb.ok_or("no verb")?.fault()
     }

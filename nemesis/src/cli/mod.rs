@@ -26,9 +26,10 @@ use clap::{CommandFactory, Parser};
 use crate::backend::doctor;
 use crate::backend::kubernetes::serve_agent;
 use crate::control::{Answer, Question};
+use crate::fault::FaultSpec;
 use crate::fault::duration::Span;
 use crate::injector::NemesisError;
-use crate::plan::{Plan, PlanOptions, Preset, faults_named};
+use crate::plan::{FaultPlan, FaultPlanOptions, Preset, specs_named};
 
 use args::{Args, PlanArgs, Verb};
 use connect::Connection;
@@ -140,7 +141,8 @@ fn run(args: &Args) -> anyhow::Result<bool> {
         Verb::Warden { site } => return connect::warden(site),
         Verb::Bench { parts } => return bench::run(parts, args.project.as_deref()),
         fault => {
-            let (fault, lasting) = fault.fault().map_err(bad)?;
+            let (kind, lasting) = fault.fault().map_err(bad)?;
+            let fault = (&FaultSpec::from(kind)).into();
             if args.dry_run {
                 Question::Preview { fault }
             } else {
@@ -255,7 +257,7 @@ fn print_plan(args: &PlanArgs) -> anyhow::Result<bool> {
             let known: Vec<&str> = Preset::all().map(|preset| preset.name).collect();
             bad(format!("unknown preset {name}: use {}", known.join(", ")))
         })?;
-        families = preset.families();
+        families = preset.specs();
         at_once = at_once.or(Some(preset.at_once));
     }
     for name in &args.faults {
@@ -264,16 +266,16 @@ fn print_plan(args: &PlanArgs) -> anyhow::Result<bool> {
             crate::plan::triggered_names().join(", "),
         ]
         .join(", ");
-        families.push(faults_named(name).ok_or_else(|| bad(format!("unknown fault {name}: use {known}")))?);
+        families.push(specs_named(name).ok_or_else(|| bad(format!("unknown fault {name}: use {known}")))?);
     }
     if families.is_empty() {
-        families = Preset::named("standard").expect("there is a standard").families();
+        families = Preset::named("standard").expect("there is a standard").specs();
     }
-    let options = PlanOptions {
+    let options = FaultPlanOptions {
         at_once: at_once.unwrap_or(1),
-        ..PlanOptions::for_length(args.length.0, families)
+        ..FaultPlanOptions::for_length(args.length.0, families)
     };
-    let mut plan = Plan::make(args.seed, &options).map_err(bad)?;
+    let mut plan = FaultPlan::make(args.seed, &options).map_err(bad)?;
     plan.add_provocations();
     if args.save {
         crate::os::out::text(plan.to_json());
@@ -286,7 +288,7 @@ fn print_plan(args: &PlanArgs) -> anyhow::Result<bool> {
 /// Plays a plan against the running cluster, in its own time.
 fn play(args: &Args, file: &std::path::Path) -> anyhow::Result<bool> {
     let text = std::fs::read_to_string(file).with_context(|| format!("plan {}", file.display()));
-    let plan = Plan::from_json(&text.map_err(|error| bad(format!("{error:#}")))?)
+    let plan = FaultPlan::from_json(&text.map_err(|error| bad(format!("{error:#}")))?)
         .map_err(|error| bad(format!("{}: {error}", file.display())))?;
     if args.dry_run {
         crate::os::out::text(&plan);
@@ -294,14 +296,14 @@ fn play(args: &Args, file: &std::path::Path) -> anyhow::Result<bool> {
     }
     let mut connection = Connection::reach(args, true)?;
     let started = std::time::Instant::now();
-    let check = Question::Check { plan: plan.clone() };
+    let check = Question::Check { plan: (&plan).into() };
     finish(&check, connection.ask(&check)?, args.json)?;
     let mut as_wanted = true;
     for step in &plan.steps {
         std::thread::sleep(step.at.0.saturating_sub(started.elapsed()));
         let lasting = (step.lasting.0 > Duration::ZERO).then_some(step.lasting);
         let question = Question::Apply {
-            fault: step.fault.clone(),
+            fault: (&step.fault).into(),
             lasting,
         };
         // Nobody may lead just now; what is left to do is done, and undone, all the same.

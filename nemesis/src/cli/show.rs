@@ -7,7 +7,7 @@ use crate::fault::effect::{Effect, ProcessChange, Rhythm};
 use crate::fault::node::{NodeId, NodeState, join};
 use crate::fault::probe::Probe;
 use crate::fault::record::{InForce, Status};
-use crate::fault::{Fault, MembershipChange};
+use crate::fault::{FaultKind, FaultSpec, MembershipChange};
 
 /// Prints what was done and what was seen.
 pub(super) fn answer(question: &Question, answer: &Answer) {
@@ -22,7 +22,9 @@ pub(super) fn answer(question: &Question, answer: &Answer) {
             } = question
             {
                 crate::say!("will be undone automatically after {lasting}");
-            } else if !applied.over && matches!(applied.fault, Fault::Restart { .. }) {
+            } else if !applied.over
+                && matches!(FaultSpec::from(&applied.fault).kind, FaultKind::Restart { .. })
+            {
                 crate::say!(
                     "restarting one node at a time; `nemesis undo {}` cancels the remaining restarts",
                     applied.id.0
@@ -35,12 +37,8 @@ pub(super) fn answer(question: &Question, answer: &Answer) {
         Answer::Preview { effect, sentence } => {
             crate::say!("would target: {sentence}");
             crate::os::out::text(effect_lines(effect));
-            if matches!(
-                question,
-                Question::Preview {
-                    fault: Fault::KillElection
-                }
-            ) {
+            if matches!(question, Question::Preview { fault } if FaultSpec::from(fault).kind == FaultKind::KillElection)
+            {
                 crate::say!("  then the first candidate for leader: kill");
             }
         }

@@ -11,7 +11,13 @@ use crate::fault::grudge::{Grudge, ShapeError, grudge};
 use crate::fault::link::{Link, LinkMatrix};
 use crate::fault::node::{NodeId, NodeState, join};
 use crate::fault::target::Target;
-use crate::fault::{ClockFault, Damage, DiskFault, ExtendedFault, Fault, MembershipChange};
+use crate::fault::{ClockFault, Damage, DiskFault, FaultKind, MembershipChange};
+
+/// How the released formats write a hold of fsyncs in [`Effect::disks`]. It is never read back as one: a disk may really
+/// be this slow, so only the fault's kind says that fsyncs are held.
+pub(crate) const HELD_FSYNC: DiskFault = DiskFault::Slow {
+    fsync: Span::from_secs(24 * 60 * 60),
+};
 
 /// A fault with every choice made. It is journalled before it is applied, so
 /// that it can be undone by whoever finds the journal.
@@ -112,27 +118,14 @@ impl Effect {
     /// # Errors
     /// If it names unknown or overlapping nodes, does not fit the number of
     /// nodes, or needs a leader and none is known.
-    pub fn of(
-        fault: &Fault,
+    pub(crate) fn resolve(
+        fault: &FaultKind,
         nodes: &[NodeId],
         leader: Option<&NodeId>,
         rng: &mut impl RngExt,
     ) -> Result<(Effect, String), ShapeError> {
         if let Some(why) = fault.is_nothing() {
             return Err(ShapeError::Nothing(why));
-        }
-        match fault.extended() {
-            Some(ExtendedFault::Action { target, .. }) => {
-                return Ok((Effect::default(), join(&target.resolve(nodes, leader, rng)?)));
-            }
-            Some(ExtendedFault::Damage { target, damage, .. }) => {
-                return Effect::of(&Fault::Damage { target, damage }, nodes, leader, rng);
-            }
-            Some(ExtendedFault::HoldFsync { target }) => {
-                let disk = DiskFault::HELD;
-                return Effect::of(&Fault::Disk { target, disk }, nodes, leader, rng);
-            }
-            None => {}
         }
         let mut effect = Effect::default();
         let mut processes = |target: &Target, change: ProcessChange, rng: &mut _| {
@@ -141,12 +134,12 @@ impl Effect {
             Ok(join(&hit))
         };
         let sentence = match fault {
-            Fault::Partition { shape, direction } => {
+            FaultKind::Partition { shape, direction } => {
                 let grudge = grudge(shape, *direction, nodes, leader, rng)?;
                 effect.links = cut_links(&grudge);
                 grudge.sentence
             }
-            Fault::Flap {
+            FaultKind::Flap {
                 shape,
                 direction,
                 down,
@@ -157,7 +150,7 @@ impl Effect {
                 effect.rhythm = Some(Rhythm { on: *down, off: *up });
                 grudge.sentence
             }
-            Fault::Links { from, to, link, both } => {
+            FaultKind::Links { from, to, link, both } => {
                 let from = from.resolve(nodes, leader, rng)?;
                 let to = to.resolve(nodes, leader, rng)?;
                 effect.links = worsened_links(&from, &to, link, *both);
@@ -168,18 +161,18 @@ impl Effect {
                     join(&to)
                 )
             }
-            Fault::Kill { target } => processes(target, ProcessChange::Kill, rng)?,
+            FaultKind::Kill { target } => processes(target, ProcessChange::Kill, rng)?,
             // Who else is hit shows only once the leader is dead.
-            Fault::KillElection => processes(&Target::Leader, ProcessChange::Kill, rng)?,
-            Fault::Pause { target } => processes(target, ProcessChange::Pause, rng)?,
-            Fault::CrashLoop { target, up, down } => {
+            FaultKind::KillElection => processes(&Target::Leader, ProcessChange::Kill, rng)?,
+            FaultKind::Pause { target } => processes(target, ProcessChange::Pause, rng)?,
+            FaultKind::CrashLoop { target, up, down } => {
                 let rhythm = Rhythm { on: *down, off: *up };
                 processes(target, ProcessChange::CrashLoop { rhythm }, rng)?
             }
-            Fault::PowerFailure { target, torn } => {
+            FaultKind::PowerFailure { target, torn } => {
                 processes(target, ProcessChange::PowerFailure { torn: *torn }, rng)?
             }
-            Fault::Restart { target, rolling } => {
+            FaultKind::Restart { target, rolling } => {
                 let hit = target.resolve(nodes, leader, rng)?;
                 let gap = rolling.map_or(Duration::ZERO, |gap| gap.0);
                 effect.processes = (0..)
@@ -188,12 +181,18 @@ impl Effect {
                     .collect();
                 join(&hit)
             }
-            Fault::Disk { target, disk } => {
+            FaultKind::Disk { target, disk } => {
                 let hit = target.resolve(nodes, leader, rng)?;
                 effect.disks = hit.iter().map(|node| (node.clone(), *disk)).collect();
                 join(&hit)
             }
-            Fault::Damage { target, damage } => {
+            FaultKind::HoldFsync { target } => {
+                let hit = target.resolve(nodes, leader, rng)?;
+                effect.disks = hit.iter().map(|node| (node.clone(), HELD_FSYNC)).collect();
+                join(&hit)
+            }
+            FaultKind::Action { target, .. } => join(&target.resolve(nodes, leader, rng)?),
+            FaultKind::Damage { target, damage, .. } => {
                 let hit = target.resolve(nodes, leader, rng)?;
                 effect.processes = hit
                     .iter()
@@ -202,12 +201,12 @@ impl Effect {
                 effect.damaged = hit.iter().map(|node| (node.clone(), *damage)).collect();
                 join(&hit)
             }
-            Fault::Clock { target, clock } => {
+            FaultKind::Clock { target, clock } => {
                 let hit = target.resolve(nodes, leader, rng)?;
                 effect.clocks = hit.iter().map(|node| (node.clone(), *clock)).collect();
                 join(&hit)
             }
-            Fault::Membership { target, change } => {
+            FaultKind::Membership { target, change } => {
                 let hit = target.resolve(nodes, leader, rng)?;
                 effect.members = hit.iter().map(|node| (node.clone(), *change)).collect();
                 join(&hit)
@@ -330,14 +329,14 @@ mod tests {
     #[test]
     fn links_are_worsened_once_each_and_never_to_the_node_itself() {
         let nodes: Vec<NodeId> = (1..=3).map(NodeId::numbered).collect();
-        let fault = Fault::Links {
+        let fault = FaultKind::Links {
             from: Target::All,
             to: Target::All,
             link: Link::CUT,
             both: true,
         };
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let (effect, _) = Effect::of(&fault, &nodes, None, &mut rng).expect("it fits");
+        let (effect, _) = Effect::resolve(&fault, &nodes, None, &mut rng).expect("it fits");
         assert_eq!(effect.links.len(), 6);
         let mut matrix = LinkMatrix::good(&nodes);
         effect.worsen(&mut matrix, Duration::ZERO);
@@ -348,14 +347,14 @@ mod tests {
     fn what_is_hidden_behind_another_fault_touches_nothing() {
         let nodes: Vec<NodeId> = (1..=2).map(NodeId::numbered).collect();
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let mut of = |fault: &Fault| Effect::of(fault, &nodes, None, &mut rng).expect("it fits").0;
-        let links = of(&Fault::Links {
+        let mut of = |fault: &FaultKind| Effect::resolve(fault, &nodes, None, &mut rng).expect("it fits").0;
+        let links = of(&FaultKind::Links {
             from: Target::All,
             to: Target::All,
             link: Link::CUT,
             both: true,
         });
-        let pause = of(&Fault::Pause { target: Target::All });
+        let pause = of(&FaultKind::Pause { target: Target::All });
         let all = |state: NodeState| {
             nodes
                 .iter()
@@ -378,12 +377,12 @@ mod tests {
     #[test]
     fn a_rolling_restart_takes_one_after_the_other() {
         let nodes: Vec<NodeId> = (1..=3).map(NodeId::numbered).collect();
-        let fault = Fault::Restart {
+        let fault = FaultKind::Restart {
             target: Target::All,
             rolling: Some(Span::from_secs(2)),
         };
         let mut rng = ChaCha8Rng::seed_from_u64(1);
-        let (effect, sentence) = Effect::of(&fault, &nodes, None, &mut rng).expect("it fits");
+        let (effect, sentence) = Effect::resolve(&fault, &nodes, None, &mut rng).expect("it fits");
         let after: Vec<ProcessChange> = effect.processes.values().copied().collect();
         let expected = [0, 2, 4].map(|secs| ProcessChange::Restart {
             after: Span::from_secs(secs),

@@ -1,24 +1,19 @@
 //! Triggers: the events that a fault can wait for.
-//!
-//! The variants of [`Fault`] are frozen, so a fault with a trigger travels as a kill whose target is one node name with
-//! spaces in it, as an extended fault does. In JSON it is the plain fault with one more field, `when`.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::Fault;
 use super::duration::Span;
-use super::grudge::Shape;
+use super::kind::FaultKind;
 use super::node::NodeId;
 use super::pattern::FilePattern;
 use super::target::Target;
 
 /// In the target of a triggered fault, the node that caused the event.
-const TRIGGER: &str = "trigger";
+pub(super) const TRIGGER: &str = "trigger";
 /// In the target of a triggered fault, every other node.
-const OTHERS: &str = "others";
+pub(super) const OTHERS: &str = "others";
 
 /// Something that happens in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -160,13 +155,13 @@ impl Trigger {
     }
 
     /// A fault that brings the event about, for events that a healthy cluster does not cause.
-    pub fn provocation(&self) -> Option<Fault> {
+    pub fn provoked_by(&self) -> Option<FaultKind> {
         let target = match self.event {
             Event::LeaderChange => Target::Leader,
             Event::Rejoin | Event::Log { .. } => Target::One,
             Event::Fsync { .. } | Event::Rename { .. } => return None,
         };
-        Some(Fault::Kill { target })
+        Some(FaultKind::Kill { target })
     }
 
     /// Checks that its fields fit together.
@@ -186,98 +181,6 @@ impl Trigger {
             return Ok(());
         };
         Err(why.to_owned())
-    }
-}
-
-impl Fault {
-    /// This fault, injected when `trigger` fires. It replaces a trigger that the fault already has.
-    #[must_use]
-    pub fn when(self, trigger: Trigger) -> Fault {
-        let fault = self.trigger().map_or(self, |(_, fault)| fault);
-        let label = format!("{}-at-{}", fault.label(), trigger.event.name());
-        let json = serde_json::to_string(&(Fields::from(trigger), fault)).expect("plain data");
-        let target = Target::Named(vec![NodeId::unchecked(format!("{label} {json}"))]);
-        Fault::Kill { target }
-    }
-
-    /// The trigger that it waits for and the fault that follows, if it has a trigger.
-    pub fn trigger(&self) -> Option<(Trigger, Fault)> {
-        let (fields, fault): (Fields, Fault) = serde_json::from_str(self.packed()?.1).ok()?;
-        Some((fields.into_trigger().ok()?, fault))
-    }
-
-    /// The label and the JSON of a fault with a trigger.
-    pub(super) fn packed(&self) -> Option<(&str, &str)> {
-        let Fault::Kill {
-            target: Target::Named(nodes),
-        } = self
-        else {
-            return None;
-        };
-        let packed = nodes.first()?.as_str();
-        let (label, json) = packed.split_at(packed.find(" [")?);
-        Some((label, json))
-    }
-
-    /// This fault with the targets `trigger` and `others` resolved, for an event that `node` caused.
-    #[must_use]
-    pub fn caused_by(&self, node: &NodeId, nodes: &[NodeId]) -> Fault {
-        let resolve = |named: &mut Vec<NodeId>| {
-            if !named.iter().any(|name| matches!(name.as_str(), TRIGGER | OTHERS)) {
-                return;
-            }
-            let meant = |name: &NodeId| match name.as_str() {
-                TRIGGER => vec![node.clone()],
-                OTHERS => nodes.iter().filter(|other| *other != node).cloned().collect(),
-                _ => vec![name.clone()],
-            };
-            let mut seen = BTreeSet::new();
-            let resolved = named.iter().flat_map(meant);
-            *named = resolved.filter(|node| seen.insert(node.clone())).collect();
-        };
-        let aim = |target: &mut Target| {
-            if let Target::Named(named) = target {
-                resolve(named);
-            }
-        };
-        if let Some(mut extended) = self.extended() {
-            aim(extended.target_mut());
-            return extended.into();
-        }
-        let mut fault = self.clone();
-        match &mut fault {
-            Fault::Partition { shape, .. } | Fault::Flap { shape, .. } => match shape {
-                Shape::One(Some(alone)) if alone.as_str() == TRIGGER => *alone = node.clone(),
-                Shape::Groups(groups) => groups.iter_mut().for_each(resolve),
-                _ => {}
-            },
-            Fault::Links { from, to, .. } => [from, to].into_iter().for_each(aim),
-            Fault::KillElection => {}
-            Fault::Kill { target }
-            | Fault::Pause { target }
-            | Fault::Restart { target, .. }
-            | Fault::CrashLoop { target, .. }
-            | Fault::PowerFailure { target, .. }
-            | Fault::Disk { target, .. }
-            | Fault::Damage { target, .. }
-            | Fault::Clock { target, .. }
-            | Fault::Membership { target, .. } => aim(target),
-        }
-        fault
-    }
-
-    /// Whether it targets `others`, which depends on the size of the cluster.
-    pub fn targets_others(&self) -> bool {
-        let (node, other) = (Trigger::node_id(), NodeId::unchecked("any-other-node".to_owned()));
-        self.caused_by(&node, &[other]) != self.caused_by(&node, &[])
-    }
-
-    /// The plain fault that its trigger led to in a recorded run. None if it has no trigger that fired, or if it
-    /// [targets the other nodes](Fault::targets_others).
-    pub fn untriggered(&self) -> Option<Fault> {
-        let (trigger, fault) = self.trigger()?;
-        let node = trigger.outcome?.node?;
-        (!fault.targets_others()).then(|| fault.caused_by(&node, &[]))
     }
 }
 
@@ -323,7 +226,7 @@ impl fmt::Display for Side {
 /// A trigger as JSON has it.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object such as {\"event\":\"rejoin\"}")]
-struct Fields {
+pub(super) struct Fields {
     event: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pattern: Option<String>,
@@ -344,7 +247,7 @@ struct Fields {
 }
 
 impl Fields {
-    fn into_trigger(mut self) -> Result<Trigger, String> {
+    pub(super) fn into_trigger(mut self) -> Result<Trigger, String> {
         let mut call = || (self.side.take().unwrap_or_default(), self.files.take());
         let event = match self.event.as_str() {
             "log" => Event::Log {
@@ -412,93 +315,6 @@ impl From<Trigger> for Fields {
             within: trigger.within,
             delay: Some(trigger.delay).filter(|delay| !delay.0.is_zero()),
             outcome: trigger.outcome,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fault::Ability;
-
-    fn fault(json: &str) -> Fault {
-        serde_json::from_str(json).unwrap_or_else(|error| panic!("{json}: {error}"))
-    }
-
-    #[test]
-    fn a_triggered_fault_is_saved_and_shown_as_itself() {
-        for (json, shown, label, needs) in [
-            (
-                r#"{"fault":"pause","target":"trigger","when":{"event":"log","pattern":"a [b] \"c\"","nth":2,"delay":"20ms"}}"#,
-                r#"pause trigger 20ms after a node logs /a [b] "c"/, occurrence 2"#,
-                "pause-at-log",
-                Ability::Pause,
-            ),
-            (
-                r#"{"fault":"power-failure","target":"all","torn":true,"when":{"event":"rename","side":"after","files":"*.db","node":"n2","within":"3s","outcome":{"fired":false}}}"#,
-                "power-failure all, torn writes after n2 renames *.db",
-                "torn-write-at-rename",
-                Ability::PowerFailure,
-            ),
-            (
-                r#"{"fault":"action","name":"compact","target":"others","when":{"event":"rejoin"}}"#,
-                "compact others after a node rejoins",
-                "compact-at-rejoin",
-                Ability::Membership,
-            ),
-        ] {
-            let fault = fault(json);
-            assert_eq!(serde_json::to_string(&fault).expect("plain data"), json);
-            assert_eq!((fault.to_string().as_str(), fault.label()), (shown, label));
-            assert_eq!(fault.needs(), needs);
-        }
-    }
-
-    #[test]
-    fn targets_are_resolved_to_the_node_of_the_event() {
-        let nodes: Vec<NodeId> = (1..=3).map(NodeId::numbered).collect();
-        for (json, shown) in [
-            (r#"{"fault":"kill","target":"trigger,n1"}"#, "kill n2,n1"),
-            (r#"{"fault":"kill","target":"leader"}"#, "kill leader"),
-            (r#"{"fault":"hold-fsync","target":"others"}"#, "hold-fsync n1,n3"),
-            (
-                r#"{"fault":"partition","shape":"one trigger"}"#,
-                "partition one n2",
-            ),
-            (
-                r#"{"fault":"partition","shape":"trigger/others"}"#,
-                "partition n2/n1,n3",
-            ),
-        ] {
-            assert_eq!(fault(json).caused_by(&nodes[1], &nodes).to_string(), shown);
-            assert_eq!(fault(json).targets_others(), json.contains("others"), "{json}");
-        }
-        let recorded = |outcome: &str| {
-            let when = format!(r#"{{"event":"rejoin","outcome":{outcome}}}"#);
-            fault(&format!(r#"{{"fault":"kill","target":"trigger","when":{when}}}"#)).untriggered()
-        };
-        let fired = recorded(r#"{"fired":true,"at":"1s","node":"n3"}"#);
-        assert_eq!(fired, Some(fault(r#"{"fault":"kill","target":"n3"}"#)));
-        assert_eq!(recorded(r#"{"fired":false}"#), None);
-    }
-
-    #[test]
-    fn a_bad_trigger_is_refused_with_the_reason() {
-        for (when, reason) in [
-            (r#""rejoin""#, "expected an object such as"),
-            (r#"{"event":"fsyncs"}"#, "unknown event `fsyncs`: use log,"),
-            (r#"{"event":"log"}"#, "requires `pattern`"),
-            (r#"{"event":"log","pattern":""}"#, "`pattern` is empty"),
-            (r#"{"event":"rejoin","side":"after"}"#, "`rejoin` has no `side`"),
-            (r#"{"event":"fsync","pattern":"x"}"#, "`fsync` has no `pattern`"),
-            (r#"{"event":"fsync","nth":0}"#, "counts from 1"),
-            (r#"{"event":"fsync","delay":"1s"}"#, "takes no `delay`"),
-            (r#"{"event":"rejoin","within":"0s"}"#, "cannot fire"),
-            (r#"{"event":"rejoin","count":2}"#, "unknown field `count`"),
-        ] {
-            let json = format!(r#"{{"fault":"kill","target":"one","when":{when}}}"#);
-            let error = serde_json::from_str::<Fault>(&json).expect_err(when).to_string();
-            assert!(error.contains(reason), "{when}: {error}");
         }
     }
 }

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use super::{Nemesis, NemesisError, millis};
 use crate::backend::{BackendError, Unsupported};
-use crate::fault::Fault;
+use crate::fault::FaultSpec;
 use crate::fault::effect::Effect;
 use crate::fault::node::{NodeId, join};
 use crate::fault::probe::Probe;
@@ -15,7 +15,7 @@ use crate::fault::target::Target;
 pub(super) type Action = Box<dyn FnMut(&NodeId) -> Result<(), String> + Send>;
 
 impl Nemesis {
-    /// Defines what [`ExtendedFault::Action`](crate::fault::ExtendedFault::Action) of this name does to one node.
+    /// Defines what [`FaultKind::Action`](crate::FaultKind::Action) of this name does to one node.
     /// `action` is called with the nemesis locked, and returns the reason if it fails.
     pub fn define_action(
         &mut self,
@@ -38,7 +38,7 @@ impl Nemesis {
     /// Performs an action on each node of its target. It is applied if it succeeds on any of them.
     pub(super) fn act(
         &mut self,
-        fault: &Fault,
+        fault: &FaultSpec,
         name: &str,
         target: &Target,
     ) -> Result<Applied, NemesisError> {
@@ -65,12 +65,12 @@ impl Nemesis {
         let instances = self.backend.instances();
         let id = (self
             .journal
-            .begin_on(instances, fault, &effect, &description, None)?)
+            .begin_on(instances, &fault.into(), &effect, &description, None)?)
         .id;
         self.journal.end(id)?;
         let applied = Applied {
             id,
-            fault: fault.clone(),
+            fault: fault.into(),
             description,
             effect,
             seen,

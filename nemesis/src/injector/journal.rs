@@ -272,7 +272,9 @@ mod tests {
     use crate::fault::target::Target;
 
     fn kill() -> Fault {
-        Fault::Kill { target: Target::One }
+        Fault::from(&crate::FaultSpec::from(crate::FaultKind::Kill {
+            target: Target::One,
+        }))
     }
 
     #[test]

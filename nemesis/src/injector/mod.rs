@@ -3,7 +3,9 @@
 mod action;
 mod election;
 pub(crate) mod journal;
+mod losses;
 mod membership;
+mod released;
 pub(crate) mod ticker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,9 +26,9 @@ use crate::fault::node::{EndStatus, NodeId, NodeState};
 use crate::fault::probe::Probe;
 use crate::fault::record::{Applied, FaultId, Healed, InForce, Record, Status, Undone};
 use crate::fault::target::Target;
-use crate::fault::{Ability, ClockFault, DiskFault, ExtendedFault, Fault, MembershipChange, Trigger};
+use crate::fault::{Ability, ClockFault, DiskFault, FaultKind, FaultSpec, MembershipChange, Trigger};
 use crate::injector::journal::{Begun, Entry, Instances, Journal, JournalError};
-use crate::plan::Plan;
+use crate::plan::FaultPlan;
 
 /// A process that we ended.
 const KILLED: NodeState = NodeState::Dead {
@@ -106,7 +108,7 @@ pub struct Nemesis {
     held: BTreeMap<NodeId, NodeState>,
     /// Power failures that have struck, by fault and node.
     cut_off: BTreeSet<(FaultId, NodeId)>,
-    disks: BTreeMap<NodeId, Vec<DiskFault>>,
+    disks: BTreeMap<NodeId, DiskState>,
     clocks: BTreeMap<NodeId, ClockFault>,
     /// Nodes whose disk was mended after it had failed them, and when that was; until they were seen to have borne it, or
     /// were started on the good one.
@@ -125,13 +127,37 @@ pub struct Nemesis {
     /// When something is enforced again that could not be.
     again: Option<Instant>,
     observers: Vec<Observer>,
+    loss_observers: Vec<losses::LossObserver>,
     actions: BTreeMap<String, action::Action>,
     /// Whether its cluster is being taken down.
     over: Arc<AtomicBool>,
 }
 
+/// What the active faults make one node's disk do.
+#[derive(Clone, Default, PartialEq)]
+struct DiskState {
+    faults: Vec<DiskFault>,
+    holds_fsyncs: bool,
+}
+
+impl DiskState {
+    fn add(&mut self, kind: &FaultKind) {
+        match kind {
+            FaultKind::HoldFsync { .. } => self.holds_fsyncs = true,
+            // Bits are flipped once, and change no state.
+            FaultKind::Disk { disk, .. } if !kind.is_momentary() => self.faults.push(*disk),
+            _ => {}
+        }
+    }
+
+    fn may_end_its_node(&self) -> bool {
+        self.holds_fsyncs || self.faults.iter().any(DiskFault::may_end_its_node)
+    }
+}
+
 /// A fault in force.
 struct Active {
+    kind: FaultKind,
     entry: Entry,
     /// The instances that it was applied to and that still exist; empty where the backend has none.
     instances: Instances,
@@ -203,6 +229,7 @@ impl Nemesis {
             member_patience: MEMBER_PATIENCE,
             again: None,
             observers: Vec::new(),
+            loss_observers: Vec::new(),
             actions: BTreeMap::new(),
             over: Arc::default(),
         };
@@ -244,8 +271,9 @@ impl Nemesis {
                 self.held.insert(node.clone(), state);
             }
         }
-        for (node, disk) in &entry.effect.disks {
-            self.disks.entry(node.clone()).or_default().push(*disk);
+        let kind = FaultSpec::from(&entry.fault).kind;
+        for node in entry.effect.disks.keys() {
+            self.disks.entry(node.clone()).or_default().add(&kind);
         }
         self.damaged.extend(entry.effect.damaged.keys().cloned());
         self.clocks.extend(entry.effect.clocks.clone());
@@ -254,6 +282,7 @@ impl Nemesis {
             Instant::now() + Duration::from_millis(left)
         });
         self.active.push(Active {
+            kind,
             entry,
             instances,
             withdrawn: false,
@@ -332,18 +361,15 @@ impl Nemesis {
         add.or_else(|why| remove.or(transfer).map_err(|_| why))
     }
 
-    /// Whether this very fault can be applied here.
-    ///
-    /// # Errors
-    /// Why not.
-    pub fn can_do(&self, fault: &Fault) -> Result<(), Unsupported> {
-        match (fault, fault.extended()) {
-            _ if fault.trigger().is_some() => Err(Unsupported::new(
+    /// Whether this fault can be applied here.
+    fn supports(&self, fault: &FaultSpec) -> Result<(), Unsupported> {
+        match &fault.kind {
+            _ if fault.trigger.is_some() => Err(Unsupported::new(
                 "the nemesis alone does not wait for events",
                 "run the plan with `workloads run --plan`",
             )),
-            (_, Some(ExtendedFault::Action { name, .. })) => self.can_act(&name),
-            (_, Some(ExtendedFault::Damage { .. })) if !self.backend.selects_files() => {
+            FaultKind::Action { name, .. } => self.can_act(name),
+            FaultKind::Damage { files: Some(_), .. } if !self.backend.selects_files() => {
                 Err(Unsupported::new(
                     format!(
                         "the {} backend cannot select files by a pattern",
@@ -352,8 +378,8 @@ impl Nemesis {
                     "remove `files`, or run the cluster in the lab",
                 ))
             }
-            (Fault::Membership { change, .. }, _) => self.can_change_member(*change),
-            (fault, _) => self.can(fault.needs()),
+            FaultKind::Membership { change, .. } => self.can_change_member(*change),
+            kind => self.can(kind.needs()),
         }
     }
 
@@ -361,17 +387,19 @@ impl Nemesis {
     ///
     /// # Errors
     /// All that cannot, at once: nothing has been started then.
-    pub fn check(&self, plan: &Plan) -> Result<(), NemesisError> {
+    pub fn check_plan(&self, plan: &FaultPlan) -> Result<(), NemesisError> {
         let mut wrong: Vec<String> = Vec::new();
         for (number, step) in (1..).zip(&plan.steps) {
             // Any leader will do to find out whether the rest makes sense.
             let leader = self.backend.nodes().first();
-            let why = match self.can_do(&step.fault) {
+            let why = match self.supports(&step.fault) {
                 Err(why) => why.to_string(),
-                Ok(()) => match Effect::of(&step.fault, self.backend.nodes(), leader, &mut self.rng()) {
-                    Err(error) => error.to_string(),
-                    Ok(_) => continue,
-                },
+                Ok(()) => {
+                    match Effect::resolve(&step.fault.kind, self.backend.nodes(), leader, &mut self.rng()) {
+                        Err(error) => error.to_string(),
+                        Ok(_) => continue,
+                    }
+                }
             };
             wrong.push(format!("\n  step {number}, {}: {why}", step.fault));
         }
@@ -408,18 +436,14 @@ impl Nemesis {
         Ok(self.backend.trap_disk_call(node, trigger, on_call)?)
     }
 
-    /// What `fault` would do if it were applied now, without doing it: the
-    /// same random choices, though another leader may have come by then.
-    ///
-    /// # Errors
-    /// As [`Nemesis::apply`].
-    pub fn preview(&self, fault: &Fault) -> Result<(Effect, String), NemesisError> {
-        let ability = fault.needs();
-        self.can_do(fault)
+    /// What `fault` would do if it were applied now.
+    fn resolve(&self, fault: &FaultSpec) -> Result<(Effect, String), NemesisError> {
+        let ability = fault.kind.needs();
+        self.supports(fault)
             .map_err(|why| NemesisError::Unsupported { ability, why })?;
         let leader = if fault.needs_leader() { self.leader() } else { None };
-        Ok(Effect::of(
-            fault,
+        Ok(Effect::resolve(
+            &fault.kind,
             self.backend.nodes(),
             leader.as_ref(),
             &mut self.rng(),
@@ -493,36 +517,25 @@ impl Nemesis {
 
     // ---- Applying faults ----
 
-    /// Applies `fault` until it is undone, and looks whether it bit.
+    /// Applies `fault` and verifies that it took effect. It stays until it is undone, which [`Nemesis::tick`] does after
+    /// `lasting`.
     ///
     /// # Errors
-    /// A [`NemesisError`]; the fault is then not in force.
-    pub fn apply(&mut self, fault: &Fault) -> Result<Applied, NemesisError> {
-        self.apply_until(fault, None)
-    }
-
-    /// Like [`Nemesis::apply`], undone by itself (see [`Nemesis::tick`]) after `lasting`.
-    ///
-    /// # Errors
-    /// As [`Nemesis::apply`].
-    pub fn apply_for(&mut self, fault: &Fault, lasting: Duration) -> Result<Applied, NemesisError> {
-        self.apply_until(fault, Some(lasting))
-    }
-
-    fn apply_until(&mut self, fault: &Fault, lasting: Option<Duration>) -> Result<Applied, NemesisError> {
+    /// A [`NemesisError`]; the fault is then not active.
+    pub fn inject(&mut self, fault: &FaultSpec, lasting: Option<Duration>) -> Result<Applied, NemesisError> {
         let instances = self.notice_removals()?;
         // Who died by itself must not be taken for one whom this fault killed.
         self.notice_crashes();
-        if let Some(ExtendedFault::Action { name, target }) = fault.extended() {
-            return self.act(fault, &name, &target);
+        if let (FaultKind::Action { name, target }, None) = (&fault.kind, &fault.trigger) {
+            return self.act(fault, name, target);
         }
-        let (effect, description) = self.preview(fault)?;
+        let (effect, description) = self.resolve(fault)?;
         self.choices += 1;
         let until = lasting.map(|lasting| Instant::now() + lasting);
         let until_ms = lasting.map(|lasting| since_1970_ms().saturating_add(millis(lasting)));
-        let entry = self
-            .journal
-            .begin_on(instances.clone(), fault, &effect, &description, until_ms)?;
+        let entry =
+            self.journal
+                .begin_on(instances.clone(), &fault.into(), &effect, &description, until_ms)?;
         let id = entry.id;
         // To whom, and to what, it can still do something.
         let (mut states, links) = (BTreeMap::new(), self.desired_links());
@@ -533,6 +546,7 @@ impl Nemesis {
         }
         let begun = Instant::now();
         self.active.push(Active {
+            kind: fault.kind.clone(),
             entry,
             instances,
             withdrawn: false,
@@ -541,7 +555,7 @@ impl Nemesis {
             restarts: Vec::new(),
             later: Vec::new(),
         });
-        let seen = self.strike(id, fault, &effect).and_then(|mut seen| {
+        let seen = self.strike(id, &fault.kind, &effect).and_then(|mut seen| {
             let mut effect = self.effect_of(id);
             effect.processes.retain(|_, change| !is_to_come(change));
             seen.extend(self.look(&effect)?);
@@ -570,13 +584,13 @@ impl Nemesis {
             .active
             .iter()
             .all(|a| a.entry.id != id || a.restarts.is_empty());
-        let over = fault.is_momentary() && is_done && (bit || !fault.is_replacement());
+        let over = fault.kind.is_momentary() && is_done && (bit || !fault.kind.is_replacement());
         if over {
             self.forget(id)?;
         }
         let applied = Applied {
             id,
-            fault: fault.clone(),
+            fault: fault.into(),
             description,
             effect,
             seen,
@@ -610,7 +624,12 @@ impl Nemesis {
     }
 
     /// Does what is done once, then enforces what is desired.
-    fn strike(&mut self, id: FaultId, fault: &Fault, effect: &Effect) -> Result<Vec<Probe>, NemesisError> {
+    fn strike(
+        &mut self,
+        id: FaultId,
+        fault: &FaultKind,
+        effect: &Effect,
+    ) -> Result<Vec<Probe>, NemesisError> {
         let mut seen = Vec::new();
         let now = Instant::now();
         for (node, change) in &effect.processes {
@@ -635,15 +654,15 @@ impl Nemesis {
                 seen.push(self.backend.set_disk(node, &[*fault])?);
             }
         }
-        let old_term = (*fault == Fault::KillElection).then(|| self.newest_term());
+        let old_term = (*fault == FaultKind::KillElection).then(|| self.newest_term());
         seen.extend(self.enforce()?);
         for (node, damage) in &effect.damaged {
             let seed = self.seed ^ id.0.rotate_left(32);
             self.damaged.insert(node.clone());
-            seen.push(match fault.extended() {
-                Some(ExtendedFault::Damage { files, .. }) => {
-                    self.backend.damage_files(node, *damage, &files, seed)?
-                }
+            seen.push(match fault {
+                FaultKind::Damage {
+                    files: Some(files), ..
+                } => self.backend.damage_files(node, *damage, files, seed)?,
                 _ => self.backend.damage(node, *damage, seed)?,
             });
         }
@@ -995,6 +1014,7 @@ impl Nemesis {
                 // Also of one that is dead already: what it had not synced is in its machine's memory.
                 if let Some((cuts, torn)) = self.new_power_failure(node) {
                     let seen = self.backend.power_off(node, torn)?;
+                    self.report_losses(node);
                     self.cut_off.extend(cuts);
                     return Ok(Some(seen));
                 }
@@ -1047,20 +1067,25 @@ impl Nemesis {
 
     fn enforce_machine(&mut self, node: &NodeId) -> Result<Vec<Probe>, NemesisError> {
         let mut seen = Vec::new();
-        let disk: Vec<DiskFault> = self
+        let mut disk = DiskState::default();
+        for active in self
             .desired()
-            .filter_map(|active| active.entry.effect.disks.get(node).copied())
-            .filter(|fault| !matches!(fault, DiskFault::BitFlip { .. }))
-            .collect();
-        if self.disks.get(node).map_or(&[][..], Vec::as_slice) != disk {
-            seen.push(self.backend.set_disk(node, &disk)?);
-            if disk.contains(&DiskFault::HELD) {
+            .filter(|active| active.entry.effect.disks.contains_key(node))
+        {
+            disk.add(&active.kind);
+        }
+        if self.disks.get(node).unwrap_or(&DiskState::default()) != &disk {
+            if disk.holds_fsyncs {
+                seen.push(self.backend.hold_fsyncs(node, &disk.faults)?);
                 self.stalled.insert(node.clone());
-            } else if disk.iter().any(DiskFault::may_end_its_node) {
-                self.stalled.remove(node);
+            } else {
+                seen.push(self.backend.set_disk(node, &disk.faults)?);
+                if disk.may_end_its_node() {
+                    self.stalled.remove(node);
+                }
             }
             let was = self.disks.insert(node.clone(), disk).unwrap_or_default();
-            if was.iter().any(DiskFault::may_end_its_node) {
+            if was.may_end_its_node() {
                 self.mended.insert(node.clone(), Instant::now());
             }
         }
@@ -1174,7 +1199,7 @@ impl Nemesis {
             }
         }
         let is_finished = |active: &Active| {
-            matches!(active.entry.fault, Fault::Restart { .. })
+            matches!(active.kind, FaultKind::Restart { .. })
                 && active.restarts.is_empty()
                 && active.until.is_none()
         };
@@ -1317,8 +1342,7 @@ impl Nemesis {
     }
 
     fn has_failing_disk(&self, node: &NodeId) -> bool {
-        let fails = |disks: &Vec<DiskFault>| disks.iter().any(DiskFault::may_end_its_node);
-        self.disks.get(node).is_some_and(fails)
+        self.disks.get(node).is_some_and(DiskState::may_end_its_node)
     }
 
     fn next_due(&self) -> Option<Duration> {

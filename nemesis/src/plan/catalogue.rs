@@ -5,7 +5,7 @@ use crate::fault::duration::Span;
 use crate::fault::grudge::{Direction, Shape};
 use crate::fault::link::{Delay, Distribution, Link, Probability};
 use crate::fault::target::Target;
-use crate::fault::{ClockFault, Damage, DiskFault, Fault, MembershipChange};
+use crate::fault::{ClockFault, Damage, DiskFault, FaultKind, FaultSpec, MembershipChange};
 
 /// A set of faults with a purpose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,7 +101,7 @@ static TRIGGERED: Preset = Preset {
     purpose: "crashes during syncs, recoveries and elections",
 };
 
-/// The names that [`faults_named`] knows for help and messages, besides [`triggered_names`](triggered::triggered_names).
+/// The names that [`specs_named`] knows for help and messages, besides [`triggered_names`](triggered::triggered_names).
 pub const FAULT_NAMES: [&str; 42] = [
     "partition",
     "partition-one",
@@ -159,26 +159,26 @@ impl Preset {
     }
 
     /// Its faults, a family a name.
-    pub fn families(&self) -> Vec<Vec<Fault>> {
-        self.faults.iter().filter_map(|name| faults_named(name)).collect()
+    pub fn specs(&self) -> Vec<Vec<FaultSpec>> {
+        self.faults.iter().filter_map(|name| specs_named(name)).collect()
     }
 }
 
 /// The faults that a name stands for: of a fault, or of a family of faults.
 /// None if there is no such name. (Presets have names of their own, of which
 /// `membership` is also that of a family: see [`Preset::named`].)
-pub fn faults_named(name: &str) -> Option<Vec<Fault>> {
-    let shapes = |shapes: &[Shape], direction: Direction| -> Vec<Fault> {
+pub fn specs_named(name: &str) -> Option<Vec<FaultSpec>> {
+    let shapes = |shapes: &[Shape], direction: Direction| -> Vec<FaultKind> {
         shapes
             .iter()
-            .map(|shape| Fault::Partition {
+            .map(|shape| FaultKind::Partition {
                 shape: shape.clone(),
                 direction,
             })
             .collect()
     };
     let all_links = |link: Link| {
-        vec![Fault::Links {
+        vec![FaultKind::Links {
             from: Target::All,
             to: Target::All,
             link,
@@ -186,17 +186,21 @@ pub fn faults_named(name: &str) -> Option<Vec<Fault>> {
         }]
     };
     let share = |share: f64| Probability::new(share).expect("a constant share");
-    let kill = |target: Target| Fault::Kill { target };
-    let pause = |target: Target| Fault::Pause { target };
-    let restart = |target: Target, rolling: Option<Span>| Fault::Restart { target, rolling };
-    let power = |target: Target, torn: bool| Fault::PowerFailure { target, torn };
-    let disk = |target: Target, disk: DiskFault| Fault::Disk { target, disk };
-    let damage = |target: Target, damage: Damage| Fault::Damage { target, damage };
-    let clock = |target: Target, clock: ClockFault| Fault::Clock { target, clock };
+    let kill = |target: Target| FaultKind::Kill { target };
+    let pause = |target: Target| FaultKind::Pause { target };
+    let restart = |target: Target, rolling: Option<Span>| FaultKind::Restart { target, rolling };
+    let power = |target: Target, torn: bool| FaultKind::PowerFailure { target, torn };
+    let disk = |target: Target, disk: DiskFault| FaultKind::Disk { target, disk };
+    let damage = |target: Target, damage: Damage| FaultKind::Damage {
+        target,
+        damage,
+        files: None,
+    };
+    let clock = |target: Target, clock: ClockFault| FaultKind::Clock { target, clock };
     let jumps = |target: Target| {
         [60_000, -60_000].map(|offset_ms| clock(target.clone(), ClockFault::Jump { offset_ms }))
     };
-    let member = |target: Target, change: MembershipChange| Fault::Membership { target, change };
+    let member = |target: Target, change: MembershipChange| FaultKind::Membership { target, change };
     let delay = |mean: u64, jitter: u64| {
         let distribution = Distribution::Normal;
         Some(Delay {
@@ -206,7 +210,7 @@ pub fn faults_named(name: &str) -> Option<Vec<Fault>> {
         })
     };
     let both = Direction::Both;
-    Some(match name {
+    let kinds = match name {
         "partition" => shapes(
             &[
                 Shape::One(None),
@@ -232,7 +236,7 @@ pub fn faults_named(name: &str) -> Option<Vec<Fault>> {
             let two = [Shape::One(None), Shape::Leader];
             [shapes(&two, Direction::Out), shapes(&two, Direction::In)].concat()
         }
-        "flap" => vec![Fault::Flap {
+        "flap" => vec![FaultKind::Flap {
             shape: Shape::Halves,
             direction: both,
             down: Span::from_millis(300),
@@ -242,7 +246,7 @@ pub fn faults_named(name: &str) -> Option<Vec<Fault>> {
             delay: delay(30, 15),
             ..Link::default()
         }),
-        "slow-leader" => vec![Fault::Links {
+        "slow-leader" => vec![FaultKind::Links {
             from: Target::Leader,
             to: Target::All,
             link: Link {
@@ -283,7 +287,7 @@ pub fn faults_named(name: &str) -> Option<Vec<Fault>> {
         "kill-leader" => vec![kill(Target::Leader)],
         "kill-majority" => vec![kill(Target::Majority)],
         "kill-all" => vec![kill(Target::All)],
-        "kill-election" => vec![Fault::KillElection],
+        "kill-election" => vec![FaultKind::KillElection],
         "pause" => vec![
             pause(Target::One),
             pause(Target::Leader),
@@ -294,7 +298,7 @@ pub fn faults_named(name: &str) -> Option<Vec<Fault>> {
         "pause-leader" => vec![pause(Target::Leader)],
         "restart" => vec![restart(Target::One, None), restart(Target::All, None)],
         "rolling-restart" => vec![restart(Target::All, Some(Span::from_secs(2)))],
-        "crash-loop" => vec![Fault::CrashLoop {
+        "crash-loop" => vec![FaultKind::CrashLoop {
             target: Target::Minority,
             up: Span::from_millis(700),
             down: Span::from_millis(300),
@@ -343,8 +347,12 @@ pub fn faults_named(name: &str) -> Option<Vec<Fault>> {
             member(Target::One, MembershipChange::Transfer),
             member(Target::One, MembershipChange::Replace),
         ],
+        "hold-fsync" => [Target::All, Target::Majority]
+            .map(|target| FaultKind::HoldFsync { target })
+            .into(),
         _ => return triggered::named(name),
-    })
+    };
+    Some(kinds.into_iter().map(FaultSpec::from).collect())
 }
 
 #[cfg(test)]
@@ -360,7 +368,7 @@ mod tests {
         .concat();
         for name in &names {
             assert!(
-                faults_named(name).is_some_and(|faults| !faults.is_empty()),
+                specs_named(name).is_some_and(|faults| !faults.is_empty()),
                 "{name}"
             );
         }
@@ -374,8 +382,8 @@ mod tests {
                 );
             }
             assert_eq!(Preset::named(preset.name), Some(preset));
-            assert_eq!(preset.families().len(), preset.faults.len());
+            assert_eq!(preset.specs().len(), preset.faults.len());
         }
-        assert_eq!(faults_named("nonsense"), None);
+        assert_eq!(specs_named("nonsense"), None);
     }
 }

@@ -6,6 +6,7 @@
 //! Every plan ends with a calm stretch in which nothing is wrong.
 
 mod catalogue;
+mod released;
 mod triggered;
 
 use std::collections::BTreeSet;
@@ -17,47 +18,61 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use serde::{Deserialize, Serialize};
 
-use crate::backend::Unsupported;
 use crate::fault::duration::Span;
-use crate::fault::{Ability, Fault};
+use crate::fault::{FaultKind, FaultSpec, Trigger};
 
-pub use catalogue::{FAULT_NAMES, PRESETS, Preset, faults_named};
+pub use catalogue::{FAULT_NAMES, PRESETS, Preset, specs_named};
+pub use released::{Plan, PlanOptions, Step, faults_named};
 pub use triggered::triggered_names;
 
 /// One step of a plan.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Step {
-    /// When, from the beginning of the run. A fault with a [trigger](Fault::trigger) starts to wait for its event then.
+#[non_exhaustive]
+pub struct FaultStep {
+    /// When, from the beginning of the run. A fault with a [trigger](FaultSpec::trigger) starts to wait for its event then.
     pub at: Span,
     /// What, and whom.
-    pub fault: Fault,
+    pub fault: FaultSpec,
     /// How long until it is undone. Zero for faults that strike once.
     pub lasting: Span,
     /// How long after that its place stays empty.
     pub recovery: Span,
 }
 
+impl FaultStep {
+    /// A step without time to recover after it.
+    pub fn new(at: Duration, fault: FaultSpec, lasting: Duration) -> FaultStep {
+        FaultStep {
+            at: Span(at),
+            fault,
+            lasting: Span(lasting),
+            recovery: Span::default(),
+        }
+    }
+}
+
 /// A schedule of faults.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Plan {
+#[non_exhaustive]
+pub struct FaultPlan {
     /// The seed that it was made from.
     pub seed: u64,
     /// Length of the whole run. Nothing is in force from the end of the last
     /// step until then.
     pub length: Span,
     /// The steps, in the order of their time.
-    pub steps: Vec<Step>,
+    pub steps: Vec<FaultStep>,
 }
 
 /// What a plan is to be like.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct PlanOptions {
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct FaultPlanOptions {
     /// The faults to choose from, by family: `kill` is one, however many ways to kill it has. Each family has its
     /// turn before any comes again, those of a kind that had none first, and so has each fault of a family.
-    pub families: Vec<Vec<Fault>>,
+    pub families: Vec<Vec<FaultSpec>>,
     /// Length of the whole run.
     pub length: Span,
     /// Quiet time at the beginning.
@@ -72,12 +87,12 @@ pub struct PlanOptions {
     pub at_once: usize,
 }
 
-impl PlanOptions {
+impl FaultPlanOptions {
     /// Times that fit a run of this length: faults of a sixth to a quarter of it
     /// but not over 15 s, with half of that to recover, and the last sixth calm.
-    pub fn for_length(length: Duration, families: Vec<Vec<Fault>>) -> PlanOptions {
+    pub fn for_length(length: Duration, families: Vec<Vec<FaultSpec>>) -> FaultPlanOptions {
         let part = |share: u32, most_ms: u64| Span((length / share).min(Duration::from_millis(most_ms)));
-        PlanOptions {
+        FaultPlanOptions {
             families,
             length: Span(length),
             first: part(15, 5_000),
@@ -123,10 +138,10 @@ pub enum PlanError {
     },
 }
 
-impl Plan {
+impl FaultPlan {
     /// A plan without a fault.
-    pub fn calm(seed: u64, length: Duration) -> Plan {
-        Plan {
+    pub fn calm(seed: u64, length: Duration) -> FaultPlan {
+        FaultPlan {
             seed,
             length: Span(length),
             steps: Vec::new(),
@@ -137,14 +152,14 @@ impl Plan {
     ///
     /// # Errors
     /// If there is no fault to choose from, or no room for one.
-    pub fn make(seed: u64, options: &PlanOptions) -> Result<Plan, PlanError> {
+    pub fn make(seed: u64, options: &FaultPlanOptions) -> Result<FaultPlan, PlanError> {
         options.check()?;
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let end = options.length.0.saturating_sub(options.calm.0);
-        let mut families: Vec<Deck<&Fault>> = options.families.iter().map(Deck::new).collect();
+        let mut families: Vec<Deck<&FaultSpec>> = options.families.iter().map(Deck::new).collect();
         let mut turns = Deck::new(0..families.len());
         turns.left = first_turns(&options.families, &mut rng);
-        let mut steps: Vec<Step> = Vec::new();
+        let mut steps: Vec<FaultStep> = Vec::new();
         // When each of the places for a fault is free again.
         let mut free = vec![options.first.0; options.at_once];
         for place in free.iter_mut().skip(1) {
@@ -155,7 +170,7 @@ impl Plan {
                 .min_by_key(|place| free[*place])
                 .expect("at least one place");
             let fault = families[turns.deal(&mut rng)].deal(&mut rng).clone();
-            let momentary = fault.is_momentary() && rolling_gap(&fault).is_none();
+            let momentary = fault.kind.is_momentary() && !is_rolling(&fault.kind);
             let lasting = if momentary {
                 Duration::ZERO
             } else {
@@ -167,7 +182,7 @@ impl Plan {
                 break;
             }
             free[place] = at + lasting + recovery;
-            steps.push(Step {
+            steps.push(FaultStep {
                 at: Span(at),
                 fault,
                 lasting: Span(lasting),
@@ -182,7 +197,7 @@ impl Plan {
             return Err(PlanError::Empty(message));
         }
         steps.sort_by_key(|step| step.at);
-        Ok(Plan {
+        Ok(FaultPlan {
             seed,
             length: options.length,
             steps,
@@ -191,13 +206,10 @@ impl Plan {
 
     /// Adds, after each step with a trigger, the fault that brings its event about.
     pub(crate) fn add_provocations(&mut self) {
-        let with_provocation = |step: Step| {
-            let fault = step
-                .fault
-                .trigger()
-                .and_then(|(trigger, _)| trigger.provocation());
-            let provocation = fault.map(|fault| Step {
-                fault,
+        let with_provocation = |step: FaultStep| {
+            let kind = step.fault.trigger.as_ref().and_then(Trigger::provoked_by);
+            let provocation = kind.map(|kind| FaultStep {
+                fault: kind.into(),
                 ..step.clone()
             });
             std::iter::once(step).chain(provocation)
@@ -207,7 +219,7 @@ impl Plan {
 
     /// What is to be done, in order: steps begin and end. At the same instant
     /// ends come first.
-    pub fn events(&self) -> Vec<(Span, PlanEvent)> {
+    fn events(&self) -> Vec<(Span, PlanEvent)> {
         let mut events = Vec::new();
         for (number, step) in self.steps.iter().enumerate() {
             events.push((step.at, PlanEvent::Begin(number)));
@@ -230,21 +242,7 @@ impl Plan {
         )
     }
 
-    /// What this plan wants that cannot be done, all of it at once.
-    pub fn unsupported(
-        &self,
-        can: impl Fn(Ability) -> Result<(), Unsupported>,
-    ) -> Vec<(Ability, Unsupported)> {
-        let mut needs: Vec<Ability> = self.steps.iter().map(|step| step.fault.needs()).collect();
-        needs.sort();
-        needs.dedup();
-        needs
-            .into_iter()
-            .filter_map(|ability| can(ability).err().map(|why| (ability, why)))
-            .collect()
-    }
-
-    /// The plan as JSON, a step a line, to be replayed by [`Plan::from_json`].
+    /// The plan as JSON, a step a line, to be replayed by [`FaultPlan::from_json`].
     pub fn to_json(&self) -> String {
         let steps: Vec<String> = self
             .steps
@@ -266,8 +264,9 @@ impl Plan {
     ///
     /// # Errors
     /// If the text is none, or its steps are not in order or outlast the run.
-    pub fn from_json(text: &str) -> Result<Plan, PlanError> {
-        let plan: Plan = serde_json::from_str(text).map_err(|error| PlanError::Malformed {
+    pub fn from_json(text: &str) -> Result<FaultPlan, PlanError> {
+        let text = text.trim_start_matches('\u{feff}');
+        let plan: FaultPlan = serde_json::from_str(text).map_err(|error| PlanError::Malformed {
             line: error.line(),
             message: error.to_string(),
         })?;
@@ -321,7 +320,7 @@ pub enum PlanEvent {
     Begin(usize),
 }
 
-impl PlanOptions {
+impl FaultPlanOptions {
     fn check(&self) -> Result<(), PlanError> {
         if self.families.is_empty() || self.families.iter().any(Vec::is_empty) || self.at_once == 0 {
             return Err(PlanError::Empty(
@@ -339,7 +338,12 @@ impl PlanOptions {
         }
         // Else nothing would ever end, and the plan would never be complete.
         if self.lasting.1.0 + self.recovery.1.0 == Duration::ZERO
-            || self.recovery.1.0 == Duration::ZERO && self.families.iter().flatten().all(Fault::is_momentary)
+            || self.recovery.1.0 == Duration::ZERO
+                && self
+                    .families
+                    .iter()
+                    .flatten()
+                    .all(|fault| fault.kind.is_momentary())
         {
             return Err(PlanError::Empty(
                 "the fault duration or the recovery time must be above zero".to_owned(),
@@ -351,13 +355,13 @@ impl PlanOptions {
 
 /// Who has the first turns, last first: one of each kind, then the rest. A run may name many faults of a kind, each
 /// a family, and be over before all have struck; that there was no pause at all would be worse than one kill less.
-fn first_turns(families: &[Vec<Fault>], rng: &mut ChaCha8Rng) -> Vec<usize> {
+fn first_turns(families: &[Vec<FaultSpec>], rng: &mut ChaCha8Rng) -> Vec<usize> {
     let mut turns: Vec<usize> = (0..families.len()).collect();
     turns.shuffle(rng);
     let mut known = BTreeSet::new();
     let (first, rest): (Vec<_>, Vec<_>) = turns
         .into_iter()
-        .partition(|family| known.insert(families[*family][0].family()));
+        .partition(|family| known.insert(families[*family][0].kind.family()));
     first.into_iter().chain(rest).rev().collect()
 }
 
@@ -367,15 +371,11 @@ fn between((from, to): (Span, Span), rng: &mut ChaCha8Rng) -> Duration {
     Duration::from_millis(rng.random_range(millis(from)..=millis(to)))
 }
 
-fn rolling_gap(fault: &Fault) -> Option<Span> {
-    if let Fault::Restart { rolling, .. } = fault {
-        *rolling
-    } else {
-        None
-    }
+fn is_rolling(kind: &FaultKind) -> bool {
+    matches!(kind, FaultKind::Restart { rolling: Some(_), .. })
 }
 
-impl fmt::Display for Plan {
+impl fmt::Display for FaultPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
@@ -399,11 +399,11 @@ impl fmt::Display for Plan {
 mod tests {
     use super::*;
 
-    fn options(names: &[&str], secs: u64, at_once: usize) -> PlanOptions {
-        let families = names.iter().map(|name| faults_named(name).expect("a name"));
-        PlanOptions {
+    fn options(names: &[&str], secs: u64, at_once: usize) -> FaultPlanOptions {
+        let families = names.iter().map(|name| specs_named(name).expect("a name"));
+        FaultPlanOptions {
             at_once,
-            ..PlanOptions::for_length(Duration::from_secs(secs), families.collect())
+            ..FaultPlanOptions::for_length(Duration::from_secs(secs), families.collect())
         }
     }
 
@@ -412,8 +412,12 @@ mod tests {
         for seed in 0..300 {
             for at_once in 1..=3 {
                 let options = options(&["partition", "kill", "pause", "restart"], 60, at_once);
-                let plan = Plan::make(seed, &options).expect("a plan");
-                assert_eq!(plan, Plan::make(seed, &options).expect("a plan"), "seed {seed}");
+                let plan = FaultPlan::make(seed, &options).expect("a plan");
+                assert_eq!(
+                    plan,
+                    FaultPlan::make(seed, &options).expect("a plan"),
+                    "seed {seed}"
+                );
                 assert!(
                     plan.calm_from().0 + options.calm.0 <= options.length.0,
                     "seed {seed}: {plan}"
@@ -441,9 +445,9 @@ mod tests {
         let names = ["kill", "pause-one", "power-failure"];
         for seed in 0..50 {
             let options = options(&names, 600, 1);
-            let plan = Plan::make(seed, &options).expect("a plan");
+            let plan = FaultPlan::make(seed, &options).expect("a plan");
             assert!(plan.steps.len() > 30, "seed {seed}: {plan}");
-            let of = |step: &Step| {
+            let of = |step: &FaultStep| {
                 let mut families = options.families.iter();
                 families
                     .position(|family| family.contains(&step.fault))
@@ -455,7 +459,7 @@ mod tests {
                 assert_eq!(met, [0, 1, 2], "seed {seed}: {plan}");
             }
             for (number, family) in options.families.iter().enumerate() {
-                let steps: Vec<&Step> = plan.steps.iter().filter(|step| of(step) == number).collect();
+                let steps: Vec<&FaultStep> = plan.steps.iter().filter(|step| of(step) == number).collect();
                 for turn in steps.chunks_exact(family.len()) {
                     for fault in family {
                         let met = turn.iter().any(|step| step.fault == *fault);
@@ -477,19 +481,24 @@ mod tests {
             "pause-one",
         ];
         for seed in 0..50 {
-            let plan = Plan::make(seed, &options(&names, 600, 1)).expect("a plan");
-            let kinds: BTreeSet<&str> = plan.steps[..3].iter().map(|step| step.fault.family()).collect();
+            let plan = FaultPlan::make(seed, &options(&names, 600, 1)).expect("a plan");
+            let kinds: BTreeSet<&str> = plan.steps[..3]
+                .iter()
+                .map(|step| step.fault.kind.family())
+                .collect();
             assert_eq!(kinds.len(), 3, "seed {seed}: {plan}");
         }
     }
 
     #[test]
     fn a_plan_is_saved_and_replayed() {
-        let plan =
-            Plan::make(5, &options(&["partition", "kill", "clock", "disk-full"], 60, 2)).expect("a plan");
-        assert_eq!(Plan::from_json(&plan.to_json()), Ok(plan));
+        let plan = FaultPlan::make(5, &options(&["partition", "kill", "clock", "disk-full"], 60, 2))
+            .expect("a plan");
+        let with_mark = format!("\u{feff}{}", plan.to_json());
+        assert_eq!(FaultPlan::from_json(&with_mark).as_ref(), Ok(&plan));
+        assert_eq!(FaultPlan::from_json(&plan.to_json()), Ok(plan));
         assert_eq!(
-            Plan::from_json(&Plan::calm(1, Duration::from_secs(5)).to_json())
+            FaultPlan::from_json(&FaultPlan::calm(1, Duration::from_secs(5)).to_json())
                 .expect("none")
                 .steps,
             []
@@ -499,37 +508,22 @@ mod tests {
     #[test]
     fn what_is_no_plan_is_refused_with_its_place() {
         assert!(matches!(
-            Plan::from_json("{\n\"seed\":1,\n\"x\":2}"),
+            FaultPlan::from_json("{\n\"seed\":1,\n\"x\":2}"),
             Err(PlanError::Malformed { line: 3, .. })
         ));
         let late = r#"{"seed":1,"length":"5s","steps":[
             {"at":"4s","fault":{"fault":"kill","target":"one"},"lasting":"2s","recovery":"0s"}]}"#;
         assert!(matches!(
-            Plan::from_json(late),
+            FaultPlan::from_json(late),
             Err(PlanError::Step { step: 1, .. })
         ));
         assert!(matches!(
-            Plan::make(0, &options(&["kill"], 0, 1)),
+            FaultPlan::make(0, &options(&["kill"], 0, 1)),
             Err(PlanError::Empty(_))
         ));
-        let none = PlanOptions::for_length(Duration::from_secs(60), Vec::new());
-        assert!(matches!(Plan::make(0, &none), Err(PlanError::Empty(_))));
-        let hollow = PlanOptions::for_length(Duration::from_secs(60), vec![Vec::new()]);
-        assert!(matches!(Plan::make(0, &hollow), Err(PlanError::Empty(_))));
-    }
-
-    #[test]
-    fn everything_that_cannot_be_done_is_said_at_once() {
-        let plan = Plan::make(5, &options(&["kill", "clock", "disk-full"], 120, 1)).expect("a plan");
-        let can = |ability| match ability {
-            Ability::Kill => Ok(()),
-            _ => Err(Unsupported::new("no", "never")),
-        };
-        let missing: Vec<Ability> = plan
-            .unsupported(can)
-            .into_iter()
-            .map(|(ability, _)| ability)
-            .collect();
-        assert_eq!(missing, [Ability::Disk, Ability::Clock]);
+        let none = FaultPlanOptions::for_length(Duration::from_secs(60), Vec::new());
+        assert!(matches!(FaultPlan::make(0, &none), Err(PlanError::Empty(_))));
+        let hollow = FaultPlanOptions::for_length(Duration::from_secs(60), vec![Vec::new()]);
+        assert!(matches!(FaultPlan::make(0, &hollow), Err(PlanError::Empty(_))));
     }
 }

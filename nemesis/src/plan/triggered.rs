@@ -1,9 +1,9 @@
-//! Named faults that wait for an event, such as `kill-at-rejoin`, and `hold-fsync`.
+//! Named faults that wait for an event, such as `kill-at-rejoin`.
 
 use crate::fault::duration::Span;
 use crate::fault::grudge::{Direction, Shape};
 use crate::fault::target::Target;
-use crate::fault::{Event, ExtendedFault, Fault, Side, Trigger};
+use crate::fault::{Event, FaultKind, FaultSpec, Side, Trigger};
 
 /// The first parts of the names `FAULT-at-EVENT`.
 const FAULTS: [&str; 5] = ["kill", "pause", "partition", "power-failure", "torn-write"];
@@ -14,7 +14,7 @@ const SNAPSHOT: &str = r"(?i)\b(install|appl[yi]|receiv)\w*[ _-](\w+[ _-]){0,2}s
 /// How long a named fault waits for its event.
 const WITHIN: Span = Span::from_secs(10);
 
-/// The names that [`faults_named`](super::faults_named) knows besides [`FAULT_NAMES`](super::FAULT_NAMES).
+/// The names that [`specs_named`](super::specs_named) knows besides [`FAULT_NAMES`](super::FAULT_NAMES).
 pub fn triggered_names() -> Vec<String> {
     let names = FAULTS.map(|fault| EVENTS.map(|event| format!("{fault}-at-{event}")));
     let names = names.into_iter().flatten();
@@ -22,27 +22,19 @@ pub fn triggered_names() -> Vec<String> {
 }
 
 /// The faults that one of these names, or `FAULT-at-log:PATTERN`, stands for.
-pub(super) fn named(name: &str) -> Option<Vec<Fault>> {
-    if name == "hold-fsync" {
-        let targets = [Target::All, Target::Majority];
-        return Some(
-            targets
-                .map(|target| ExtendedFault::HoldFsync { target }.into())
-                .into(),
-        );
-    }
+pub(super) fn named(name: &str) -> Option<Vec<FaultSpec>> {
     let (fault, event) = name.split_once("-at-")?;
     let target = Trigger::target();
     let faults = match fault {
-        "kill" => vec![Fault::Kill { target }],
-        "pause" => vec![Fault::Pause { target }],
-        "partition" => vec![Fault::Partition {
+        "kill" => vec![FaultKind::Kill { target }],
+        "pause" => vec![FaultKind::Pause { target }],
+        "partition" => vec![FaultKind::Partition {
             shape: Shape::One(Some(Trigger::node_id())),
             direction: Direction::Both,
         }],
         "power-failure" | "torn-write" => {
             let torn = fault == "torn-write";
-            ([target, Target::All].map(|target| Fault::PowerFailure { target, torn })).into()
+            ([target, Target::All].map(|target| FaultKind::PowerFailure { target, torn })).into()
         }
         _ => return None,
     };
@@ -66,7 +58,7 @@ pub(super) fn named(name: &str) -> Option<Vec<Fault>> {
     let each = |trigger: Trigger| {
         faults
             .iter()
-            .map(move |fault| fault.clone().when(trigger.clone()))
+            .map(move |fault| FaultSpec::from(fault.clone()).when(trigger.clone()))
     };
     Some(triggers.flat_map(each).collect())
 }

@@ -34,8 +34,16 @@ pub(crate) struct Container {
     pub(crate) shares_network: bool,
     /// Its published TCP ports, as they are inside, in order.
     pub(crate) ports: Vec<u16>,
-    /// Where on the host the volumes are that it may write to.
-    pub(crate) volumes: Vec<PathBuf>,
+    /// The volumes that it may write to.
+    pub(crate) volumes: Vec<Volume>,
+}
+
+/// A volume that a container mounts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Volume {
+    pub(crate) name: String,
+    /// Where it is on the host.
+    pub(crate) path: PathBuf,
 }
 
 #[derive(Deserialize)]
@@ -57,6 +65,8 @@ struct InspectedMount {
     /// `volume`, `bind`, ...
     #[serde(default)]
     r#type: String,
+    #[serde(default)]
+    name: String,
     #[serde(default)]
     source: PathBuf,
     #[serde(default, rename = "RW")]
@@ -266,7 +276,12 @@ impl Inspected {
             shares_network: mode == "host" || mode.starts_with("container:"),
             has_ipv6,
             ports,
-            volumes: volumes.map(|mount| mount.source).collect(),
+            volumes: volumes
+                .map(|mount| Volume {
+                    name: mount.name,
+                    path: mount.source,
+                })
+                .collect(),
             id: self.id,
             service: labels.get(SERVICE).cloned().unwrap_or_default(),
             number: labels

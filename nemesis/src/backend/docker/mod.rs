@@ -8,6 +8,7 @@
 mod engine;
 mod process_tree;
 mod project;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -33,7 +34,7 @@ use crate::fault::probe::{LinkProbe, Probe};
 use crate::fault::{Ability, Damage};
 use crate::os::namespace::{Namespace, probe_socket};
 
-use engine::Container;
+use engine::{Container, Volume};
 use process_tree::seen_by_host;
 use project::node_of;
 
@@ -359,32 +360,34 @@ impl DockerBackend {
             .collect()
     }
 
-    /// Where on the host a node's data is.
+    /// Where on the host a node's data is: in the volumes that the project created for it.
     ///
     /// # Errors
     /// If it has no volume.
-    fn volumes(&self, node: &NodeId) -> Result<&[PathBuf], BackendError> {
+    fn volumes(&self, node: &NodeId) -> Result<Vec<PathBuf>, BackendError> {
         let container = self.known.get(node);
         let container = container.ok_or_else(|| BackendError::UnknownNode(node.clone()))?;
-        if container.volumes.is_empty() {
+        let own = volumes::created_by(&self.project, &container.volumes)
+            .map_err(refused("querying the Docker engine"))?;
+        if own.is_empty() {
             return Err(BackendError::Refused {
                 what: format!("the data of node {node}"),
-                message: "its container has no volume: add one in the compose file (bind mounts \
-                          are never damaged)"
+                message: "its container has no volume of its own: add one in the compose file (bind mounts, \
+                          external volumes and those of other containers are never damaged)"
                     .into(),
             });
         }
-        let shared = |volume: &&PathBuf| {
+        let shared = |volume: &&Volume| {
             let mut others = self.known.iter().filter(|(other, _)| *other != node);
             others.any(|(_, other)| other.volumes.contains(volume))
         };
-        if let Some(volume) = container.volumes.iter().find(shared) {
+        if let Some(volume) = own.iter().find(shared) {
             return Err(BackendError::Refused {
                 what: format!("the data of node {node}"),
-                message: format!("its volume {} is shared with other nodes", volume.display()),
+                message: format!("its volume {} is shared with other nodes", volume.path.display()),
             });
         }
-        Ok(&container.volumes)
+        Ok(own.into_iter().map(|volume| volume.path).collect())
     }
 }
 
@@ -620,13 +623,13 @@ impl Backend for DockerBackend {
 
     fn damage(&mut self, node: &NodeId, damage: Damage, seed: u64) -> Result<Probe, BackendError> {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
-        let (as_wanted, seen) = damage::damage_folders(damage, self.volumes(node)?, &mut rng)
+        let (as_wanted, seen) = damage::damage_folders(damage, &self.volumes(node)?, &mut rng)
             .map_err(BackendError::system(format!("damaging files of node {node}")))?;
         Ok(Probe::trial(node, seen, as_wanted))
     }
 
     fn wipe(&mut self, node: &NodeId) -> Result<(), BackendError> {
-        damage::empty(self.volumes(node)?)
+        damage::empty(&self.volumes(node)?)
             .map_err(BackendError::system(format!("wiping the volumes of node {node}")))
     }
 

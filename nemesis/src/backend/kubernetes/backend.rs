@@ -84,7 +84,8 @@ impl Pods {
                 selector,
                 || watcher.is_closed.load(Ordering::Relaxed),
                 |pods| {
-                    let warnings = node::update(&mut watcher.nodes.lock(), pods);
+                    let mut warnings = node::update(&mut watcher.nodes.lock(), pods);
+                    warnings.extend(explain_exits(&watcher));
                     warnings
                         .iter()
                         .for_each(|warning| crate::complain!("  {warning}"));
@@ -304,6 +305,16 @@ impl Pods {
         });
         doomed.and(self.release(index))
     }
+}
+
+/// Reads the logs of the containers whose exit needs one. Returns warnings.
+fn explain_exits(shared: &Shared) -> Vec<String> {
+    let explain = |index: usize| {
+        let exit = shared.nodes.lock()[index].unexplained.take()?;
+        let log = containers::log_of(&shared.selection.kubectl, shared.node(index).pod()?, &exit);
+        shared.nodes.lock()[index].explain_exit(&exit, &log)
+    };
+    (0..shared.selection.pods.len()).filter_map(explain).collect()
 }
 
 /// Whether the pod's last network agent ended without removing its rules. The next one does that.

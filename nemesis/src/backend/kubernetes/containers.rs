@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::PodsError;
 use super::kubectl::{Kubectl, KubectlError};
-use super::pod::{PENDING_LIMIT, Pod, Stall, explanation, items};
+use super::pod::{Exit, PENDING_LIMIT, Pod, Stall, explanation, items};
 use super::protocol::Role;
 
 /// The label of our own pods, which no selection includes.
@@ -177,6 +177,26 @@ pub(super) fn delete(kubectl: &Kubectl, pod: &Pod) -> Result<(), KubectlError> {
         REQUEST,
     );
     deleted.map(drop)
+}
+
+/// The end of the log of the instance that had this exit, as far as it can be read.
+pub(super) fn log_of(kubectl: &Kubectl, pod: &Pod, exit: &Exit) -> String {
+    let since = (exit.started_at.as_ref()).map(|time| format!("--since-time={time}"));
+    let read = |instance| {
+        let mut args = vec![
+            "logs",
+            pod.name(),
+            "--container",
+            pod.container(),
+            "--tail=20000",
+            instance,
+        ];
+        args.extend(since.as_deref());
+        kubectl.run_with(&args, &[], REQUEST).unwrap_or_default()
+    };
+    // The kubelet may restart the container at any moment. In this order, one of the two is the right instance.
+    let logs = ["--previous=false", "--previous=true"].map(read);
+    String::from_utf8_lossy(&logs.join(&b'\n')).into_owned()
 }
 
 fn url(kubectl: &Kubectl, pod: &Pod) -> String {

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use super::PodsError;
 use super::containers;
 use super::node::Node;
-use super::pod::{Pod, Stall, explanation};
+use super::pod::{PENDING_LIMIT, Pod, Stall, explanation};
 use super::protocol::{Request, Role, Rules, VERSION};
 use super::selection::Selection;
 use super::stream::Stream;
@@ -238,7 +238,7 @@ impl Shared {
     /// `None` if `target` has ended meanwhile.
     fn start_agent(&self, index: usize, role: Role, target: &str) -> Result<Option<Agent>, PodsError> {
         let Selection { kubectl, image, .. } = &self.selection;
-        let deadline = Instant::now() + START_LIMIT;
+        let mut deadline = Instant::now() + START_LIMIT;
         let mut added: Option<String> = None;
         while let Some(pod) = self.host(index, role, target) {
             let is_late = Instant::now() > deadline;
@@ -268,6 +268,10 @@ impl Shared {
             }
             match status.and_then(|status| Stall::of_container(&pod.json, status)) {
                 Some(stall) if stall.permanent || is_late => return Err(stall.into()),
+                Some(stall) if stall.is_failed_pull => {
+                    deadline = deadline.min(Instant::now() + PENDING_LIMIT);
+                    std::thread::sleep(POLL);
+                }
                 None if is_late => return Err(unusable(format!("did not start within {START_LIMIT:?}"))),
                 _ => std::thread::sleep(POLL),
             }

@@ -28,7 +28,7 @@ pub use stream::{LeasedInput, Stream};
 
 /// The name that `ci/image --runner` gives the runner's image.
 pub const DEFAULT_IMAGE: &str = "ordeal/runner:latest";
-/// The name of the [action](crate::fault::ExtendedFault::Action) that [`Pods::delete`] performs.
+/// The name of the [action](crate::FaultKind::Action) that [`Pods::delete`] performs.
 pub const DELETE_POD: &str = "delete-pod";
 
 /// Why pods cannot be tested. Each message is one line.

@@ -11,6 +11,11 @@ use crate::fault::node::{EndStatus, NodeId, NodeState};
 
 /// Stores in Kubernetes often exit with code 1 until their peers' names resolve, and rely on being restarted.
 const STARTUP: Duration = Duration::from_secs(10);
+/// The exit code of a Go program that panics, and of one that is PID 1 and gets a SIGTERM which it does not handle.
+const GO_EXIT: i32 = 2;
+/// How the Go runtime starts a line when it reports a panic, a fatal error or a fatal signal.
+const GO_CRASHES: [&str; 3] = ["panic: ", "fatal error: ", "PC=0x"];
+const HEALTH_CHECK: &str = "the kubelet may have stopped it after a failed health check";
 
 /// One node, across the restarts of its container and the replacements of its pod.
 #[derive(Clone, Debug)]
@@ -27,6 +32,8 @@ pub(super) struct Node {
     /// The container instance that we stopped.
     pub(super) paused: Option<String>,
     pub(super) crash: Option<EndStatus>,
+    /// An exit that only the log can explain. The watcher takes it, and calls [`Node::explain_exit`].
+    pub(super) unexplained: Option<Exit>,
 }
 
 impl Node {
@@ -40,6 +47,7 @@ impl Node {
             killed: None,
             paused: None,
             crash: None,
+            unexplained: None,
         }
     }
 
@@ -71,7 +79,22 @@ impl Node {
         (self.latest, self.exists) = (pod, true);
         let is_ours = |exit: &Exit| self.is_held || self.killed.as_ref() == Some(&exit.instance);
         let exit = exit.filter(|exit| !is_ours(exit))?;
-        let Some(why) = excuse(&self.latest, &exit) else {
+        let why = excuse(&self.latest, &exit);
+        if why.is_none() && exit.code == GO_EXIT && exit.reason != "OOMKilled" && is_probed(&self.latest) {
+            self.unexplained = Some(exit);
+            return None;
+        }
+        self.record_exit(&exit, why)
+    }
+
+    /// Decides by the container's log whether an unexplained exit was a crash. Returns a warning if it was not.
+    pub(super) fn explain_exit(&mut self, exit: &Exit, log: &str) -> Option<String> {
+        let is_crash = |line: &str| GO_CRASHES.iter().any(|start| line.starts_with(start));
+        self.record_exit(exit, (!log.lines().any(is_crash)).then_some(HEALTH_CHECK))
+    }
+
+    fn record_exit(&mut self, exit: &Exit, excuse: Option<&str>) -> Option<String> {
+        let Some(why) = excuse else {
             self.crash = Some(match exit.code {
                 code @ 129..=192 => EndStatus::Signaled(code - 128),
                 code => EndStatus::Exited(code),
@@ -85,19 +108,20 @@ impl Node {
     }
 }
 
+/// Whether the kubelet stops the store's container when a health check fails.
+fn is_probed(pod: &Pod) -> bool {
+    let probes = ["livenessProbe", "startupProbe"];
+    probes.iter().any(|probe| pod.spec().get(probe).is_some())
+}
+
 /// Why an exit that we did not cause may not be the store's fault either.
 fn excuse(pod: &Pod, exit: &Exit) -> Option<&'static str> {
-    let is_probed = ["livenessProbe", "startupProbe"]
-        .iter()
-        .any(|probe| pod.spec().get(probe).is_some());
     match (exit.reason.as_str(), exit.code) {
         _ if pod.is_terminating() => Some("its pod is being deleted"),
         _ if pod.json["status"]["reason"].is_string() => Some("its pod was evicted"),
         ("Unknown" | "ContainerStatusUnknown" | "StartError", _) => Some("the container runtime failed"),
         ("OOMKilled", _) => None,
-        (_, 0 | 137 | 143) if is_probed => {
-            Some("the kubelet may have stopped it after a failed health check")
-        }
+        (_, 0 | 137 | 143) if is_probed(pod) => Some(HEALTH_CHECK),
         (_, 1) if exit.lifetime.is_some_and(|lifetime| lifetime < STARTUP) => Some("it was still starting"),
         _ => None,
     }
@@ -173,6 +197,7 @@ mod tests {
             (101, "Error", "01", true, exited(101)),
             (1, "Error", "30", true, exited(1)),
             (1, "Error", "01", false, None),
+            (2, "Error", "30", false, exited(2)),
             (137, "Error", "30", false, signaled(9)),
             (137, "Error", "30", true, None),
             (137, "OOMKilled", "30", true, signaled(9)),
@@ -189,6 +214,34 @@ mod tests {
             assert_eq!(
                 (report(&mut nodes, &[pod]).len(), nodes[0].state()),
                 (0, NodeState::Running)
+            );
+        }
+    }
+
+    #[test]
+    fn exit_code_2_under_a_health_check_is_a_crash_only_if_go_reported_one() {
+        for (log, is_crash) in [
+            ("serving\n", false),
+            (
+                "12:00 http: panic serving a client\ngoroutine 7 [running]:\n",
+                false,
+            ),
+            (
+                "serving\npanic: index out of range\n\ngoroutine 1 [running]:\n",
+                true,
+            ),
+            ("fatal error: concurrent map writes\n", true),
+            ("SIGSEGV: segmentation violation\nPC=0x7f00 m=0 sigcode=1\n", true),
+        ] {
+            let (mut nodes, mut pod) = (node("StatefulSet"), restarted(2, "Error", "30"));
+            pod["spec"]["containers"][0]["livenessProbe"] = json!({});
+            report(&mut nodes, &[pod]);
+            let exit = nodes[0].unexplained.take().expect("it needs the log");
+            let warning = nodes[0].explain_exit(&exit, log);
+            assert_eq!(
+                (nodes[0].state().has_crashed(), warning.is_none()),
+                (is_crash, is_crash),
+                "{log}"
             );
         }
     }

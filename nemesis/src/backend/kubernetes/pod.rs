@@ -9,13 +9,12 @@ use serde_json::Value;
 /// How long a pod may stay pending for a cause that could pass, such as a full cluster.
 pub const PENDING_LIMIT: Duration = Duration::from_secs(40);
 
+/// Reasons of a failed pull that the kubelet retries: the registry may be busy or unreachable for a moment.
+const RETRIED_PULLS: [&str; 2] = ["ErrImagePull", "ImagePullBackOff"];
+/// How containerd, CRI-O and Docker report that the registry has no such image.
+const NO_SUCH_IMAGE: [&str; 3] = [": not found", "manifest unknown", "repository does not exist"];
 /// Reasons for which a container will not start until the user changes something.
-const PULL_FAILURES: [&str; 4] = [
-    "ErrImagePull",
-    "ImagePullBackOff",
-    "ErrImageNeverPull",
-    "InvalidImageName",
-];
+const PULL_FAILURES: [&str; 2] = ["ErrImageNeverPull", "InvalidImageName"];
 const START_FAILURES: [&str; 3] = [
     "CreateContainerConfigError",
     "CreateContainerError",
@@ -31,6 +30,8 @@ pub struct Stall {
     pub message: String,
     /// Waiting will not help. Otherwise report it after [`PENDING_LIMIT`].
     pub permanent: bool,
+    /// Whether a pull of the image has failed.
+    pub(super) is_failed_pull: bool,
 }
 
 impl Stall {
@@ -46,15 +47,19 @@ impl Stall {
             .into_iter()
             .flat_map(|list| items(&pod["status"][list]));
         let stalls = containers.filter_map(|status| Stall::of_container(pod, status));
-        stalls.max_by_key(|stall| stall.permanent).or_else(|| {
-            let mut conditions = items(&pod["status"]["conditions"]);
-            let unscheduled = conditions.find(|it| it["type"] == "PodScheduled" && it["status"] == "False");
-            let cause = unscheduled.map_or_else(|| "no node has started it".to_owned(), explanation);
-            Some(Stall {
-                message: format!("pod {} stays pending: {cause}", name(pod)),
-                permanent: false,
+        stalls
+            .max_by_key(|stall| (stall.permanent, stall.is_failed_pull))
+            .or_else(|| {
+                let mut conditions = items(&pod["status"]["conditions"]);
+                let unscheduled =
+                    conditions.find(|it| it["type"] == "PodScheduled" && it["status"] == "False");
+                let cause = unscheduled.map_or_else(|| "no node has started it".to_owned(), explanation);
+                Some(Stall {
+                    message: format!("pod {} stays pending: {cause}", name(pod)),
+                    permanent: false,
+                    is_failed_pull: false,
+                })
             })
-        })
     }
 
     /// Why the container with this status is waiting; `None` if it is not.
@@ -63,18 +68,23 @@ impl Stall {
         let (pod, cause) = (name(pod), explanation(waiting));
         let reason = waiting["reason"].as_str().unwrap_or_default();
         let image = status["image"].as_str().unwrap_or_default();
-        let (message, permanent) = if PULL_FAILURES.contains(&reason) {
+        let is_failed_pull = PULL_FAILURES.contains(&reason) || RETRIED_PULLS.contains(&reason);
+        let (message, permanent) = if is_failed_pull {
             let advice = "check the image's name and that the cluster can reach it";
             (
                 format!("pod {pod} cannot pull image {image}: {cause}; {advice}"),
-                true,
+                PULL_FAILURES.contains(&reason) || NO_SUCH_IMAGE.iter().any(|text| cause.contains(text)),
             )
         } else if START_FAILURES.contains(&reason) {
             (format!("pod {pod} cannot start image {image}: {cause}"), true)
         } else {
             (format!("pod {pod} stays pending: {cause} (image {image})"), false)
         };
-        Some(Stall { message, permanent })
+        Some(Stall {
+            message,
+            permanent,
+            is_failed_pull,
+        })
     }
 }
 
@@ -92,6 +102,8 @@ pub(super) struct Exit {
     pub(super) instance: String,
     pub(super) code: i32,
     pub(super) reason: String,
+    /// When it started, in RFC 3339.
+    pub(super) started_at: Option<String>,
     pub(super) lifetime: Option<Duration>,
 }
 
@@ -185,6 +197,7 @@ impl Pod {
             instance: instance_id(ended).unwrap_or_default().to_owned(),
             code: ended["exitCode"].as_i64()?.try_into().ok()?,
             reason: ended["reason"].as_str().unwrap_or_default().to_owned(),
+            started_at: ended["startedAt"].as_str().map(str::to_owned),
             lifetime: times.and_then(|(started, finished)| finished.duration_since(started).ok()),
         })
     }
@@ -247,13 +260,35 @@ mod tests {
         ]});
         let expected = "pod p stays pending: Unschedulable: 1 Insufficient cpu";
         assert_eq!(stall(&full), Some((expected.into(), false)));
-        let waiting = |reason: &str| json!({"image": "i:1", "state": {"waiting": {"reason": reason}}});
-        let statuses = [waiting("ErrImagePull"), waiting("ContainerCreating")];
-        let (message, permanent) =
-            stall(&json!({"phase": "Pending", "containerStatuses": statuses})).expect("stalled");
-        assert!(
-            permanent && message.starts_with("pod p cannot pull image i:1: ErrImagePull"),
-            "{message}"
-        );
+    }
+
+    #[test]
+    fn a_failed_pull_is_permanent_only_if_the_image_cannot_exist() {
+        for (reason, cause, expected) in [
+            (
+                "ErrImagePull",
+                "failed to resolve reference: i:1: not found",
+                true,
+            ),
+            (
+                "ImagePullBackOff",
+                "Back-off pulling image: ErrImagePull: manifest unknown",
+                true,
+            ),
+            ("InvalidImageName", "", true),
+            ("ErrImagePull", "pull QPS exceeded", false),
+            ("ErrImagePull", "503 Service Unavailable", false),
+            ("ImagePullBackOff", "Back-off pulling image", false),
+        ] {
+            let waiting = |reason: &str| json!({"image": "i:1", "state": {"waiting": {"reason": reason, "message": cause}}});
+            let statuses = [waiting(reason), waiting("ContainerCreating")];
+            let (message, permanent) =
+                stall(&json!({"phase": "Pending", "containerStatuses": statuses})).expect("stalled");
+            assert_eq!(permanent, expected, "{message}");
+            assert!(
+                message.starts_with(&format!("pod p cannot pull image i:1: {reason}")),
+                "{message}"
+            );
+        }
     }
 }

@@ -13,7 +13,7 @@ use crate::backend::{Backend, BackendError, DiskTrap, OnDiskCall, Unsupported};
 use crate::fault::link::{Link, LinkMatrix};
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::{LinkProbe, Probe};
-use crate::fault::{Ability, ClockFault, Damage, DiskFault, FilePattern, Trigger};
+use crate::fault::{Ability, ClockFault, Damage, DiskFault, FilePattern, LostFile, Trigger};
 
 /// How long a sync is waited for that a failure of power can tear.
 const BUSY: Duration = Duration::from_millis(100);
@@ -68,6 +68,26 @@ impl LabBackend {
                 .lay(&self.lab.inner.machines, links)
                 .map_err(BackendError::system("installing iptables rules in the lab")),
         }
+    }
+}
+
+impl LabBackend {
+    fn change_disk(
+        &self,
+        node: &NodeId,
+        faults: &[DiskFault],
+        holds_fsyncs: bool,
+    ) -> Result<Probe, BackendError> {
+        let set_and_try = |disk: &Disk| match disk.set_faults(faults, holds_fsyncs) {
+            Ok(Some(flipped)) => (true, flipped),
+            // A disk without faults may be empty.
+            Ok(None) if (holds_fsyncs || !faults.is_empty()) && disk.is_empty() => (false, UNUSED.to_owned()),
+            Ok(None) => disk.trial(),
+            Err(why) => (false, why),
+        };
+        let seen = self.lab.machine(node)?.with_disk(set_and_try);
+        let (as_wanted, seen) = seen.ok_or_else(|| BackendError::unsupported("lab", Ability::Disk, node))?;
+        Ok(Probe::trial(node, seen, as_wanted))
     }
 }
 
@@ -163,6 +183,10 @@ impl Backend for LabBackend {
         Ok(Probe::trial(node, seen, !unused))
     }
 
+    fn lost_files(&self, node: &NodeId) -> Option<Vec<LostFile>> {
+        self.lab.machine(node).ok()?.with_disk(Disk::lost_files)
+    }
+
     fn damage(&mut self, node: &NodeId, damage: Damage, seed: u64) -> Result<Probe, BackendError> {
         self.damage_data(node, damage, None, seed)
     }
@@ -193,16 +217,11 @@ impl Backend for LabBackend {
     }
 
     fn set_disk(&mut self, node: &NodeId, faults: &[DiskFault]) -> Result<Probe, BackendError> {
-        let set_and_try = |disk: &Disk| match disk.set_faults(faults) {
-            Ok(Some(flipped)) => (true, flipped),
-            // Mended it may be empty.
-            Ok(None) if !faults.is_empty() && disk.is_empty() => (false, UNUSED.to_owned()),
-            Ok(None) => disk.trial(),
-            Err(why) => (false, why),
-        };
-        let seen = self.lab.machine(node)?.with_disk(set_and_try);
-        let (as_wanted, seen) = seen.ok_or_else(|| BackendError::unsupported("lab", Ability::Disk, node))?;
-        Ok(Probe::trial(node, seen, as_wanted))
+        self.change_disk(node, faults, false)
+    }
+
+    fn hold_fsyncs(&mut self, node: &NodeId, faults: &[DiskFault]) -> Result<Probe, BackendError> {
+        self.change_disk(node, faults, true)
     }
 
     fn trap_disk_call(

@@ -23,6 +23,8 @@ use crate::fault::ClockFault;
 
 /// True time over which a rate is measured.
 const STRETCH: Duration = Duration::from_millis(300);
+/// The longest period of a strobe for which a probe waits until the clock is right again.
+const LONGEST_WATCHED_PERIOD: Duration = Duration::from_secs(2);
 /// How often it is, at most.
 const TRIES: u32 = 5;
 
@@ -181,8 +183,11 @@ impl Clock {
         let wanted = offset_ms as f64 / 1e3;
         let near = |off: f64, what: f64| (off - what).abs() < (wanted.abs() / 3.0).max(0.001);
         let (mut wrong, mut right) = (0, 0);
-        let deadline = Instant::now() + period * 4 + Duration::from_secs(2);
-        while (wrong == 0 || right == 0) && Instant::now() < deadline {
+        // Of a slow strobe only the first period is watched, in which the clock is wrong.
+        let sees_both = period <= LONGEST_WATCHED_PERIOD;
+        let is_shown = |wrong, right| wrong > 0 && (right > 0 || !sees_both);
+        let deadline = Instant::now() + period.min(LONGEST_WATCHED_PERIOD) * 4 + Duration::from_secs(2);
+        while !is_shown(wrong, right) && Instant::now() < deadline {
             let Some(off) = self
                 .offsets(&[Duration::ZERO])
                 .and_then(|off| off.first().copied())
@@ -193,7 +198,7 @@ impl Clock {
             right += u32::from(near(off, 0.0));
         }
         (
-            wrong > 0 && right > 0,
+            is_shown(wrong, right),
             format!("clock samples: {wrong} off by {offset_ms:+} ms, {right} correct"),
         )
     }

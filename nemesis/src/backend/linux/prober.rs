@@ -23,6 +23,8 @@ use crate::fault::probe::LinkProbe;
 const TRIES: u32 = 5;
 /// Packets sent over a link that is bad in between.
 const SAMPLE: u32 = 20;
+/// The longest that a probe waits for a delayed packet.
+const LONGEST_FLIGHT: Duration = Duration::from_secs(5);
 /// How long a packet may take over a link without delay, on a busy machine.
 const PATIENCE: Duration = Duration::from_millis(200);
 /// How long a cut is given to let something through where no switch counts. The
@@ -249,7 +251,7 @@ impl Trial {
 
     /// How long to wait after a packet before the next, or before giving up.
     fn patience(&self, is_last: bool, counted: bool) -> Duration {
-        let flight = self.wanted.delay.map_or(Duration::ZERO, |delay| delay.upper());
+        let flight = flight(&self.wanted);
         match (self.wanted.is_good(), is_last) {
             (true, _) => PATIENCE,
             (false, true) if self.wanted.cut && !counted => SILENCE,
@@ -335,6 +337,12 @@ pub(crate) fn is_shown(probability: Probability, sent: u32, happened: u64) -> bo
     happened > 0 || (1.0 - probability.get()).powi(i32::try_from(sent).unwrap_or(i32::MAX)) > 1e-6
 }
 
+/// How long a probe waits for a packet because of the link's delay.
+pub(crate) fn flight(link: &Link) -> Duration {
+    let longest = link.delay.map_or(Duration::ZERO, |delay| delay.upper());
+    longest.min(LONGEST_FLIGHT)
+}
+
 /// Whether packets fared as the link is meant to let them fare.
 pub(crate) fn behaves(
     wanted: &Link,
@@ -358,7 +366,10 @@ pub(crate) fn behaves(
         }
         _ => true,
     };
-    late_enough && is_plausible(sent - arrived, sent, lost_share) && (arrived > 0 || lost_share > 0.3)
+    let may_be_underway = wanted.delay.is_some_and(|delay| delay.upper() > LONGEST_FLIGHT);
+    late_enough
+        && is_plausible(sent - arrived, sent, lost_share)
+        && (arrived > 0 || lost_share > 0.3 || may_be_underway)
 }
 
 /// False if losing `lost` of `sent` is a less than one in a million accident at
@@ -380,6 +391,14 @@ fn is_plausible(lost: u32, sent: u32, probability: f64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_probe_does_not_wait_out_a_very_long_delay() {
+        let link: Link = serde_json::from_str(r#"{"delay":{"mean":"23h","jitter":"0s"}}"#).expect("a link");
+        assert_eq!(flight(&link), LONGEST_FLIGHT);
+        assert!(behaves(&link, 20, 0, None, Some(0)));
+        assert!(!behaves(&link, 20, 20, Some(Duration::from_millis(1)), Some(0)));
+    }
 
     #[test]
     fn a_narrow_link_is_kept_busy_for_long_enough_to_show() {

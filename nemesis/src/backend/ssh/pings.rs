@@ -62,7 +62,7 @@ pub(super) fn ping(line: &Line, targets: &[(Ipv4Addr, Link)]) -> std::io::Result
     let one = |(address, link): &(Ipv4Addr, Link)| {
         let Trial { count, size, gap_ms } = Trial::of(link);
         let gap = f64::from(gap_ms) / 1000.0;
-        let upper = link.delay.map_or(0.0, |delay| delay.upper().as_secs_f64());
+        let upper = crate::backend::linux::prober::flight(link).as_secs_f64();
         let squeezed = link
             .bandwidth
             .map_or(0.0, |bits| f64::from(count * (size + HEADERS) * 8) / bits as f64);

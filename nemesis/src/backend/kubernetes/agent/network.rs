@@ -1,7 +1,6 @@
 //! The network agent: the pod's iptables rules, and its end of the link probes.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::time::{Duration, Instant};
@@ -13,6 +12,9 @@ use crate::fault::node::NodeId;
 
 /// The chain that keeps a killed node unreachable after the kubelet has restarted it.
 const FENCE: &str = "ORDEAL-DOWN";
+/// The chain that keeps it from reaching others.
+const OUTBOUND_FENCE: &str = "ORDEAL-DOWN-OUT";
+const RESET: &str = "-j REJECT --reject-with tcp-reset";
 /// How long an earlier agent may take to exit.
 const HANDOVER: Duration = Duration::from_secs(10);
 
@@ -50,9 +52,8 @@ impl Network {
         if rules.fenced || self.fenced {
             self.fenced = true;
             let saved = Here.run(&["iptables-save", "-t", "filter"], None)?;
-            let hooks = saved.matches(&format!("-A INPUT -j {FENCE}\n")).count();
             let routes = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
-            let text = fence_text(rules, gateway(&routes), hooks);
+            let text = fence_text(rules, gateway(&routes), &saved);
             Here.run(&["iptables-restore", "--noflush", "--wait", "5"], Some(&text))?;
             self.fenced = rules.fenced;
         }
@@ -101,31 +102,57 @@ pub(super) fn dropped() -> io::Result<BTreeMap<Ipv4Addr, u64>> {
     Ok(counts.map(|(sender, count)| (sender, count.stopped)).collect())
 }
 
-/// The input of `iptables-restore` that installs or removes the fence. `hooks` rules of `INPUT` jump to it already.
+/// The input of `iptables-restore` that installs or removes the fence. `saved` is the output of `iptables-save`.
 ///
-/// The pod refuses connections as it would without its store. The kubelet's health checks come from the machine or the
-/// gateway, and pass: if they failed, it would kill the store at a moment that we do not know.
-fn fence_text(rules: &Rules, gateway: Option<Ipv4Addr>, hooks: usize) -> String {
-    let mut text = format!("*filter\n:{FENCE} - [0:0]\n");
-    if !rules.fenced {
-        return text + &format!("-D INPUT -j {FENCE}\n").repeat(hooks) + &format!("-X {FENCE}\nCOMMIT\n");
+/// The pod refuses connections as it would without its store, and makes none. The kubelet's health checks come from the
+/// machine or the gateway, and pass: if they failed, it would kill the store at a moment that we do not know.
+fn fence_text(rules: &Rules, gateway: Option<Ipv4Addr>, saved: &str) -> String {
+    let kubelet: Vec<Ipv4Addr> = rules.host.into_iter().chain(gateway).collect();
+    let mut lines = vec![
+        "*filter".to_owned(),
+        format!(":{FENCE} - [0:0]"),
+        format!(":{OUTBOUND_FENCE} - [0:0]"),
+    ];
+    for (hook, chain, chain_rules) in [
+        ("INPUT", FENCE, inbound_rules(rules, &kubelet)),
+        ("OUTPUT", OUTBOUND_FENCE, outbound_rules(&kubelet)),
+    ] {
+        let jumps = saved.matches(&format!("-A {hook} -j {chain}\n")).count();
+        if rules.fenced {
+            lines.extend(chain_rules.iter().map(|rule| format!("-A {chain} {rule}")));
+            lines.extend((jumps == 0).then(|| format!("-I {hook} 1 -j {chain}")));
+        } else {
+            lines.extend(vec![format!("-D {hook} -j {chain}"); jumps]);
+            lines.push(format!("-X {chain}"));
+        }
     }
-    let mut rule = |rule: String| writeln!(text, "-A {FENCE} {rule}").expect("a string");
-    rule("-i lo -j RETURN".to_owned());
-    for address in rules.host.into_iter().chain(gateway) {
-        rule(format!("-s {address}/32 -j RETURN"));
-    }
-    rule("-p tcp -m tcp --syn -j REJECT --reject-with tcp-reset".to_owned());
+    lines.join("\n") + "\nCOMMIT\n"
+}
+
+fn inbound_rules(rules: &Rules, kubelet: &[Ipv4Addr]) -> Vec<String> {
+    let mut chain = vec!["-i lo -j RETURN".to_owned()];
+    chain.extend(kubelet.iter().map(|address| format!("-s {address}/32 -j RETURN")));
+    chain.push(format!("-p tcp -m tcp --syn {RESET}"));
     for address in rules.addresses.values().flatten() {
-        rule(format!(
-            "-s {address}/32 -p tcp -j REJECT --reject-with tcp-reset"
-        ));
-        rule(format!("-s {address}/32 -j DROP"));
+        chain.push(format!("-s {address}/32 -p tcp {RESET}"));
+        chain.push(format!("-s {address}/32 -j DROP"));
     }
-    if hooks == 0 {
-        text += &format!("-I INPUT 1 -j {FENCE}\n");
-    }
-    text + "COMMIT\n"
+    chain
+}
+
+fn outbound_rules(kubelet: &[Ipv4Addr]) -> Vec<String> {
+    let mut chain = vec![
+        "-o lo -j RETURN".to_owned(),
+        // The other ends learn that their connections are refused or closed.
+        "-p tcp -m tcp --tcp-flags RST RST -j RETURN".to_owned(),
+        "-p tcp -m tcp --tcp-flags FIN FIN -j RETURN".to_owned(),
+        // Many stores exit if their peers' names do not resolve, and each exit delays the next restart.
+        "-p udp -m udp --dport 53 -j RETURN".to_owned(),
+    ];
+    let responses = |address| format!("-d {address}/32 -p tcp -m tcp ! --syn -j RETURN");
+    chain.extend(kubelet.iter().map(responses));
+    chain.extend([format!("-p tcp {RESET}"), "-j DROP".to_owned()]);
+    chain
 }
 
 /// The default gateway in `/proc/net/route`.
@@ -140,7 +167,12 @@ fn gateway(routes: &str) -> Option<Ipv4Addr> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{Read, Write};
+    use std::net::{TcpListener, TcpStream};
+    use std::os::fd::AsRawFd;
+
     use super::*;
+    use crate::os::namespace::Namespace;
 
     #[test]
     fn the_fence_passes_only_health_checks_and_leaves_nothing_behind() {
@@ -158,17 +190,80 @@ mod tests {
         let gateway = gateway(&format!(
             "Iface\tDestination\tGateway\neth0\t0000000A\t00000000\t0001\n{default}"
         ));
+        let text = |rules: &Rules, saved: &str| {
+            let text = fence_text(rules, gateway, saved);
+            text.replace(OUTBOUND_FENCE, "O")
+                .replace(FENCE, "F")
+                .replace(RESET, "RESET")
+        };
         assert_eq!(
-            fence_text(&rules, gateway, 0).replace(FENCE, "F"),
-            "*filter\n:F - [0:0]\n-A F -i lo -j RETURN\n-A F -s 192.0.2.1/32 -j RETURN\n-A F -s 10.0.0.1/32 -j RETURN\n\
-             -A F -p tcp -m tcp --syn -j REJECT --reject-with tcp-reset\n\
-             -A F -s 10.0.0.7/32 -p tcp -j REJECT --reject-with tcp-reset\n-A F -s 10.0.0.7/32 -j DROP\n\
-             -I INPUT 1 -j F\nCOMMIT\n"
+            text(&rules, ""),
+            "*filter\n:F - [0:0]\n:O - [0:0]\n\
+             -A F -i lo -j RETURN\n-A F -s 192.0.2.1/32 -j RETURN\n-A F -s 10.0.0.1/32 -j RETURN\n\
+             -A F -p tcp -m tcp --syn RESET\n-A F -s 10.0.0.7/32 -p tcp RESET\n-A F -s 10.0.0.7/32 -j DROP\n\
+             -I INPUT 1 -j F\n\
+             -A O -o lo -j RETURN\n-A O -p tcp -m tcp --tcp-flags RST RST -j RETURN\n\
+             -A O -p tcp -m tcp --tcp-flags FIN FIN -j RETURN\n-A O -p udp -m udp --dport 53 -j RETURN\n\
+             -A O -d 192.0.2.1/32 -p tcp -m tcp ! --syn -j RETURN\n-A O -d 10.0.0.1/32 -p tcp -m tcp ! --syn -j RETURN\n\
+             -A O -p tcp RESET\n-A O -j DROP\n-I OUTPUT 1 -j O\nCOMMIT\n"
         );
         rules.fenced = false;
         assert_eq!(
-            fence_text(&rules, gateway, 1).replace(FENCE, "F"),
-            "*filter\n:F - [0:0]\n-D INPUT -j F\n-X F\nCOMMIT\n"
+            text(
+                &rules,
+                &format!("-A INPUT -j {FENCE}\n-A OUTPUT -j {OUTBOUND_FENCE}\n")
+            ),
+            "*filter\n:F - [0:0]\n:O - [0:0]\n-D INPUT -j F\n-X F\n-D OUTPUT -j O\n-X O\nCOMMIT\n"
         );
+    }
+
+    #[test]
+    #[ignore = "needs root"]
+    fn a_fenced_pod_reaches_nothing_and_passes_its_health_checks() -> io::Result<()> {
+        let (pod, mut network) = Namespace::new(Network::claim)?;
+        let (machine, ()) = Namespace::new(|| Ok(()))?;
+        let peer = format!("/proc/{}/fd/{}", std::process::id(), machine.file().as_raw_fd());
+        let ip = |namespace: &Namespace, lines: &str| namespace.run(&["ip", "-batch", "-"], Some(lines));
+        ip(
+            &pod,
+            &format!("link add name pod type veth peer name machine netns {peer}\n"),
+        )?;
+        ip(
+            &pod,
+            "address add 10.0.0.2/24 dev pod\nlink set dev pod up\nlink set lo up\n",
+        )?;
+        // The kubelet has the first address, and a service that is not a node has the second.
+        ip(
+            &machine,
+            "address add 10.0.0.1/24 dev machine\naddress add 10.0.0.9/24 dev machine\nlink set dev machine up\n",
+        )?;
+        let service = machine.inside(|| TcpListener::bind("0.0.0.0:0"))?;
+        let store = pod.inside(|| TcpListener::bind("10.0.0.2:0"))?;
+        let port = service.local_addr()?.port();
+        let dial = |host: &str| pod.inside(|| TcpStream::connect((host, port)));
+        let mut open = dial("10.0.0.9")?;
+        open.set_read_timeout(Some(Duration::from_secs(60)))?;
+
+        pod.inside(|| {
+            network.install(&Rules {
+                node: NodeId::numbered(1),
+                links: LinkMatrix::good(&[]),
+                addresses: Addresses::new(),
+                fenced: true,
+                host: Some(Ipv4Addr::new(10, 0, 0, 1)),
+            })
+        })?;
+        for host in ["10.0.0.9", "10.0.0.1"] {
+            assert_eq!(dial(host).expect_err(host).kind(), ErrorKind::ConnectionRefused);
+        }
+        let exchange = open.write_all(b"x").and_then(|()| open.read_exact(&mut [0]));
+        assert_eq!(exchange.expect_err("fenced").kind(), ErrorKind::ConnectionReset);
+        let mut health_check = machine.inside(|| TcpStream::connect(store.local_addr()?))?;
+        store.accept()?.0.write_all(b"ok")?;
+        health_check.read_exact(&mut [0; 2])?;
+
+        pod.inside(|| network.clear())?;
+        assert!(!pod.run(&["iptables-save"], None)?.contains(FENCE));
+        dial("10.0.0.9").map(drop)
     }
 }

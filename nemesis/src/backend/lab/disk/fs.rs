@@ -102,7 +102,16 @@ impl State {
         self.may_grow(1)?;
         node.modified_ns = now_ns();
         let inode = self.image.make(parent.0, name, node)?;
+        self.image.note_name(inode, Instant::now());
         self.attr(inode)
+    }
+
+    /// What precedes the move or removal of a name.
+    fn before_unlink(&mut self, folder: Inode, name: &OsStr) -> Result<(), Errno> {
+        self.may_change_names()?;
+        let inode = self.image.lookup(folder, name)?;
+        self.image.note_name(inode, Instant::now());
+        Ok(())
     }
 
     pub(super) fn read(&mut self, inode: Inode, offset: u64, length: usize) -> Result<Vec<u8>, Errno> {
@@ -119,6 +128,7 @@ impl State {
                 pages.write(offset, data);
             })?;
         self.image.node_mut(inode)?.modified_ns = now_ns();
+        self.image.note_write(inode, data.len(), Instant::now());
         self.written += data.len() as u64;
         Ok(data.len() as u32)
     }
@@ -127,6 +137,7 @@ impl State {
         if let Some(size) = change.size {
             self.may_change_names()?;
             self.image.resize(inode, size)?;
+            self.image.note_write(inode, 0, Instant::now());
         }
         let node = self.image.node_mut(inode)?;
         if let Some(mode) = change.mode {
@@ -165,19 +176,23 @@ impl State {
         if mode & libc::FALLOC_FL_KEEP_SIZE == 0 && end > old {
             self.image.resize(inode, end)?;
         }
+        self.image.note_write(inode, 0, Instant::now());
         Ok(())
     }
 }
 
 /// `fsync` of a file. Others go on while it is slow, and what they write
 /// meanwhile is synced with it, as on a real disk with a queue.
-pub(super) fn sync(shared: &Shared, inode: Inode) -> Result<(), Errno> {
+///
+/// A slow disk delays it by at most `longest`, and only until the fault ends or the node is killed or paused.
+pub(super) fn sync(shared: &Shared, inode: Inode, longest: Duration) -> Result<(), Errno> {
     let mut state = shared.state.lock();
     state.asked += 1;
     let held = state.held;
     shared.changed.notify_all();
-    let done = Instant::now() + state.faults.slow;
-    let slow = |state: &mut State| !state.off;
+    let done = Instant::now() + state.faults.slow.min(longest);
+    let slow =
+        |state: &mut State| !state.off && !state.faults.slow.is_zero() && state.gate.interrupt.is_none();
     if done > Instant::now() {
         shared.changed.wait_while_until(&mut state, slow, done);
     }
@@ -365,7 +380,7 @@ impl Filesystem for Fs {
         let mut state = self.0.state.lock();
         empty(
             state
-                .may_change_names()
+                .before_unlink(parent.0, name)
                 .and_then(|()| state.image.unlink(parent.0, name)),
             reply,
         );
@@ -410,7 +425,7 @@ impl Filesystem for Fs {
         };
         let rename = move |shared: &Shared| {
             let mut state = shared.state.lock();
-            state.may_change_names()?;
+            state.before_unlink(from.0, &from.1)?;
             state.image.rename((from.0, &from.1), (to.0, &to.1), replace)
         };
         self.gated(Call::Rename, paths, rename, reply);
@@ -421,6 +436,7 @@ impl Filesystem for Fs {
         let linked = state
             .may_change_names()
             .and_then(|()| state.image.link(inode.0, parent.0, name));
+        state.image.note_name(inode.0, Instant::now());
         entry(linked.and_then(|()| state.attr(inode.0)), reply);
     }
 
@@ -529,7 +545,12 @@ impl Filesystem for Fs {
 
     fn fsync(&self, _request: &Request, inode: INodeNo, _handle: FileHandle, _data: bool, reply: ReplyEmpty) {
         let paths = move |image: &Image| synced_path(image, inode.0);
-        self.gated(Call::Fsync, paths, move |shared| sync(shared, inode.0), reply);
+        self.gated(
+            Call::Fsync,
+            paths,
+            move |shared| sync(shared, inode.0, Duration::MAX),
+            reply,
+        );
     }
 
     fn fsyncdir(

@@ -13,7 +13,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fuser::{BackgroundSession, Config, INodeNo, Session, SessionACL};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
@@ -24,7 +24,7 @@ use rand::{RngExt, SeedableRng};
 use crate::backend::linux::damage::{self, Found};
 use crate::backend::{DiskTrap, OnDiskCall};
 use crate::fault::link::Probability;
-use crate::fault::{Damage, DiskFault, FilePattern, Trigger};
+use crate::fault::{Damage, DiskFault, FilePattern, LostFile, Trigger};
 use gate::Gate;
 pub(crate) use gate::Interrupt;
 use image::{Image, Inode, Kind, Node, ROOT};
@@ -41,6 +41,9 @@ const ENOUGH: u64 = 16 * 512;
 const GATHERINGS: usize = 4;
 /// The device of the FUSE driver.
 pub(crate) const DEVICE: &str = "/dev/fuse";
+
+/// The longest that a probe waits for a slow fsync.
+const LONGEST_PROBE: Duration = Duration::from_secs(1);
 
 /// How the disk misbehaves now.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -71,6 +74,8 @@ struct State {
     /// Without power: nothing is written or synced any more.
     off: bool,
     gate: Gate,
+    /// What the last power failure took.
+    lost: Vec<LostFile>,
 }
 
 /// The state of a disk, and news of what is waited for in it.
@@ -94,6 +99,7 @@ impl Shared {
             held: None,
             off: false,
             gate: Gate::default(),
+            lost: Vec::new(),
         };
         Arc::new(Shared {
             state: Mutex::new(state),
@@ -233,7 +239,8 @@ impl Disk {
         let mut state = self.shared.state.lock();
         (state.off, state.held) = (false, None);
         let State { image, rng, .. } = &mut *state;
-        let lost = image.lose(torn.then_some(rng));
+        let (lost, files) = image.lose_and_list(torn.then_some(rng), Instant::now());
+        state.lost = files;
         let mut text = format!(
             "lost {} directory entries and the unsynced writes of {} files ({} pages)",
             lost.names, lost.files, lost.pages
@@ -245,9 +252,18 @@ impl Disk {
         text
     }
 
+    /// What the last power failure took.
+    pub(crate) fn lost_files(&self) -> Vec<LostFile> {
+        self.shared.state.lock().lost.clone()
+    }
+
     /// Misbehaves in exactly these ways from now on. Bits are flipped at once,
     /// change nothing else, and are told where they are.
-    pub(crate) fn set_faults(&self, faults: &[DiskFault]) -> Result<Option<String>, String> {
+    pub(crate) fn set_faults(
+        &self,
+        faults: &[DiskFault],
+        holds_fsyncs: bool,
+    ) -> Result<Option<String>, String> {
         let mut state = self.shared.state.lock();
         let mut sum = Faults::default();
         let mut flipped = None;
@@ -259,7 +275,6 @@ impl Disk {
                     sum.write = sum.write.or(*write);
                     sum.fsync = sum.fsync.or(*fsync);
                 }
-                _ if *fault == DiskFault::HELD => {}
                 DiskFault::Slow { fsync } => sum.slow += fsync.0,
                 DiskFault::BitFlip { bits } => {
                     let State { image, rng, .. } = &mut *state;
@@ -280,7 +295,7 @@ impl Disk {
             return Ok(Some(format!("flipped a bit in {}", places.join(", "))));
         }
         state.faults = sum;
-        state.gate.holds_fsyncs = faults.contains(&DiskFault::HELD);
+        state.gate.holds_fsyncs = holds_fsyncs;
         self.shared.changed.notify_all();
         Ok(None)
     }
@@ -325,7 +340,15 @@ impl Disk {
             1
         };
         let mut slowest = Duration::ZERO;
-        let failed = (0..tries).find_map(|_| self.try_once(inode, &mut slowest).err());
+        // One slow fsync shows the delay.
+        let delay = |attempt| {
+            if attempt == 0 {
+                LONGEST_PROBE
+            } else {
+                Duration::ZERO
+            }
+        };
+        let failed = (0..tries).find_map(|attempt| self.try_once(inode, delay(attempt), &mut slowest).err());
         self.shared.state.lock().image.closed(inode);
         match failed {
             Some(errno) => {
@@ -339,6 +362,10 @@ impl Disk {
                     format!("a test write, fsync and read failed: {}", errno.desc()),
                 )
             }
+            None if faults.slow > LONGEST_PROBE => (
+                !faults.full && chance == 0.0 && slowest >= LONGEST_PROBE,
+                format!("a test fsync was still waiting after {LONGEST_PROBE:?}"),
+            ),
             None => {
                 let meant = !faults.full && chance == 0.0 && slowest >= faults.slow;
                 (
@@ -393,11 +420,16 @@ impl Disk {
         self.shared.state.lock().image.clear();
     }
 
-    fn try_once(&self, inode: Inode, slowest: &mut Duration) -> Result<(), nix::errno::Errno> {
-        let started = std::time::Instant::now();
+    fn try_once(
+        &self,
+        inode: Inode,
+        delay: Duration,
+        slowest: &mut Duration,
+    ) -> Result<(), nix::errno::Errno> {
+        let started = Instant::now();
         let length = self.shared.state.lock().image.file(inode)?.length();
         self.shared.state.lock().write(inode, length, &[0; 128])?;
-        fs::sync(&self.shared, inode)?;
+        fs::sync(&self.shared, inode, delay)?;
         self.shared.state.lock().read(inode, length, 128)?;
         *slowest = (*slowest).max(started.elapsed());
         Ok(())

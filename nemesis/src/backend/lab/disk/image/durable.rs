@@ -26,6 +26,7 @@ impl Image {
     pub(crate) fn sync(&mut self, inode: Inode) {
         if let Some(Node {
             kind: Kind::File { live, safe, dirty },
+            changes,
             ..
         }) = self.nodes.get_mut(&inode)
         {
@@ -33,6 +34,7 @@ impl Image {
             for number in std::mem::take(dirty) {
                 safe.adopt(number, live);
             }
+            changes.synced(!changes.sync_failed || live == safe);
         }
         self.sync_names_of(inode);
     }
@@ -42,9 +44,11 @@ impl Image {
     pub(crate) fn forget_dirty(&mut self, inode: Inode) {
         if let Some(Node {
             kind: Kind::File { dirty, .. },
+            changes,
             ..
         }) = self.nodes.get_mut(&inode)
         {
+            changes.sync_failed |= !dirty.is_empty();
             dirty.clear();
         }
     }

@@ -6,6 +6,7 @@
 //! `fsync` of a file also makes its present names safe.
 
 mod durable;
+mod losses;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -32,6 +33,7 @@ pub(crate) struct Node {
     pub(crate) modified_ns: u64,
     /// How often it is open now: what is open outlives its names.
     opens: u32,
+    changes: losses::Changes,
 }
 
 /// What a node is.
@@ -72,6 +74,7 @@ impl Image {
             gid,
             modified_ns: 0,
             opens: 1,
+            changes: losses::Changes::default(),
         };
         Image {
             nodes: BTreeMap::from([(ROOT, root)]),
@@ -339,6 +342,7 @@ impl Node {
             gid,
             modified_ns: 0,
             opens: 0,
+            changes: losses::Changes::default(),
         }
     }
 

@@ -1,0 +1,412 @@
+//! The kinds of fault, and the properties of each.
+//!
+//! No `match` here has a wildcard, so the compiler asks for every property of a new kind.
+#![deny(clippy::wildcard_enum_match_arm)]
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::duration::Span;
+use super::grudge::{Direction, Shape};
+use super::link::{Link, Probability};
+use super::pattern::FilePattern;
+use super::target::Target;
+use super::{Ability, ClockFault, Damage, DiskFault, MembershipChange};
+
+/// What a fault does, and to which nodes.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "fault", rename_all = "kebab-case", deny_unknown_fields)]
+#[non_exhaustive]
+pub enum FaultKind {
+    /// Cuts links until it is undone.
+    Partition {
+        /// How the cluster is divided.
+        shape: Shape,
+        /// The directions of each link that are cut.
+        #[serde(default)]
+        direction: Direction,
+    },
+    /// Cuts and restores links in turn.
+    Flap {
+        /// How the cluster is divided.
+        shape: Shape,
+        /// The directions of each link that are cut.
+        #[serde(default)]
+        direction: Direction,
+        /// How long the links stay cut each time.
+        down: Span,
+        /// How long they work in between.
+        up: Span,
+    },
+    /// Degrades the links from some nodes to others.
+    Links {
+        /// The senders.
+        from: Target,
+        /// The receivers.
+        to: Target,
+        /// What happens to the packets.
+        link: Link,
+        /// Whether the opposite direction is degraded too.
+        #[serde(default)]
+        both: bool,
+    },
+    /// Sends SIGKILL. The nodes start again when it is undone.
+    Kill {
+        /// The nodes to kill.
+        target: Target,
+    },
+    /// Kills the leader, and then the first node that becomes a candidate or the leader.
+    KillElection,
+    /// Sends SIGSTOP, and SIGCONT when it is undone.
+    Pause {
+        /// The nodes to pause.
+        target: Target,
+    },
+    /// Sends SIGKILL and starts the nodes again at once. Nothing is left to undo.
+    Restart {
+        /// The nodes to restart.
+        target: Target,
+        /// The time between two nodes; by default all restart together.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rolling: Option<Span>,
+    },
+    /// Kills and starts nodes in turn.
+    CrashLoop {
+        /// The nodes to kill.
+        target: Target,
+        /// How long they run each time.
+        up: Span,
+        /// How long they stay down each time.
+        down: Span,
+    },
+    /// Sends SIGKILL and discards what was not synced to disk.
+    PowerFailure {
+        /// The nodes that lose power.
+        target: Target,
+        /// Whether some 512-byte sectors of the unsynced writes survive.
+        #[serde(default)]
+        torn: bool,
+    },
+    /// Makes disks fail or slow down. Flipped bits stay when it is undone.
+    Disk {
+        /// The nodes whose disks are affected.
+        target: Target,
+        /// What the disks do.
+        disk: DiskFault,
+    },
+    /// Makes every fsync wait until it is undone. Under load, `workloads` cuts the power if a write is acknowledged
+    /// meanwhile.
+    HoldFsync {
+        /// The nodes whose fsyncs wait.
+        target: Target,
+    },
+    /// Kills nodes and damages their files. The damage stays when they start again.
+    Damage {
+        /// The nodes whose files are damaged.
+        target: Target,
+        /// The kind of damage.
+        damage: Damage,
+        /// The files to choose from; all by default.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        files: Option<FilePattern>,
+    },
+    /// Makes wall clocks wrong.
+    Clock {
+        /// The nodes whose clocks are wrong.
+        target: Target,
+        /// How they are wrong.
+        clock: ClockFault,
+    },
+    /// Changes the membership through the cluster's own requests. Undone by the opposite request.
+    Membership {
+        /// The nodes whose membership changes.
+        target: Target,
+        /// The change.
+        change: MembershipChange,
+    },
+    /// Performs an operator's action, such as a compaction. Nothing is left to undo.
+    Action {
+        /// The name that was given to [`Nemesis::define_action`](crate::Nemesis::define_action).
+        name: String,
+        /// The nodes to perform it on.
+        target: Target,
+    },
+}
+
+/// The `target` of a kind, borrowed as the kind is.
+macro_rules! target_of {
+    ($kind:expr) => {
+        match $kind {
+            Self::Kill { target }
+            | Self::Pause { target }
+            | Self::Restart { target, .. }
+            | Self::CrashLoop { target, .. }
+            | Self::PowerFailure { target, .. }
+            | Self::Disk { target, .. }
+            | Self::HoldFsync { target }
+            | Self::Damage { target, .. }
+            | Self::Clock { target, .. }
+            | Self::Membership { target, .. }
+            | Self::Action { target, .. } => Some(target),
+            Self::Partition { .. } | Self::Flap { .. } | Self::Links { .. } | Self::KillElection => None,
+        }
+    };
+}
+
+/// What a fault leaves to be undone.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lasting {
+    /// Nothing.
+    Momentary,
+    /// Some nodes are down, stopped or unreachable for the whole time.
+    Isolating,
+    /// Anything else.
+    Degrading,
+}
+
+impl FaultKind {
+    /// The `f` of its events in a history.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Partition { .. } => "partition",
+            Self::Flap { .. } => "flap",
+            Self::Links { .. } => "links",
+            Self::Kill { .. } => "kill",
+            Self::KillElection => "kill-election",
+            Self::Pause { .. } => "pause",
+            Self::Restart { .. } => "restart",
+            Self::CrashLoop { .. } => "crash-loop",
+            Self::PowerFailure { .. } => "power-failure",
+            Self::Disk { .. } | Self::HoldFsync { .. } => "disk",
+            Self::Damage { .. } => "damage",
+            Self::Clock { .. } => "clock",
+            Self::Membership { .. } => "membership",
+            Self::Action { .. } => "action",
+        }
+    }
+
+    /// The name by which users select it, such as `loss` or `torn-write`. Several families may share a [name](Self::name).
+    pub fn family(&self) -> &'static str {
+        match self {
+            Self::Links { link, .. } => link.family(),
+            Self::PowerFailure { torn: true, .. } => "torn-write",
+            Self::HoldFsync { .. } => "hold-fsync",
+            Self::Disk { disk, .. } => match disk {
+                DiskFault::Full => "disk-full",
+                DiskFault::Errors { .. } => "disk-error",
+                DiskFault::Slow { .. } => "slow-disk",
+                DiskFault::BitFlip { .. } => "bit-flip",
+            },
+            Self::Partition { .. }
+            | Self::Flap { .. }
+            | Self::Kill { .. }
+            | Self::KillElection
+            | Self::Pause { .. }
+            | Self::Restart { .. }
+            | Self::CrashLoop { .. }
+            | Self::PowerFailure { .. }
+            | Self::Damage { .. }
+            | Self::Clock { .. }
+            | Self::Membership { .. }
+            | Self::Action { .. } => self.name(),
+        }
+    }
+
+    /// The name of the action, if it is one.
+    pub fn action(&self) -> Option<&str> {
+        let Self::Action { name, .. } = self else {
+            return None;
+        };
+        Some(name)
+    }
+
+    /// What a backend must be able to do for it.
+    pub fn needs(&self) -> Ability {
+        match self {
+            Self::Partition { .. } | Self::Flap { .. } => Ability::Partition,
+            Self::Links { link, .. } if *link == Link::CUT => Ability::Partition,
+            Self::Links { link, .. } => link.needs(),
+            Self::KillElection | Self::Kill { .. } | Self::Restart { .. } | Self::CrashLoop { .. } => {
+                Ability::Kill
+            }
+            Self::Pause { .. } => Ability::Pause,
+            Self::PowerFailure { .. } => Ability::PowerFailure,
+            Self::Disk { .. } | Self::HoldFsync { .. } => Ability::Disk,
+            Self::Damage { .. } => Ability::Damage,
+            Self::Clock { .. } => Ability::Clock,
+            // The system performs both, and the backend neither.
+            Self::Membership { .. } | Self::Action { .. } => Ability::Membership,
+        }
+    }
+
+    /// The nodes that it targets. Faults of the network and of an election have no single target.
+    pub fn target(&self) -> Option<&Target> {
+        target_of!(self)
+    }
+
+    /// See [`Self::target`].
+    pub fn target_mut(&mut self) -> Option<&mut Target> {
+        target_of!(self)
+    }
+
+    /// Whether the leader must be known before it can be applied.
+    pub(crate) fn needs_leader(&self) -> bool {
+        match self {
+            Self::Partition { shape, .. } | Self::Flap { shape, .. } => *shape == Shape::Leader,
+            Self::Links { from, to, .. } => from.needs_leader() || to.needs_leader(),
+            Self::KillElection => true,
+            Self::Kill { target }
+            | Self::Pause { target }
+            | Self::Restart { target, .. }
+            | Self::CrashLoop { target, .. }
+            | Self::PowerFailure { target, .. }
+            | Self::Disk { target, .. }
+            | Self::HoldFsync { target }
+            | Self::Damage { target, .. }
+            | Self::Clock { target, .. }
+            | Self::Membership { target, .. }
+            | Self::Action { target, .. } => target.needs_leader(),
+        }
+    }
+
+    fn lasting(&self) -> Lasting {
+        match self {
+            Self::Restart { .. }
+            | Self::Action { .. }
+            | Self::Disk {
+                disk: DiskFault::BitFlip { .. },
+                ..
+            }
+            | Self::Membership {
+                change: MembershipChange::Transfer | MembershipChange::Replace,
+                ..
+            } => Lasting::Momentary,
+            Self::Partition { .. }
+            | Self::Kill { .. }
+            | Self::KillElection
+            | Self::Pause { .. }
+            | Self::PowerFailure { .. } => Lasting::Isolating,
+            Self::Flap { .. }
+            | Self::Links { .. }
+            | Self::CrashLoop { .. }
+            | Self::Disk { .. }
+            | Self::HoldFsync { .. }
+            | Self::Damage { .. }
+            | Self::Clock { .. }
+            | Self::Membership { .. } => Lasting::Degrading,
+        }
+    }
+
+    /// Whether it leaves nothing to undo.
+    pub fn is_momentary(&self) -> bool {
+        self.lasting() == Lasting::Momentary
+    }
+
+    /// Whether it takes its nodes out of the cluster while it is active, so that the others should take over.
+    pub fn isolates(&self) -> bool {
+        self.lasting() == Lasting::Isolating
+    }
+
+    /// Why it would change nothing, if that is so.
+    pub(crate) fn is_nothing(&self) -> Option<&'static str> {
+        const SAME_CLOCK: &str = "it leaves the clock unchanged";
+        const NO_BITS: &str = "it flips no bits";
+        let (is_nothing, why) = match self {
+            Self::Links { link, .. } => (link.is_good(), "it leaves the links unchanged"),
+            Self::Flap { down, .. } | Self::CrashLoop { down, .. } => {
+                (down.0.is_zero(), "its down time is zero")
+            }
+            Self::Disk { disk, .. } => match *disk {
+                DiskFault::Full => return None,
+                DiskFault::Errors { read, write, fsync } => (
+                    [read, write, fsync] == [Probability::NEVER; 3],
+                    "all failure probabilities are zero",
+                ),
+                DiskFault::Slow { fsync } => (fsync.0.is_zero(), "the fsync delay is zero"),
+                DiskFault::BitFlip { bits } => (bits == 0, NO_BITS),
+            },
+            Self::Damage { damage, .. } => match *damage {
+                Damage::Truncate { bytes } => (bytes == 0, "it truncates no bytes"),
+                Damage::BitFlip { bits } => (bits == 0, NO_BITS),
+            },
+            Self::Clock { clock, .. } => match *clock {
+                ClockFault::Strobe { offset_ms: 0, .. } => (true, SAME_CLOCK),
+                ClockFault::Strobe { period, .. } => (period.0.is_zero(), "its period is zero"),
+                ClockFault::Jump { offset_ms } => (offset_ms == 0, SAME_CLOCK),
+                ClockFault::Rate { rate } => (rate == 1.0, SAME_CLOCK),
+            },
+            Self::Partition { .. }
+            | Self::Kill { .. }
+            | Self::KillElection
+            | Self::Pause { .. }
+            | Self::Restart { .. }
+            | Self::PowerFailure { .. }
+            | Self::HoldFsync { .. }
+            | Self::Membership { .. }
+            | Self::Action { .. } => return None,
+        };
+        is_nothing.then_some(why)
+    }
+
+    /// Whether it replaces a machine, which is complete only when the cluster has accepted the new one.
+    pub(crate) fn is_replacement(&self) -> bool {
+        matches!(self, Self::Membership { change, .. } if *change == MembershipChange::Replace)
+    }
+}
+
+impl fmt::Display for FaultKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let way = |direction: &Direction| match direction {
+            Direction::Both => "",
+            Direction::Out => " one-way (out)",
+            Direction::In => " one-way (in)",
+        };
+        match self {
+            Self::Partition { shape, direction } => write!(f, "partition {shape}{}", way(direction)),
+            Self::Flap {
+                shape,
+                direction,
+                down,
+                up,
+            } => write!(f, "flap {shape}{}, {down} cut and {up} open", way(direction)),
+            Self::Links { from, to, link, both } => {
+                let arrow = if *both { "<->" } else { "->" };
+                write!(f, "links {from} {arrow} {to}: {link}")
+            }
+            Self::Kill { target } => write!(f, "kill {target}"),
+            Self::KillElection => f.write_str("kill-election"),
+            Self::Pause { target } => write!(f, "pause {target}"),
+            Self::Restart { target, rolling } => {
+                write!(f, "restart {target}")?;
+                rolling.map_or(Ok(()), |gap| write!(f, ", rolling every {gap}"))
+            }
+            Self::CrashLoop { target, up, down } => write!(f, "crash-loop {target}, {up} up and {down} dead"),
+            Self::PowerFailure { target, torn } => {
+                let torn = if *torn { ", torn writes" } else { "" };
+                write!(f, "power-failure {target}{torn}")
+            }
+            Self::Disk { target, disk } => write!(f, "disk {target}: {disk}"),
+            Self::HoldFsync { target } => write!(f, "hold-fsync {target}"),
+            Self::Damage {
+                target,
+                damage,
+                files,
+            } => {
+                write!(f, "damage {target}: {damage}")?;
+                files.as_ref().map_or(Ok(()), |files| write!(f, ", in {files}"))
+            }
+            Self::Clock { target, clock } => write!(f, "clock {target}: {clock}"),
+            Self::Membership { target, change } => {
+                let verb = match change {
+                    MembershipChange::Add => "add",
+                    MembershipChange::Remove => "remove",
+                    MembershipChange::Transfer => "transfer leadership to",
+                    MembershipChange::Replace => "replace",
+                };
+                write!(f, "{verb} {target}")
+            }
+            Self::Action { name, target } => write!(f, "{name} {target}"),
+        }
+    }
+}

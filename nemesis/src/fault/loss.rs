@@ -1,0 +1,40 @@
+//! What a power failure took from a node's disk.
+
+use std::path::PathBuf;
+use std::time::Instant;
+
+/// A file that a power failure changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LostFile {
+    /// Its path below the node's data directory, as the node last saw it.
+    pub path: PathBuf,
+    /// What was lost.
+    pub loss: Loss,
+    /// The bytes written to it since its last successful sync.
+    pub bytes: u64,
+    /// When the first lost change was made.
+    pub first_change: Instant,
+    /// When the last lost change was made.
+    pub last_change: Instant,
+}
+
+/// The part of a file that was not durable.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Loss {
+    /// It was never synced. It is now missing or empty, or its path names the file that it had replaced.
+    File,
+    /// The writes since its last sync are gone.
+    Writes,
+    /// Some sectors of the writes since its last sync are gone, and others survived.
+    Torn,
+    /// Writes are gone whose sync had failed. Later syncs succeeded without them.
+    FailedSync,
+    /// It was synced under this earlier path, which it has again.
+    Rename(PathBuf),
+    /// It was synced under an earlier path that now names another file, and so it is missing.
+    Name,
+    /// It had been deleted, and exists again.
+    Deletion,
+}
