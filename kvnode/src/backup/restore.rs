@@ -21,7 +21,7 @@ use crate::config::cluster::{NodeId, Peer};
 use crate::env::fs::{self, RealDisk};
 use crate::env::rng;
 use crate::raft::data_dir::{self, RESTORING};
-use crate::raft::snapshot::{SnapshotDir, SnapshotFile};
+use crate::raft::snapshot::{Damage, SnapshotDir, SnapshotFile};
 use crate::raft::wal::{Record, Wal};
 use crate::raft::{SnapshotMeta, StoredMembership, Vote};
 use crate::secure::tokens::hex;
@@ -136,9 +136,11 @@ pub async fn fetch(
     };
     // The blocks first: they know where the damage is.
     let shown = SnapshotFile { path: file.clone() };
-    let (meta, state) = shown
-        .read()
-        .map_err(|error| damaged(error.to_string().replace(&format!("{} ", file.display()), "")))?;
+    let (meta, state) = shown.read().map_err(|error| match error.downcast::<Damage>() {
+        // The file is only a temporary copy, so its path is left out.
+        Ok(Damage { offset, what, .. }) => damaged(format!("at byte {offset}: {what}")),
+        Err(error) => damaged(error.to_string()),
+    })?;
     if bytes != manifest.bytes {
         return Err(damaged(format!(
             "it has {bytes} bytes, but its manifest says {}",

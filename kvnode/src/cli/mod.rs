@@ -1,8 +1,12 @@
-//! Command-line arguments, and their conversion into a node's configuration.
+//! The `kvnode` program, and the conversion of its flags into a node's configuration. `command.rs` lists and parses the
+//! commands, and `execute.rs` runs them.
 
+mod command;
 pub mod console;
+mod execute;
 pub mod health;
 pub mod inspect;
+mod released;
 pub mod shards;
 mod words;
 
@@ -11,134 +15,22 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
-use clap::{ArgMatches, Args, Parser, Subcommand, ValueEnum};
+use clap::{ArgMatches, Args, Subcommand, ValueEnum};
 use hyper::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tracing_subscriber::EnvFilter;
 
-use crate::backup::args::{BackupArgs, RestoreArgs, ScheduleArgs};
-use crate::bench::Figure;
+use crate::backup::args::ScheduleArgs;
 use crate::cli::console::{Line, encoded};
 use crate::config::Config;
 use crate::config::cluster::{ClusterSpec, NodeId, PlaceArgs};
-use crate::config::duration::Seconds;
 use crate::config::settings::Settings;
-use crate::secure::access::{AccessArgs, NodesArgs};
 use crate::secure::keyring::SecureFiles;
 use crate::secure::pem::IdentityFiles;
-use crate::secure::tokens::Role;
 
-/// A Raft-replicated HTTP key-value store.
-///
-/// Start every node with the same --cluster. The cluster bootstraps itself on the first start; restart a node
-/// with the same flags.
-#[derive(Debug, Parser)]
-#[command(name = "kvnode", version = crate::VERSION, args_conflicts_with_subcommands = true)]
-pub struct Cli {
-    /// What to do instead of running a node.
-    #[command(subcommand)]
-    pub action: Option<Action>,
-    /// How to run a node.
-    #[command(flatten)]
-    pub node: NodeArgs,
-}
-
-/// Things other than running a node.
-#[derive(Debug, Subcommand)]
-pub enum Action {
-    /// Check a node's health: exit 0 if it responds, 1 if not.
-    Health {
-        /// The node's URL.
-        #[arg(long, default_value = "http://127.0.0.1:8000")]
-        url: String,
-        /// Credentials.
-        #[command(flatten)]
-        access: AccessArgs,
-    },
-    /// Read and write keys: run one command, or start an interactive prompt.
-    ///
-    /// The prompt's history is saved in kvnode/history under $XDG_STATE_HOME or ~/.local/state. Lines that
-    /// start with a space are not saved.
-    Client {
-        /// Nodes to contact.
-        #[command(flatten)]
-        nodes: NodesArgs,
-        /// The command: get K, set K=V, cas K OLD NEW, append K V, delete K, scan, watch, status, members.
-        #[arg(trailing_var_arg = true)]
-        words: Vec<String>,
-    },
-    /// Manage a cluster's membership, leadership, snapshots and shards.
-    Admin {
-        /// Nodes to contact.
-        #[command(flatten)]
-        nodes: NodesArgs,
-        /// What to do.
-        #[command(subcommand)]
-        command: AdminCommand,
-    },
-    /// Benchmark kvnode on this machine, and compare its throughput with etcd's.
-    #[command(after_help = "Examples:
-  kvnode bench --connections 16 --seconds 10
-  kvnode bench --connections 64 --repeat 5 --baseline old/kvnode
-  kvnode bench --figure disk                          # 10 million writes: half an hour
-  kvnode bench --figure disk --overwrites 200000      # a quick version of the same
-  kvnode bench --figure steady,availability --load-seconds 20
-  kvnode bench --figure half-load --load-seconds 20   # latency and follower lag
-  kvnode bench --figure shards,move --connections 64,256
-  kvnode bench --figure failover,start --rounds 10")]
-    Bench {
-        /// Length of each measurement for throughput and shards, such as 5 (seconds), 500ms or 1m30s.
-        #[arg(long, default_value_t = 5, value_name = "DURATION", value_parser = whole_seconds)]
-        seconds: u64,
-        /// Comma-separated connection counts for throughput and shards.
-        #[arg(long, default_value = "1,16,64,256", value_delimiter = ',')]
-        connections: Vec<usize>,
-        /// The etcd executable. The comparison is skipped if it cannot be started.
-        #[arg(long, default_value = "etcd")]
-        etcd: PathBuf,
-        /// Comma-separated measurements to run.
-        #[arg(long, value_enum, default_value = "throughput", value_delimiter = ',')]
-        figure: Vec<Figure>,
-        /// Number of repetitions for start, and of failovers for failover and move.
-        #[arg(long, default_value_t = 50)]
-        rounds: usize,
-        /// Number of keys for restart.
-        #[arg(long, default_value_t = 1_000_000)]
-        keys: usize,
-        /// Number of writes for disk.
-        #[arg(long, default_value_t = 10_000_000)]
-        overwrites: usize,
-        /// Number of connections for idle.
-        #[arg(long, default_value_t = 10_000)]
-        idle: usize,
-        /// Length of the load for steady, half-load and availability, such as 600 (seconds) or 10m.
-        #[arg(long, default_value_t = 600, value_name = "DURATION", value_parser = whole_seconds)]
-        load_seconds: u64,
-    },
-    /// Back up a running cluster, or list or verify backups.
-    Backup(Box<BackupArgs>),
-    /// Restore a backup into the data directory of a new single-node cluster.
-    Restore(Box<RestoreArgs>),
-    /// Generate a bearer token. Prints the token on stdout, and its line for the --tokens file on stderr.
-    Token {
-        /// What the token allows.
-        role: Role,
-    },
-    /// Describe and verify the data directory of a stopped node.
-    Inspect {
-        /// The data directory.
-        directory: PathBuf,
-    },
-    /// List the bugs planted in this build, one name per line.
-    #[cfg(feature = "planted-bugs")]
-    Bugs,
-}
-
-/// A duration rounded up to fit the released `u64` fields of `Action::Bench`. `Benchmark` reads the exact value.
-fn whole_seconds(text: &str) -> Result<u64, String> {
-    text.parse().map(Seconds::ceil)
-}
+pub use execute::main;
+pub use released::{Action, Cli};
 
 /// Changes to a cluster.
 #[derive(Debug, Subcommand)]

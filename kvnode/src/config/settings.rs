@@ -33,6 +33,8 @@ pub struct Settings<'a> {
     matches: &'a ArgMatches,
     path: String,
     file: BTreeMap<String, (usize, toml::Value)>,
+    /// Mistakes in the file, and all others.
+    file_mistakes: Vec<String>,
     mistakes: Vec<String>,
     /// All names that were asked for, found or not.
     known: Vec<&'static str>,
@@ -46,6 +48,7 @@ impl<'a> Settings<'a> {
             matches,
             path: file.map(|path| path.display().to_string()).unwrap_or_default(),
             file: BTreeMap::new(),
+            file_mistakes: Vec::new(),
             mistakes: Vec::new(),
             known: Vec::new(),
             taken: Vec::new(),
@@ -60,18 +63,18 @@ impl<'a> Settings<'a> {
         let shown = path.display();
         let bytes = match fs::read_if_there(path) {
             Ok(Some(bytes)) => bytes,
-            Ok(None) => return self.mistakes.push(format!("{shown}: no such file")),
-            Err(error) => return self.mistakes.push(format!("{shown}: {error}")),
+            Ok(None) => return self.file_mistakes.push(format!("{shown}: no such file")),
+            Err(error) => return self.file_mistakes.push(format!("{shown}: {error}")),
         };
         let Ok(text) = String::from_utf8(bytes) else {
-            return self.mistakes.push(format!("{shown} is not valid UTF-8"));
+            return self.file_mistakes.push(format!("{shown} is not valid UTF-8"));
         };
         let line = |at: usize| text[..at.min(text.len())].matches('\n').count() + 1;
         let (table, errors) = DeTable::parse_recoverable(&text);
         for error in errors {
             let at = error.span().map_or(1, |span| line(span.start));
             let told = error.message().replace('\n', " ");
-            self.mistakes.push(format!("{shown}:{at}: {told}"));
+            self.file_mistakes.push(format!("{shown}:{at}: {told}"));
         }
         for (key, value) in table.into_inner() {
             let at = line(key.span().start);
@@ -100,7 +103,7 @@ impl<'a> Settings<'a> {
                     Ok(value) => (value, Source::File(source)),
                     Err(error) => {
                         let told = error.message().replace('\n', " ");
-                        self.mistakes.push(format!("{source}: {name}: {told}"));
+                        self.file_mistakes.push(format!("{source}: {name}: {told}"));
                         return default;
                     }
                 }
@@ -122,11 +125,13 @@ impl<'a> Settings<'a> {
     /// Notes a mistake in the value of a setting, with its place.
     pub fn mistake(&mut self, name: &str, what: impl std::fmt::Display) {
         let source = self.taken.iter().rev().find(|(taken, ..)| *taken == name);
-        self.mistakes.push(match source.map(|(_, _, source)| source) {
-            Some(Source::File(place)) => format!("{place}: {name}: {what}"),
-            Some(Source::Variable(variable)) => format!("{variable}: {what}"),
-            _ => format!("--{}: {what}", name.replace('_', "-")),
-        });
+        match source.map(|(_, _, source)| source) {
+            Some(Source::File(place)) => self.file_mistakes.push(format!("{place}: {name}: {what}")),
+            Some(Source::Variable(variable)) => self.mistakes.push(format!("{variable}: {what}")),
+            _ => self
+                .mistakes
+                .push(format!("--{}: {what}", name.replace('_', "-"))),
+        }
     }
 
     /// Notes a mistake that no single setting made.
@@ -146,9 +151,8 @@ impl<'a> Settings<'a> {
                 format!("{}:{line}: unknown setting '{name}'{hint}", self.path)
             })
             .collect();
+        mistakes.append(&mut self.file_mistakes);
         mistakes.append(&mut self.mistakes);
-        let in_file = format!("{}:", self.path);
-        mistakes.sort_by_key(|mistake| self.path.is_empty() || !mistake.starts_with(&in_file));
         mistakes
     }
 

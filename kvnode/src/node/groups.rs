@@ -1,9 +1,10 @@
 //! Calls to the other groups of a sharded cluster: the messages, and the choice of a member.
 //!
 //! They use the Raft port and its TLS, under a protocol number of their own. A version without sharding refuses that
-//! number, which is how it is recognised.
+//! number and accepts the usual one, which is how it is recognised.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,8 +17,9 @@ use super::service::{RETRY, ReadError, WriteError};
 use super::watch::{Batch, Keys};
 use crate::config::cluster::{NodeId, Peer};
 use crate::env::clock::{self, Instant};
-use crate::rpc::dial::Caller;
+use crate::rpc::dial::{Caller, Refusal};
 use crate::rpc::link::{LinkError, Message, Multiplexer};
+use crate::rpc::message::PROTOCOL;
 use crate::state::command::{Applied, Command, Versioned};
 use crate::state::shard::Shard;
 use crate::state::table::{Group, GroupId, Members};
@@ -136,18 +138,27 @@ impl Groups {
 
     /// Checks that a node can be reached, belongs to this cluster and supports sharding.
     pub(crate) async fn check(&self, id: &NodeId, peer: &Peer) -> Result<(), String> {
-        let connected = self.caller.connect(id, peer).await;
-        connected.map(drop).map_err(|error| match error.to_string() {
-            why if why.contains(&format!("protocol {GROUP_PROTOCOL}")) => {
-                format!(
-                    "{id} at {} runs a version without sharding: upgrade it first",
-                    peer.raft
-                )
-            }
-            why if why.contains("in cluster") => {
-                format!("{why}: start all groups with the same --cluster-id")
-            }
-            why => format!("cannot reach {id} at {}: {why}", peer.raft),
+        let refusal = match self
+            .caller
+            .connect(id, peer)
+            .await
+            .map_err(io::Error::downcast::<Refusal>)
+        {
+            Ok(_) => return Ok(()),
+            Err(Ok(refusal)) => refusal,
+            Err(Err(error)) => return Err(format!("cannot reach {id} at {}: {error}", peer.raft)),
+        };
+        // A refusal has no code. If the node accepts the protocol that all versions share, it refused only ours.
+        Err(match self.caller.speaking(PROTOCOL).connect(id, peer).await {
+            Ok(_) => format!(
+                "{id} at {} runs a version without sharding: upgrade it first",
+                peer.raft
+            ),
+            Err(error) => format!(
+                "{}: check that {id} runs at {}, and start all groups with the same --cluster-id",
+                error.downcast::<Refusal>().unwrap_or(refusal),
+                peer.raft
+            ),
         })
     }
 

@@ -417,9 +417,16 @@ fn read_block<T: for<'de> Deserialize<'de>>(
     Ok(Some(value))
 }
 
+/// Where a snapshot is damaged, and how. It travels inside an `io::Error` of the kind `InvalidData`.
+#[derive(Debug, thiserror::Error)]
+#[error("{} at byte {offset}: {what}", path.display())]
+pub(crate) struct Damage {
+    path: PathBuf,
+    pub(crate) offset: u64,
+    pub(crate) what: String,
+}
+
 fn damaged(path: &Path, offset: u64, what: &str) -> io::Error {
-    io::Error::new(
-        io::ErrorKind::InvalidData,
-        format!("{} at byte {offset}: {what}", path.display()),
-    )
+    let (path, what) = (path.to_owned(), what.to_owned());
+    io::Error::new(io::ErrorKind::InvalidData, Damage { path, offset, what })
 }

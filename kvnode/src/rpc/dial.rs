@@ -40,6 +40,15 @@ pub struct Connection {
     pub incarnation: u64,
 }
 
+/// A node responded to the handshake, and refused it. This travels inside an `io::Error`.
+#[derive(Debug, thiserror::Error)]
+#[error("{by} refused: {why}")]
+pub(crate) struct Refusal {
+    by: NodeId,
+    /// That node's own words, which differ between versions.
+    why: String,
+}
+
 impl Caller {
     /// A caller with this node's name, cluster and address book.
     pub fn new(config: &Config, keyring: Arc<Keyring>) -> Caller {
@@ -103,7 +112,7 @@ impl Caller {
                     next: 0,
                     incarnation,
                 }),
-                Some(Welcome::Refused(why)) => Err(io::Error::other(format!("{to} refused: {why}"))),
+                Some(Welcome::Refused(why)) => Err(io::Error::other(Refusal { by: to.clone(), why })),
                 None => Err(io::ErrorKind::UnexpectedEof.into()),
             }
         };

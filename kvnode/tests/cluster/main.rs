@@ -27,6 +27,7 @@ mod page;
 mod partition;
 mod peers;
 mod planted;
+mod released;
 mod restored;
 mod s3_faults;
 mod security;

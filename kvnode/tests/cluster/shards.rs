@@ -5,8 +5,9 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::process::{Command, Output};
 
+use futures_util::FutureExt;
 use kvnode::peer::frame;
-use kvnode::peer::message::Welcome;
+use kvnode::peer::message::{Hello, Welcome};
 use kvnode::secure::tokens::{Role, fresh};
 use serde_json::{Value, json};
 
@@ -362,15 +363,19 @@ fn sharding_is_refused_while_a_member_is_too_old() {
 
     let listener = TcpListener::bind(one.raft(old)).unwrap();
     std::thread::spawn(move || {
-        let mut refusal = Vec::new();
-        frame::encode(
-            &Welcome::Refused("it speaks protocol 1001, this node 6".to_owned()),
-            &mut refusal,
-        );
         for mut stream in listener.incoming().flatten() {
-            let _ = stream
-                .read(&mut [0; 4096])
-                .and_then(|_| stream.write_all(&refusal));
+            let mut bytes = [0; 4096];
+            let length = stream.read(&mut bytes).unwrap_or_default();
+            let hello = frame::read::<Hello>(&mut &bytes[..length]).now_or_never();
+            let welcome = match hello {
+                Some(Ok(Some(hello))) if hello.protocol == 6 => Welcome::Ready {
+                    incarnation: hello.to_incarnation.unwrap_or_default(),
+                },
+                _ => Welcome::Refused("any words".to_owned()),
+            };
+            let mut response = Vec::new();
+            frame::encode(&welcome, &mut response);
+            let _ = stream.write_all(&response);
         }
     });
     refused(

@@ -63,16 +63,14 @@ fn all_are_linearizable(nodes: &'static [&'static str]) {
     );
 }
 
-/// Where tokio draws its own random numbers from the seed as well, which takes a build of its own (see `ci/simulation`).
+/// Tokio draws its own random numbers from the seed only if it is built with `--cfg tokio_unstable`.
 #[test]
-fn a_seed_tells_one_story() {
-    if setting("SIMULATION_EXACT", 0) == 0 {
-        println!("skipped, not passed: needs RUSTFLAGS=\"--cfg tokio_unstable\" and SIMULATION_EXACT=1");
-        return;
-    }
+#[ignore = "needs the build of ci/simulation"]
+fn the_same_seed_gives_the_same_history() {
     let seed = setting("SIMULATION_SEED", 1);
     for nodes in [ONE_GROUP, TWO_GROUPS] {
         let [one, other] = [(); 2].map(|()| live(seed, nodes, &[]).history.events());
+        assert!(one.len() > 100, "seed {seed}: only {} events", one.len());
         let differs = one.iter().zip(&other).find(|(one, other)| one != other);
         assert!(
             one.len() == other.len() && differs.is_none(),
