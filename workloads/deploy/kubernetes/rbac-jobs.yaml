@@ -17,8 +17,8 @@ rules:
   # Secrets carry the system file and the client program. Kubernetes deletes them with the Job.
   - { apiGroups: [""], resources: [secrets], verbs: [create] }
   - { apiGroups: [""], resources: [pods], verbs: [get, list] }
-  # Results are collected with `kubectl exec`.
-  - { apiGroups: [""], resources: [pods/exec], verbs: [create] }
+  # Results are collected with `kubectl exec`. A WebSocket, which kubectl tries first, needs `get`.
+  - { apiGroups: [""], resources: [pods/exec], verbs: [get, create] }
   # Events explain why a Job has no pods.
   - { apiGroups: [""], resources: [events], verbs: [list] }
 ---

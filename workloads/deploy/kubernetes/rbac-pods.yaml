@@ -15,8 +15,8 @@ metadata:
 rules:
   # The store's pods are watched, and deleted only by `delete-pod`. The runner's pod is created and deleted.
   - { apiGroups: [""], resources: [pods], verbs: [get, list, watch, create, delete] }
-  # The connection to the runner and the agents.
-  - { apiGroups: [""], resources: [pods/attach], verbs: [create] }
+  # The connection to the runner and the agents. A WebSocket, which kubectl tries first, needs `get`.
+  - { apiGroups: [""], resources: [pods/attach], verbs: [get, create] }
   # The nodes' logs, for the report.
   - { apiGroups: [""], resources: [pods/log], verbs: [get] }
   # The agents. Runs with `--nemesis none` do not need this rule.

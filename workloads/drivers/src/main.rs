@@ -2,6 +2,8 @@
 
 mod grpc;
 mod sql;
+#[path = "../../src/client/tls.rs"]
+mod tls;
 
 use std::process::ExitCode;
 

@@ -5,8 +5,7 @@ use std::time::Duration;
 use checker::history::{History, Nanos, Outcome};
 use serde::Serialize;
 
-use crate::system::is_elsewhere;
-use crate::workload::IN_VAIN;
+use crate::system::{ErrorCode, is_elsewhere};
 
 /// What nodes could reach over time.
 #[derive(Debug, Clone, Default)]
@@ -96,7 +95,8 @@ impl Reach {
                 continue;
             }
             availability.owed += 1;
-            let answered = |error: &str| error == "mismatch" || error.starts_with(IN_VAIN);
+            let answered =
+                |error: &str| error == "mismatch" || ErrorCode::of(error) == Some(ErrorCode::InVain);
             let kept = operation.outcome() == Outcome::Ok || operation.error().is_some_and(answered);
             availability.kept += u64::from(kept);
         }

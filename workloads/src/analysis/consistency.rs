@@ -1,12 +1,9 @@
 //! The consistency model that a run is checked against.
 
-use std::collections::{BTreeMap, HashSet};
-use std::time::Instant;
-
 use anyhow::{Context, Result, anyhow, bail};
-use checker::history::{EventKind, Header, History, Operation, Outcome, Value};
+use checker::history::{Header, History};
 use checker::transactions::{AnomalyKind, ConsistencyModel};
-use checker::{Analysis, Asked, CheckOptions, ModelName, Verdict, Witness};
+use checker::{Analysis, CheckOptions, ModelName};
 
 use super::Conduct;
 
@@ -100,7 +97,11 @@ pub(crate) fn check(history: &History, options: &CheckOptions) -> Result<Analysi
     let options = consistency.options(options.clone());
     Ok(match consistency {
         Consistency::Sequential => checker::sequential(history, &options)?,
-        Consistency::Durable => durable(history, &options)?,
+        Consistency::Durable => {
+            Consistency::Durable
+                .require_fit("recorded", history.header().model.as_deref().unwrap_or_default())?;
+            checker::durable(history, &options)?
+        }
         Consistency::Linearizable | Consistency::Transactions(_) => {
             // The explanation is to be about the key that the online checker has reported.
             let reported = Conduct::of(history).violated.and_then(|violated| violated.key());
@@ -109,64 +110,9 @@ pub(crate) fn check(history: &History, options: &CheckOptions) -> Result<Analysi
     })
 }
 
-/// Checks that each acknowledged add is in a final read of its set, through at least one node.
-///
-/// A set without a successful final read is left to the runner, which calls such a run inconclusive.
-fn durable(history: &History, options: &CheckOptions) -> Result<Analysis> {
-    Consistency::Durable.require_fit("recorded", history.header().model.as_deref().unwrap_or_default())?;
-    let started = Instant::now();
-    let load_end = Conduct::of(history).load_end_ns;
-    let mut sets: BTreeMap<String, (Vec<Operation<'_>>, Vec<Operation<'_>>)> = BTreeMap::new();
-    for operation in history.operations().filter(|it| it.outcome() == Outcome::Ok) {
-        let key = operation.key().map(|key| key.to_string()).unwrap_or_default();
-        let (adds, final_reads) = sets.entry(key).or_default();
-        match operation.f() {
-            "add" => adds.push(operation),
-            _ if operation.invoked_at().0 >= load_end => final_reads.push(operation),
-            _ => {}
-        }
-    }
-    let elements = |read: &Operation<'_>| read.output().as_list().map(<[Value]>::to_vec).unwrap_or_default();
-    let loss = sets.values().find_map(|(adds, reads)| {
-        let fullest = reads.iter().max_by_key(|read| elements(read).len())?;
-        let survivors: HashSet<Value> = reads.iter().flat_map(elements).collect();
-        adds.iter()
-            .any(|add| !survivors.contains(&add.input()))
-            .then_some(fullest)
-    });
-    let analysis = match loss {
-        Some(read) => checker::check_key_first(&only_read(history, read)?, options, read.key().as_ref())?,
-        None => Analysis {
-            verdict: Verdict::Linearizable(Witness::default()),
-            question: Asked::SetFull,
-            consistency_models: Vec::new(),
-            model: "set".to_owned(),
-            init: Value::Nil,
-            init_guessed: false,
-            operations: history.len(),
-            subhistories: sets.len(),
-            streamed: false,
-            illegal_keys: Vec::new(),
-            elapsed: started.elapsed(),
-        },
-    };
-    Ok(analysis)
-}
-
-/// `history` as if every read but one had failed. Operations keep their numbers, so a counterexample of it is also one of
-/// `history`, and it cannot rest on a read that was merely stale.
-fn only_read(history: &History, read: &Operation<'_>) -> Result<History> {
-    let events = history.events().into_iter().map(|mut event| {
-        if event.kind == EventKind::Ok && &*event.f == "read" && Some(event.index) != read.completed_index() {
-            (event.kind, event.value) = (EventKind::Fail, Value::Nil);
-        }
-        event
-    });
-    Ok(History::from_events(history.header().clone(), events.collect())?)
-}
-
 #[cfg(test)]
 mod tests {
+    use checker::Verdict;
     use serde_json::{Value as Json, json};
 
     use super::*;

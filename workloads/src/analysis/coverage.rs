@@ -1,12 +1,12 @@
 //! Coverage: what a run tested, counted from its history.
 
 use checker::history::{History, Nanos, Operation, Outcome, Value};
-use nemesis::effect::{Effect, ProcessChange};
 use serde::Serialize;
 
 use super::events::{Entry, Isolation, Measurements, Note};
 use super::faults::FaultLog;
 use super::numbers::{count, percent, seconds};
+use super::restarts::{pod_failovers, restarts};
 use super::{LOAD, Plan};
 use crate::system::{is_elsewhere, is_read};
 
@@ -26,6 +26,7 @@ pub(crate) struct Coverage {
     failovers: Option<u64>,
     never_failed_over: bool,
     restarts: u64,
+    restarts_while_starting: u64,
     operations: u64,
     succeeded: u64,
     indeterminate: u64,
@@ -40,6 +41,14 @@ pub(crate) struct Coverage {
     summary: Vec<String>,
     #[serde(skip)]
     isolations: Vec<(Nanos, Isolation)>,
+    /// How long each failover took that followed the deletion of a pod.
+    #[serde(skip)]
+    pod_failovers_ms: Vec<u64>,
+    /// Whether the nodes were asked for a leader.
+    #[serde(skip)]
+    has_leader: bool,
+    #[serde(skip)]
+    is_single_node: bool,
     #[serde(skip)]
     pub(super) measured: Option<Measurements>,
 }
@@ -55,7 +64,10 @@ pub(crate) fn is_mutation(f: &str, input: &Value) -> bool {
 
 impl Coverage {
     pub(crate) fn of(history: &History) -> Self {
-        let mut coverage = Self::default();
+        let mut coverage = Self {
+            is_single_node: history.header().nodes.len() == 1,
+            ..Self::default()
+        };
         let notes = history
             .header()
             .other
@@ -70,7 +82,11 @@ impl Coverage {
         coverage.count_operations(history, &faulty, calm_until);
         coverage.faults_skipped = coverage.skipped.len() as u64;
 
-        let failovers = || coverage.isolations.iter().filter_map(|(_, it)| it.failover_ms);
+        let failovers = || {
+            coverage
+                .takeovers_ms()
+                .chain(coverage.pod_failovers_ms.iter().copied())
+        };
         // Older histories do not record failovers.
         let recorded =
             coverage.measured.is_some() || !coverage.isolations.is_empty() || coverage.faults_applied == 0;
@@ -84,29 +100,40 @@ impl Coverage {
         coverage
     }
 
+    /// How long each failover took that followed the isolation of a node.
+    fn takeovers_ms(&self) -> impl Iterator<Item = u64> {
+        self.isolations
+            .iter()
+            .filter_map(|(_, isolation)| isolation.failover_ms)
+    }
+
     /// Returns the disjoint intervals in which some fault was active, and when the first fault started or the load ended.
     fn count_faults(&mut self, history: &History) -> (Vec<(Nanos, Nanos)>, Option<Nanos>) {
         let (mut log, mut calm_until) = (FaultLog::default(), None);
+        let (mut ready, mut standings) = (Vec::new(), Vec::new());
         for event in history.nemesis_events() {
             let entry = Entry::of(event);
             log.read(event.time, &entry);
             match entry {
                 Entry::Note(Note::Isolation(isolation)) => self.isolations.push((event.time, isolation)),
                 Entry::Note(Note::Measured(measured)) => self.measured = Some(measured),
+                Entry::Note(Note::Ready {}) => ready.push(event.time),
+                Entry::Note(Note::Standing(standing)) => standings.push((event.time, standing)),
                 Entry::Note(Note::Begin {} | Note::LoadOver { .. }) => {
                     calm_until = calm_until.or(Some(event.time));
                 }
                 _ => {}
             }
         }
+        (self.restarts, self.restarts_while_starting) =
+            restarts(history, log.intervals(), &ready, &standings);
+        self.pod_failovers_ms = pod_failovers(log.intervals(), &standings);
+        self.has_leader = !standings.is_empty();
         let mut faulty: Vec<(Nanos, Nanos)> = Vec::new();
         for fault in log.intervals() {
             let record = &fault.record;
             self.skipped.extend(fault.skipped.clone());
             self.faults_applied += u64::from(record.applied);
-            if record.applied && record.healed && (record.bit || fault.instant) {
-                self.restarts += killed(&fault.effect);
-            }
             if record.applied && record.bit && !fault.instant {
                 let to = Nanos(record.to_ns.unwrap_or(u64::MAX));
                 match faulty.last_mut() {
@@ -179,15 +206,31 @@ impl Coverage {
             }
             (_, None, Some(longest)) => {
                 format!(
-                    "0 (no node took over, but the leader was never gone for more than {})",
+                    "0 (no node took over, but {} was never gone for more than {})",
+                    if self.has_leader {
+                        "the leader"
+                    } else {
+                        "the isolated node"
+                    },
                     seconds(longest)
                 )
             }
             (_, None, None) => "0".to_owned(),
         };
+        let mut restarts = (self.restarts - self.restarts_while_starting).to_string();
+        if self.restarts_while_starting > 0 {
+            restarts += &format!(
+                ", and {} more of nodes that were still starting",
+                self.restarts_while_starting
+            );
+        }
         vec![
             faults,
-            format!("Failovers: {failovers}; node restarts: {}", self.restarts),
+            if self.is_single_node {
+                format!("Node restarts: {restarts}")
+            } else {
+                format!("Failovers: {failovers}; node restarts: {restarts}")
+            },
             format!(
                 "Writes: {} acknowledged, {} of them during faults; {} indeterminate",
                 count(self.writes_acknowledged),
@@ -220,29 +263,19 @@ impl Coverage {
 
     /// Why the run is inconclusive, if its faults were too short for a failover.
     pub(crate) fn doubt(&self) -> Option<String> {
-        if self.failover_ms.is_some() || self.never_failed_over {
+        if self.takeovers_ms().next().is_some() || self.never_failed_over {
             return None;
         }
         let aimed = || self.isolations.iter().filter(|(_, it)| it.aimed);
         let (ended, first) = aimed().next()?;
         let started_ms = (ended.0 / 1_000_000).saturating_sub(first.lasted_ms);
+        let fault = if self.has_leader { "leader fault" } else { "fault" };
         Some(format!(
-            "no failover was seen: leader faults lasted at most {}, and a failover may take {limit}. Omit --time-limit \
-             or give at least {}s. With --ops the load must last that long; a --plan needs a leader fault of {limit}",
+            "no failover was seen: {fault}s lasted at most {}, and a failover may take {limit}. Omit --time-limit \
+             or give at least {}s. With --ops the load must last that long; a --plan needs a {fault} of {limit}",
             seconds(aimed().map(|(_, it)| it.lasted_ms).max()?),
             (started_ms + first.limit_ms).div_ceil(1000) + AROUND_A_FAULT_S,
             limit = seconds(first.limit_ms),
         ))
     }
-}
-
-/// How many nodes a fault kills, and so restarts when it ends.
-fn killed(effect: &Effect) -> u64 {
-    let is_kill = |change: &&ProcessChange| match change {
-        ProcessChange::Pause => false,
-        // The later nodes of a rolling restart may never have their turn.
-        ProcessChange::Restart { after } => after.0.is_zero(),
-        _ => true,
-    };
-    effect.processes.values().filter(is_kill).count() as u64
 }

@@ -3,17 +3,14 @@
 use std::fmt;
 
 use checker::history::{Event, Nanos, Value};
-use nemesis::{Fault, Record};
+use nemesis::{FaultSpec, Record};
 use serde::{Deserialize, Serialize};
 
+use super::disk_loss::DiskLoss;
 use crate::cluster::ReplicaState;
 use crate::record::recorder::Recorder;
 
 /// A nemesis event, parsed.
-#[expect(
-    clippy::large_enum_variant,
-    reason = "parsed, matched and dropped one at a time"
-)]
 pub(crate) enum Entry {
     Record(Record),
     Note(Note),
@@ -109,9 +106,15 @@ pub(crate) enum Note {
     /// A fault is about to be applied.
     Begin {},
     /// The next fault is injected because of an event. `fault` is the one that waited for it.
-    Triggered { fault: Fault, why: String },
+    Triggered { fault: FaultSpec, why: String },
     /// A fault could not be applied.
-    Refused { fault: Fault, why: String },
+    Refused {
+        fault: FaultSpec,
+        why: String,
+        /// Whether it needed a leader, and no node reported one.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        no_leader: bool,
+    },
     /// A node says something else about who leads than before.
     Standing(Standing),
     /// Every node is ready again after a fault.
@@ -120,8 +123,12 @@ pub(crate) enum Note {
     Isolation(Isolation),
     /// A node reached an assertion of its own for the first time, or failed it.
     Assertion(Assertion),
+    /// A node has lost power, and with it these files.
+    DiskLoss(DiskLoss),
     /// What the runner measured while the load was on.
     Measured(Measurements),
+    /// The machine has kept the runner waiting for much of the last `lasted_ms`.
+    Starved { lasted_ms: u64 },
     /// The load is over, and why if it was cut short.
     LoadOver { cut_short: Option<String> },
     /// The judge found a violation while the history was made.
@@ -178,4 +185,7 @@ pub(crate) struct Measurements {
     pub(crate) recovery_limit_ms: u64,
     /// The operations a second from which the minimums of the run's [`Plan`] were computed.
     pub(crate) planned_rate: u64,
+    /// Whether the run had a fault from which the system file promises no recovery.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) no_recovery_promised: bool,
 }

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use checker::history::Nanos;
+use nemesis::backend::kubernetes::DELETE_POD;
 use nemesis::effect::Effect;
 use nemesis::probe::Probe;
-use nemesis::{Applied, Fault, FaultId, Record};
+use nemesis::{Applied, FaultId, FaultSpec, Record};
 use serde::Serialize;
 
 use super::events::{Entry, Note};
@@ -55,6 +56,13 @@ pub(crate) struct Interval {
     pub(super) instant: bool,
     /// The fault and the reason, if it was not applied.
     pub(super) skipped: Option<String>,
+    pub(super) action: Option<Action>,
+}
+
+/// An operator's action, and the nodes on which it succeeded.
+pub(super) struct Action {
+    name: String,
+    pub(super) nodes: Vec<String>,
 }
 
 /// The faults of a history, which may still be growing.
@@ -89,9 +97,9 @@ impl FaultLog {
             }
             Entry::Note(Note::Begin {}) => self.begun = Some(at),
             Entry::Note(Note::Triggered { fault, why }) => {
-                self.trigger = Some((fault.label().to_owned(), why.clone()));
+                self.trigger = Some((fault.label(), why.clone()));
             }
-            Entry::Note(Note::Refused { fault, why }) => {
+            Entry::Note(Note::Refused { fault, why, .. }) => {
                 self.begun = None;
                 self.push(Interval::refused(at, fault, why));
             }
@@ -120,14 +128,20 @@ impl FaultLog {
 }
 
 impl Interval {
+    pub(super) fn deletes_pods(&self) -> bool {
+        self.action
+            .as_ref()
+            .is_some_and(|action| action.name == DELETE_POD)
+    }
+
     fn applied(begun: Option<Nanos>, at: Nanos, applied: &Applied) -> Self {
         // A manual fault is not announced, and is recorded only after its probes.
         let injected = Nanos(at.0.saturating_sub(applied.took_ms.saturating_mul(1_000_000)));
-        let fault = &applied.fault;
+        let fault = FaultSpec::from(&applied.fault);
         Self {
             record: FaultRecord {
-                kind: fault.name().to_owned(),
-                family: fault.label().to_owned(),
+                kind: fault.kind.name().to_owned(),
+                family: fault.label(),
                 description: format!("{fault}: {}", applied.description),
                 from_ns: begun.unwrap_or(injected).0,
                 to_ns: applied.over.then_some(at.0),
@@ -141,14 +155,18 @@ impl Interval {
             confirmed: at,
             instant: applied.over,
             skipped: (applied.idle).then(|| format!("{fault} (its nodes were already down)")),
+            action: fault.kind.action().map(|name| Action {
+                name: name.to_owned(),
+                nodes: applied.seen.iter().filter_map(succeeded_on).collect(),
+            }),
         }
     }
 
-    fn refused(at: Nanos, fault: &Fault, why: &str) -> Self {
+    fn refused(at: Nanos, fault: &FaultSpec, why: &str) -> Self {
         Self {
             record: FaultRecord {
-                kind: fault.name().to_owned(),
-                family: fault.label().to_owned(),
+                kind: fault.kind.name().to_owned(),
+                family: fault.label(),
                 description: fault.to_string(),
                 from_ns: at.0,
                 to_ns: Some(at.0),
@@ -162,7 +180,19 @@ impl Interval {
             confirmed: at,
             instant: true,
             skipped: Some(format!("{fault} ({why})")),
+            action: None,
         }
+    }
+}
+
+fn succeeded_on(probe: &Probe) -> Option<String> {
+    match probe {
+        Probe::Trial {
+            node,
+            as_wanted: true,
+            ..
+        } => Some(node.to_string()),
+        _ => None,
     }
 }
 

@@ -6,28 +6,46 @@
 //! A run that tested too little is unknown, never valid: [`doubts`] lists the reasons.
 
 mod availability;
+mod balances;
+mod blame;
 mod cause;
 pub(crate) mod consistency;
 mod coverage;
+mod diagnosis;
+mod disk_loss;
 mod events;
+mod fates;
 mod faults;
+mod incident;
+mod liveness;
+mod lost_file;
+#[cfg(test)]
+mod made_up;
 mod numbers;
 mod recovery;
+mod restarts;
+pub(crate) mod revision_order;
 mod revisions;
 mod summary;
+mod timeline;
+mod versions;
 
 pub use crate::record::results::{Cause, Finding};
 pub use availability::{Availability, Reach};
-pub(crate) use cause::anomaly_name;
-pub use cause::cause;
 pub(crate) use coverage::{Coverage, FEWEST_OPERATIONS, SKIPPED, is_mutation};
+pub use diagnosis::cause;
+pub(crate) use diagnosis::{Diagnosis, anomaly_name, diagnose};
+pub(crate) use disk_loss::DiskLoss;
 pub(crate) use events::{Assertion, Entry, Isolation, Measurements, Note};
 pub use events::{Role, Standing, Violated};
 pub(crate) use faults::FaultLog;
 pub use faults::FaultRecord;
+pub(crate) use liveness::Liveness;
+pub(crate) use lost_file::disk_losses;
 pub(crate) use numbers::{count, percent};
 pub(crate) use recovery::incidents;
 pub use summary::Conduct;
+pub(crate) use timeline::Timeline;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -76,13 +94,10 @@ pub struct Minimum {
     pub ok: u64,
 }
 
-/// Why the run is inconclusive, one line a reason; empty if it tested what it planned to.
+/// Why the run is inconclusive, one line a reason, and a cause before its consequences; empty if it tested what it planned to.
 #[must_use]
 pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
-    let mut doubts = Vec::new();
-    if let Some(why) = &conduct.cut_short {
-        doubts.push(format!("the run was cut short: {why}"));
-    }
+    let mut doubts = disruptions(conduct);
     for minimum in &plan.minimum {
         // What a store did before anything befell it proves nothing of how it bears faults.
         let struck = minimum.phase == LOAD && !plan.faults.is_empty();
@@ -108,14 +123,7 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
             ));
         }
     }
-    for (node, how) in conduct.killed_by_others() {
-        doubts.push(format!(
-            "{node} was killed ({how}), but not by Ordeal: it may have run out of memory. Check `dmesg`, then give it \
-             more memory or run fewer nodes"
-        ));
-    }
     doubts.extend(unserved(conduct).filter(|_| plan.everywhere));
-    doubts.extend(never_replaced(conduct).filter(|_| plan.takes_over));
     // Transactions may all have been reads: their number says nothing.
     let changes = match plan.faults.is_empty() {
         true => conduct.changes,
@@ -127,6 +135,12 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
     }
     // A run that was cut short may not have come to all of its faults; that it was cut short is said already.
     if conduct.cut_short.is_none() {
+        if conduct.leaderless > 0 {
+            doubts.push(format!(
+                "no node reported a leader, so {} leader faults were skipped. Check [leader] with `workloads doctor`",
+                conduct.leaderless
+            ));
+        }
         for kind in &plan.faults {
             if !conduct
                 .faults
@@ -135,12 +149,6 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
             {
                 doubts.push(format!("{kind} faults were planned, but none took effect"));
             }
-        }
-        if conduct.leaderless > 0 {
-            doubts.push(format!(
-                "no node reported a leader, so {} leader faults were skipped. Check [leader] with `workloads doctor`",
-                conduct.leaderless
-            ));
         }
         doubts.extend(all_lead(conduct).filter(|_| !plan.faults.is_empty()));
         if plan.churn && conduct.member_changes == 0 {
@@ -157,18 +165,8 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
         if !fault.bit && (fault.applied || !conduct.faults.iter().any(made_up_for)) {
             doubts.push(format!("{} had no effect: {}", fault.description, fault.seen));
         }
-        if !fault.healed {
-            let seen = if fault.seen_healed.is_empty() {
-                "no probe confirmed it"
-            } else {
-                &fault.seen_healed
-            };
-            doubts.push(format!("{} was not healed: {seen}", fault.description));
-        }
     }
-    for what in &conduct.not_ready {
-        doubts.push(format!("the cluster was not ready after the final heal: {what}"));
-    }
+    doubts.extend(never_replaced(conduct).filter(|_| plan.takes_over));
     if conduct.unread > 0 {
         let most = conduct.final_excuses.values().max_by_key(|(_, count)| *count);
         doubts.push(format!(
@@ -179,15 +177,49 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
             ))
         ));
     }
-    doubts.extend(conduct.suspect.iter().cloned());
     if conduct.cut_short.is_none() && conduct.not_ready.is_empty() {
         doubts.extend(uncompared(conduct, plan.replicas));
+    }
+    doubts
+}
+
+/// What went wrong with the run itself. Too few operations and missing faults usually follow from it.
+fn disruptions(conduct: &Conduct) -> Vec<String> {
+    let mut doubts = Vec::new();
+    for (node, how) in conduct.killed_by_others() {
+        doubts.push(format!(
+            "{node} was killed ({how}), but not by Ordeal: it may have run out of memory. Check `dmesg`, then give it \
+             more memory or run fewer nodes"
+        ));
+    }
+    if let Some(why) = &conduct.cut_short {
+        doubts.push(format!("the run was cut short: {why}"));
     }
     if conduct.unknown_events > 0 {
         doubts.push(format!(
             "{} nemesis events are unknown to this version of Ordeal. Analyze the history with the version that wrote it",
             conduct.unknown_events
         ));
+    }
+    doubts.extend(conduct.suspect.iter().cloned());
+    for fault in conduct.faults.iter().filter(|fault| !fault.healed) {
+        let seen = if fault.seen_healed.is_empty() {
+            "no probe confirmed it"
+        } else {
+            &fault.seen_healed
+        };
+        doubts.push(format!("{} was not healed: {seen}", fault.description));
+    }
+    for what in &conduct.not_ready {
+        doubts.push(format!("the cluster was not ready after the final heal: {what}"));
+    }
+    let has_served = |phase: &str| conduct.done.contains_key(phase);
+    let is_complete = conduct.cut_short.is_none() && conduct.unread > 0;
+    if is_complete && has_served(LOAD) && conduct.done_struck.is_empty() && !has_served(FINAL) {
+        doubts.push(
+            "the system served before the first fault, and never again after it. See the nodes' logs"
+                .to_owned(),
+        );
     }
     doubts
 }
@@ -263,15 +295,21 @@ fn uncompared(conduct: &Conduct, wanted: usize) -> Option<String> {
     ))
 }
 
-/// What most of those operations said that came to nothing, and who knows more.
+/// The most frequent error of these operations. The system file is suspect only if none of them ever succeeded.
 fn excuse(conduct: &Conduct, phase: &str, f: &str) -> String {
     let excuses = if phase == LOAD {
         &conduct.excuses
     } else {
         &conduct.final_excuses
     };
+    let has_worked = conduct.done.values().any(|by_f| by_f.contains_key(f));
+    let advice = if has_worked {
+        ""
+    } else {
+        " (check the system file with `workloads doctor`)"
+    };
     excuses.get(f).map_or_else(String::new, |(error, count)| {
-        format!("; {count} failed with: {error} (check the system file with `workloads doctor`)")
+        format!("; {count} failed with: {error}{advice}")
     })
 }
 
@@ -378,6 +416,41 @@ mod tests {
                 .iter()
                 .any(|said| said.contains("only n1 ever accepted writes"));
             assert_eq!(told, doubted, "{said:?}");
+        }
+    }
+
+    #[test]
+    fn the_real_reason_comes_before_its_consequences() {
+        type Spoil = fn(&mut Conduct);
+        let cases: [(Spoil, &str); 5] = [
+            (|conduct| conduct.unread = 3, "never again"),
+            (
+                |conduct| conduct.not_ready.push("no leader".into()),
+                "was not ready",
+            ),
+            (|conduct| conduct.faults[0].healed = false, "was not healed"),
+            (|conduct| conduct.suspect.push("n2 exited".into()), "n2 exited"),
+            (
+                |conduct| {
+                    conduct.cut_short = Some("n2 died".into());
+                    conduct.crashes.push(("n2".into(), "SIGKILL".into()));
+                },
+                "out of memory",
+            ),
+        ];
+        for (spoil, reason) in cases {
+            let (mut conduct, plan) = good();
+            conduct.done_struck.clear();
+            conduct.excuses.insert("get".into(), ("503".into(), 9));
+            spoil(&mut conduct);
+            let said = doubts(&conduct, &plan);
+            assert!(said[0].contains(reason), "{said:?}");
+            assert!(
+                !said.concat().contains("system file"),
+                "it worked before: {said:?}"
+            );
+            conduct.done.clear();
+            assert!(doubts(&conduct, &plan).concat().contains("system file"));
         }
     }
 

@@ -6,8 +6,7 @@ use std::time::Duration;
 use checker::history::{Event, History, Nanos, Operation, Outcome};
 use nemesis::effect::{Effect, ProcessChange};
 use nemesis::fault::MembershipChange;
-use nemesis::grudge::ShapeError;
-use nemesis::{Fault, LinkMatrix, NodeId, Record};
+use nemesis::{FaultKind, FaultSpec, LinkMatrix, NodeId, Record};
 use serde::Serialize;
 
 use super::availability::{Availability, Reach};
@@ -20,8 +19,11 @@ use crate::record::recorder::REQUEST;
 use crate::system::is_write;
 use crate::workload::{READ_TOGETHER, READING_TXN, REPEATED_APPEND, WRITING_TXN};
 
-/// Why a leader fault was refused, as histories of the first release record it.
-const NO_LEADER: &str = "no leader is known right now: try again, or name a node";
+/// Why a leader fault was refused, in histories from before `no_leader`.
+const NO_LEADER: [&str; 2] = [
+    "no leader is known right now: try again, or name a node",
+    "no node reports a leader: try again, or name a node",
+];
 /// How a node exited, where that was not recorded.
 const NO_STATUS: &str = "exit status unknown";
 
@@ -208,7 +210,7 @@ impl Reader {
                 }
                 self.led |= applied.fault.needs_leader();
                 let stays = |change| change == MembershipChange::Transfer;
-                if let Fault::Membership { change, .. } = applied.fault {
+                if let FaultKind::Membership { change, .. } = FaultSpec::from(&applied.fault).kind {
                     self.conduct.member_changes += u64::from(applied.bit && !stays(change));
                 }
             }
@@ -243,13 +245,12 @@ impl Reader {
 
     fn note(&mut self, at: Nanos, note: Note) {
         match note {
-            Note::Refused { why, .. } => {
-                let no_leader = why == NO_LEADER || why == ShapeError::NoLeader.to_string();
-                self.conduct.leaderless += usize::from(no_leader);
+            Note::Refused { why, no_leader, .. } => {
+                self.conduct.leaderless += usize::from(no_leader || NO_LEADER.contains(&&*why));
             }
             Note::Standing(standing) => self.conduct.standings.push((at.0, standing)),
             Note::Begin {} | Note::Triggered { .. } | Note::Isolation(_) | Note::Measured(_) => {}
-            Note::Assertion(_) => {}
+            Note::Assertion(_) | Note::DiskLoss(_) | Note::Starved { .. } => {}
             Note::Ready {} => {
                 self.recovering.clear();
                 self.changed(at);
@@ -483,11 +484,13 @@ mod tests {
 
     #[test]
     fn faults_that_found_no_leader_matter_only_where_nobody_ever_led() {
-        let refused = |why: String| Note::Refused {
-            fault: Fault::Kill {
+        let refused = |why: &str, no_leader| Note::Refused {
+            fault: FaultKind::Kill {
                 target: nemesis::Target::Leader,
-            },
-            why,
+            }
+            .into(),
+            why: why.to_owned(),
+            no_leader,
         };
         let leaderless = |notes: &[&Note]| {
             let told = notes.iter().map(|note| {
@@ -496,10 +499,10 @@ mod tests {
             });
             Conduct::of(&history(told.collect())).leaderless
         };
-        let nobody = refused(ShapeError::NoLeader.to_string());
+        let nobody = refused("in any words", true);
         assert_eq!(leaderless(&[&nobody, &nobody]), 2);
-        assert_eq!(leaderless(&[&refused(NO_LEADER.to_owned())]), 1);
-        assert_eq!(leaderless(&[&refused("the disk is full".to_owned())]), 0);
+        assert_eq!(leaderless(&[&refused(NO_LEADER[0], false)]), 1);
+        assert_eq!(leaderless(&[&refused("the disk is full", false)]), 0);
         let leads = Note::Standing(Standing {
             node: "n1".to_owned(),
             role: Role::Leader,

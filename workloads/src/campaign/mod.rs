@@ -31,6 +31,7 @@ pub use hunt::Hunt;
 pub use journal::Journal;
 pub(crate) use keep::forget;
 pub use results::{Results, Verdict};
+use series::NamedRun;
 pub use series::{Campaign, ManyArgs, Task};
 pub use tally::{Tally, Trial};
 
@@ -41,8 +42,8 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::binary::sha256;
-use crate::config::{RunConfig, RunOptions};
-use crate::system::{Bindings, System};
+use crate::config::{RunConfig, RunOptions, Settings};
+use crate::system::{Bindings, SystemSpec};
 
 /// What the runs of one journal have in common.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,21 +60,25 @@ impl Edition {
     /// # Errors
     /// When a program is missing or cannot be built.
     pub fn of(settings: Vec<String>, configs: &[RunConfig]) -> Result<Self> {
-        Self::with_options(settings, configs, &RunOptions::default())
+        let runs = configs
+            .iter()
+            .map(|config| Settings::from_released(config, &RunOptions::default()));
+        Self::of_runs(settings, &runs.collect::<Result<Vec<_>>>()?)
     }
 
-    /// Like [`Edition::of`], for runs that have these options.
-    fn with_options(settings: Vec<String>, configs: &[RunConfig], options: &RunOptions) -> Result<Self> {
+    /// See [`Edition::of`].
+    fn of_runs(settings: Vec<String>, configs: &[Settings]) -> Result<Self> {
         let mut programs = BTreeMap::new();
         programs.insert("workloads".to_owned(), sha256(&std::env::current_exe()?)?);
         for config in configs {
+            config.system.require_file("a command with many runs")?;
             // Two files may be of one store, in two versions.
             let file = config.system.file.as_ref().map(|file| file.display().to_string());
             let name = format!("{}'s program", file.unwrap_or_else(|| config.system.name.clone()));
             if programs.contains_key(&name) {
                 continue;
             }
-            programs.insert(name, options.provisioner(config)?.fingerprint());
+            programs.insert(name, config.provisioner()?.fingerprint());
             for file in files(&config.system) {
                 programs.insert(file.display().to_string(), sha256(&file)?);
             }
@@ -88,13 +93,12 @@ const SCRIPTS: [&str; 6] = ["js", "lua", "pl", "py", "rb", "sh"];
 /// What else decides how the nodes of a user's own store behave: its file, and those that the command names, with the
 /// scripts beside a script and what is in a folder. Where that begins with `python3` or `java`, the store is in them, and
 /// where it is a shell's, in the words of its script, which may have gone to the file's own folder first.
-fn files(system: &System) -> Vec<PathBuf> {
+fn files(system: &SystemSpec) -> Vec<PathBuf> {
     let here = system.here.as_deref().unwrap_or(Path::new("/"));
     let params = system.params.iter();
     let bound = params.fold(Bindings::new(), |bound, (name, text)| bound.text(name, text));
     let bound = bound.text("here", here.to_string_lossy());
-    let client = system.extensions().ok().and_then(|extensions| extensions.client);
-    let client = client.iter().flat_map(|client| &client.command);
+    let client = system.client.iter().flat_map(|client| &client.command);
     let texts = system
         .node
         .command
@@ -166,14 +170,14 @@ mod tests {
     #[test]
     fn a_store_is_another_when_its_script_or_its_rules_are() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/tutorial");
-        let system = System::open(&folder.join("notes.toml")).expect("a system");
+        let system = SystemSpec::open(&folder.join("notes.toml")).expect("a system");
         let folder = folder.canonicalize().expect("there");
         assert_eq!(
             files(&system),
             ["notes.py", "notes.toml"].map(|name| folder.join(name))
         );
         assert_eq!(
-            files(&System::find("kvnode").expect("shipped")),
+            files(&SystemSpec::find("kvnode").expect("shipped")),
             [] as [PathBuf; 0]
         );
     }
@@ -201,7 +205,7 @@ mod tests {
             .find(|line| line.starts_with("command"))
             .expect("it has one");
         write("store.toml", &text.replace(old, command));
-        let system = System::open(&here.join("store.toml")).expect("a system");
+        let system = SystemSpec::open(&here.join("store.toml")).expect("a system");
         let expected = ["build/store", "classes/a/B.class", "store.toml"].map(|name| here.join(name));
         assert_eq!(files(&system), expected);
     }

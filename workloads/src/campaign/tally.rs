@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::{Ending, Ran, Results, Verdict};
-use crate::config::{RunConfig, RunOptions};
+use crate::config::Settings;
 
 /// A run that was made.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -37,10 +37,10 @@ pub struct Trial {
 
 impl Trial {
     /// The record of a finished run whose results directory is `store`.
-    pub(crate) fn of(config: &RunConfig, options: &RunOptions, ran: Ran, store: &Path) -> Self {
+    pub(crate) fn of(config: &Settings, ran: Ran, store: &Path) -> Self {
         let results = ran.results.as_ref();
         Self {
-            arguments: config.arguments_with(options),
+            arguments: config.arguments(),
             seed: config.seed,
             anomaly: ran.anomaly(),
             verdict: ran.verdict(),
@@ -48,7 +48,7 @@ impl Trial {
             load_s: results.map_or(0.0, Results::lasted),
             operations: results.map_or(0, Results::operations),
             wall_s: ran.took.as_secs_f64(),
-            again: config.again_with(options),
+            again: config.again(),
             folder: (ran.folder).and_then(|folder| folder.strip_prefix(store).map(Path::to_owned).ok()),
         }
     }

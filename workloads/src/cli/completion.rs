@@ -1,26 +1,14 @@
 //! The `completion` command: shell completion scripts.
 
-use std::ffi::OsString;
-
 use clap_complete::Shell;
 
-const NAME: &str = "completion";
+use super::command::visible_interface;
 
-pub(super) fn subcommand() -> clap::Command {
-    let shell =
-        clap::arg!(<SHELL> "Shell to generate the script for").value_parser(clap::value_parser!(Shell));
-    clap::Command::new(NAME)
-        .about("Print a completion script for a shell")
-        .arg(shell)
-}
-
-/// The script that a command line asks for, if it is a well-formed `workloads completion SHELL`.
-pub fn completion_script(words: impl IntoIterator<Item = OsString>) -> Option<String> {
-    let matches = super::command().try_get_matches_from(words).ok()?;
-    let shell: Shell = *matches.subcommand_matches(NAME)?.get_one("SHELL")?;
+/// The completion script for a shell.
+pub(super) fn script(shell: Shell) -> String {
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut super::command(), "workloads", &mut script);
-    Some(String::from_utf8_lossy(&script).into_owned())
+    clap_complete::generate(shell, &mut visible_interface(), "workloads", &mut script);
+    String::from_utf8_lossy(&script).into_owned()
 }
 
 #[cfg(test)]
@@ -28,14 +16,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_script_is_printed_only_on_request() {
-        let script = |line: &str| completion_script(line.split(' ').map(OsString::from));
-        assert!(
-            script("workloads completion bash")
-                .expect("a script")
-                .contains("--time-limit")
-        );
-        assert_eq!(script("workloads completion"), None);
-        assert_eq!(script("workloads run"), None);
+    fn a_script_offers_flags_and_commands_but_no_hidden_command() {
+        let script = script(Shell::Bash);
+        assert!(script.contains("--time-limit") && script.contains("hunt"));
+        assert!(!script.contains("in-pod") && !script.contains("job-pod"));
     }
 }

@@ -1,16 +1,15 @@
 //! The command line of `hunt`: its own flags, and those of `run`, which pin a dimension of the search.
 
-use std::ffi::OsString;
 use std::path::PathBuf;
 
 use anyhow::{Result, anyhow};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, FromArgMatches};
 
+use super::{flags, jobs};
 use crate::campaign::hunt::{Flags, Hunt, HuntArgs, Pods};
 use crate::config::{RunArgs, RunOptions};
 
-const NAME: &str = "hunt";
 /// The flags of `run` that the search must set itself.
 const RESERVED: [&str; 6] = ["plan", "ops", "at_once", "seed", "keep_going", "discard_data"];
 /// Those that select the system and the results directory; the search never varies them.
@@ -53,52 +52,53 @@ fn run_flags() -> Vec<Arg> {
     accepted.map(adapt).collect()
 }
 
-pub(super) fn subcommand() -> clap::Command {
-    HuntArgs::augment_args(clap::Command::new(NAME))
-        .mut_arg("reduce_budget", |flag| flag.default_value("2m"))
-        .args(run_flags())
-        .about("Search over workloads and fault plans until a run is invalid or the budget ends")
-        .after_help(
-            "\
-Exit codes: 0 nothing found, 1 a violation, 2 inconclusive, 254 bad arguments or input, 255 the runs failed.
-Repeat the command to resume after an interruption.
+/// The flags of `hunt`. It passes those of `run` on as they were typed, so it keeps the matches.
+#[derive(Debug)]
+pub(super) struct HuntFlags(ArgMatches);
 
-Examples:
-  workloads hunt --system etcd
-  workloads hunt --system ./mine.toml --budget 1h --except power-failure
-  workloads hunt --bug snapshot-off-by-one   find a planted bug
-  workloads hunt --workload append --nodes 3 --rate 300",
-        )
+impl flags::Flags for HuntFlags {
+    fn declare(command: clap::Command) -> clap::Command {
+        HuntArgs::augment_args(command)
+            .mut_arg("reduce_budget", |flag| flag.default_value("2m"))
+            .args(run_flags())
+            .args(jobs::flags())
+    }
+
+    fn read(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        Ok(Self(matches.clone()))
+    }
 }
 
-/// The hunt that a command line asks for, or why its settings are wrong. Returns `None` unless it is a well-formed
-/// `workloads hunt`.
-pub fn hunt(words: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Option<Result<Hunt>> {
-    let matches = super::command().try_get_matches_from(words).ok()?;
-    let matches = matches.subcommand_matches(NAME)?;
-    let args = HuntArgs::from_arg_matches(matches).ok()?;
-    let store = matches.get_one::<PathBuf>("store")?.clone();
-    if let Err(error) = super::placement(matches) {
-        return Some(Err(anyhow!(super::one_line(&error))));
-    }
-    let mut pins = typed(matches, &run_flags());
-    let Some(options) = super::jobs::options(matches).ok()? else {
-        return Some(Hunt::new(args, &pins, store));
-    };
-    // These describe the Job, or differ in each pod.
-    let is_passed_on =
-        |name: &str| !["image", "namespace", "context", "yes", "seed", "out", "fresh"].contains(&name);
-    pins.retain(|name, _| is_passed_on(name));
-    let all: Vec<Arg> = subcommand().get_arguments().cloned().collect();
-    let flags = typed(matches, &all)
-        .into_iter()
-        .filter(|(name, _)| is_passed_on(name));
-    let words = flags.flat_map(|(name, value)| [format!("--{name}"), value]);
-    let flags = words.filter(|word| !word.is_empty()).collect();
-    Some(Hunt::new(args, &pins, store).map(|mut hunt| {
+impl HuntFlags {
+    /// The hunt that the flags ask for, or why its settings are wrong.
+    pub(super) fn configure(&self) -> Result<Hunt> {
+        let matches = &self.0;
+        let refused = |error| anyhow!(super::one_line(&error));
+        let args = HuntArgs::from_arg_matches(matches).map_err(refused)?;
+        let store = matches
+            .get_one::<PathBuf>("store")
+            .expect("it has a default")
+            .clone();
+        flags::placement(matches).map_err(refused)?;
+        let mut pins = typed(matches, &run_flags());
+        let Some(options) = jobs::options(matches).map_err(refused)? else {
+            return Hunt::new(args, &pins, store);
+        };
+        // These describe the Job, or differ in each pod.
+        let is_passed_on =
+            |name: &str| !["image", "namespace", "context", "yes", "seed", "out", "fresh"].contains(&name);
+        pins.retain(|name, _| is_passed_on(name));
+        let all = HuntArgs::augment_args(clap::Command::new("hunt")).args(run_flags());
+        let all: Vec<Arg> = all.get_arguments().cloned().collect();
+        let flags = typed(matches, &all)
+            .into_iter()
+            .filter(|(name, _)| is_passed_on(name));
+        let words = flags.flat_map(|(name, value)| [format!("--{name}"), value]);
+        let flags = words.filter(|word| !word.is_empty()).collect();
+        let mut hunt = Hunt::new(args, &pins, store)?;
         hunt.pods = Some(Pods { options, flags });
-        hunt
-    }))
+        Ok(hunt)
+    }
 }
 
 /// Those of `flags` that were typed, as they were typed.

@@ -4,36 +4,31 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 
-use super::{Command, parse};
-use crate::cluster::kubernetes::{IN_POD, Link, Order, STORE};
-use crate::runner;
+use super::command::Command;
+use super::flags::{Parsed, WithOptions};
+use crate::cluster::kubernetes::{Link, Order, STORE};
+use crate::config::{LeftOut, RunArgs, Settings};
 
-/// If the program was started as the runner in a pod, performs the run and exits. Otherwise returns at once.
-///
-/// # Errors
-/// When the launcher's messages or files cannot be read.
-pub fn serve_if_in_pod() -> Result<()> {
-    if std::env::args_os().nth(1).is_none_or(|word| word != IN_POD) {
-        return Ok(());
-    }
+/// Performs the run that the launcher orders, and sends its files back. Returns only if the order cannot be read.
+pub(super) fn serve(run: impl FnOnce(&WithOptions<RunArgs>, &Order) -> Result<()>) -> Result<()> {
     let link = Link::open()?;
     let log = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN);
     log.with_ansi(false).init();
-    link.finish(&Path::new(STORE).join("latest"), run(&link.order))
+    let outcome = flags(&link.order).and_then(|flags| run(&flags, &link.order));
+    link.finish(&Path::new(STORE).join("latest"), outcome)
 }
 
-fn run(order: &Order) -> Result<()> {
-    let (cli, options) = parse(["workloads".to_owned()].iter().chain(&order.arguments))?;
-    let Some(Command::Run(args)) = cli.command else {
-        bail!("the runner in a pod performs only `run`");
-    };
-    let mut config = options.configure(&args)?;
-    // Reports name the user's files, not their copies.
+fn flags(order: &Order) -> Result<WithOptions<RunArgs>> {
+    match Command::parse(["workloads".to_owned()].iter().chain(&order.arguments))? {
+        Command::Run(Parsed(flags)) => Ok(flags),
+        _ => bail!("the runner in a pod performs only `run`"),
+    }
+}
+
+/// Makes the reports name the user's files, not their copies in the pod.
+pub(super) fn restore_names(config: &mut Settings, order: &Order) {
     config.system_name.clone_from(&order.system_name);
-    config.plan = config
-        .plan
-        .zip(order.plan.clone())
-        .map(|((_, plan), path)| (path, plan));
-    config.left_out.clone_from(&order.left_out);
-    runner::run_with(&config, &options).map(drop)
+    let plan = config.plan.take().zip(order.plan.clone());
+    config.plan = plan.map(|((_, plan), path)| (path, plan));
+    config.left_out = order.left_out.iter().cloned().map(LeftOut::Note).collect();
 }

@@ -1,15 +1,13 @@
 //! The `init` command: writes a working system file, and the files that it needs, from a template.
 
-use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
-use clap::{Args, FromArgMatches, ValueEnum};
+use clap::{Args, ValueEnum};
 
 use crate::system::quoted;
 
-const NAME: &str = "init";
 const SYSTEM_FILE: &str = "system.toml";
 const SAMPLE_STORE: (&str, &str) = ("notes.py", include_str!("../../../docs/tutorial/notes.py"));
 
@@ -58,7 +56,7 @@ impl Template {
 }
 
 #[derive(Debug, Args)]
-struct InitArgs {
+pub(super) struct InitArgs {
     /// How clients reach the store, or how it is started
     #[arg(value_enum, default_value = "http")]
     template: Template,
@@ -67,20 +65,8 @@ struct InitArgs {
     dir: PathBuf,
 }
 
-pub(super) fn subcommand() -> clap::Command {
-    InitArgs::augment_args(clap::Command::new(NAME))
-        .about("Write a working system file to adapt to your store")
-        .after_help("Examples:\n  workloads init\n  workloads init program my-store")
-}
-
-/// Runs `workloads init` if the command line is a well-formed one. Returns `None` for any other.
-pub fn init(words: impl IntoIterator<Item = OsString>) -> Option<Result<()>> {
-    let matches = super::command().try_get_matches_from(words).ok()?;
-    let args = InitArgs::from_arg_matches(matches.subcommand_matches(NAME)?).ok()?;
-    Some(write(&args))
-}
-
-fn write(args: &InitArgs) -> Result<()> {
+/// Writes the files of a template, and prints the command to try next.
+pub(super) fn write(args: &InitArgs) -> Result<()> {
     let files = args.template.files();
     let mut paths = files.iter().map(|(name, _)| args.dir.join(name));
     if let Some(taken) = paths.find(|path| path.symlink_metadata().is_ok()) {

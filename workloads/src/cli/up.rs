@@ -13,10 +13,10 @@ use nemesis::control::{Answer, Client, ClientError, Question};
 use nix::sys::signal::{Signal, kill};
 
 use crate::cluster::binary::Binary;
-use crate::cluster::{self, Cluster, LabPlan};
+use crate::cluster::{self, Cluster, LabSpec, StartPlan};
 use crate::record::folder::{RunDir, is_run};
 use crate::system::planted_bugs::Bug;
-use crate::system::{DriverKind, System};
+use crate::system::{DriverKind, System, SystemSpec};
 
 /// How long a cluster may take to end.
 const PATIENCE: Duration = Duration::from_secs(15);
@@ -60,6 +60,11 @@ pub struct UpArgs {
 /// # Errors
 /// When a cluster is running already, or this one does not come up.
 pub fn up(args: &UpArgs, system: &System) -> Result<()> {
+    start(args, &SystemSpec::from_released(system)?)
+}
+
+/// See [`up`].
+pub(super) fn start(args: &UpArgs, system: &SystemSpec) -> Result<()> {
     if system.driver == DriverKind::StdinJson {
         bail!("stdin-json nodes have no ports to connect to: use `run`, not `up`");
     }
@@ -76,10 +81,11 @@ pub fn up(args: &UpArgs, system: &System) -> Result<()> {
         );
     }
     // Built here, where cargo can show what it does.
-    Binary::provide(system, args.bug.map(|bug| bug.name))?;
+    Binary::of(system, args.bug.map(|bug| bug.name))?;
     if args.foreground {
         return supervise(args, system);
     }
+    system.require_file("`up` without --foreground")?;
     std::fs::create_dir_all(&args.store)
         .with_context(|| format!("cannot create the results directory {}", args.store.display()))?;
     let log = args.store.join("up.log");
@@ -125,14 +131,14 @@ pub fn up(args: &UpArgs, system: &System) -> Result<()> {
 /// Tells a supervisor that nobody waits at its terminal.
 const DETACHED: &str = "ORDEAL_DETACHED";
 
-fn supervise(args: &UpArgs, system: &System) -> Result<()> {
+fn supervise(args: &UpArgs, system: &SystemSpec) -> Result<()> {
     let detached = std::env::var_os(DETACHED).is_some();
     if detached {
         // A session of its own: the terminal may close.
         nix::unistd::setsid().context("cannot leave the terminal's session")?;
     }
     let owner = std::process::id();
-    let binary = Binary::provide(system, args.bug.map(|bug| bug.name))?;
+    let binary = Binary::of(system, args.bug.map(|bug| bug.name))?;
     let seat = cluster::enter()?;
     // Whoever asks whether a cluster runs finds one only once it does: two may come up at once.
     let _taken = take(&args.store)?;
@@ -141,24 +147,26 @@ fn supervise(args: &UpArgs, system: &System) -> Result<()> {
         &format!("{}-up", system.name),
         jiff::Timestamp::now(),
     )?;
-    let plan = LabPlan {
-        system,
+    let plan = LabSpec {
+        start: StartPlan {
+            system,
+            nodes: usize::from(args.nodes),
+            dir: &dir,
+            seed: 0,
+            // A fresh cluster for playing has real disks and true clocks.
+            faults: &[],
+            owner,
+        },
         binary: &binary,
         bug: args.bug.map(|bug| bug.name),
-        nodes: usize::from(args.nodes),
-        dir: &dir,
-        seed: 0,
         net: args.net,
         host_port: args.port,
-        // A fresh cluster for playing has real disks and true clocks.
-        faults: &[],
-        owner,
     };
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .context("cannot start the tokio runtime")?;
-    let ended = Cluster::start(seat, &plan, &runtime).and_then(|cluster| {
+    let ended = Cluster::launch(seat, &plan, &runtime).and_then(|cluster| {
         let ended = runtime.block_on(serve(&cluster, system));
         cluster.stop();
         ended

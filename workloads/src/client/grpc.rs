@@ -18,8 +18,10 @@ use tokio::time::{timeout, timeout_at};
 use super::http::Heard;
 use super::open_streams::{OpenStreams, Watch};
 use super::pool::Pool;
-use super::{Lost, Transport};
-use crate::system::{Answer, Bindings, Body, Call, Change, Encoding, Stream, System, marks_rpc};
+use super::{Lost, Transport, bind_params};
+use crate::system::{
+    Answer, Bindings, Body, Call, Change, DriverKind, Encoding, Stream, System, SystemSpec, marks_rpc,
+};
 
 /// How long the comparison of one request with the schema may take.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,7 +30,8 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(crate) struct Grpc {
     program: PathBuf,
-    schema: Json,
+    /// The first line for a process, without the address.
+    setup: Json,
     idle: Pool<Process>,
     open: OpenStreams<Process>,
     /// Whether the system file's requests were found to fit the schema.
@@ -88,20 +91,25 @@ impl Process {
 
 impl Grpc {
     /// The transport of `system`. `program` is `ordeal-drivers`.
-    pub(crate) fn new(program: PathBuf, system: &System) -> anyhow::Result<Self> {
-        let protos = system.extensions()?.grpc.unwrap_or_default();
-        Ok(Self::with_schema(program, protos.to_json(system)))
+    pub(crate) fn new(program: PathBuf, system: &SystemSpec) -> anyhow::Result<Self> {
+        let protos = system.grpc.clone().unwrap_or_default();
+        let identity = system.login.identity.as_ref();
+        let mut setup = protos.to_json(system);
+        setup["tls"] = (system.driver == DriverKind::Https).into();
+        setup["identity"] = serde_json::to_value(identity.map(|files| (&files.certificate, &files.key)))?;
+        setup["reflection_metadata"] = json!(system.constant_metadata(&bind_params(system)));
+        Ok(Self::with_setup(program, setup))
     }
 
     /// The same, with processes of its own.
     pub(super) fn afresh(&self) -> Self {
-        Self::with_schema(self.program.clone(), self.schema.clone())
+        Self::with_setup(self.program.clone(), self.setup.clone())
     }
 
-    fn with_schema(program: PathBuf, schema: Json) -> Self {
+    fn with_setup(program: PathBuf, setup: Json) -> Self {
         Self {
             program,
-            schema,
+            setup,
             idle: Pool::default(),
             open: OpenStreams::default(),
             checked: AtomicBool::new(false),
@@ -119,7 +127,7 @@ impl Grpc {
             _child: child,
             id: 0,
         };
-        let mut setup = self.schema.clone();
+        let mut setup = self.setup.clone();
         setup["address"] = node.to_string().into();
         process.write(setup).await?;
         Ok(process)

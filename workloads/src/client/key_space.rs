@@ -2,7 +2,7 @@
 //!
 //! Keys are translated on their way to the store and back, so the history has the workload's own keys.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use checker::history::Value;
 use rand::RngExt;
@@ -16,6 +16,9 @@ use crate::system::Outcome;
 const INTEGER_KEYS: i64 = 1 << 20;
 /// Every JSON parser represents integers below this exactly.
 const EXACT: i64 = 1 << 53;
+
+/// How every prefix starts. The id of the run follows.
+const STEM: &str = "ordeal";
 
 /// A fresh prefix for string keys, and a fresh range for integer keys.
 #[derive(Debug, Clone)]
@@ -32,7 +35,7 @@ impl KeySpace {
         let mut rng = rand::make_rng::<ChaCha12Rng>();
         Self {
             // Lower-case letters and digits are valid in the keys of every store.
-            prefix: format!("ordeal{:012x}", rng.random::<u64>() >> 16),
+            prefix: format!("{STEM}{:012x}", rng.random::<u64>() >> 16),
             offset: rng.random_range(1..EXACT / INTEGER_KEYS) * INTEGER_KEYS,
             first_revision: Arc::default(),
         }
@@ -40,6 +43,13 @@ impl KeySpace {
 
     pub(crate) fn prefix(&self) -> &str {
         &self.prefix
+    }
+
+    /// What makes the names of a run's tables and the like its own. It is random without a key space too, because a
+    /// node of the lab may keep its data outside the run's folder.
+    pub(crate) fn run_id(keys: Option<&Self>) -> &str {
+        static OF_PROCESS: LazyLock<KeySpace> = LazyLock::new(KeySpace::fresh);
+        keys.unwrap_or(&OF_PROCESS).prefix.trim_start_matches(STEM)
     }
 
     /// Makes watches start no earlier than `revision`. The store may have compacted older ones, which hold none of our keys.

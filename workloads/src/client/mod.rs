@@ -20,6 +20,8 @@ mod postgres;
 pub(crate) mod program;
 #[cfg(feature = "redis")]
 mod redis;
+#[cfg(feature = "postgres")]
+mod tls;
 mod zookeeper;
 
 use std::net::SocketAddr;
@@ -93,7 +95,7 @@ impl Lost {
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The HTTP client cannot be set up.
-    #[error("the HTTP client cannot be set up: {0}")]
+    #[error("the client cannot be set up: {0}")]
     Http(#[from] std::io::Error),
     /// The native client was left out of this build.
     #[error("this build has no {name} client: build workloads with `--features {name}`")]
@@ -163,7 +165,7 @@ impl Client {
             #[cfg(not(feature = "redis"))]
             DriverKind::Redis => left_out!("redis"),
             #[cfg(feature = "postgres")]
-            DriverKind::Postgres => Wire::Postgres(postgres::Postgres::new(&login)),
+            DriverKind::Postgres => Wire::Postgres(postgres::Postgres::new(&login)?),
             #[cfg(not(feature = "postgres"))]
             DriverKind::Postgres => left_out!("postgres"),
             DriverKind::Zookeeper => Wire::Zookeeper(zookeeper::Zookeeper::default()),
@@ -343,6 +345,9 @@ impl Client {
         said: Said,
         mut bindings: Bindings<'_>,
     ) -> Outcome {
+        if !system.params.contains_key("run") {
+            bindings = bindings.text("run", KeySpace::run_id(self.keys.as_ref()));
+        }
         let deadline = Instant::now() + self.patience;
         // Whether a request that may have changed something has been answered already.
         let mut wrote = false;
@@ -486,6 +491,45 @@ impl Client {
             Outcome::Mismatch { .. } => Err("mismatch".to_owned()),
             Outcome::Fail { error } | Outcome::Info { error } => Err(error),
         }
+    }
+
+    /// Asks a node for its position in the log and its state there, as JSON or a string.
+    pub(crate) async fn replica(
+        &self,
+        system: &System,
+        request: &Operation,
+        node: SocketAddr,
+    ) -> Result<(u64, String), String> {
+        let (applied, state) = if let Some(session) = &self.program {
+            let mut response = session.probe(node, "replica", Json::Null).await?;
+            (
+                response.get("rev").and_then(Json::as_u64),
+                response.remove("value"),
+            )
+        } else {
+            let said = Said {
+                reads_only: true,
+                named: false,
+            };
+            match self
+                .perform(system, node, request, said, bind_params(system))
+                .await
+            {
+                Outcome::Ok { value, rev } => (
+                    rev.and_then(|rev| rev.try_into().ok()),
+                    value.map(|value| value.to_json()),
+                ),
+                Outcome::Mismatch { .. } => return Err("mismatch".to_owned()),
+                Outcome::Fail { error } | Outcome::Info { error } => return Err(error),
+            }
+        };
+        let (applied, state) = applied
+            .zip(state)
+            .ok_or("the response has no `rev` or no `value`")?;
+        Ok((
+            applied,
+            state.as_str().map_or_else(|| state.to_string(), str::to_owned),
+        ))
     }
 
     /// What the node at `node` says about who leads; none where it says nothing that can be understood.

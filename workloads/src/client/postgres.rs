@@ -3,19 +3,29 @@
 //! The first word of a command is a statement, the others are its parameters, all of type text; what it
 //! returns must be text, too (`v::text`). The answer is `{"rows": [["7"], ...]}`, an error
 //! `{"code": SQLSTATE, "message": ...}`.
+//!
+//! It uses TLS if it has a client certificate, or if the server refuses a connection without TLS.
 
+use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use serde_json::{Value as Json, json};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Config, NoTls, Row};
+use tokio_rustls::TlsConnector;
 
 use super::pool::Pool;
-use super::{Lost, Transport};
+use super::{Lost, Transport, tls};
 use crate::system::{Answer, Call, Login};
 
 /// The user and the database that every PostgreSQL has.
 const ALWAYS_THERE: &str = "postgres";
+/// The message that asks for TLS: its length, and the code 1234 5679.
+const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 
 /// Carries statements to PostgreSQL.
 #[derive(Debug)]
@@ -23,10 +33,12 @@ pub(super) struct Postgres {
     idle: Pool<Client>,
     /// How to log in; whom to connect to is said each time.
     login: Box<Config>,
+    tls: Arc<rustls::ClientConfig>,
+    has_certificate: bool,
 }
 
 impl Postgres {
-    pub(super) fn new(login: &Login) -> Self {
+    pub(super) fn new(login: &Login) -> io::Result<Self> {
         let mut config = Config::new();
         config
             .user(login.user.as_deref().unwrap_or(ALWAYS_THERE))
@@ -34,24 +46,67 @@ impl Postgres {
         if let Some(password) = &login.password {
             config.password(password.reveal());
         }
-        Self {
+        let identity =
+            (login.identity.as_ref()).map(|files| (files.certificate.as_path(), files.key.as_path()));
+        Ok(Self {
             idle: Pool::default(),
             login: Box::new(config),
+            tls: Arc::new(tls::client_config(identity)?),
+            has_certificate: identity.is_some(),
+        })
+    }
+
+    async fn connect(&self, node: SocketAddr) -> io::Result<Client> {
+        if self.has_certificate {
+            return self.connect_with_tls(node).await;
         }
+        match self.log_in(open(node).await?, node).await {
+            Err(error) if may_require_tls(&error) => (self.connect_with_tls(node).await)
+                .map_err(|with_tls| io::Error::other(format!("{}; with TLS: {with_tls}", said(&error)))),
+            result => result.map_err(|error| io::Error::other(said(&error))),
+        }
+    }
+
+    async fn connect_with_tls(&self, node: SocketAddr) -> io::Result<Client> {
+        let mut socket = open(node).await?;
+        socket.write_all(&SSL_REQUEST).await?;
+        if socket.read_u8().await? != b'S' {
+            return Err(io::Error::other("the server does not offer TLS"));
+        }
+        let connector = TlsConnector::from(self.tls.clone());
+        let stream = connector.connect(node.ip().into(), socket).await?;
+        (self.log_in(stream, node).await).map_err(|error| io::Error::other(said(&error)))
+    }
+
+    async fn log_in(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        node: SocketAddr,
+    ) -> Result<Client, tokio_postgres::Error> {
+        let (client, connection) = self.login.connect_raw(stream, NoTls).await?;
+        // It ends with the client, or with the server.
+        tokio::spawn(async move {
+            if let Err(error) = connection.await {
+                tracing::debug!(%node, %error, "a connection to postgres ended");
+            }
+        });
+        Ok(client)
     }
 }
 
-async fn connect(login: &Config, node: SocketAddr) -> Result<Client, tokio_postgres::Error> {
-    let mut config = login.clone();
-    config.host(node.ip().to_string()).port(node.port());
-    let (client, connection) = config.connect(NoTls).await?;
-    // It ends with the client, or with the server.
-    tokio::spawn(async move {
-        if let Err(error) = connection.await {
-            tracing::debug!(%node, %error, "a connection to postgres ended");
-        }
-    });
-    Ok(client)
+/// PostgreSQL refuses a connection without TLS with the first code, and CockroachDB and PgBouncer with the second.
+fn may_require_tls(error: &tokio_postgres::Error) -> bool {
+    let codes = [
+        SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+        SqlState::PROTOCOL_VIOLATION,
+    ];
+    error.code().is_some_and(|code| codes.contains(code))
+}
+
+async fn open(node: SocketAddr) -> io::Result<TcpStream> {
+    let socket = TcpStream::connect(node).await?;
+    socket.set_nodelay(true)?;
+    Ok(socket)
 }
 
 impl Transport for Postgres {
@@ -64,10 +119,10 @@ impl Transport for Postgres {
         };
         let client = match self.idle.take(node).filter(|client| !client.is_closed()) {
             Some(client) => client,
-            None => match connect(&self.login, node).await {
+            None => match self.connect(node).await {
                 Ok(client) => client,
                 // Refused at the door: nothing was asked yet.
-                Err(error) => return Err(Lost::unsent(said(&error))),
+                Err(error) => return Err(Lost::unsent(error)),
             },
         };
         let parameters: Vec<(&(dyn ToSql + Sync), Type)> = parameters

@@ -4,14 +4,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
 use nemesis::{Nemesis, NodeId};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::shell::{self, Script};
 use crate::client::Client;
-use crate::system::{Bindings, CustomKind, Member, System};
+use crate::system::{Bindings, CustomKind, Member, SystemSpec};
 
 /// How long an action's shell command may take. No other fault is applied or undone meanwhile.
 const SHELL_LIMIT: Duration = Duration::from_secs(10);
@@ -22,14 +21,9 @@ pub(super) struct Operator(Arc<Mutex<Option<(Handle, Client)>>>);
 
 impl Operator {
     /// Defines the system's actions. Their shell commands run in `folder`.
-    pub(super) fn of(
-        system: &System,
-        members: &[Member],
-        folder: &Path,
-        nemesis: &mut Nemesis,
-    ) -> Result<Self> {
+    pub(super) fn of(system: &SystemSpec, members: &[Member], folder: &Path, nemesis: &mut Nemesis) -> Self {
         let operator = Self::default();
-        for (name, fault) in system.extensions()?.deployment.faults {
+        for (name, fault) in system.deployment.faults.clone() {
             if matches!(fault.kind, CustomKind::Damage(..)) {
                 continue;
             }
@@ -40,7 +34,7 @@ impl Operator {
                 operator.act(&system, &fault.kind, member.ok_or("unknown node")?, &folder)
             });
         }
-        Ok(operator)
+        operator
     }
 
     /// Lets actions begin; to be called inside the runtime that is to perform them.
@@ -48,7 +42,13 @@ impl Operator {
         *self.0.lock() = Some((Handle::current(), client.clone()));
     }
 
-    fn act(&self, system: &System, kind: &CustomKind, member: &Member, folder: &Path) -> Result<(), String> {
+    fn act(
+        &self,
+        system: &SystemSpec,
+        kind: &CustomKind,
+        member: &Member,
+        folder: &Path,
+    ) -> Result<(), String> {
         let (runtime, client) = self.0.lock().clone().ok_or("the cluster is not ready yet")?;
         let here = system.here.as_deref().unwrap_or(Path::new("."));
         let bound = Bindings::new().text("port", member.client.port().to_string());

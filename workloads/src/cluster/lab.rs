@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use nemesis::cluster_file::BackendKind;
 use nemesis::lab::{self, Forwarding, Lab, LabOptions, Launch, NodeExtras, NodeSpec, Seat};
-use nemesis::{Ability, Fault, NodeId, NodeState};
+use nemesis::{Ability, FaultSpec, NodeId, NodeState};
 use tokio::runtime::Runtime;
 
 use super::assertion_output;
@@ -18,8 +18,7 @@ use super::provisioner::{Provisioned, Provisioner, StartPlan};
 use super::roles::Roles;
 use super::shell::{self, Script};
 use super::{Cluster, Member};
-use crate::record::folder::RunDir;
-use crate::system::{Bindings, Deployment, System, Template};
+use crate::system::{Bindings, Deployment, SystemSpec, Template};
 
 /// Enters the lab; see [`lab::enter`]. To be called before any thread is started.
 ///
@@ -39,9 +38,9 @@ pub(super) struct LabProvisioner {
 }
 
 impl LabProvisioner {
-    pub(super) fn new(system: &System, bug: Option<&str>, net: lab::Net) -> Result<Self> {
+    pub(super) fn new(system: &SystemSpec, bug: Option<&str>, net: lab::Net) -> Result<Self> {
         Ok(Self {
-            binary: Binary::provide(system, bug)?,
+            binary: Binary::of(system, bug)?,
             package: binary::installed_package(system),
             bug: bug.map(str::to_owned),
             net,
@@ -72,19 +71,14 @@ impl Provisioner for LabProvisioner {
     }
 
     fn start(&mut self, plan: &StartPlan<'_>, runtime: &Runtime) -> Result<Cluster> {
-        let plan = LabPlan {
-            system: plan.system,
+        let plan = LabSpec {
+            start: *plan,
             binary: &self.binary,
             bug: self.bug.as_deref(),
-            nodes: plan.nodes,
-            dir: plan.dir,
-            seed: plan.seed,
             net: self.net,
             host_port: None,
-            faults: plan.faults,
-            owner: plan.owner,
         };
-        Cluster::start(
+        Cluster::launch(
             self.seat.take().context("the lab was not entered")?,
             &plan,
             runtime,
@@ -110,28 +104,14 @@ impl Provisioned for Lab {
 pub(super) const DATA: &str = "data";
 
 /// What a lab cluster is made from.
-#[derive(Debug)]
-pub struct LabPlan<'a> {
-    /// The store.
-    pub system: &'a System,
-    /// Its program.
-    pub binary: &'a Binary,
-    /// The planted bug that it is to show.
-    pub bug: Option<&'a str>,
-    /// How many nodes.
-    pub nodes: usize,
-    /// The folder of the run.
-    pub dir: &'a RunDir,
-    /// Decides what the switch and the nemesis choose.
-    pub seed: u64,
-    /// What carries packets between the nodes.
-    pub net: lab::Net,
-    /// Port of the first node on the host's loopback, the others follow; any free ones where none is given.
-    pub host_port: Option<u16>,
-    /// The faults that it may have to bear.
-    pub faults: &'a [Fault],
-    /// Process id of the outermost process, for `cluster.json`.
-    pub owner: u32,
+pub(crate) struct LabSpec<'a> {
+    pub(crate) start: StartPlan<'a>,
+    pub(crate) binary: &'a Binary,
+    /// The planted bug to switch on.
+    pub(crate) bug: Option<&'a str>,
+    pub(crate) net: lab::Net,
+    /// The first node's port on the host's loopback, which the others follow. By default any free ones.
+    pub(crate) host_port: Option<u16>,
 }
 
 impl Cluster {
@@ -139,33 +119,34 @@ impl Cluster {
     ///
     /// # Errors
     /// When the machine lacks something or a node does not start.
-    pub fn start_lab(seat: Seat, plan: &LabPlan<'_>) -> Result<Self> {
-        let deployment = &plan.system.extensions()?.deployment;
-        (deployment.require_fit(&plan.system.node, plan.nodes)).map_err(anyhow::Error::msg)?;
-        let specs = (0..plan.nodes).map(|place| spec(plan, deployment, place));
+    pub(super) fn in_lab(seat: Seat, plan: &LabSpec<'_>) -> Result<Self> {
+        let deployment = &plan.start.system.deployment;
+        (deployment.require_fit(&plan.start.system.node, plan.start.nodes)).map_err(anyhow::Error::msg)?;
+        let specs = (0..plan.start.nodes).map(|place| spec(plan, deployment, place));
         let specs = specs.collect::<Result<Vec<_>>>()?;
         // Both cost something, so only where faults want them.
-        let wants =
-            |abilities: &[Ability]| plan.faults.iter().any(|fault| abilities.contains(&fault.needs()));
+        let wants = |abilities: &[Ability]| {
+            plan.start
+                .faults
+                .iter()
+                .any(|fault| abilities.contains(&fault.kind.needs()))
+        };
         if wants(&[Ability::Clock]) {
             // The lab sees only the first word of the command, which may be a shell.
             lab::can_be_fooled(&plan.binary.path).context("clock faults are not possible here")?;
         }
-        let watches_disk = |fault: &Fault| {
-            fault
-                .trigger()
-                .is_some_and(|(it, _)| it.event.disk_call().is_some())
-        };
+        let watches_disk =
+            |fault: &FaultSpec| (fault.trigger.iter()).any(|trigger| trigger.event.disk_call().is_some());
         let options = LabOptions {
-            seed: plan.seed,
+            seed: plan.start.seed,
             net: plan.net,
             simulated_disks: wants(&[Ability::Disk, Ability::PowerFailure])
-                || plan.faults.iter().any(watches_disk),
+                || plan.start.faults.iter().any(watches_disk),
             fake_clocks: wants(&[Ability::Clock]),
             ..LabOptions::default()
         };
         let lab = Lab::start_with(seat, &options, specs)?;
-        let mut places: Vec<usize> = (0..plan.nodes).collect();
+        let mut places: Vec<usize> = (0..plan.start.nodes).collect();
         places.sort_by_key(|place| !deployment.serves_clients(*place));
         let members = places.into_iter().map(|place| {
             let (id, address) = (NodeId::numbered(place + 1), lab::address_of(place));
@@ -186,24 +167,31 @@ impl Cluster {
             backend_kind: BackendKind::Lab,
             members,
             stops: stops(plan, deployment)?,
-            seed: plan.seed,
-            owner: plan.owner,
+            seed: plan.start.seed,
+            owner: plan.start.owner,
         };
-        let mut cluster = Self::assemble(parts, plan.system, plan.dir)?;
+        let mut cluster = Self::assemble(parts, plan.start.system, plan.start.dir)?;
         cluster.roles = roles(plan, deployment)?;
         Ok(cluster)
     }
 }
 
 /// What the node at `place` runs.
-fn spec(plan: &LabPlan<'_>, deployment: &Deployment, place: usize) -> Result<(NodeSpec, NodeExtras)> {
+fn spec(plan: &LabSpec<'_>, deployment: &Deployment, place: usize) -> Result<(NodeSpec, NodeExtras)> {
     let (dir, bound) = furnish(plan, deployment, place)?;
     let mut extras = NodeExtras::default();
-    extras.prepare_within = plan.system.ready_within();
+    extras.prepare_within = plan.start.system.ready_within();
     for part in parts(plan, deployment, place, &bound) {
         let fill = |(name, value): (&String, &Template)| (name.into(), value.fill(&part.bound).into());
-        let mut env: Vec<(OsString, OsString)> =
-            plan.system.node.env.iter().chain(part.env).map(fill).collect();
+        let mut env: Vec<(OsString, OsString)> = plan
+            .start
+            .system
+            .node
+            .env
+            .iter()
+            .chain(part.env)
+            .map(fill)
+            .collect();
         if let Some(script) = part.before_start {
             let args = vec!["-ec".into(), script.fill_shell(&part.bound).into()];
             extras
@@ -215,7 +203,7 @@ fn spec(plan: &LabPlan<'_>, deployment: &Deployment, place: usize) -> Result<(No
             .iter()
             .map(|word| OsString::from(word.fill(&part.bound)));
         if let Some(program) = words.next() {
-            let program = binary::find(Path::new(&program), plan.system.here.as_deref())?;
+            let program = binary::find(Path::new(&program), plan.start.system.here.as_deref())?;
             assertion_output::request(&mut env, &dir, extras.processes.len() + 1);
             extras.processes.push(Launch::new(program, words.collect(), env));
         }
@@ -257,13 +245,13 @@ struct Part<'a> {
 
 /// The part of `[node]`, and those of the roles of the node at `place`.
 fn parts<'a>(
-    plan: &'a LabPlan<'_>,
+    plan: &'a LabSpec<'_>,
     deployment: &'a Deployment,
     place: usize,
     bound: &Bindings<'a>,
 ) -> Vec<Part<'a>> {
     let own = Part {
-        command: &plan.system.node.command,
+        command: &plan.start.system.node.command,
         env: Vec::new(),
         before_start: deployment.before_start.as_ref(),
         after_start: deployment.after_start.as_ref(),
@@ -283,25 +271,25 @@ fn parts<'a>(
 }
 
 /// The port for requests to a node: that of the clients, or on a node without clients that of its first role.
-fn port(plan: &LabPlan<'_>, deployment: &Deployment, place: usize) -> u16 {
+fn port(plan: &LabSpec<'_>, deployment: &Deployment, place: usize) -> u16 {
     let of_role = deployment.roles_at(place).find_map(|role| role.port);
-    (of_role.filter(|_| !deployment.serves_clients(place))).unwrap_or(plan.system.node.port)
+    (of_role.filter(|_| !deployment.serves_clients(place))).unwrap_or(plan.start.system.node.port)
 }
 
 /// What must be waited for besides `[ready]`.
-fn roles(plan: &LabPlan<'_>, deployment: &Deployment) -> Result<Roles> {
+fn roles(plan: &LabSpec<'_>, deployment: &Deployment) -> Result<Roles> {
     let mut roles = Roles::default();
-    for place in 0..plan.nodes {
+    for place in 0..plan.start.nodes {
         let (id, address) = (NodeId::numbered(place + 1), lab::address_of(place));
         roles.internal += usize::from(!deployment.serves_clients(place));
         let ports = deployment.roles_at(place).filter_map(|role| role.port);
         (roles.listeners).extend(ports.map(|port| (id.clone(), SocketAddr::from((address, port)))));
-        let dir = plan.dir.node(id.as_str())?;
+        let dir = plan.start.dir.node(id.as_str())?;
         for part in parts(plan, deployment, place, &bindings(plan, deployment, place, &dir)) {
             let script = part.after_start.map(|script| Script {
                 text: script.fill_shell(&part.bound),
                 dir: dir.clone(),
-                log: plan.dir.join(shell::LOG),
+                log: plan.start.dir.join(shell::LOG),
             });
             roles
                 .after_start
@@ -314,17 +302,18 @@ fn roles(plan: &LabPlan<'_>, deployment: &Deployment) -> Result<Roles> {
 
 /// Makes a node's folder, with its files and the folder of its data; says where it is, and what placeholders stand for.
 pub(super) fn furnish<'a>(
-    plan: &'a LabPlan<'_>,
+    plan: &'a LabSpec<'_>,
     deployment: &Deployment,
     place: usize,
 ) -> Result<(PathBuf, Bindings<'a>)> {
     let id = NodeId::numbered(place + 1);
     let dir = plan
+        .start
         .dir
         .node(id.as_str())
         .with_context(|| format!("cannot create the directory of node {id}"))?;
     let bound = bindings(plan, deployment, place, &dir);
-    for (name, text) in &plan.system.node.files {
+    for (name, text) in &plan.start.system.node.files {
         let path = dir.join(name);
         std::fs::write(&path, text.fill(&bound))
             .with_context(|| format!("cannot write {} of node {id}", path.display()))?;
@@ -335,12 +324,12 @@ pub(super) fn furnish<'a>(
 }
 
 /// The command that asks each node to stop, where the system has one.
-pub(super) fn stops(plan: &LabPlan<'_>, deployment: &Deployment) -> Result<Vec<Vec<String>>> {
-    let Some(words) = &plan.system.node.stop else {
+pub(super) fn stops(plan: &LabSpec<'_>, deployment: &Deployment) -> Result<Vec<Vec<String>>> {
+    let Some(words) = &plan.start.system.node.stop else {
         return Ok(Vec::new());
     };
-    let each = (0..plan.nodes).map(|place| {
-        let dir = plan.dir.node(NodeId::numbered(place + 1).as_str())?;
+    let each = (0..plan.start.nodes).map(|place| {
+        let dir = plan.start.dir.node(NodeId::numbered(place + 1).as_str())?;
         let bound = bindings(plan, deployment, place, &dir);
         Ok(words.iter().map(|word| word.fill(&bound)).collect())
     });
@@ -348,15 +337,15 @@ pub(super) fn stops(plan: &LabPlan<'_>, deployment: &Deployment) -> Result<Vec<V
 }
 
 /// What the placeholders of a node's texts stand for.
-fn bindings<'a>(plan: &'a LabPlan<'_>, deployment: &Deployment, place: usize, dir: &Path) -> Bindings<'a> {
-    let node = &plan.system.node;
+fn bindings<'a>(plan: &'a LabSpec<'_>, deployment: &Deployment, place: usize, dir: &Path) -> Bindings<'a> {
+    let node = &plan.start.system.node;
     let address = |place| lab::address_of(place).to_string();
     // Params named `port` or `index0` override those placeholders, as older files expect. A role's port overrides both.
     let common = |place: usize| {
         let defaults = Bindings::new()
             .text("port", node.port.to_string())
             .text("index0", place.to_string());
-        let params = plan.system.params.iter();
+        let params = plan.start.system.params.iter();
         (params.fold(defaults, |bound, (name, text)| bound.text(name, text)))
             .text("node", NodeId::numbered(place + 1))
             .text("address", address(place))
@@ -366,11 +355,12 @@ fn bindings<'a>(plan: &'a LabPlan<'_>, deployment: &Deployment, place: usize, di
         places.map(write).collect::<Vec<_>>().join(&node.separator)
     };
     let members =
-        (node.member.as_ref()).map(|member| list(0..plan.nodes, &|place| member.fill(&common(place))));
+        (node.member.as_ref()).map(|member| list(0..plan.start.nodes, &|place| member.fill(&common(place))));
     let mut bound = common(place)
         .text(
             "here",
-            plan.system
+            plan.start
+                .system
                 .here
                 .as_deref()
                 .unwrap_or(Path::new("."))
@@ -379,10 +369,13 @@ fn bindings<'a>(plan: &'a LabPlan<'_>, deployment: &Deployment, place: usize, di
         .text("program", plan.binary.path.to_string_lossy())
         .text("data", dir.join(DATA).to_string_lossy())
         .text("first", address(0))
-        .text("nodes", plan.nodes.to_string())
+        .text("nodes", plan.start.nodes.to_string())
         .text("members", members.unwrap_or_default());
     for (name, role) in &deployment.roles {
-        let (places, port) = (role.nodes.places(plan.nodes), role.port.unwrap_or(node.port));
+        let (places, port) = (
+            role.nodes.places(plan.start.nodes),
+            role.port.unwrap_or(node.port),
+        );
         let member = |place| match &role.member {
             Some(member) => member.fill(&common(place).text("port", port.to_string())),
             None => format!("{}:{port}", address(place)),

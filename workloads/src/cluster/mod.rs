@@ -17,11 +17,14 @@ mod maelstrom;
 mod preparation;
 mod programs;
 mod provisioner;
+mod released;
+mod replicas;
 mod roles;
 mod shell;
 mod spec;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
@@ -31,25 +34,27 @@ use anyhow::{Context, Result, bail};
 use nemesis::cluster_file::{self, BackendKind, ClusterFile, ClusterNode};
 use nemesis::{Keeper, Nemesis, NodeId, control};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 
 pub use crate::system::Member;
 pub(crate) use assertion_output::assertion_files;
 pub(crate) use compose::Project;
 pub use compose::{NODES as DOCKER_NODES, image};
 pub(crate) use external::{External, parse_endpoint};
-pub use lab::{LabPlan, enter};
+pub(crate) use lab::LabSpec;
+pub use lab::enter;
 use leader::Chair;
 pub(crate) use leader::LeaderProber;
 use provisioner::Provisioned;
 pub(crate) use provisioner::{Provisioner, StartPlan};
+pub use released::LabPlan;
+pub use replicas::{ReplicaState, divergences};
 pub(crate) use spec::ClusterSpec;
 
 use crate::client::grpc::Grpc;
 use crate::client::program::Programs;
 use crate::client::{Client, ClientError};
 use crate::record::folder::RunDir;
-use crate::system::{DriverKind, System, is_elsewhere};
+use crate::system::{Clients, DriverKind, System, SystemSpec, is_elsewhere};
 
 /// How often a node is asked whether it is ready.
 const READY_EVERY: Duration = Duration::from_millis(20);
@@ -60,6 +65,10 @@ const STOPPING: Duration = Duration::from_secs(5);
 /// How long a fault under way may take to end when the cluster does. One that asks a node for something ends when
 /// the node does.
 const LAST_FAULT: Duration = Duration::from_secs(2);
+/// How long `[setup]` is sent only to the first node.
+const SETUP_TURN: Duration = Duration::from_secs(1);
+/// How long it may fail before the user is told why.
+const SETUP_SILENCE: Duration = Duration::from_secs(3);
 /// Lines of a node's log that are shown when it fails.
 const LOG_LINES: usize = 10;
 
@@ -93,20 +102,9 @@ struct Parts {
     owner: u32,
 }
 
-/// What a replica says about its state.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReplicaState {
-    /// The node.
-    pub node: String,
-    /// Up to where it applied the log.
-    pub applied: u64,
-    /// The digest of its state there.
-    pub hash: String,
-}
-
 impl Cluster {
     /// Puts the parts together: writes `cluster.json` and keeps the nemesis awake.
-    fn assemble(parts: Parts, system: &System, dir: &RunDir) -> Result<Self> {
+    fn assemble(parts: Parts, system: &SystemSpec, dir: &RunDir) -> Result<Self> {
         let Parts {
             deployment,
             backend,
@@ -116,7 +114,7 @@ impl Cluster {
             seed,
             owner,
         } = parts;
-        let programs = programs::prepare(system, &members, dir)?;
+        let programs = programs::prepare(system, &members, dir, deployment.key_space().as_ref())?;
         let grpc = system
             .rpcs()
             .next()
@@ -142,7 +140,7 @@ impl Cluster {
         };
         let chair = Chair::default();
         nemesis.set_asker(chair.admin_client(&file, system)?);
-        let operator = actions::Operator::of(system, &members, dir.path(), &mut nemesis)?;
+        let operator = actions::Operator::of(system, &members, dir.path(), &mut nemesis);
         let path = file.write(dir.path())?;
         let nemesis = Arc::new(Mutex::new(nemesis));
         let keeper = Keeper::start(nemesis.clone()).context("cannot start the nemesis' thread")?;
@@ -169,14 +167,14 @@ impl Cluster {
     ///
     /// # Errors
     /// When the machine lacks something or a node does not start.
-    pub fn start(
+    pub(crate) fn launch(
         seat: nemesis::lab::Seat,
-        plan: &LabPlan<'_>,
+        plan: &LabSpec<'_>,
         runtime: &tokio::runtime::Runtime,
     ) -> Result<Self> {
-        match plan.system.driver {
+        match plan.start.system.driver {
             DriverKind::StdinJson => Self::start_stdin_json(seat, plan, runtime.handle()),
-            _ => Self::start_lab(seat, plan),
+            _ => Self::in_lab(seat, plan),
         }
     }
 
@@ -300,11 +298,10 @@ impl Cluster {
         message
     }
 
-    /// Has the store set up what the system file says, once, through the first node; tries again until it
-    /// agrees or its time to be ready is over.
+    /// Sends `[setup]` until it succeeds or the time to be ready is over: to the first node, and then to each in turn.
     ///
     /// # Errors
-    /// What the store said last.
+    /// The last error of each node.
     pub async fn set_up(&self, system: &System, client: &Client) -> Result<()> {
         self.operator.connect(client);
         self.send_setup(system, client).await?;
@@ -319,63 +316,39 @@ impl Cluster {
             return Ok(());
         };
         let within = system.ready_within();
-        let deadline = Instant::now() + within;
-        while let Err(said) = client
+        // Steps may leave work half done on a node, so the first node has longer to finish them.
+        let first_turn = match system.clients {
+            Clients::First => within,
+            Clients::All if setup.steps.len() > 1 => within / 2,
+            Clients::All => SETUP_TURN,
+        };
+        let (started, mut errors, mut is_announced) = (Instant::now(), BTreeMap::new(), false);
+        while let Err(error) = client
             .set_up(system, setup, asked.client, self.members.len())
             .await
         {
-            if Instant::now() > deadline {
-                bail!(
-                    "[setup] did not succeed within {within:?}; the last error, from node {}: {said}",
+            let waited = started.elapsed();
+            if waited > SETUP_SILENCE && !std::mem::replace(&mut is_announced, true) {
+                nemesis::say!(
+                    "  waiting up to {within:?} for [setup]; node {}: {error}",
                     asked.id
                 );
             }
-            if is_elsewhere(&said) {
+            let moves_on = is_elsewhere(&error) || waited > first_turn;
+            errors.insert(&asked.id, error);
+            if waited > within {
+                let errors = errors
+                    .iter()
+                    .map(|(node, error)| format!("from node {node}: {error}"));
+                let errors = errors.collect::<Vec<_>>().join("; ");
+                bail!("[setup] did not succeed within {within:?}; the last error, {errors}");
+            }
+            if moves_on {
                 asked = members.next().unwrap_or(asked);
             }
             tokio::time::sleep(READY_EVERY).await;
         }
         Ok(())
-    }
-
-    /// What the replicas say about their state, asked until all that answer stand at the same applied index
-    /// or `patience` runs out.
-    pub async fn replica_states(
-        &self,
-        system: &System,
-        client: &Client,
-        patience: Duration,
-    ) -> Vec<ReplicaState> {
-        let Some(probe) = &system.state else {
-            return Vec::new();
-        };
-        let deadline = Instant::now() + patience;
-        loop {
-            let mut states = Vec::new();
-            for member in &self.members {
-                let Ok((200, body)) = client.get(member.client, &probe.path).await else {
-                    continue;
-                };
-                let applied = body.pointer(&probe.applied).and_then(serde_json::Value::as_u64);
-                let hash = body.pointer(&probe.hash).map(|hash| match hash.as_str() {
-                    Some(text) => text.to_owned(),
-                    None => hash.to_string(),
-                });
-                if let (Some(applied), Some(hash)) = (applied, hash) {
-                    states.push(ReplicaState {
-                        node: member.id.to_string(),
-                        applied,
-                        hash,
-                    });
-                }
-            }
-            let level =
-                states.len() == self.members.len() && states.windows(2).all(|w| w[0].applied == w[1].applied);
-            if level || Instant::now() > deadline {
-                return states;
-            }
-            tokio::time::sleep(READY_EVERY).await;
-        }
     }
 
     /// Ends the cluster: no process, no namespace, no file outside the run's folder stays behind.
@@ -395,6 +368,9 @@ impl Cluster {
         drop(self.nemesis.try_lock_for(LAST_FAULT));
         drop(self.control.take());
         let healed = !self.outlives_run() || self.undo_faults();
+        if self.outlives_run() {
+            self.programs.iter().for_each(Programs::tear_down);
+        }
         self.programs.iter().for_each(|programs| programs.stop());
         ask_to_stop(&self.stops);
         self.deployment.stop(healed);
@@ -459,39 +435,4 @@ fn ended(mut child: Child, deadline: Instant) -> std::io::Result<Option<ExitStat
         child.wait()?;
     }
     Ok(status)
-}
-
-/// Groups of replicas that differ although they stand at the same applied index.
-#[must_use]
-pub fn divergences(states: &[ReplicaState]) -> Vec<(u64, Vec<(String, String)>)> {
-    let mut by_index = std::collections::BTreeMap::<u64, Vec<(String, String)>>::new();
-    for state in states {
-        by_index
-            .entry(state.applied)
-            .or_default()
-            .push((state.node.clone(), state.hash.clone()));
-    }
-    by_index.retain(|_, replicas| replicas.windows(2).any(|w| w[0].1 != w[1].1));
-    by_index.into_iter().collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn replicas_differ_only_where_they_stand_at_the_same_index() {
-        let state = |node: &str, applied, hash: &str| ReplicaState {
-            node: node.into(),
-            applied,
-            hash: hash.into(),
-        };
-        let apart = [state("n1", 5, "a"), state("n2", 6, "b"), state("n3", 6, "b")];
-        assert!(divergences(&apart).is_empty());
-        let differ = [state("n1", 6, "a"), state("n2", 6, "b"), state("n3", 7, "c")];
-        assert_eq!(
-            divergences(&differ),
-            [(6, vec![("n1".into(), "a".into()), ("n2".into(), "b".into())])]
-        );
-    }
 }

@@ -8,9 +8,10 @@ use anyhow::{Context, Result};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use super::binary::client_program;
+use crate::client::KeySpace;
 use crate::client::program::{Launch, Programs};
 use crate::record::folder::RunDir;
-use crate::system::{Bindings, Member, System, client_files};
+use crate::system::{Bindings, Member, SystemSpec, client_files};
 
 /// The log of all client programs, in the run's folder.
 const LOG: &str = "clients.log";
@@ -20,8 +21,13 @@ const FILES: &str = "client";
 const OPEN_FILES: u64 = 1 << 16;
 
 /// The programs of `system`, none of which runs yet; none if its driver is not `program`.
-pub(super) fn prepare(system: &System, members: &[Member], dir: &RunDir) -> Result<Option<Arc<Programs>>> {
-    if system.extensions()?.client.is_none() {
+pub(super) fn prepare(
+    system: &SystemSpec,
+    members: &[Member],
+    dir: &RunDir,
+    keys: Option<&KeySpace>,
+) -> Result<Option<Arc<Programs>>> {
+    if system.client.is_none() {
         return Ok(None);
     }
     let launches = members
@@ -33,18 +39,23 @@ pub(super) fn prepare(system: &System, members: &[Member], dir: &RunDir) -> Resu
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, soft.max(hard.min(OPEN_FILES)), hard)?;
     let log = dir.join(LOG);
-    let programs = Programs::new(launches.collect(), system.ready_within(), &log)
-        .with_context(|| format!("cannot write {}", log.display()))?;
+    let programs = Programs::new(
+        launches.collect(),
+        KeySpace::run_id(keys),
+        system.ready_within(),
+        &log,
+    )
+    .with_context(|| format!("cannot write {}", log.display()))?;
     Ok(Some(Arc::new(programs)))
 }
 
 /// How the client program of `system` is started for each of `members`.
-pub(super) fn launches(system: &System, members: &[Member], dir: &RunDir) -> Result<Vec<Launch>> {
+pub(super) fn launches(system: &SystemSpec, members: &[Member], dir: &RunDir) -> Result<Vec<Launch>> {
     let client = system
-        .extensions()?
         .client
+        .as_ref()
         .context("the system has no client program")?;
-    let program = client_program(system, &client)?;
+    let program = client_program(system, client)?;
     let files = dir.join(FILES);
     let here = system.here.as_deref().unwrap_or(&files);
     let addresses: Vec<String> = members.iter().map(|member| member.client.to_string()).collect();
@@ -74,7 +85,7 @@ pub(super) fn launches(system: &System, members: &[Member], dir: &RunDir) -> Res
     Ok(members.iter().map(launch).collect())
 }
 
-fn write_files(system: &System, folder: &Path) -> std::io::Result<()> {
+fn write_files(system: &SystemSpec, folder: &Path) -> std::io::Result<()> {
     std::fs::create_dir_all(folder)?;
     client_files(system).try_for_each(|(name, text)| std::fs::write(folder.join(name), text))
 }

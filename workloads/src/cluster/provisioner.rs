@@ -3,18 +3,19 @@
 use std::sync::Arc;
 
 use anyhow::Result;
-use nemesis::{Fault, NodeId};
+use nemesis::{FaultSpec, NodeId};
 use tokio::runtime::Runtime;
 
 use super::{Cluster, Member};
 use crate::client::maelstrom::network::Network;
 use crate::client::{Client, KeySpace, Moves};
 use crate::record::folder::RunDir;
-use crate::system::System;
+use crate::system::{System, SystemSpec};
 
 /// What every kind of cluster needs in order to start.
+#[derive(Clone, Copy)]
 pub(crate) struct StartPlan<'a> {
-    pub(crate) system: &'a System,
+    pub(crate) system: &'a SystemSpec,
     /// The number of nodes, for a provisioner that can choose it.
     pub(crate) nodes: usize,
     /// The run's folder.
@@ -22,7 +23,7 @@ pub(crate) struct StartPlan<'a> {
     /// Decides what the nemesis chooses.
     pub(crate) seed: u64,
     /// The faults that may be injected.
-    pub(crate) faults: &'a [Fault],
+    pub(crate) faults: &'a [FaultSpec],
     /// The id of the process that the user started.
     pub(crate) owner: u32,
 }

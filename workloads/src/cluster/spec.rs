@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use nemesis::backend::kubernetes::DELETE_POD;
-use nemesis::{Fault, NodeId};
+use nemesis::{FaultSpec, NodeId};
 
 use super::binary::client_program;
 use super::compose::{ComposeProvisioner, Project};
@@ -10,7 +10,7 @@ use super::external::External;
 use super::kubernetes::Kubernetes;
 use super::lab::LabProvisioner;
 use super::provisioner::Provisioner;
-use crate::system::System;
+use crate::system::SystemSpec;
 
 /// Where the nodes of a run come from.
 pub(crate) enum ClusterSpec {
@@ -38,10 +38,10 @@ impl ClusterSpec {
     }
 
     /// Why a fault is impossible, as far as that is known before the cluster starts.
-    pub(crate) fn cannot(&self, fault: &Fault) -> Option<String> {
+    pub(crate) fn cannot(&self, fault: &FaultSpec) -> Option<String> {
         match self {
             Self::Kubernetes(pods) => pods.cannot(fault),
-            _ if fault.action() == Some(DELETE_POD) => Some("it needs --cluster kubernetes".to_owned()),
+            _ if fault.kind.action() == Some(DELETE_POD) => Some("it needs --cluster kubernetes".to_owned()),
             Self::External(external) => external.cannot(fault),
             _ => None,
         }
@@ -53,10 +53,10 @@ impl ClusterSpec {
     }
 
     /// Finds or builds what the nodes run.
-    pub(crate) fn provisioner(self, system: &System, bug: Option<&str>) -> Result<Box<dyn Provisioner>> {
+    pub(crate) fn provisioner(self, system: &SystemSpec, bug: Option<&str>) -> Result<Box<dyn Provisioner>> {
         // A missing client program is reported before anything starts. For pods it has to be in the runner's image.
         let is_remote = matches!(&self, Self::Kubernetes(pods) if pods.selection().is_some());
-        if let Some(client) = system.extensions()?.client.as_ref().filter(|_| !is_remote) {
+        if let Some(client) = system.client.as_ref().filter(|_| !is_remote) {
             client_program(system, client)?;
         }
         Ok(match self {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::{RunConfig, RunOptions, joined};
+use super::{Settings, joined};
 use crate::generator::{Arrivals, KeyChoice, Pace};
 
 use crate::system::quoted;
@@ -13,7 +13,7 @@ use crate::system::quoted;
 /// The checker's patience where nobody names one; as the command line has it.
 const CHECK_LIMIT: Duration = Duration::from_secs(60);
 
-/// The serialisable shape of a [`RunConfig`]: `test.toml`.
+/// The serialisable shape of a [`Settings`]: `test.toml`.
 #[derive(Debug, Serialize)]
 struct TestFile<'a> {
     system: &'a str,
@@ -54,14 +54,9 @@ struct TestFile<'a> {
     arguments: Vec<String>,
 }
 
-impl RunConfig {
+impl Settings {
     /// Every setting by name, in the order in which people read them.
-    #[must_use]
-    pub fn settings(&self) -> Vec<(String, String)> {
-        self.settings_with(&RunOptions::default())
-    }
-
-    pub(crate) fn settings_with(&self, options: &RunOptions) -> Vec<(String, String)> {
+    pub(crate) fn settings(&self) -> Vec<(String, String)> {
         let faults = match &self.plan {
             Some((path, plan)) => format!("{} from the plan {}", plan.steps.len(), path.display()),
             None if self.nemesis.is_empty() => "none".to_owned(),
@@ -81,7 +76,7 @@ impl RunConfig {
             phases => format!("phases {}, operations a second", joined(phases)),
         };
         let mut limit = format!("{:?}", self.time_limit);
-        let longest = options.longest_load(self);
+        let longest = self.longest_load();
         if longest > self.time_limit {
             limit += &format!(", up to {longest:?} if the faults need it");
         }
@@ -97,7 +92,7 @@ impl RunConfig {
             KeyChoice::Uniform => String::new(),
             choice => format!(", {choice}"),
         };
-        let cluster = options.placement.name(self.cluster);
+        let cluster = self.placement.name(self.cluster);
         let mut settings = vec![
             ("system", self.system.name.clone()),
             ("workload", self.workload.name.to_owned()),
@@ -134,25 +129,38 @@ impl RunConfig {
         }
         settings
             .into_iter()
-            .chain(options.values())
+            .chain(self.options())
             .map(|(name, value)| (name.replace('-', " "), value))
             .collect()
     }
 
-    /// The command that repeats the run.
-    #[must_use]
-    pub fn again(&self) -> String {
-        self.again_with(&RunOptions::default())
+    /// The later flags that have a value, by name.
+    pub(super) fn options(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let values = [
+            ("consistency", self.consistency.clone()),
+            (
+                "fault-duration",
+                self.fault_duration.map(|range| range.to_string()),
+            ),
+            (
+                "extend-to",
+                self.extend_to.map(|time| nemesis::Span(time).to_string()),
+            ),
+            ("recovery", self.recovery.map(|range| range.to_string())),
+        ];
+        let values = values.into_iter().chain(self.placement.values());
+        values.filter_map(|(name, value)| Some((name, value?)))
     }
 
-    pub(crate) fn again_with(&self, options: &RunOptions) -> String {
+    /// The command that repeats the run.
+    pub(crate) fn again(&self) -> String {
         // People go on from where they are; and what is below that folder may be carried elsewhere with it.
         let here = std::env::current_dir().unwrap_or_default();
         let from_here = |word: &String| match Path::new(word).strip_prefix(&here) {
             Ok(path) if !path.as_os_str().is_empty() => quoted(&path.to_string_lossy()),
             _ => quoted(word),
         };
-        let words: Vec<String> = self.arguments_with(options).iter().map(from_here).collect();
+        let words: Vec<String> = self.arguments().iter().map(from_here).collect();
         // Where cargo did not start us, its package need not be there.
         let program = match std::env::var_os("CARGO_MANIFEST_DIR") {
             Some(_) => "cargo run --release -p workloads --".to_owned(),
@@ -167,12 +175,7 @@ impl RunConfig {
 
     /// The arguments of `workloads` that repeat the run, whatever the defaults are here or there; all but the
     /// store.
-    #[must_use]
-    pub fn arguments(&self) -> Vec<String> {
-        self.arguments_with(&RunOptions::default())
-    }
-
-    pub(crate) fn arguments_with(&self, options: &RunOptions) -> Vec<String> {
+    pub(crate) fn arguments(&self) -> Vec<String> {
         let mut words = vec!["run".to_owned()];
         let mut option = |name: &str, value: String| words.extend([format!("--{name}"), value]);
         option("system", self.system_name.clone());
@@ -182,10 +185,10 @@ impl RunConfig {
             None if self.nemesis.is_empty() => option("nemesis", "none".to_owned()),
             None => option("nemesis", self.nemesis.join(",")),
         }
-        if options.placement.endpoints.is_empty() {
-            option("cluster", options.placement.name(self.cluster).to_owned());
+        if self.placement.endpoints.is_empty() {
+            option("cluster", self.placement.name(self.cluster).to_owned());
         }
-        if !options.open_ended {
+        if !self.open_ended {
             option("time-limit", format!("{}s", self.time_limit.as_secs_f64()));
         }
         if self.phases.is_empty() {
@@ -227,11 +230,11 @@ impl RunConfig {
         if let Some(bug) = &self.bug {
             option("bug", bug.clone());
         }
-        options.values().for_each(|(name, value)| option(name, value));
-        if options.placement.pods.yes {
+        self.options().for_each(|(name, value)| option(name, value));
+        if self.placement.pods.yes {
             words.push("--yes".to_owned());
         }
-        if options.discard_data {
+        if self.discard_data {
             words.push("--discard-data".to_owned());
         }
         if self.pace == Pace::Open {
@@ -244,24 +247,19 @@ impl RunConfig {
     }
 
     /// The text of `test.toml`: all settings and the seed.
-    #[must_use]
-    pub fn to_toml(&self) -> String {
-        self.to_toml_with(&RunOptions::default())
-    }
-
-    pub(crate) fn to_toml_with(&self, options: &RunOptions) -> String {
+    pub(crate) fn to_toml(&self) -> String {
         let file = TestFile {
             system: &self.system_name,
             workload: self.workload.name,
             nemesis: &self.nemesis,
             plan: self.plan.as_ref().map(|(path, _)| path.as_path()),
-            cluster: options.placement.name(self.cluster),
+            cluster: self.placement.name(self.cluster),
             time_limit_s: self.time_limit.as_secs_f64(),
-            open_ended: options.open_ended,
-            consistency: options.consistency.as_deref(),
-            fault_duration: options.fault_duration.map(|range| range.to_string()),
-            recovery: options.recovery.map(|range| range.to_string()),
-            discard_data: options.discard_data,
+            open_ended: self.open_ended,
+            consistency: self.consistency.as_deref(),
+            fault_duration: self.fault_duration.map(|range| range.to_string()),
+            recovery: self.recovery.map(|range| range.to_string()),
+            discard_data: self.discard_data,
             ops: self.ops,
             rate: self.phases.is_empty().then_some(self.rate),
             phases: self.phases.iter().map(ToString::to_string).collect(),
@@ -278,8 +276,8 @@ impl RunConfig {
             timeout_s: self.timeout.as_secs_f64(),
             check_limit_s: self.check_limit.as_secs_f64(),
             bug: self.bug.as_deref(),
-            again: self.again_with(options),
-            arguments: self.arguments_with(options),
+            again: self.again(),
+            arguments: self.arguments(),
         };
         toml::to_string(&file).expect("settings are plain data")
     }

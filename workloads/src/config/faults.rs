@@ -1,5 +1,6 @@
 //! Selects a run's faults: those named, or the standard set as far as the cluster supports it.
 
+use std::fmt;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,15 +10,16 @@ use nemesis::doctor::find_faketime;
 use nemesis::fault::Trigger;
 use nemesis::grudge::{Direction, Shape};
 use nemesis::lab::{MAX_NODES, can_be_fooled};
-use nemesis::plan::{FAULT_NAMES, Plan, Preset, faults_named, triggered_names};
+use nemesis::plan::{FAULT_NAMES, FaultPlan, Preset, specs_named, triggered_names};
 use nemesis::target::Target;
-use nemesis::{Ability, Fault, NodeId};
+use nemesis::{Ability, FaultKind, FaultSpec, NodeId};
 
+use super::triggers::holds_fsyncs;
 use super::{ClusterKind, RunArgs};
 use crate::analysis::SKIPPED;
 use crate::cluster::ClusterSpec;
 use crate::cluster::kubernetes::pod_deletion;
-use crate::system::{Bindings, Deployment, DriverKind, System, nearest};
+use crate::system::{Bindings, Deployment, DriverKind, System, SystemSpec, nearest};
 
 /// The faults of a run that names none, as far as the cluster can do them, together with those of the system's file.
 /// Measured: these catch most planted bugs in the least time (docs/validation.md). They aim at leaders, and are few
@@ -42,11 +44,56 @@ const PARTED: usize = 3;
 /// Simulated disks, which know what was synced, are served through it.
 const FUSE: &str = "/dev/fuse";
 
+/// Something that a run does not test.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum LeftOut {
+    /// A fault that cannot be injected, and why.
+    Fault { name: String, why: String },
+    /// All faults: the system file gives no way to inject them into a running cluster.
+    Everything,
+    /// All nodes but one, since they would be separate stores.
+    OtherNodes,
+    /// A caller of the library described it in its own words.
+    Note(String),
+}
+
+impl LeftOut {
+    /// The name of the fault, if it is one.
+    pub(crate) fn fault(&self) -> Option<&str> {
+        match self {
+            Self::Fault { name, .. } => Some(name),
+            _ => None,
+        }
+    }
+
+    /// What is left out, and why.
+    pub(crate) fn reason(&self) -> String {
+        match self {
+            Self::Fault { name, why } => format!("{name} ({why})"),
+            Self::Everything => {
+                "no faults are injected: the system file has neither [external.ssh] nor [external.commands]"
+                    .to_owned()
+            }
+            Self::OtherNodes => {
+                "testing one node: the system file does not tell nodes of each other (use --nodes for more)"
+                    .to_owned()
+            }
+            Self::Note(note) => note.clone(),
+        }
+    }
+}
+
+impl fmt::Display for LeftOut {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.fault().map_or("", |_| SKIPPED), self.reason())
+    }
+}
+
 /// Reads a plan of faults that must fit into a load of this length, if one is given.
-pub(super) fn planned(path: &Path, load: Option<Duration>) -> Result<(PathBuf, Plan)> {
+pub(super) fn planned(path: &Path, load: Option<Duration>) -> Result<(PathBuf, FaultPlan)> {
     let shown = path.display();
     let text = fs::read_to_string(path).with_context(|| format!("cannot read the fault plan {shown}"))?;
-    let plan = Plan::from_json(&text).with_context(|| format!("{shown}"))?;
+    let plan = FaultPlan::from_json(&text).with_context(|| format!("{shown}"))?;
     if let Some(load) = load.filter(|load| plan.calm_from().0 > *load) {
         bail!(
             "{shown}: its faults last until {}, longer than the load of {load:?}; increase --time-limit",
@@ -58,11 +105,11 @@ pub(super) fn planned(path: &Path, load: Option<Duration>) -> Result<(PathBuf, P
 }
 
 /// The usual faults, and why some of them are left out.
-pub(super) fn usual(args: &RunArgs, system: &System, spec: &ClusterSpec) -> (Vec<String>, Vec<String>) {
+pub(super) fn usual(args: &RunArgs, system: &SystemSpec, spec: &ClusterSpec) -> (Vec<String>, Vec<LeftOut>) {
     let (cluster, nodes) = (args.cluster, usize::from(args.nodes));
     let leaderless = !says_who_leads(system);
     let at_leaders =
-        |name: &str| faults_named(name).is_some_and(|faults| faults.iter().all(Fault::needs_leader));
+        |name: &str| specs_named(name).is_some_and(|faults| faults.iter().all(FaultSpec::needs_leader));
     let names = match args.workload.faults {
         Some(names) => names.to_vec(),
         None if !matches!(spec, ClusterSpec::Lab(_)) => DEFAULT_FAULTS.to_vec(),
@@ -72,10 +119,9 @@ pub(super) fn usual(args: &RunArgs, system: &System, spec: &ClusterSpec) -> (Vec
             DEFAULT_FAULTS.iter().copied().chain(more).collect()
         }
     };
-    let roles_use_disk = system.extensions().is_ok_and(|it| it.deployment.uses_disk());
     let piped = system.driver == DriverKind::StdinJson;
     let why_not = |name: &str| match name {
-        "power-failure" | "torn-write" if piped => Some("stdin-json nodes have no simulated disk".to_owned()),
+        "power-failure" | "torn-write" => no_power_failure(system, cluster),
         // Most nodes written for Maelstrom keep everything in memory.
         name if piped && name.starts_with("kill") => Some(
             "most stdin-json nodes lose their data when killed; name it in --nemesis if yours do not"
@@ -87,17 +133,7 @@ pub(super) fn usual(args: &RunArgs, system: &System, spec: &ClusterSpec) -> (Vec
         name if name.starts_with("partition") && nodes < PARTED => {
             Some(format!("needs {PARTED} nodes, and the cluster has {nodes}"))
         }
-        "power-failure" | "torn-write" if cluster == ClusterKind::Docker => {
-            Some("containers do not lose unsynced writes when killed".to_owned())
-        }
-        "power-failure" | "torn-write" if !system.node.uses_disk() && !roles_use_disk => {
-            Some("[node] does not use {data}, so no data is on the simulated disk".to_owned())
-        }
-        "power-failure" | "torn-write" => {
-            let fuse = File::options().read(true).write(true).open(FUSE);
-            fuse.err().map(|error| format!("{FUSE}: {error}"))
-        }
-        name if faults_named(name).is_none() => None,
+        name if specs_named(name).is_none() => None,
         // The kvnode beside a static `workloads` is static too. Other stores are examined below.
         name if name.starts_with("clock")
             && cfg!(target_feature = "crt-static")
@@ -118,23 +154,110 @@ pub(super) fn usual(args: &RunArgs, system: &System, spec: &ClusterSpec) -> (Vec
     let mut usual = Vec::new();
     let mut left_out = Vec::new();
     for name in names {
-        let impossible = faults_named(name).and_then(|faults| faults.iter().find_map(|it| spec.cannot(it)));
-        let needs_disk = faults_named(name).is_some_and(|faults| faults.iter().any(needs_disk));
+        let impossible = specs_named(name).and_then(|faults| faults.iter().find_map(|it| spec.cannot(it)));
+        let needs_disk = specs_named(name).is_some_and(|faults| faults.iter().any(needs_disk));
         let no_disk = || why_not("power-failure").filter(|_| needs_disk);
-        match impossible.or_else(|| why_not(name)).or_else(no_disk) {
+        let unpromised = || is_outside_scope(system, name).then(|| "excluded by [scope]".to_owned());
+        match impossible
+            .or_else(unpromised)
+            .or_else(|| why_not(name))
+            .or_else(no_disk)
+        {
             None => usual.push(name.to_owned()),
-            Some(why) => left_out.push(format!("{SKIPPED}{name} ({why})")),
+            Some(why) => left_out.push(LeftOut::Fault {
+                name: name.to_owned(),
+                why,
+            }),
         }
     }
     (usual, left_out)
 }
 
-/// Whether `hold-fsync` or a fault with a trigger needs the simulated disk.
-fn needs_disk(fault: &Fault) -> bool {
-    let with_trigger = |(trigger, fault): (Trigger, Fault)| {
-        trigger.event.disk_call().is_some() || fault.needs() == Ability::PowerFailure
+/// Why the nodes cannot lose power, if they cannot.
+fn no_power_failure(system: &SystemSpec, cluster: ClusterKind) -> Option<String> {
+    let why = if system.driver == DriverKind::StdinJson {
+        "stdin-json nodes have no simulated disk"
+    } else if cluster == ClusterKind::Docker {
+        "containers do not lose unsynced writes when killed"
+    } else if !system.uses_disk() {
+        "[node] does not use {data}, so no data is on the simulated disk"
+    } else {
+        let fuse = File::options().read(true).write(true).open(FUSE);
+        return fuse.err().map(|error| format!("{FUSE}: {error}"));
     };
-    fault.family() == "hold-fsync" || fault.trigger().is_some_and(with_trigger)
+    Some(why.to_owned())
+}
+
+/// Whether a run in the lab with the default faults uses the simulated disk.
+pub(crate) fn simulates_disk(system: &SystemSpec) -> bool {
+    no_power_failure(system, ClusterKind::Lab).is_none() && !is_outside_scope(system, "power-failure")
+}
+
+/// Whether `except` of `[scope]` rules out a fault that has this name.
+fn is_outside_scope(system: &SystemSpec, name: &str) -> bool {
+    let excluded = all_named(system, &system.scope.except);
+    all_named(system, &[name])
+        .iter()
+        .any(|fault| is_excluded(fault, &excluded))
+}
+
+/// Whether the system promises to serve again by itself after `fault`.
+pub(crate) fn promises_recovery(system: &SystemSpec, fault: &FaultSpec) -> bool {
+    !is_excluded(fault, &all_named(system, &system.scope.no_recovery))
+}
+
+fn all_named(system: &SystemSpec, names: &[impl AsRef<str>]) -> Vec<FaultSpec> {
+    let named = |name: &str| specs_named(name).or_else(|| system.deployment.faults_named(name, MAX_NODES));
+    names
+        .iter()
+        .filter_map(|name| named(name.as_ref()))
+        .flatten()
+        .collect()
+}
+
+/// Whether `fault`, or a milder form of it, is among the `excluded` faults.
+pub(crate) fn is_excluded(fault: &FaultSpec, excluded: &[FaultSpec]) -> bool {
+    let kind = match &fault.kind {
+        // It ends in a power failure.
+        FaultKind::HoldFsync { .. } => &FaultKind::PowerFailure {
+            target: Target::All,
+            torn: false,
+        },
+        kind => kind,
+    };
+    let covers = |excluded: &FaultSpec| match (&excluded.kind, kind) {
+        _ if excluded.trigger.is_some() => excluded.label() == fault.label(),
+        (FaultKind::Kill { target }, _) => killed(&kind.clone().into()).as_ref() == Some(target),
+        (FaultKind::PowerFailure { target, torn: false }, FaultKind::PowerFailure { target: other, .. }) => {
+            target == other
+        }
+        (
+            FaultKind::Partition { shape, direction },
+            FaultKind::Partition { shape: other, .. } | FaultKind::Flap { shape: other, .. },
+        ) if *direction == Direction::Both => shape == other,
+        _ => excluded.kind == *kind,
+    };
+    excluded.iter().any(covers)
+}
+
+/// The nodes that a fault kills.
+pub(crate) fn killed(fault: &FaultSpec) -> Option<Target> {
+    match fault.kind {
+        FaultKind::KillElection => Some(Target::Majority),
+        FaultKind::Kill { .. }
+        | FaultKind::Restart { .. }
+        | FaultKind::CrashLoop { .. }
+        | FaultKind::PowerFailure { .. } => fault.kind.target().cloned(),
+        _ => None,
+    }
+}
+
+/// Whether `hold-fsync` or a fault with a trigger needs the simulated disk.
+fn needs_disk(fault: &FaultSpec) -> bool {
+    let waits = |trigger: &Trigger| {
+        trigger.event.disk_call().is_some() || fault.kind.needs() == Ability::PowerFailure
+    };
+    holds_fsyncs(fault) || fault.trigger.as_ref().is_some_and(waits)
 }
 
 /// The program that a node is started with, as the file names it; what cargo builds is not known yet.
@@ -158,14 +281,14 @@ pub(super) fn says_who_leads(system: &System) -> bool {
 #[must_use]
 pub fn is_fault(name: &str) -> bool {
     name == "none"
-        || faults_named(name).is_some()
+        || specs_named(name).is_some()
         || Preset::named(name).is_some()
         || at_a_node(name).is_some()
         || pod_deletion(name).is_some()
 }
 
 /// A fault of one named node, and the node's number: `partition-n1`, `pause-n2`, `kill-n3`.
-fn at_a_node(name: &str) -> Option<(usize, Fault)> {
+fn at_a_node(name: &str) -> Option<(usize, FaultSpec)> {
     let (kind, node) = name.rsplit_once('-')?;
     let number = node.strip_prefix('n')?.parse().ok()?;
     Some((number, aimed(kind, NodeId::numbered(number))?))
@@ -173,7 +296,7 @@ fn at_a_node(name: &str) -> Option<(usize, Fault)> {
 
 /// The faults that a name stands for in this system alone: a `[fault.NAME]`, or `kill-ROLE` and the like, which is one
 /// fault for each member of the role.
-fn of_the_system(name: &str, deployment: &Deployment, nodes: usize) -> Option<Vec<Fault>> {
+fn of_the_system(name: &str, deployment: &Deployment, nodes: usize) -> Option<Vec<FaultSpec>> {
     deployment.faults_named(name, nodes).or_else(|| {
         let (kind, role) = name.split_once('-')?;
         let members = deployment.members(role, nodes)?.into_iter();
@@ -182,38 +305,38 @@ fn of_the_system(name: &str, deployment: &Deployment, nodes: usize) -> Option<Ve
 }
 
 /// Whether the file of `system` makes `name` a fault.
-pub(crate) fn is_fault_of(system: &System, name: &str) -> bool {
-    (system.extensions()).is_ok_and(|it| of_the_system(name, &it.deployment, MAX_NODES).is_some())
+pub(crate) fn is_fault_of(system: &SystemSpec, name: &str) -> bool {
+    of_the_system(name, &system.deployment, MAX_NODES).is_some()
 }
 
 /// The partition, pause or kill of one node.
-fn aimed(kind: &str, node: NodeId) -> Option<Fault> {
+fn aimed(kind: &str, node: NodeId) -> Option<FaultSpec> {
     let target = Target::Named(vec![node.clone()]);
     let fault = match kind {
-        "partition" => Fault::Partition {
+        "partition" => FaultKind::Partition {
             shape: Shape::One(Some(node)),
             direction: Direction::Both,
         },
-        "pause" => Fault::Pause { target },
-        "kill" => Fault::Kill { target },
+        "pause" => FaultKind::Pause { target },
+        "kill" => FaultKind::Kill { target },
         _ => return None,
     };
-    Some(fault)
+    Some(fault.into())
 }
 
 /// The faults that the typed names stand for, a family a name, how many may be on at once, and a note for each one
 /// that is left out since nobody can say who leads; `none` stands alone.
 pub(super) fn families(
     typed: &[String],
-    system: &System,
+    system: &SystemSpec,
     nodes: usize,
-) -> Result<(Vec<Vec<Fault>>, usize, Vec<String>)> {
-    let deployment = system.extensions()?.deployment;
+) -> Result<(Vec<Vec<FaultSpec>>, usize, Vec<LeftOut>)> {
+    let deployment = &system.deployment;
     if typed == ["none"] {
         return Ok((Vec::new(), 1, Vec::new()));
     }
     let says_who_leads = says_who_leads(system);
-    let mut families: Vec<Vec<Fault>> = Vec::new();
+    let mut families: Vec<Vec<FaultSpec>> = Vec::new();
     let mut at_once = 1;
     for (i, name) in typed.iter().enumerate() {
         if typed[..i].contains(name) {
@@ -227,9 +350,9 @@ pub(super) fn families(
         {
             bail!("fault `{name}` targets {unknown}, but the cluster has only the nodes n1 to n{nodes}");
         }
-        let found = faults_named(name).or_else(|| of_the_system(name, &deployment, nodes));
+        let found = specs_named(name).or_else(|| of_the_system(name, deployment, nodes));
         if let Some(found) = found.or_else(|| pod_deletion(name)) {
-            if !says_who_leads && found.iter().all(Fault::needs_leader) {
+            if !says_who_leads && found.iter().all(FaultSpec::needs_leader) {
                 bail!(
                     "fault `{name}` depends on the leader, but the file of system {} does not say how to find it: \
                      add [leader] to it, or choose a fault that targets any node",
@@ -238,7 +361,7 @@ pub(super) fn families(
             }
             families.push(found);
         } else if let Some(preset) = Preset::named(name) {
-            families.extend(preset.families());
+            families.extend(preset.specs());
             at_once = at_once.max(preset.at_once);
         } else if let Some((node, fault)) = at_a_node(name) {
             if !(1..=nodes).contains(&node) {
@@ -265,11 +388,9 @@ pub(super) fn families(
         .flatten()
         .filter(|it| !says_who_leads && it.needs_leader());
     let leaderless = needs_leader
-        .map(|fault| {
-            format!(
-                "{SKIPPED}{fault} (the file of system {} has no [leader])",
-                system.name
-            )
+        .map(|fault| LeftOut::Fault {
+            name: fault.to_string(),
+            why: format!("the file of system {} has no [leader]", system.name),
         })
         .collect();
     if !says_who_leads {
@@ -291,20 +412,20 @@ mod tests {
 
     #[test]
     fn nobody_strikes_at_a_leader_whom_nobody_can_name() {
-        let knows = System::find("kvnode").expect("shipped");
+        let knows = SystemSpec::find("kvnode").expect("shipped");
         let mut silent = knows.clone();
         (silent.leader, silent.requests.leader) = (None, None);
         for typed in [names(&["partition", "pause"]), names(&["hostile"])] {
             let (all, _, nothing) = families(&typed, &knows, 5).expect("known");
-            assert!(all.iter().flatten().any(Fault::needs_leader), "{typed:?}");
-            assert_eq!(nothing, [""; 0]);
+            assert!(all.iter().flatten().any(FaultSpec::needs_leader), "{typed:?}");
+            assert_eq!(nothing, []);
             let (some, _, said) = families(&typed, &silent, 5).expect("known");
             assert!(
-                !some.is_empty() && !some.iter().flatten().any(Fault::needs_leader),
+                !some.is_empty() && !some.iter().flatten().any(FaultSpec::needs_leader),
                 "{some:?}"
             );
             assert!(some.iter().all(|family| !family.is_empty()), "{some:?}");
-            let said = &said[0];
+            let said = said[0].to_string();
             assert!(
                 said.starts_with("skipped, not passed: ") && said.contains("no [leader]"),
                 "{said}"

@@ -8,7 +8,7 @@ use clap::{Args, ValueEnum};
 use nemesis::Ability;
 use nemesis::lab::Net;
 
-use super::RunConfig;
+use super::Settings;
 use super::args::{ClusterKind, duration};
 
 /// Flags of `soak`, `matrix` and `hunt`.
@@ -66,10 +66,10 @@ pub(crate) enum Privilege {
 
 impl JobOptions {
     /// The flag's value, or else the least privilege that these runs need.
-    pub(crate) fn privilege_for<'a>(&self, mut runs: impl Iterator<Item = &'a RunConfig>) -> Privilege {
+    pub(crate) fn privilege_for<'a>(&self, mut runs: impl Iterator<Item = &'a Settings>) -> Privilege {
         use Ability::{Clock, Kill, Membership, Partition, Pause};
-        let is_basic = |run: &RunConfig| {
-            let mut needs = run.families.iter().flatten().map(nemesis::Fault::needs);
+        let is_basic = |run: &Settings| {
+            let mut needs = run.families.iter().flatten().map(|fault| fault.kind.needs());
             run.net != Net::Switch
                 && needs.all(|it| matches!(it, Partition | Kill | Pause | Clock | Membership))
         };

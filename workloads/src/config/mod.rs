@@ -6,6 +6,7 @@ mod faults;
 mod jobs;
 mod options;
 mod placement;
+mod released;
 pub(crate) mod schedule;
 pub(crate) mod triggers;
 
@@ -13,114 +14,133 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use nemesis::Fault;
-use nemesis::plan::Plan;
+use nemesis::{FaultKind, FaultPlan, FaultSpec};
 use rand::RngExt;
 
-use crate::cluster::{ClusterSpec, DOCKER_NODES};
+use crate::analysis::consistency::Consistency;
+use crate::cluster::kubernetes::Link;
+use crate::cluster::{ClusterSpec, DOCKER_NODES, Provisioner};
 use crate::generator::{Arrivals, KeyChoice, Pace};
-use crate::system::{CONSISTENCY_MODEL, System, is_write};
-use crate::workload::{Load, LoadOptions, Phase, Reserved, Timing, Weighed, Workload, reserve, weigh};
+use crate::system::{CONSISTENCY_MODEL, DurationRange, SystemSpec, is_write};
+use crate::workload::{
+    DEFAULT, Load, LoadOptions, Phase, Reserved, Timing, Weighed, Workload, reserve, weigh,
+};
 use schedule::Schedule;
 
 pub use args::{ClusterKind, RunArgs};
 pub(crate) use args::{duration, latest, positive, workload};
-pub(crate) use faults::is_fault_of;
 pub use faults::{DEFAULT_FAULTS, is_fault};
+pub(crate) use faults::{LeftOut, is_excluded, is_fault_of, killed, promises_recovery, simulates_disk};
 use faults::{families, planned, usual};
 pub(crate) use jobs::{JobOptions, Privilege, require_lab};
 pub use options::RunOptions;
 pub use placement::Placement;
+pub use released::{RunConfig, unspeakable};
 
 /// Sets the choice between weighed operations apart from the load's own choices, which do not shift with it.
 const WEIGHTS_STREAM: u64 = 0x7765_6967_6874_7321;
 /// Sets the random intervals between operations apart from both.
 const ARRIVALS_STREAM: u64 = 0x6172_7269_7661_6c73;
-/// The note of a run on a cluster that nothing can inject faults into.
-const NO_FAULTS: &str =
-    "no faults are injected: the system file has neither [external.ssh] nor [external.commands]";
-/// Everything that decides a run. Written to `test.toml`.
+/// The longest that a run without `--time-limit` extends its load to, unless `--extend-to` is given.
+const LONGEST_LOAD: Duration = Duration::from_secs(300);
+
+/// Everything that decides a run: its flags, with defaults from the system file. Written to `test.toml`.
 #[derive(Debug, Clone)]
-pub struct RunConfig {
-    /// What the user called the store: a name or a file.
-    pub system_name: String,
-    /// The store under test.
-    pub system: System,
-    /// What the clients do.
-    pub workload: &'static Workload,
-    /// The names of faults, families of faults or presets that were typed; empty for none.
-    pub nemesis: Vec<String>,
-    /// Of the usual faults, those that are left out since they cannot be done here, and why.
-    pub left_out: Vec<String>,
-    /// The faults that they stand for, by family: each has its turn before any comes again.
-    pub families: Vec<Vec<Fault>>,
-    /// The plan of faults and the file that it came from, where it is not drawn from the seed.
-    pub plan: Option<(PathBuf, Plan)>,
-    /// Most faults at once.
-    pub at_once: usize,
-    /// Where the cluster runs.
-    pub cluster: ClusterKind,
-    /// What carries packets in the lab.
-    pub net: nemesis::lab::Net,
-    /// How long the load lasts.
-    pub time_limit: Duration,
-    /// After how many operations it ends before that.
-    pub ops: Option<u64>,
-    /// Operations a second.
-    pub rate: f64,
-    /// Rates that come round instead.
-    pub phases: Vec<Phase>,
-    /// Open or closed loop.
-    pub pace: Pace,
-    /// How operations follow each other.
-    pub arrivals: Arrivals,
-    /// Clients.
-    pub concurrency: usize,
-    /// Those of them that do one operation only.
-    pub reserve: Vec<Reserved>,
-    /// How often each operation is done, where that is not the workload's choice.
-    pub weights: Vec<Weighed>,
-    /// Nodes.
-    pub nodes: usize,
-    /// Decides every choice.
-    pub seed: u64,
-    /// Keys in use at any time.
-    pub keys: usize,
-    /// How unequal they are.
-    pub key_choice: KeyChoice,
-    /// Operations after which a key retires.
-    pub operations_per_key: u32,
-    /// A client's patience.
-    pub timeout: Duration,
-    /// Whether a violation is no reason to stop.
-    pub keep_going: bool,
+pub(crate) struct Settings {
+    /// The system as the user named it: a built-in name or a path.
+    pub(crate) system_name: String,
+    pub(crate) system: SystemSpec,
+    pub(crate) workload: &'static Workload,
+    /// The consistency model to check, if the flag or the file names one.
+    pub(crate) consistency: Option<String>,
     /// The planted bug.
-    pub bug: Option<String>,
-    /// The checker's patience.
-    pub check_limit: Duration,
-    /// The folder that keeps runs.
-    pub store: PathBuf,
+    pub(crate) bug: Option<String>,
+    pub(crate) seed: u64,
+
+    /// The names of the selected faults, families and presets.
+    pub(crate) nemesis: Vec<String>,
+    /// The faults that those names stand for. Each family has its turn before any comes again.
+    pub(crate) families: Vec<Vec<FaultSpec>>,
+    /// The faults that this run cannot inject.
+    pub(crate) left_out: Vec<LeftOut>,
+    /// A given plan and its file; otherwise faults are drawn from the seed.
+    pub(crate) plan: Option<(PathBuf, FaultPlan)>,
+    /// The most faults that are active at once.
+    pub(crate) at_once: usize,
+    pub(crate) fault_duration: Option<DurationRange>,
+    pub(crate) recovery: Option<DurationRange>,
+
+    pub(crate) cluster: ClusterKind,
+    /// The user's own cluster, if the run uses one.
+    pub(crate) placement: Placement,
+    /// The lab's kind of network.
+    pub(crate) net: nemesis::lab::Net,
+    pub(crate) nodes: usize,
+    /// The flags of `--on kubernetes`, if a campaign was given them.
+    pub(crate) jobs: Option<JobOptions>,
+
+    /// The usual length of the load.
+    pub(crate) time_limit: Duration,
+    /// Whether `--time-limit` was omitted, so that the load may last longer.
+    pub(crate) open_ended: bool,
+    pub(crate) extend_to: Option<Duration>,
+    /// The number of operations after which the load ends early.
+    pub(crate) ops: Option<u64>,
+    /// Operations a second, unless there are `phases`.
+    pub(crate) rate: f64,
+    pub(crate) phases: Vec<Phase>,
+    pub(crate) pace: Pace,
+    pub(crate) arrivals: Arrivals,
+    /// The number of clients.
+    pub(crate) concurrency: usize,
+    pub(crate) reserve: Vec<Reserved>,
+    pub(crate) weights: Vec<Weighed>,
+    /// The number of keys in use at any time.
+    pub(crate) keys: usize,
+    pub(crate) key_choice: KeyChoice,
+    pub(crate) operations_per_key: u32,
+    /// The timeout of a request.
+    pub(crate) timeout: Duration,
+
+    /// Whether the load continues after a violation.
+    pub(crate) keep_going: bool,
+    /// The checker's time limit.
+    pub(crate) check_limit: Duration,
+    /// The results directory.
+    pub(crate) store: PathBuf,
+    pub(crate) discard_data: bool,
 }
 
-impl RunConfig {
-    /// Checks what was typed; draws a seed where none was given.
-    ///
-    /// # Errors
-    /// When the system file is wrong, a fault is unknown, or things do not fit together.
-    pub fn new(args: &RunArgs) -> Result<Self> {
-        Self::with_options(args, &RunOptions::default())
+impl Settings {
+    /// Reads the system file and checks the flags. Draws a seed if none was given.
+    pub(crate) fn new(args: &RunArgs, options: &RunOptions) -> Result<Self> {
+        Self::for_system(SystemSpec::find(&args.system)?, args, options)
     }
 
-    fn with_options(args: &RunArgs, options: &RunOptions) -> Result<Self> {
-        let mut system = System::find(&args.system)?;
+    /// Like [`Self::new`], with the file that `args` names already read.
+    pub(crate) fn for_system(mut system: SystemSpec, args: &RunArgs, options: &RunOptions) -> Result<Self> {
+        if options.jobs.is_some() {
+            require_lab(args.cluster)?;
+        }
         if let Some(model) = &options.consistency {
             system.params.insert(CONSISTENCY_MODEL.to_owned(), model.clone());
         }
+        let consistency = options
+            .consistency
+            .clone()
+            .or(system.defaults.consistency.clone());
+        let workload = fitting_workload(args.workload, consistency.as_deref(), &system)?;
         let spec = options.placement.spec(args.cluster, args.net, &system)?;
-        let args = &placement::fitted(args, &spec)?;
+        let mut args = placement::fitted(args, &spec)?;
+        args.workload = workload;
+        let is_alone = system.scope.nodes.is_empty() && !system.is_clustered();
+        let picks_nodes = options.picks_nodes && matches!(spec, ClusterSpec::Lab(_));
+        if picks_nodes && (is_alone || !system.scope.nodes.is_empty()) {
+            args.nodes = system.sizes()[0];
+        }
+        let args = &args;
         if !options.placement.is_own() {
-            let deployment = system.extensions()?.deployment;
-            (deployment.require_fit(&system.node, args.nodes.into())).map_err(anyhow::Error::msg)?;
+            (system.deployment.require_fit(&system.node, args.nodes.into())).map_err(anyhow::Error::msg)?;
         }
         let plan = args
             .plan
@@ -129,9 +149,7 @@ impl RunConfig {
             .transpose()?;
         let (typed, mut left_out) = match &plan {
             Some(_) => (Vec::new(), Vec::new()),
-            None if args.nemesis.is_empty() && spec.is_faultless() => {
-                (Vec::new(), vec![NO_FAULTS.to_owned()])
-            }
+            None if args.nemesis.is_empty() && spec.is_faultless() => (Vec::new(), vec![LeftOut::Everything]),
             None if args.nemesis.is_empty() => usual(args, &system, &spec),
             None => (args.nemesis.clone(), Vec::new()),
         };
@@ -144,6 +162,7 @@ impl RunConfig {
             None => families(&typed, &system, args.nodes.into())?,
         };
         left_out.extend(leaderless);
+        left_out.extend((picks_nodes && is_alone).then_some(LeftOut::OtherNodes));
         if let (None, Some(names)) = (&plan, spec.nodes()) {
             placement::rename_targets(&mut families, &names);
         }
@@ -152,17 +171,20 @@ impl RunConfig {
                 bail!("cannot inject `{fault}` into the running cluster: {why}");
             }
         }
-        let changes_members = |fault: &Fault| matches!(fault, Fault::Membership { .. });
+        let changes_members = |fault: &FaultSpec| matches!(fault.kind, FaultKind::Membership { .. });
         if args.workload.is_about_members() && !families.iter().flatten().any(changes_members) {
-            let why = left_out.iter().find(|note| note.contains(": membership ("));
+            let why = left_out.iter().find(|left| left.fault() == Some("membership"));
             bail!(
                 "the {} workload needs membership changes, but the run has no such fault: {}",
                 args.workload.name,
-                why.map_or("add `membership` to --nemesis, or omit --nemesis", String::as_str)
+                why.map_or(
+                    "add `membership` to --nemesis, or omit --nemesis".to_owned(),
+                    LeftOut::to_string
+                )
             );
         }
         let at_once = args.at_once.map_or(at_once, usize::from);
-        if let Some(why) = unspeakable(args.workload, &system) {
+        if let Some(why) = unsupported_by(args.workload, &system) {
             bail!(why);
         }
         if matches!(spec, ClusterSpec::BuiltInCompose) {
@@ -212,6 +234,14 @@ impl RunConfig {
             .seed
             .or(recorded_seed.filter(|seed| u32::try_from(*seed).is_ok()));
         let config = Self {
+            consistency,
+            fault_duration: options.fault_duration.or(system.defaults.fault_duration),
+            recovery: options.recovery.or(system.defaults.recovery),
+            placement: options.placement.clone(),
+            jobs: options.jobs.clone(),
+            open_ended: options.open_ended,
+            extend_to: options.extend_to,
+            discard_data: options.discard_data,
             system_name: args.system.clone(),
             system,
             workload: args.workload,
@@ -247,9 +277,35 @@ impl RunConfig {
         if let Err(why) = config.load() {
             bail!(why);
         }
-        triggers::check(&config, options)?;
-        Schedule::of(&config, &options.resolved(&config))?;
+        triggers::check(&config)?;
+        Schedule::of(&config)?;
         Ok(config)
+    }
+
+    /// What starts the cluster.
+    pub(crate) fn provisioner(&self) -> Result<Box<dyn Provisioner>> {
+        let pods = &self.placement.pods;
+        // A single run asks on the terminal, and gets here only in its pod.
+        if pods.selector.is_some() && !pods.yes && !self.families.is_empty() && Link::get().is_none() {
+            bail!("a campaign cannot ask before it injects faults into pods: add --yes");
+        }
+        let spec = self.placement.spec(self.cluster, self.net, &self.system)?;
+        spec.provisioner(&self.system, self.bug.as_deref())
+    }
+
+    /// The longest that the load may last.
+    pub(crate) fn longest_load(&self) -> Duration {
+        if self.open_ended && !self.families.is_empty() {
+            self.time_limit.max(self.extend_to.unwrap_or(LONGEST_LOAD))
+        } else {
+            self.time_limit
+        }
+    }
+
+    /// The longest that a fault waits for a failover.
+    pub(crate) fn fault_limit(&self) -> Duration {
+        let longest = |range: DurationRange| range.max.unwrap_or(range.min);
+        self.fault_duration.map_or(schedule::FAULT_LIMIT, longest)
     }
 
     /// What the clients do, and when.
@@ -257,7 +313,7 @@ impl RunConfig {
     /// # Errors
     /// When clients are reserved that there are not, an operation is asked for that the workload does not do, or none
     /// that changes anything.
-    pub fn load(&self) -> Result<Box<dyn Load>, String> {
+    pub(crate) fn load(&self) -> Result<Box<dyn Load>, String> {
         let options = LoadOptions {
             choice: self.key_choice,
             ..LoadOptions::for_system(&self.system, self.seed, self.keys, self.operations_per_key)
@@ -287,8 +343,7 @@ impl RunConfig {
     }
 
     /// When operations are due.
-    #[must_use]
-    pub fn timing(&self) -> Timing {
+    pub(crate) fn timing(&self) -> Timing {
         Timing {
             limit: self.time_limit,
             operations: self.ops,
@@ -301,8 +356,7 @@ impl RunConfig {
     }
 
     /// The name of the test, as its folder in the store: `kvnode-register`.
-    #[must_use]
-    pub fn test_name(&self) -> String {
+    pub(crate) fn test_name(&self) -> String {
         let mut name = format!("{}-{}", self.system.name, self.workload.name);
         if let Some(bug) = &self.bug {
             name.push_str(&format!("-bug-{bug}"));
@@ -317,13 +371,32 @@ fn joined(words: &[impl ToString]) -> String {
     words.join(",")
 }
 
-/// Why the clients of `workload` cannot say to `system` what they would; none where they can.
-#[must_use]
-pub fn unspeakable(workload: &Workload, system: &System) -> Option<String> {
+/// The workload to run: the given one, unless it is the default and cannot test this system or consistency model.
+fn fitting_workload(
+    given: &'static Workload,
+    consistency: Option<&str>,
+    system: &SystemSpec,
+) -> Result<&'static Workload> {
+    let consistency = Consistency::named(consistency)?;
+    let named = |name| Workload::named(name).expect("a built-in workload");
+    let workload = match named("list-append") {
+        _ if given != DEFAULT => given,
+        // The default workload overwrites its values, so it cannot show that every write has survived.
+        _ if consistency == Consistency::Durable => named("set"),
+        // The client program has only transactions.
+        lists if lists.is_interactive(system) && !system.operation.contains_key("get") => lists,
+        _ => given,
+    };
+    consistency.require_fit(workload.name, workload.model)?;
+    Ok(workload)
+}
+
+/// Why `system` cannot run `workload`, if it cannot.
+pub(crate) fn unsupported_by(workload: &Workload, system: &SystemSpec) -> Option<String> {
     if workload.is_interactive(system) {
         return None;
     }
-    let is_program = || system.extensions().is_ok_and(|it| it.client.is_some());
+    let is_program = || system.client.is_some();
     let missing = |f: &&&str| !(system.operation.contains_key(**f) || **f == "create" && system.can_begin());
     if let Some(f) = workload.needs.iter().find(missing)
         && !workload.is_over_cas(system)
@@ -387,15 +460,107 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::cli::{Cli, Command};
+    use crate::cli::{Cli, Command, parse};
+    use crate::system::System;
     use clap::Parser;
 
-    fn config(words: &[String]) -> RunConfig {
-        let words = [&["workloads".to_owned()], words].concat();
-        match Cli::try_parse_from(words).expect("understood").command {
-            Some(Command::Run(args)) => RunConfig::new(&args).expect("fits together"),
-            _ => panic!("a run"),
+    fn config(words: &[String]) -> Settings {
+        let (cli, options) = parse([&["workloads".to_owned()], words].concat()).expect("understood");
+        let args = match cli.command {
+            Some(Command::Run(args)) => args,
+            Some(Command::Soak(args)) => args.many.run,
+            _ => cli.run,
+        };
+        Settings::new(&args, &options).expect("fits together")
+    }
+
+    fn typed(line: &str) -> Settings {
+        config(&line.split(' ').map(str::to_owned).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn options_survive_the_command_that_repeats_a_run() {
+        let options = |run: &Settings| {
+            (
+                run.options().collect::<Vec<_>>(),
+                run.discard_data,
+                run.open_ended,
+            )
+        };
+        for (line, open_ended) in [
+            ("--consistency sequential --fault-duration 1s..9s", true),
+            ("run --recovery 2s --discard-data --time-limit 30s", false),
+            ("soak --discard-data", true),
+        ] {
+            let first = typed(line);
+            assert_eq!(first.open_ended, open_ended, "{line}");
+            assert_ne!(options(&first), (Vec::new(), false, open_ended), "{line}");
+            assert_eq!(options(&config(&first.arguments())), options(&first), "{line}");
         }
+    }
+
+    #[test]
+    fn without_the_flag_the_system_file_decides_the_nodes_and_the_faults() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("s.toml");
+        let text = r#"
+            name = "alone"
+            variant.scoped.scope = { nodes = [2, 4], except = ["kill-all"] }
+            node = { command = ["true"], port = 1 }
+            ready.path = "/"
+            operation.get = { path = "/{key}", rules = [{ outcome = "ok", value = "" }] }
+            operation.set = { path = "/{key}/{value}", rules = [{ outcome = "ok" }] }
+        "#;
+        fs::write(&path, text).expect("written");
+        let nodes = |rest: &str| {
+            typed(&format!(
+                "run --workload register --system {}{rest}",
+                path.display()
+            ))
+            .nodes
+        };
+        assert_eq!([nodes(""), nodes(":scoped"), nodes(" --nodes 5")], [1, 2, 5]);
+        assert_eq!(typed("run").nodes, 5);
+        let faults = typed(&format!(
+            "run --workload register --system {}:scoped",
+            path.display()
+        ))
+        .nemesis;
+        let has = |name: &str| faults.iter().any(|fault| fault == name);
+        assert!(has("kill-one") && !has("kill-all"), "{faults:?}");
+    }
+
+    #[test]
+    fn a_membership_change_with_a_trigger_is_churn() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("plan.json");
+        let fault =
+            r#"{"fault":"membership","target":"one","change":"remove","when":{"event":"leader-change"}}"#;
+        let step = format!(r#"{{"at":"1s","fault":{fault},"lasting":"1s","recovery":"0s"}}"#);
+        fs::write(&path, format!(r#"{{"seed":1,"length":"5s","steps":[{step}]}}"#)).expect("written");
+        let settings = typed(&format!("run --workload churn --plan {}", path.display()));
+        assert_eq!(settings.families[0][0].label(), "membership-at-leader-change");
+    }
+
+    #[test]
+    fn a_flag_overrides_the_variant_which_overrides_the_file() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("s.toml");
+        let text = format!(
+            "consistency = \"sequential\"\nfault_duration = \"1s\"\nrecovery = \"2s\"\n{}\n[variant.v]\nrecovery = \"3s\"",
+            include_str!("../../../systems/kvnode.toml")
+        );
+        fs::write(&path, text).expect("written");
+        let values = |rest: &str| {
+            let settings = typed(&format!("run --system {}{rest}", path.display()));
+            settings.options().map(|(_, value)| value).collect::<Vec<_>>()
+        };
+        assert_eq!(values(""), ["sequential", "1s", "2s"]);
+        assert_eq!(values(":v"), ["sequential", "1s", "3s"]);
+        assert_eq!(
+            values(":v --recovery 4s --consistency linearizable"),
+            ["linearizable", "1s", "4s"]
+        );
     }
 
     #[test]
@@ -470,11 +635,8 @@ mod tests {
     fn a_run_that_names_no_faults_has_the_usual_ones_and_those_of_the_systems_file() {
         let given = |words: &[&str]| {
             let config = config(&[&names(&["run"]), &names(words)[..]].concat());
-            let skipped = config.left_out.into_iter().filter_map(|note| {
-                let (_, name) = note.split_once("skipped, not passed: ")?;
-                Some(name.split(' ').next().expect("a name").to_owned())
-            });
-            let mut names: Vec<String> = skipped.chain(config.nemesis).collect();
+            let skipped = (config.left_out.iter()).filter_map(|left| left.fault().map(str::to_owned));
+            let mut names: Vec<String> = skipped.chain(config.nemesis.clone()).collect();
             names.sort_unstable();
             names
         };
@@ -535,9 +697,8 @@ mod tests {
         fs::write(&file, system).expect("written");
         let skips = |words: &[&str], fault: &str| {
             let config = config(&names(words));
-            let note = format!("skipped, not passed: {fault} (");
             assert!(
-                config.left_out.iter().any(|left| left.starts_with(&note)),
+                config.left_out.iter().any(|left| left.fault() == Some(fault)),
                 "{:?}",
                 config.left_out
             );

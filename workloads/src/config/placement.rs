@@ -6,12 +6,12 @@ use anyhow::{Result, bail};
 use clap::Args;
 use nemesis::backend::kubernetes::PodFlags;
 use nemesis::lab::Net;
-use nemesis::{Fault, NodeId, Shape, Target};
+use nemesis::{FaultKind, FaultSpec, NodeId, Shape, Target};
 
 use super::args::{CLUSTER, ClusterKind, RunArgs};
 use crate::cluster::kubernetes::Kubernetes;
 use crate::cluster::{ClusterSpec, External, Project, parse_endpoint};
-use crate::system::{DriverKind, System};
+use crate::system::{DriverKind, System, SystemSpec};
 
 /// Flags of `run`, `soak`, `matrix` and `doctor` that name a cluster of the user's own.
 #[derive(Debug, Clone, Default, PartialEq, Args)]
@@ -54,11 +54,11 @@ impl Placement {
     /// When an endpoint refuses connections, the compose file cannot be used, or neither is given and `system` has no
     /// command that starts a node.
     pub fn check(&self, system: &System) -> Result<()> {
-        self.spec_alone(system).map(drop)
+        self.spec_alone(&SystemSpec::from_released(system)?).map(drop)
     }
 
     /// Like [`Self::spec`], for a command that has no [`RunArgs`].
-    pub(crate) fn spec_alone(&self, system: &System) -> Result<ClusterSpec> {
+    pub(crate) fn spec_alone(&self, system: &SystemSpec) -> Result<ClusterSpec> {
         let kind = match self.compose_file {
             Some(_) => ClusterKind::Docker,
             None => ClusterKind::Lab,
@@ -67,7 +67,7 @@ impl Placement {
     }
 
     /// Where the nodes come from. Reads the compose file, or connects to the endpoints.
-    pub(crate) fn spec(&self, kind: ClusterKind, net: Net, system: &System) -> Result<ClusterSpec> {
+    pub(crate) fn spec(&self, kind: ClusterKind, net: Net, system: &SystemSpec) -> Result<ClusterSpec> {
         if self.is_own() && system.driver == DriverKind::StdinJson {
             bail!("stdin-json nodes run only in the lab: remove --endpoints, --compose-file or --selector");
         }
@@ -146,17 +146,17 @@ pub(super) fn fitted(args: &RunArgs, spec: &ClusterSpec) -> Result<RunArgs> {
 }
 
 /// Makes faults such as `kill-n2` target the second node, whatever its name is.
-pub(super) fn rename_targets(families: &mut [Vec<Fault>], names: &[NodeId]) {
+pub(super) fn rename_targets(families: &mut [Vec<FaultSpec>], names: &[NodeId]) {
     for fault in families.iter_mut().flatten() {
-        let targets = match fault {
-            Fault::Partition {
+        let targets = match &mut fault.kind {
+            FaultKind::Partition {
                 shape: Shape::One(Some(node)),
                 ..
             } => std::slice::from_mut(node),
-            Fault::Kill {
+            FaultKind::Kill {
                 target: Target::Named(nodes),
             }
-            | Fault::Pause {
+            | FaultKind::Pause {
                 target: Target::Named(nodes),
             } => nodes.as_mut_slice(),
             _ => continue,

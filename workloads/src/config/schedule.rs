@@ -6,11 +6,10 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use nemesis::plan::{Plan, PlanOptions, Step};
-use nemesis::{Direction, Fault, NodeId, Shape, Span, Target};
+use nemesis::plan::{FaultPlan, FaultPlanOptions, FaultStep};
+use nemesis::{Direction, FaultKind, FaultSpec, NodeId, Shape, Span, Target};
 
-use super::{RunConfig, RunOptions};
-use crate::analysis::SKIPPED;
+use super::{LeftOut, Settings};
 
 /// How often faults are made shorter so that each has its turn.
 const SHORTER: usize = 5;
@@ -26,7 +25,7 @@ const ROUNDS: u32 = 16;
 /// One fault of a schedule.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Turn {
-    pub(crate) fault: Fault,
+    pub(crate) fault: FaultSpec,
     /// The least that it lasts.
     pub(crate) lasting: Duration,
     /// The least time from its start to the start of the next one.
@@ -58,40 +57,40 @@ impl Schedule {
     ///
     /// # Errors
     /// When the load is over before any fault could take effect.
-    pub(crate) fn of(config: &RunConfig, options: &RunOptions) -> Result<Self> {
-        let limit = (options.fault_duration).map_or(FAULT_LIMIT, |range| range.max.unwrap_or(range.min));
+    pub(crate) fn of(config: &Settings) -> Result<Self> {
+        let limit = config.fault_limit();
         if let Some((_, plan)) = &config.plan {
             return Ok(Self::replaying(plan, limit));
         }
         // A stream of its own, so that the load's choices do not shift it.
         let seed = config.seed ^ STREAM;
         if config.families.is_empty() {
-            return Ok(Self::replaying(&Plan::calm(seed, config.time_limit), limit));
+            return Ok(Self::replaying(&FaultPlan::calm(seed, config.time_limit), limit));
         }
         // Under --ops the load may end as early as this, or as late as the time limit.
         let load = config.timing().at_least();
-        let extends = options.open_ended && config.ops.is_none();
-        let mut drawn = durations(config, options, load);
-        let within_load = fit(seed, &mut drawn, options).map(|plan| plan.steps.len());
+        let extends = config.open_ended && config.ops.is_none();
+        let mut drawn = durations(config, load);
+        let within_load = fit(seed, &mut drawn, config).map(|plan| plan.steps.len());
         let within_load = match extends {
             true => usize::MAX,
             false => within_load.with_context(|| too_short(config, load))?,
         };
         // A longer plan of the same seed starts with the same steps.
         let round = (drawn.lasting.1.0 + drawn.recovery.1.0) * config.families.len() as u32;
-        drawn.length = Span(options.longest_load(config) + round * ROUNDS);
+        drawn.length = Span(config.longest_load() + round * ROUNDS);
         let mut schedule = Self {
             calm: drawn.calm.0,
             short: drawn.lasting.1.0,
             at_once: config.at_once,
-            ..Self::replaying(&Plan::make(seed, &drawn)?, limit)
+            ..Self::replaying(&FaultPlan::make(seed, &drawn)?, limit)
         };
         schedule.prioritise(config, within_load);
         Ok(schedule)
     }
 
-    fn replaying(plan: &Plan, limit: Duration) -> Self {
-        let turn = |(place, step): (usize, &Step)| Turn {
+    fn replaying(plan: &FaultPlan, limit: Duration) -> Self {
+        let turn = |(place, step): (usize, &FaultStep)| Turn {
             fault: without_outcome(&step.fault),
             lasting: step.lasting.0,
             period: (plan.steps.get(place + 1))
@@ -112,20 +111,20 @@ impl Schedule {
 
     /// Starts with a fault that removes the leader, since it measures the failover, and marks the turns among the first
     /// `within_load` that the run owes.
-    fn prioritise(&mut self, config: &RunConfig, within_load: usize) {
+    fn prioritise(&mut self, config: &Settings, within_load: usize) {
         let knows_leader = config.knows_leader();
-        let finds_leader = |fault: &Fault| match knows_leader {
+        let finds_leader = |fault: &FaultSpec| match knows_leader {
             true => removes_leader(fault),
             false => aimed_at(fault, &NodeId::numbered(1)).is_some(),
         };
         let turns = &mut self.turns;
         let found = (0..turns.len()).filter(|place| finds_leader(&turns[*place].fault));
-        if let Some(best) = found.min_by_key(|place| turns[*place].fault.name() != "partition") {
+        if let Some(best) = found.min_by_key(|place| turns[*place].fault.kind.name() != "partition") {
             // It takes the first turn of its kind, so that no other kind comes later than it did.
             let fault = turns[best].fault.clone();
             let of_its_kind = turns
                 .iter()
-                .position(|turn| turn.fault.family() == fault.family());
+                .position(|turn| turn.fault.kind.family() == fault.kind.family());
             let first = of_its_kind.unwrap_or(best);
             turns[best].fault = std::mem::replace(&mut turns[first].fault, fault);
             turns.make_contiguous()[..=first].rotate_right(1);
@@ -143,24 +142,21 @@ impl Schedule {
     }
 
     /// The faults that the run owes.
-    pub(crate) fn owed(&self) -> impl Iterator<Item = &Fault> {
+    pub(crate) fn owed(&self) -> impl Iterator<Item = &FaultSpec> {
         self.turns.iter().filter(|turn| turn.owed).map(|turn| &turn.fault)
     }
 
     /// The turns that start within `length` if nothing is stretched.
-    pub(crate) fn plan(&self, length: Duration) -> Plan {
-        let mut plan = Plan::calm(self.seed, length);
+    pub(crate) fn plan(&self, length: Duration) -> FaultPlan {
+        let mut plan = FaultPlan::calm(self.seed, length);
         let mut at = self.first;
         for turn in &self.turns {
             if !turn.owed && at + turn.lasting + self.calm > length {
                 continue;
             }
-            plan.steps.push(Step {
-                at: Span(at),
-                fault: turn.fault.clone(),
-                lasting: Span(turn.lasting),
-                recovery: Span(turn.period.saturating_sub(turn.lasting)),
-            });
+            let mut step = FaultStep::new(at, turn.fault.clone(), turn.lasting);
+            step.recovery = Span(turn.period.saturating_sub(turn.lasting));
+            plan.steps.push(step);
             plan.length = plan.length.max(Span(at + turn.lasting));
             at += turn.period;
         }
@@ -168,64 +164,70 @@ impl Schedule {
     }
 
     /// The faults that were asked for and have no turn, since the load is too short for all.
-    pub(crate) fn skipped(&self, config: &RunConfig) -> Vec<String> {
+    pub(crate) fn skipped(&self, config: &Settings) -> Vec<LeftOut> {
         if config.plan.is_some() {
             return Vec::new();
         }
-        let has_turn = |family: &[Fault]| self.owed().any(|fault| family.contains(fault));
+        let has_turn = |family: &[FaultSpec]| self.owed().any(|fault| family.contains(fault));
         let missed = config.families.iter().filter(|family| !has_turn(family));
-        let note = |family: &Vec<Fault>| {
+        let note = |family: &Vec<FaultSpec>| {
             let (first, others) = (&family[0], family.len() - 1);
             let more = if others > 0 {
                 format!(" and {others} similar")
             } else {
                 String::new()
             };
-            format!("{SKIPPED}{first}{more} (the load is too short for all faults: increase --time-limit)")
+            LeftOut::Fault {
+                name: format!("{first}{more}"),
+                why: "the load is too short for all faults: increase --time-limit".to_owned(),
+            }
         };
         missed.map(note).collect()
     }
 }
 
 /// A fault without what its trigger did in an earlier run.
-fn without_outcome(fault: &Fault) -> Fault {
-    let Some((mut trigger, fault)) = fault.trigger() else {
-        return fault.clone();
-    };
-    trigger.outcome = None;
-    fault.when(trigger)
+fn without_outcome(fault: &FaultSpec) -> FaultSpec {
+    let mut fault = fault.clone();
+    if let Some(trigger) = &mut fault.trigger {
+        trigger.outcome = None;
+    }
+    fault
 }
 
 /// Whether a fault cuts off, pauses or kills the leader, so that another node should take over.
-pub(crate) fn removes_leader(fault: &Fault) -> bool {
-    match fault {
-        Fault::Partition { shape, direction } => *shape == Shape::Leader && *direction == Direction::Both,
-        Fault::Kill { target } | Fault::Pause { target } | Fault::PowerFailure { target, .. } => {
+pub(crate) fn removes_leader(fault: &FaultSpec) -> bool {
+    match &fault.kind {
+        _ if fault.trigger.is_some() => false,
+        FaultKind::Partition { shape, direction } => *shape == Shape::Leader && *direction == Direction::Both,
+        FaultKind::Kill { target } | FaultKind::Pause { target } | FaultKind::PowerFailure { target, .. } => {
             *target == Target::Leader
         }
-        Fault::KillElection => true,
+        FaultKind::KillElection => true,
         _ => false,
     }
 }
 
 /// A cut, pause or kill of one random node, aimed at `node` instead.
-pub(crate) fn aimed_at(fault: &Fault, node: &NodeId) -> Option<Fault> {
+pub(crate) fn aimed_at(fault: &FaultSpec, node: &NodeId) -> Option<FaultSpec> {
     let target = Target::Named(vec![node.clone()]);
-    match fault {
-        Fault::Partition {
+    let kind = match fault.kind {
+        _ if fault.trigger.is_some() => None,
+        FaultKind::Partition {
             shape: Shape::One(None),
             direction: Direction::Both,
-        } => Some(Fault::Partition {
+        } => Some(FaultKind::Partition {
             shape: Shape::One(Some(node.clone())),
             direction: Direction::Both,
         }),
-        Fault::Kill { target: Target::One } => Some(Fault::Kill { target }),
-        Fault::Pause { target: Target::One } => Some(Fault::Pause { target }),
+        FaultKind::Kill { target: Target::One } => Some(FaultKind::Kill { target }),
+        FaultKind::Pause { target: Target::One } => Some(FaultKind::Pause { target }),
         _ => None,
-    }
+    };
+    kind.map(FaultSpec::from)
 }
 
-fn too_short(config: &RunConfig, load: Duration) -> String {
+fn too_short(config: &Settings, load: Duration) -> String {
     match config.ops {
         Some(ops) if load < config.time_limit => format!(
             "{ops} operations take only {}, which is too short for faults; increase --ops, or use --nemesis \
@@ -242,41 +244,38 @@ fn too_short(config: &RunConfig, load: Duration) -> String {
 /// The durations of faults and of the pauses between them, for a load of length `load`.
 ///
 /// They are short: most bugs show when a fault starts or ends, so many short faults find more than a few long ones.
-fn durations(config: &RunConfig, options: &RunOptions, load: Duration) -> PlanOptions {
+fn durations(config: &Settings, load: Duration) -> FaultPlanOptions {
     let part = |share: u32, least_ms: u64, most_ms: u64| {
         Span((load / share).clamp(Duration::from_millis(least_ms), Duration::from_millis(most_ms)))
     };
-    let mut drawn = PlanOptions {
-        families: config.families.clone(),
-        length: Span(load),
-        first: part(30, 300, 2_000),
-        lasting: (part(60, 400, 2_000), part(14, 900, 6_000)),
-        recovery: (part(150, 200, 1_000), part(50, 400, 3_000)),
-        calm: part(15, 500, 3_000),
-        at_once: config.at_once,
-    };
-    if let Some(range) = options.fault_duration {
+    let mut drawn = FaultPlanOptions::for_length(load, config.families.clone());
+    drawn.first = part(30, 300, 2_000);
+    drawn.lasting = (part(60, 400, 2_000), part(14, 900, 6_000));
+    drawn.recovery = (part(150, 200, 1_000), part(50, 400, 3_000));
+    drawn.calm = part(15, 500, 3_000);
+    drawn.at_once = config.at_once;
+    if let Some(range) = config.fault_duration {
         let longest = drawn.lasting.1.0.clamp(range.min, range.max.unwrap_or(range.min));
         drawn.lasting = (Span(range.min), Span(longest));
     }
-    if let Some(range) = options.recovery {
+    if let Some(range) = config.recovery {
         drawn.recovery = (Span(range.min), Span(range.min));
     }
     drawn
 }
 
 /// Draws a plan; while some family has no turn in it, shortens the durations and draws again.
-fn fit(seed: u64, drawn: &mut PlanOptions, options: &RunOptions) -> Result<Plan> {
-    let mut plan = Plan::make(seed, drawn)?;
+fn fit(seed: u64, drawn: &mut FaultPlanOptions, config: &Settings) -> Result<FaultPlan> {
+    let mut plan = FaultPlan::make(seed, drawn)?;
     for _ in 0..SHORTER {
-        let has_turn = |family: &Vec<Fault>| plan.steps.iter().any(|step| family.contains(&step.fault));
-        if options.fault_duration.is_some() || drawn.families.iter().all(has_turn) {
+        let has_turn = |family: &Vec<FaultSpec>| plan.steps.iter().any(|step| family.contains(&step.fault));
+        if config.fault_duration.is_some() || drawn.families.iter().all(has_turn) {
             break;
         }
         for (least, most) in [&mut drawn.lasting, &mut drawn.recovery] {
             most.0 = least.0 + (most.0 - least.0) / 2;
         }
-        plan = Plan::make(seed, drawn)?;
+        plan = FaultPlan::make(seed, drawn)?;
     }
     Ok(plan)
 }
@@ -286,10 +285,10 @@ mod tests {
     use super::*;
     use crate::cli::parse;
 
-    fn schedule(flags: &str, seed: u64) -> Result<(RunConfig, Schedule)> {
+    fn schedule(flags: &str, seed: u64) -> Result<(Settings, Schedule)> {
         let (cli, options) = parse(format!("workloads --seed {seed} {flags}").split(' '))?;
-        let config = options.configure(&cli.run)?;
-        let schedule = Schedule::of(&config, &options)?;
+        let config = Settings::new(&cli.run, &options)?;
+        let schedule = Schedule::of(&config)?;
         Ok((config, schedule))
     }
 
@@ -317,7 +316,7 @@ mod tests {
         for seed in 0..20 {
             let (config, schedule) =
                 schedule("--nemesis partition,kill --time-limit 2.5s", seed).expect("long enough");
-            assert_eq!(schedule.skipped(&config), [""; 0], "seed {seed}");
+            assert_eq!(schedule.skipped(&config), [], "seed {seed}");
         }
         assert!(schedule("--nemesis kill --time-limit 0.5s", 1).is_err());
         assert!(schedule("--nemesis none --time-limit 0.5s", 1).is_ok());

@@ -2,17 +2,17 @@
 
 use anyhow::{Result, bail};
 use nemesis::fault::Event;
-use nemesis::{Fault, NodeId};
+use nemesis::{FaultKind, FaultSpec, NodeId};
 use regex_lite::Regex;
 
-use super::{ClusterKind, RunConfig, RunOptions};
+use super::{ClusterKind, Settings};
 use crate::system::DriverKind;
 
 /// Refuses a run that has a trigger or a hold of fsyncs which cannot work.
-pub(super) fn check(config: &RunConfig, options: &RunOptions) -> Result<()> {
+pub(super) fn check(config: &Settings) -> Result<()> {
     let Some((path, plan)) = &config.plan else {
         for fault in config.families.iter().flatten() {
-            if let Some(why) = unsupported(config, options, fault) {
+            if let Some(why) = unsupported(config, fault) {
                 bail!("cannot inject `{fault}`: {why}");
             }
         }
@@ -22,7 +22,7 @@ pub(super) fn check(config: &RunConfig, options: &RunOptions) -> Result<()> {
         // A run records no length for a fault that began as its load ended.
         let endless = (holds_fsyncs(&step.fault) && step.lasting.0.is_zero() && step.at < plan.length)
             .then(|| "`lasting` is the longest hold, and must be above zero".to_owned());
-        if let Some(why) = endless.or_else(|| unsupported(config, options, &step.fault)) {
+        if let Some(why) = endless.or_else(|| unsupported(config, &step.fault)) {
             bail!("{}: step {number}, {}: {why}", path.display(), step.fault);
         }
     }
@@ -30,14 +30,14 @@ pub(super) fn check(config: &RunConfig, options: &RunOptions) -> Result<()> {
 }
 
 /// Why the run's cluster cannot observe the event that `fault` waits for, or cannot hold fsyncs for it.
-pub(crate) fn unsupported(config: &RunConfig, options: &RunOptions, fault: &Fault) -> Option<String> {
-    let in_lab = config.cluster == ClusterKind::Lab && !options.placement.is_own();
+pub(crate) fn unsupported(config: &Settings, fault: &FaultSpec) -> Option<String> {
+    let in_lab = config.cluster == ClusterKind::Lab && !config.placement.is_own();
     if holds_fsyncs(fault)
         && let Some(why) = no_disk(config, in_lab)
     {
         return Some(why);
     }
-    let Some((trigger, fault)) = fault.trigger() else {
+    let Some(trigger) = &fault.trigger else {
         // The nodes of other clusters may have any name.
         let lacks_event = in_lab && fault.caused_by(&NodeId::numbered(1), &[NodeId::numbered(2)]) != *fault;
         return lacks_event
@@ -68,19 +68,18 @@ pub(crate) fn unsupported(config: &RunConfig, options: &RunOptions, fault: &Faul
 }
 
 /// Whether it is `hold-fsync`, with or without a trigger.
-pub(crate) fn holds_fsyncs(fault: &Fault) -> bool {
-    fault.family() == "hold-fsync"
+pub(crate) fn holds_fsyncs(fault: &FaultSpec) -> bool {
+    matches!(fault.kind, FaultKind::HoldFsync { .. })
 }
 
 /// Why the nodes' disk calls cannot be seen.
-fn no_disk(config: &RunConfig, in_lab: bool) -> Option<String> {
+fn no_disk(config: &Settings, in_lab: bool) -> Option<String> {
     let system = &config.system;
-    let roles_use_disk = system.extensions().is_ok_and(|it| it.deployment.uses_disk());
     let why = if !in_lab {
         "only the lab has one; run the cluster there"
     } else if system.driver == DriverKind::StdinJson {
         "stdin-json nodes have none"
-    } else if !system.node.uses_disk() && !roles_use_disk {
+    } else if !system.uses_disk() {
         "[node] does not use {data}; make the node store its data there"
     } else {
         return None;
@@ -146,8 +145,8 @@ mod tests {
 
     #[test]
     fn the_snapshot_pattern_matches_the_node_that_receives_one() {
-        let fault = &nemesis::plan::faults_named("kill-at-snapshot").expect("a name")[0];
-        let Some(super::Event::Log { pattern }) = fault.trigger().map(|(trigger, _)| trigger.event) else {
+        let fault = &nemesis::plan::specs_named("kill-at-snapshot").expect("a name")[0];
+        let Some(super::Event::Log { pattern }) = fault.trigger.clone().map(|trigger| trigger.event) else {
             panic!("{fault} waits for a log line");
         };
         let pattern = super::Regex::new(&pattern).expect("a regular expression");

@@ -6,11 +6,8 @@ use std::time::Duration;
 use checker::history::{Nanos, Value};
 
 use super::{Context, Generator, Invocation, Next, at_once};
-use crate::system::{Outcome, is_elsewhere};
+use crate::system::{ErrorCode, Outcome, is_elsewhere};
 
-/// What a final read says that got an honest answer and no news: the node does not keep any more what it was asked for.
-/// It does not count as a read, and is not asked again.
-pub(crate) const KEPT_NO_LONGER: &str = "the node has compacted these changes";
 /// How long a worker waits before it looks again whether a read under way came back, in nanoseconds.
 const AGAIN_NS: u64 = 20_000_000;
 /// How long a node is left alone that could not answer, in nanoseconds: one that is down for good would be asked a
@@ -70,6 +67,15 @@ impl FinalReads {
         }
     }
 
+    /// Keeps asking a node until `deadline` as long as no read through it has succeeded.
+    pub(crate) fn awaiting_nodes_until(mut self, deadline: Nanos) -> Self {
+        self.until
+            .iter_mut()
+            .for_each(|until| *until = deadline.max(*until));
+        self.deadline = self.deadline.max(deadline);
+        self
+    }
+
     /// How many reads never succeeded.
     #[must_use]
     pub fn unread(&self) -> usize {
@@ -124,7 +130,8 @@ impl Generator for FinalReads {
                     *until = after(context.now, self.patience);
                 }
             }
-        } else if !matches!(outcome, Outcome::Fail { error } if error == KEPT_NO_LONGER) {
+        } else if !matches!(outcome, Outcome::Fail { error } if ErrorCode::of(error) == Some(ErrorCode::Compacted))
+        {
             self.left[context.node].push_back(invocation.clone());
             // What one node takes out no other finds, so all of it is due, at whoever serves.
             if self.sends_on[context.node] && takes(invocation) {

@@ -8,7 +8,7 @@ use std::path::Path;
 use checker::history::{Nanos, Value};
 
 use super::*;
-use crate::workload::{LoadOptions, WORKLOADS};
+use crate::workload::{self, LoadOptions};
 
 /// How long every operation takes, in nanoseconds.
 const TAKES: u64 = 3_000_000;
@@ -181,7 +181,7 @@ fn generators_do_what_their_golden_files_say() {
 
 #[test]
 fn workloads_do_what_their_golden_files_say() {
-    for workload in WORKLOADS {
+    for workload in workload::all() {
         let options = LoadOptions {
             seed: 1,
             keys: 3,

@@ -22,7 +22,6 @@ mod zipf;
 pub use choice::{KeyChoice, Places};
 pub use compose::{AnyGenerator, Limit, Mix, OnKeys, Only, Phases, Reserve, Shared, Then, UntilOk};
 pub use final_reads::FinalReads;
-pub(crate) use final_reads::KEPT_NO_LONGER;
 pub use mixed::{Kind, Mixed, MixedOptions};
 pub use pace::{Arrivals, Pace, Paced, TimeLimit};
 pub use window::Window;

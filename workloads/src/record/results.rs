@@ -19,11 +19,11 @@ pub(crate) const VERSION: u64 = 1;
 
 /// The contents of `results.json`.
 ///
-/// The four large sections are type parameters. The runner writes them from the types that compute them. The defaults
+/// The large sections are type parameters. The runner writes them from the types that compute them. The defaults
 /// are for reading, and skip what no command uses, such as a linearization of a million operations.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage> {
+pub struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage, D = IgnoredAny> {
     pub(crate) ordeal: u64,
     pub(crate) valid: Validity,
     /// The verdict in a sentence.
@@ -38,6 +38,7 @@ pub struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage
     pub doubts: Vec<String>,
     pub(crate) violation: Option<Violation>,
     pub(crate) cause: Option<Cause>,
+    pub(crate) diagnosis: Option<D>,
     pub(crate) analysis: A,
     pub(crate) conduct: C,
     pub(crate) coverage: V,

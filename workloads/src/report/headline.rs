@@ -8,11 +8,12 @@ use checker::transactions::{AnomalyKind, Evidence, Shape};
 use checker::{Analysis, Anomaly, Asked, Counterexample, Limit, Verdict};
 
 use super::counterexample::{Look, ProofOperation, counterexample, operations, reach};
+use super::details::Details;
 use super::escape::shortened;
 use super::promise::{kept, promise};
 use super::scale::{clock, duration, seconds};
 use super::{FaultSpan, Finding, ReportInput, RunOutcome, count};
-use crate::analysis::{Conduct, Coverage, Violated, incidents};
+use crate::analysis::{Conduct, Coverage, Diagnosis, Violated, incidents};
 
 /// Of a longer counterexample, the first and the last operations are listed.
 const MOST_FACTS: usize = 10;
@@ -27,6 +28,8 @@ pub(crate) struct Brief {
     pub(super) headline: String,
     /// The model that held or was violated: `not linearizable`.
     pub(super) model: Option<String>,
+    /// Directly under the headline: the decisive files, and what became of the writes.
+    pub(super) lead: Vec<String>,
     pub(super) facts: Vec<Fact>,
     /// What follows the facts, in order: the faults, the explanation, other findings or reasons.
     pub(super) sections: Vec<Section>,
@@ -51,16 +54,23 @@ pub(super) struct Section {
 }
 
 const EXPLANATION: &str = "Explanation";
+const ACTIVE_FAULTS: &str = "Active faults";
+const FIRST_WRONG_READ: &str = "First wrong read";
 /// How the cause is introduced.
 pub(super) const LIKELY_CAUSE: &str = "Likely cause (not proved)";
 
 impl Brief {
     pub(crate) fn of(input: &ReportInput<'_>) -> Self {
+        Self::with(input, &Details::of(input))
+    }
+
+    pub(crate) fn with(input: &ReportInput<'_>, details: &Details) -> Self {
         let run = input.run;
         let mut brief = Self {
             outcome: input.outcome(),
             headline: String::new(),
             model: None,
+            lead: Vec::new(),
             facts: Vec::new(),
             sections: Vec::new(),
             cause: run.cause.as_ref().map(|cause| cause.sentence.clone()),
@@ -69,9 +79,12 @@ impl Brief {
         if let Some(found) = counterexample(input) {
             brief.violation(input, found);
         } else if let Some(finding) = findings.next() {
-            brief.finding(input, finding);
+            brief.finding(input, details, finding);
         } else {
             brief.nothing_found(input);
+        }
+        if let Some(diagnosis) = &details.diagnosis {
+            brief.diagnosis(diagnosis);
         }
         brief.add("Also found", findings.map(|finding| finding.sentence.clone()));
         // One violation suffices: a run that stopped at it has of course done too little to be valid.
@@ -101,11 +114,44 @@ impl Brief {
         self.add(EXPLANATION, [found.sentence.clone()]);
     }
 
-    fn finding(&mut self, input: &ReportInput<'_>, finding: &Finding) {
+    fn diagnosis(&mut self, diagnosis: &Diagnosis) {
+        if let Some(headline) = &diagnosis.headline {
+            self.headline.clone_from(headline);
+            // The checker explains one key, and may take a write for hidden that the whole run shows to be lost.
+            self.sections.retain(|section| section.label != EXPLANATION);
+        }
+        self.lead = diagnosis
+            .files
+            .iter()
+            .map(|file| shortened(&file.sentence(), 300))
+            .collect();
+        self.lead.extend(diagnosis.extent.iter().cloned());
+        if let Some(fault) = &diagnosis.fault {
+            // It replaces the faults that merely were active at the time.
+            self.sections.retain(|section| section.label != ACTIVE_FAULTS);
+            let span = FaultSpan {
+                description: fault.description.clone(),
+                from: Nanos(fault.from_ns),
+                to: fault.to_ns.map(Nanos),
+                bit: true,
+                ..FaultSpan::default()
+            };
+            self.add("Suspected fault", [described(&span)]);
+        }
+        if let Some(read) = &diagnosis.first_wrong_read {
+            self.add(FIRST_WRONG_READ, [read.sentence.clone()]);
+            self.add(
+                "Indeterminate writes near it",
+                read.indeterminate_lines.iter().cloned(),
+            );
+        }
+    }
+
+    fn finding(&mut self, input: &ReportInput<'_>, details: &Details, finding: &Finding) {
         let history = input.history;
         let last_log_line = |name: &str| {
             let node = input.run.nodes.iter().find(|node| node.name == name)?;
-            node.log.tail.last().cloned()
+            details.crash_quote(name, &node.log.tail)
         };
         let conduct = Conduct::of(history);
         let (incidents, _) = incidents(history, &conduct, &Coverage::of(history), last_log_line);
@@ -178,7 +224,7 @@ impl Brief {
                 format!("none; the last one was {}", described(fault))
             }));
         }
-        self.add("Active faults", lines);
+        self.add(ACTIVE_FAULTS, lines);
     }
 
     fn add(&mut self, label: &'static str, lines: impl IntoIterator<Item = String>) {
@@ -186,6 +232,15 @@ impl Brief {
         if !lines.is_empty() {
             self.sections.push(Section { label, lines });
         }
+    }
+
+    /// The sections, without the checker's explanation if the first wrong read gives one.
+    pub(super) fn sections_without_repeats(&self) -> impl Iterator<Item = &Section> {
+        let is_explained = self
+            .sections
+            .iter()
+            .any(|section| section.label == FIRST_WRONG_READ);
+        (self.sections.iter()).filter(move |section| !is_explained || section.label != EXPLANATION)
     }
 
     /// The verdict, the headline and the model.
@@ -210,6 +265,7 @@ impl Brief {
     /// All of it as lines of plain text.
     pub(crate) fn lines(&self) -> Vec<String> {
         let mut lines = vec![self.first_line()];
+        lines.extend(self.lead.iter().map(|line| format!("  {line}")));
         let width = self.facts.iter().map(|fact| fact.time.len()).max().unwrap_or(0);
         let fact = |fact: &Fact| format!("{:>3}. {:width$}  {}", fact.number, fact.time, fact.text);
         lines.extend(self.facts.iter().map(fact));

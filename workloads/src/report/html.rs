@@ -4,7 +4,9 @@ use std::fmt::Write;
 
 use super::charts::{self, Overview};
 use super::counterexample::{ProofOperation, counterexample, moments, operations};
+use super::details::Details;
 use super::escape::{Escaped, shortened};
+use super::headline::Brief;
 use super::series::{Series, Timed};
 use super::shell::{STYLE, document, hash_source};
 use super::{ReportInput, RunOutcome, proof, sections, verdict};
@@ -19,17 +21,22 @@ const OPERATIONS_SHOWN: usize = 8;
 /// Its size grows with the faults, the nodes and the operations of the proof, not with the length of the history.
 #[must_use]
 pub fn html(input: &ReportInput<'_>) -> String {
+    html_with(input, &Details::of(input))
+}
+
+pub(crate) fn html_with(input: &ReportInput<'_>, details: &Details) -> String {
     let series = input.series();
     let proof = counterexample(input).map(operations).unwrap_or_default();
     let overview = overview(input, &proof);
     let outcome = input.outcome();
     let mut page = String::with_capacity(256 * 1024);
-    navigation(&mut page, input, outcome, !proof.is_empty());
+    let picture = proof::section(input, details, &proof);
+    navigation(&mut page, input, outcome, !picture.is_empty());
     page.push_str("<main id=\"top\">\n");
-    page.push_str(&verdict::verdict(input));
+    page.push_str(&verdict::verdict(input, &Brief::with(input, details)));
+    page.push_str(&picture);
     page.push_str(&verdict::tiles(input, &series));
     page.push_str(&verdict::again(input));
-    page.push_str(&proof::section(input, &proof));
     page.push_str("<section id=\"time\"><h2>The run over time</h2>\n");
     page.push_str("<div class=\"drawing\" tabindex=\"0\" aria-label=\"The run over time; arrow keys move the cursor\">\n");
     page.push_str(&charts::overview(&series, &overview));
@@ -39,7 +46,7 @@ pub fn html(input: &ReportInput<'_>) -> String {
     page.push_str("</section>\n");
     page.push_str(&sections::faults(input));
     page.push_str(&sections::numbers(&series));
-    page.push_str(&sections::logs(input, outcome));
+    page.push_str(&sections::logs(input, details, outcome));
     page.push_str(&sections::settings(input));
     let _ = writeln!(
         page,
@@ -135,7 +142,7 @@ fn navigation(page: &mut String, input: &ReportInput<'_>, outcome: RunOutcome, h
         outcome.word(),
     );
     let links = [
-        ("proof", "proof", has_proof),
+        ("proof", "the failure", has_proof),
         ("time", "over time", true),
         ("faults", "faults", true),
         ("numbers", "numbers", true),

@@ -19,8 +19,12 @@ use crate::analysis::{Coverage, anomaly_name};
 /// wrong. GitLab shows the text of an element and no attribute: the message stands in both.
 #[must_use]
 pub fn junit(input: &ReportInput<'_>) -> String {
+    junit_with(input, &Brief::of(input))
+}
+
+pub(crate) fn junit_with(input: &ReportInput<'_>, brief: &Brief) -> String {
     let run = input.run;
-    let mut cases = vec![verdict_case(input)];
+    let mut cases = vec![verdict_case(input, brief)];
     cases.extend(run.anomalies.iter().map(|anomaly| Case {
         name: anomaly.kind.clone(),
         seconds: 0.0,
@@ -119,7 +123,7 @@ impl Case {
     }
 }
 
-fn verdict_case(input: &ReportInput<'_>) -> Case {
+fn verdict_case(input: &ReportInput<'_>, brief: &Brief) -> Case {
     let seconds = input
         .analysis
         .map_or(0.0, |analysis| analysis.elapsed.as_secs_f64());
@@ -127,9 +131,13 @@ fn verdict_case(input: &ReportInput<'_>) -> Case {
     let problem = match input.analysis.map(|analysis| &analysis.verdict) {
         Some(Verdict::Linearizable(_)) => None,
         Some(Verdict::Illegal(found)) => {
-            let brief = Brief::of(input);
             let text = brief.lines().join("\n");
-            Some(("failure", anomaly_name(found.anomaly), brief.headline, text))
+            Some((
+                "failure",
+                anomaly_name(found.anomaly),
+                brief.headline.clone(),
+                text,
+            ))
         }
         Some(Verdict::Unknown(limit)) => unknown(match gave_up(limit) {
             (headline, Some(explanation)) => format!("{headline}: {explanation}"),

@@ -1,33 +1,37 @@
-//! The drawing of a counterexample: a lane for each process, a bar for each operation, the faults behind them.
+//! The picture of a failure: a row for each operation of the counterexample, then a lane for each node.
 //!
 //! The operations of a proof may lie seconds apart and last microseconds. On a straight axis all would be
 //! hairlines, so the axis keeps the order and says the distances: each gap between two neighbouring moments is
-//! drawn as wide as the logarithm of its length, and wider where a label needs the room. What comes before what,
-//! which is all that a proof rests on, is exact.
+//! drawn in proportion to the logarithm of its length. What comes before what, which is all that a proof rests on, is exact.
+//!
+//! The operations' labels are in the left margin and arrows stay between their bars, so no arrow crosses a label.
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use checker::CycleEdge;
 use checker::history::{Nanos, OpId};
 
-use super::FaultSpan;
-use super::counterexample::{Look, ProofOperation, reach};
+use super::counterexample::{Look, ProofOperation};
 use super::escape::{Escaped, shortened};
+use super::node_lanes::{Mark, NodeLane};
 use super::scale::{duration, seconds};
 
-/// Advance of a character of the labels: monospace at 12 units.
-const CHARACTER: f64 = 7.3;
-/// Room for the names of the lanes.
-const MARGIN_LEFT: f64 = 112.0;
-const MARGIN_RIGHT: f64 = 16.0;
-const LANE: f64 = 50.0;
+/// Room for the names of the lanes and the labels of the operations.
+const MARGIN_LEFT: f64 = 330.0;
+/// Where the label of an operation starts, and its most characters.
+const LABEL_LEFT: f64 = 104.0;
+const LONGEST_LABEL: usize = 26;
+/// The room between the first and the last moment and the ends of the axis.
+const INSET: f64 = 14.0;
+/// The axis is at least this wide, and this much for each moment.
+const NARROWEST: f64 = 670.0;
+const PER_MOMENT: f64 = 8.0;
+/// The heights of an operation's row and bar, and of a row in a node's lane.
+const ROW: f64 = 34.0;
 const BAR: f64 = 16.0;
-const STRIP: f64 = 20.0;
-/// Narrower drawings are stretched to this.
-const NARROWEST: f64 = 1040.0;
-/// Labels are cut beyond this; the table below the drawing has them whole.
-const LONGEST_LABEL: usize = 44;
+const STRIP: f64 = 18.0;
+/// The advance of a character of a mark's label.
+const CHARACTER: f64 = 6.0;
 
 /// Moments and their places.
 struct Axis {
@@ -36,263 +40,170 @@ struct Axis {
 }
 
 impl Axis {
-    /// The place of a moment; one between two known ones lies between their places, one outside at the edge.
+    fn new(mut moments: Vec<u64>) -> Self {
+        moments.sort_unstable();
+        moments.dedup();
+        let gap = |pair: &[u64]| 1.0 + (1.0 + (pair[1] - pair[0]) as f64 / 50_000.0).log10();
+        let width = NARROWEST.max(PER_MOMENT * moments.len() as f64);
+        let scale = width / moments.windows(2).map(gap).sum::<f64>();
+        let mut places = vec![MARGIN_LEFT + INSET];
+        for pair in moments.windows(2) {
+            places.push(places[places.len() - 1] + gap(pair) * scale);
+        }
+        Self { moments, places }
+    }
+
+    /// The place of one of its moments; earlier and later ones are at its ends.
     fn x(&self, time: u64) -> f64 {
         match self.moments.binary_search(&time) {
             Ok(at) => self.places[at],
-            Err(0) => self.left(),
-            Err(at) if at == self.moments.len() => self.right(),
-            Err(at) => (self.places[at - 1] + self.places[at]) / 2.0,
+            Err(0) => MARGIN_LEFT,
+            Err(_) => self.right(),
         }
-    }
-
-    fn left(&self) -> f64 {
-        MARGIN_LEFT
     }
 
     fn right(&self) -> f64 {
-        self.places.last().copied().unwrap_or(MARGIN_LEFT) + 24.0
+        self.places[self.places.len() - 1].max(MARGIN_LEFT + NARROWEST) + INSET
     }
 }
 
-/// Draws the proof as an `<svg>` element. `operations` come by invocation; edges name them by id.
-pub(super) fn draw(operations: &[ProofOperation], edges: &[CycleEdge], faults: &[FaultSpan]) -> String {
-    let Some((from, to)) = reach(operations) else {
-        return String::new();
-    };
-    let faults: Vec<&FaultSpan> = faults.iter().filter(|fault| fault.touches(from, to)).collect();
-    let lanes = lanes(operations);
-    let axis = axis(operations, &faults, &lanes, from, to);
-    let strips = strips(&faults, &axis);
-    let top = 8.0 + STRIP * strips.iter().map(|row| row + 1).max().unwrap_or(0) as f64;
-    let bottom = top + LANE * lanes.len() as f64 + 6.0;
-    let (width, height) = (axis.right() + MARGIN_RIGHT, bottom + 44.0);
-    let mut svg = format!(
-        "<svg class=\"lanes\" viewBox=\"0 0 {width:.0} {height:.0}\" width=\"{width:.0}\" height=\"{height:.0}\" \
-         role=\"group\" aria-label=\"The operations of the proof over time, a lane for each process\">\n\
-         <defs><marker id=\"tip\" viewBox=\"0 0 8 8\" refX=\"7\" refY=\"4\" markerWidth=\"7\" markerHeight=\"7\" \
-         orient=\"auto-start-reverse\"><path class=\"tip\" d=\"M0 0 8 4 0 8z\"/></marker></defs>\n"
-    );
-    draw_faults(&mut svg, &faults, &strips, &axis, bottom);
-    draw_grid(&mut svg, operations, &axis, &lanes, top, bottom);
-    let middle = |process: u64| top + LANE * lanes[&process].0 as f64 + 33.0;
-    for (at, operation) in operations.iter().enumerate() {
-        let label = label(operation, at + 1, &lanes);
-        draw_operation(
-            &mut svg,
-            operation,
-            (at + 1, &label),
-            &axis,
-            middle(operation.process),
-        );
-    }
-    draw_edges(&mut svg, edges, operations, &axis, middle);
-    svg.push_str("</svg>\n");
-    svg
-}
-
-/// Each process' lane: its place from the top, and its node if it only ever asked one.
-type Lanes<'a> = BTreeMap<u64, (usize, Option<&'a str>)>;
-
-fn lanes(operations: &[ProofOperation]) -> Lanes<'_> {
-    let mut lanes = Lanes::new();
-    for operation in operations {
-        let (row, node) = (lanes.len(), operation.node.as_deref());
-        let lane = lanes.entry(operation.process).or_insert((row, node));
-        if lane.1 != node {
-            lane.1 = None;
-        }
-    }
-    lanes
-}
-
-/// What stands above a bar; the node only where the lane does not name it already.
-fn label(operation: &ProofOperation, number: usize, lanes: &Lanes<'_>) -> String {
-    let said = shortened(&operation.said, LONGEST_LABEL);
-    match (&operation.node, lanes[&operation.process].1) {
-        (Some(node), None) => format!("{number} {said} @{node}"),
-        _ => format!("{number} {said}"),
-    }
-}
-
-/// Lays the moments out from left to right so that order is exact and no label runs into the next.
-fn axis(
+/// Draws the time in `window` as an `<svg>` element. `operations` come by invocation; edges name them by id.
+pub(super) fn draw(
     operations: &[ProofOperation],
-    faults: &[&FaultSpan],
-    lanes: &Lanes<'_>,
-    from: Nanos,
-    to: Nanos,
-) -> Axis {
-    let inside = |time: &Nanos| *time > from && *time < to;
-    let mut moments: Vec<u64> = operations
+    edges: &[CycleEdge],
+    nodes: &[NodeLane],
+    window: (Nanos, Nanos),
+) -> String {
+    let ends = operations
         .iter()
-        .flat_map(|operation| [Some(operation.invoked), operation.completed])
-        .chain(
-            faults
-                .iter()
-                .flat_map(|fault| [Some(fault.from).filter(inside), fault.to.filter(inside)]),
-        )
+        .flat_map(|operation| [Some(operation.invoked), operation.completed]);
+    let mut times: Vec<u64> = ends
         .flatten()
+        .chain([window.0, window.1])
         .map(|time| time.0)
-        .collect();
-    moments.sort_unstable();
-    moments.dedup();
-    let place_of = |time: u64| {
-        moments
-            .binary_search(&time)
-            .expect("every operation's moments are on the axis")
-    };
-    // (from this moment, to that one, at least so far apart)
-    let mut apart: Vec<(usize, usize, f64)> = Vec::new();
-    let mut last_of: BTreeMap<u64, (usize, f64)> = BTreeMap::new();
-    let mut tail: f64 = 0.0;
-    for (number, operation) in operations.iter().enumerate() {
-        let at = place_of(operation.invoked.0);
-        let room = label(operation, number + 1, lanes).chars().count() as f64 * CHARACTER + 14.0;
-        if let Some((before, room)) = last_of.insert(operation.process, (at, room)) {
-            apart.push((before, at, room));
-        }
-    }
-    let mut places = Vec::with_capacity(moments.len());
-    for (at, time) in moments.iter().enumerate() {
-        let natural = match at {
-            0 => MARGIN_LEFT + 14.0,
-            _ => places[at - 1] + gap(time - moments[at - 1]),
-        };
-        let needed = apart
-            .iter()
-            .filter(|need| need.1 == at)
-            .map(|need| places[need.0] + need.2);
-        places.push(needed.fold(natural, f64::max));
-    }
-    for (at, room) in last_of.values() {
-        tail = tail.max(places[*at] + room);
-    }
-    // Everything moves to the right in proportion until the drawing is wide enough; the last labels keep room.
-    let last = places.last().copied().unwrap_or(MARGIN_LEFT);
-    let spare = (tail - last).max(0.0);
-    let wanted = (NARROWEST - MARGIN_RIGHT - 24.0 - spare).max(last);
-    let start = MARGIN_LEFT + 14.0;
-    let stretch = if last > start {
-        (wanted - start) / (last - start)
-    } else {
-        1.0
-    };
-    for place in &mut places {
-        *place = start + (*place - start) * stretch;
-    }
-    if spare > 0.0 {
-        // A moment after all others, so that the right edge lies behind the last label.
-        moments.push(u64::MAX);
-        places.push(places.last().copied().unwrap_or(start) + spare);
-    }
-    Axis { moments, places }
-}
-
-/// How wide a gap in time is drawn.
-fn gap(nanos: u64) -> f64 {
-    12.0 + 13.0 * (1.0 + nanos as f64 / 50_000.0).log10()
-}
-
-/// The row of each fault's label above the lanes, so that none lies on another.
-fn strips(faults: &[&FaultSpan], axis: &Axis) -> Vec<usize> {
-    let mut rows: Vec<f64> = Vec::new();
-    faults
-        .iter()
-        .map(|fault| {
-            let left = axis.x(fault.from.0);
-            let text = shortened(&fault.description, LONGEST_LABEL).chars().count() as f64 * 6.4 + 14.0;
-            let right = (left + text).max(fault.to.map_or(axis.right(), |to| axis.x(to.0)));
-            let row = rows.iter().position(|end| *end <= left).unwrap_or(rows.len());
-            if row == rows.len() {
-                rows.push(right);
-            } else {
-                rows[row] = right;
-            }
-            row
-        })
-        .collect()
-}
-
-fn draw_faults(svg: &mut String, faults: &[&FaultSpan], strips: &[usize], axis: &Axis, bottom: f64) {
-    for (fault, row) in faults.iter().zip(strips) {
-        let left = axis.x(fault.from.0);
-        let right = fault.to.map_or(axis.right(), |to| axis.x(to.0)).max(left + 2.0);
-        let (y, width) = (4.0 + STRIP * *row as f64, right - left);
-        let kind = fault.family();
-        let text = shortened(&fault.description, LONGEST_LABEL);
-        // A label that would leave the drawing ends where its band ends.
-        let runs_out = left + 6.0 + text.chars().count() as f64 * 6.4 > axis.right() + MARGIN_RIGHT;
-        let (anchor, x) = if runs_out {
-            ("end", right - 6.0)
-        } else {
-            ("start", left + 6.0)
-        };
-        let _ = writeln!(
-            svg,
-            "<g class=\"fault {kind}\"><title>{description}, from {from} to {to}; {seen}</title>\
-             <rect class=\"band\" x=\"{left:.1}\" y=\"{y:.0}\" width=\"{width:.1}\" height=\"{height:.0}\"/>\
-             <rect class=\"bar\" x=\"{left:.1}\" y=\"{y:.0}\" width=\"{width:.1}\" height=\"16\" rx=\"2\"/>\
-             <text x=\"{x:.1}\" y=\"{text_y:.0}\" text-anchor=\"{anchor}\">{text}</text></g>",
-            description = Escaped(&fault.description),
-            from = fault.from,
-            to = fault.to.map_or("the end".to_owned(), |to| to.to_string()),
-            seen = Escaped(&fault.seen),
-            height = bottom - y,
-            text_y = y + 12.0,
-            text = Escaped(text),
-        );
-    }
-}
-
-/// The lanes' names and lines, and the axis with its moments and the distances between them.
-fn draw_grid(
-    svg: &mut String,
-    operations: &[ProofOperation],
-    axis: &Axis,
-    lanes: &Lanes<'_>,
-    top: f64,
-    bottom: f64,
-) {
-    for (process, (row, node)) in lanes {
-        let y = top + LANE * *row as f64 + 33.0;
-        let _ = write!(
-            svg,
-            "<line class=\"lane\" x1=\"{MARGIN_LEFT}\" x2=\"{right:.1}\" y1=\"{y:.0}\" y2=\"{y:.0}\"/>\
-             <text class=\"name\" x=\"4\" y=\"{name_y:.0}\">process {process}</text>",
-            right = axis.right(),
-            name_y = y + if node.is_some() { -2.0 } else { 4.0 },
-        );
-        if let Some(node) = node {
-            let _ = write!(
-                svg,
-                "<text class=\"muted\" x=\"4\" y=\"{:.0}\">via {}</text>",
-                y + 13.0,
-                Escaped(shortened(node, 12))
-            );
-        }
-        svg.push('\n');
-    }
-    let mut times: Vec<u64> = operations
-        .iter()
-        .flat_map(|o| [Some(o.invoked), o.completed])
-        .flatten()
-        .map(|t| t.0)
         .collect();
     times.sort_unstable();
     times.dedup();
+    let marks = nodes
+        .iter()
+        .flat_map(|lane| &lane.marks)
+        .flat_map(|mark| [mark.from, mark.to]);
+    let marks = marks.filter(|time| (window.0..=window.1).contains(time));
+    let axis = Axis::new(marks.map(|time| time.0).chain(times.iter().copied()).collect());
+
+    // The rows of one client are together.
+    let mut rows: Vec<&ProofOperation> = operations.iter().collect();
+    rows.sort_by_key(|row| operations.iter().position(|first| first.process == row.process));
+    let middle = |id: OpId| ROW * (rows.iter().position(|row| row.id == id).unwrap_or(0) as f64 + 0.5);
+    let mut body = String::new();
+    for (number, operation) in (1..).zip(operations) {
+        draw_operation(&mut body, operation, number, &axis, middle(operation.id));
+    }
+    draw_edges(&mut body, edges, operations, &axis, middle);
+    let mut bottom = ROW * operations.len() as f64;
+    for lane in nodes {
+        bottom = draw_node(&mut body, lane, &axis, bottom);
+    }
+
+    let (width, height) = (axis.right() + 30.0, bottom + 40.0);
+    let mut svg = format!(
+        "<svg class=\"lanes\" viewBox=\"0 0 {width:.0} {height:.0}\" width=\"{width:.0}\" height=\"{height:.0}\" \
+         role=\"group\" aria-label=\"The clients and the nodes around the failure\">\n\
+         <defs><marker id=\"tip\" viewBox=\"0 0 8 8\" refX=\"7\" refY=\"4\" markerWidth=\"7\" markerHeight=\"7\" \
+         orient=\"auto-start-reverse\"><path class=\"tip\" d=\"M0 0 8 4 0 8z\"/></marker></defs>\n"
+    );
+    // Without operations, the nodes' own moments are labelled.
+    let times = if operations.is_empty() {
+        &axis.moments
+    } else {
+        &times
+    };
+    draw_times(&mut svg, times, &axis, bottom);
+    svg + &body + "</svg>\n"
+}
+
+/// Draws a node's lane from `top` down, with as many rows as keep its labels apart. Returns its bottom.
+fn draw_node(svg: &mut String, lane: &NodeLane, axis: &Axis, top: f64) -> f64 {
+    let _ = writeln!(
+        svg,
+        "<line class=\"lane\" x1=\"0\" x2=\"{:.1}\" y1=\"{top:.0}\" y2=\"{top:.0}\"/>\
+         <text class=\"name\" x=\"4\" y=\"{:.0}\">{}</text>",
+        axis.right(),
+        top + 17.0,
+        Escaped(shortened(&lane.name, 12)),
+    );
+    // Of each row, the kind of its marks and where the last one ends.
+    let mut rows: Vec<(&str, f64)> = Vec::new();
+    for mark in &lane.marks {
+        let kind = mark.class.split(' ').next().unwrap_or_default();
+        let left = axis.x(mark.from.0);
+        let right = axis.x(mark.to.0).max(left + 3.0);
+        // A label starts in its bar if there is more room on that side, and otherwise ends before the bar.
+        let (before, after) = (left - MARGIN_LEFT - 4.0, axis.right() - left - 6.0);
+        let wanted = mark.label.chars().count() as f64 * CHARACTER;
+        let is_after = after >= wanted.min(before) || kind == "state";
+        let room = if is_after { after } else { before };
+        let mut label = shortened(&mark.label, ((room / CHARACTER) as usize).max(2));
+        // The roles follow each other in one row; the colour tells a short one.
+        if kind == "state" && wanted + 8.0 > right - left {
+            label.clear();
+        }
+        let length = label.chars().count() as f64 * CHARACTER;
+        let x = if is_after { left + 6.0 } else { left - 4.0 - length };
+        let (start, end) = (left.min(x), right.max(x + length));
+        let fits = |(other, end): &(&str, f64)| *other == kind && (kind == "state" || *end <= start);
+        let row = rows.iter().position(fits).unwrap_or(rows.len());
+        let y = top + 5.0 + STRIP * row as f64;
+        if row == rows.len() {
+            if rows.iter().all(|(other, _)| *other != kind) {
+                let name = if kind == "state" { "role" } else { kind };
+                let _ = write!(
+                    svg,
+                    "<text class=\"muted\" x=\"{LABEL_LEFT}\" y=\"{:.0}\">{name}</text>",
+                    y + 12.0
+                );
+            }
+            rows.push((kind, end));
+        }
+        rows[row].1 = end;
+        draw_mark(svg, mark, (left, right), (x, y), &label);
+    }
+    top + 8.0 + STRIP * rows.len() as f64
+}
+
+fn draw_mark(svg: &mut String, mark: &Mark, (left, right): (f64, f64), (x, y): (f64, f64), label: &str) {
+    let _ = writeln!(
+        svg,
+        "<g class=\"mark {class}\"><title>{from}: {title}</title>\
+         <rect class=\"bar\" x=\"{left:.1}\" y=\"{y:.0}\" width=\"{width:.1}\" height=\"{BAR}\" rx=\"2\"/>\
+         <text x=\"{x:.1}\" y=\"{text_y:.0}\">{label}</text></g>",
+        class = mark.class,
+        from = mark.from,
+        title = Escaped(shortened(&mark.title, 400)),
+        width = right - left,
+        text_y = y + 12.0,
+        label = Escaped(label),
+    );
+}
+
+/// The axis, with these moments and the distances between them.
+fn draw_times(svg: &mut String, times: &[u64], axis: &Axis, bottom: f64) {
     let closest = times
         .windows(2)
         .map(|pair| pair[1] - pair[0])
         .min()
         .unwrap_or(u64::MAX);
-    let digits = if closest >= 1_000_000 { 3 } else { 6 };
+    let digits = if closest >= 1_000_000 || times.len() > 12 {
+        3
+    } else {
+        6
+    };
     let mut free = f64::MIN;
-    for time in &times {
+    for time in times {
         let x = axis.x(*time);
         let _ = write!(
             svg,
-            "<line class=\"moment\" x1=\"{x:.1}\" x2=\"{x:.1}\" y1=\"{top:.0}\" y2=\"{bottom:.0}\"/>"
+            "<line class=\"moment\" x1=\"{x:.1}\" x2=\"{x:.1}\" y1=\"0\" y2=\"{bottom:.0}\"/>"
         );
         let text = format!("{} s", seconds(*time, digits));
         let half = text.len() as f64 * 3.2;
@@ -323,55 +234,41 @@ fn draw_grid(
     }
 }
 
-fn draw_operation(
-    svg: &mut String,
-    operation: &ProofOperation,
-    (number, label): (usize, &str),
-    axis: &Axis,
-    middle: f64,
-) {
+fn draw_operation(svg: &mut String, operation: &ProofOperation, number: usize, axis: &Axis, middle: f64) {
     let left = axis.x(operation.invoked.0);
-    let right = operation
-        .completed
-        .map_or(axis.right(), |at| axis.x(at.0))
-        .max(left + 3.0);
+    let right = operation.completed.map_or(axis.right(), |at| axis.x(at.0));
     let look = match operation.look {
         Look::Effect => "effect",
         Look::Observation => "observation",
         Look::Unknown => "unknown",
     };
     let weakened = if operation.weakened { " weakened" } else { "" };
-    let y = middle - BAR / 2.0;
-    let _ = write!(
+    let via = operation
+        .node
+        .as_deref()
+        .map_or_else(String::new, |node| format!("via {}", shortened(node, 12)));
+    let _ = writeln!(
         svg,
-        "<g class=\"op {look}{weakened}\" tabindex=\"0\" data-op=\"{number}\">\
-         <title>{number}. process {process}: {said}{node}, from {from}{to}</title>\
+        "<line class=\"lane\" x1=\"{MARGIN_LEFT}\" x2=\"{end:.1}\" y1=\"{middle:.0}\" y2=\"{middle:.0}\"/>\
+         <text class=\"name\" x=\"4\" y=\"{name_y:.0}\">process {process}</text>\
+         <text class=\"muted\" x=\"4\" y=\"{via_y:.0}\">{via}</text>\
+         <g class=\"op {look}{weakened}\" tabindex=\"0\" data-op=\"{number}\">\
+         <title>{number}. process {process}: {said}, from {from}{to}</title>\
          <rect x=\"{left:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{BAR}\" rx=\"3\"/>\
-         <text x=\"{left:.1}\" y=\"{label_y:.1}\">{label}</text>",
+         <text x=\"{LABEL_LEFT}\" y=\"{label_y:.0}\">{number} {label}</text></g>",
+        end = axis.right(),
+        name_y = middle - 2.0,
+        via_y = middle + 11.0,
+        via = Escaped(via),
         process = operation.process,
         said = Escaped(&operation.said),
-        node = operation
-            .node
-            .as_deref()
-            .map(|n| format!(" at {}", Escaped(n)))
-            .unwrap_or_default(),
         from = operation.invoked,
-        to = operation
-            .completed
-            .map_or(", outcome unknown".to_owned(), |to| format!(" to {to}")),
-        width = right - left,
-        label_y = y - 5.0,
-        label = Escaped(label),
+        to = (operation.completed).map_or(", outcome unknown".to_owned(), |to| format!(" to {to}")),
+        y = middle - BAR / 2.0,
+        width = (right - left).max(1.0),
+        label_y = middle + 4.0,
+        label = Escaped(shortened(&operation.said, LONGEST_LABEL)),
     );
-    if operation.look == Look::Unknown {
-        let _ = write!(
-            svg,
-            "<text class=\"open\" x=\"{:.1}\" y=\"{:.1}\">?</text>",
-            right - 12.0,
-            middle + 4.5
-        );
-    }
-    svg.push_str("</g>\n");
 }
 
 /// An arrow for each step of the cycle that no order can honour.
@@ -380,7 +277,7 @@ fn draw_edges(
     edges: &[CycleEdge],
     operations: &[ProofOperation],
     axis: &Axis,
-    middle: impl Fn(u64) -> f64,
+    middle: impl Fn(OpId) -> f64,
 ) {
     let find = |id: OpId| operations.iter().find(|operation| operation.id == id);
     let end = |operation: &ProofOperation| operation.completed.map_or(axis.right(), |at| axis.x(at.0));
@@ -388,34 +285,26 @@ fn draw_edges(
         let (Some(from), Some(to)) = (find(edge.from), find(edge.to)) else {
             continue;
         };
-        let (y1, y2) = (middle(from.process), middle(to.process));
+        let (y1, y2) = (middle(from.id), middle(to.id));
         let path = if from.completed.is_some_and(|done| done <= to.invoked) {
             // One was over before the other began: from end to beginning.
             let (x1, x2) = (end(from), axis.x(to.invoked.0));
-            let reach = ((x2 - x1).abs() / 2.0).clamp(12.0, 60.0);
-            let bend = if y1 == y2 { 26.0 } else { 0.0 };
+            let reach = ((x2 - x1) / 2.0).clamp(INSET, 60.0);
             format!(
-                "M{x1:.1} {y1:.1}C{:.1} {:.1} {:.1} {:.1} {x2:.1} {y2:.1}",
+                "M{x1:.1} {y1:.1}C{:.1} {y1:.1} {:.1} {y2:.1} {x2:.1} {y2:.1}",
                 x1 + reach,
-                y1 + bend,
-                x2 - reach,
-                y2 + bend
+                x2 - reach
             )
         } else {
             // Against or across the clock: from the middle of one bar to the middle of the other, edge to edge.
             let inside = |operation: &ProofOperation| (axis.x(operation.invoked.0) + end(operation)) / 2.0;
             let side = if y2 < y1 { -BAR / 2.0 } else { BAR / 2.0 };
-            let (x1, x2, y1, y2) = (
-                inside(from),
-                inside(to),
-                y1 + side,
-                y2 - if y1 == y2 { -side } else { side },
-            );
-            let bend = if y1 == y2 { 22.0 } else { (y2 - y1) / 2.0 };
+            let (x1, x2, y1, y2) = (inside(from), inside(to), y1 + side, y2 - side);
+            let bend = (y2 - y1) / 2.0;
             format!(
                 "M{x1:.1} {y1:.1}C{x1:.1} {:.1} {x2:.1} {:.1} {x2:.1} {y2:.1}",
                 y1 + bend,
-                y2 - if y1 == y2 { -bend } else { bend }
+                y2 - bend
             )
         };
         let _ = writeln!(

@@ -41,24 +41,16 @@ impl LogExcerpt {
     ///
     /// # Errors
     /// When the log cannot be read.
-    pub fn read(mut log: impl Read + Seek, window: Option<(Timestamp, Timestamp)>) -> io::Result<Self> {
-        let length = log.seek(SeekFrom::End(0))?;
-        log.seek(SeekFrom::Start(length.saturating_sub(MOST_BYTES)))?;
-        let mut reader = BufReader::new(log);
+    pub fn read(log: impl Read + Seek, window: Option<(Timestamp, Timestamp)>) -> io::Result<Self> {
         let mut excerpt = Self::default();
         let mut tail: VecDeque<String> = VecDeque::with_capacity(KEPT + 1);
         let mut around: VecDeque<String> = VecDeque::new();
         let mut inside = false;
-        let mut bytes = Vec::new();
         let zone = TimeZone::system();
-        loop {
-            bytes.clear();
-            if reader.by_ref().take(LONGEST_LINE).read_until(b'\n', &mut bytes)? == 0 {
-                break;
-            }
-            let line = plain(&bytes);
+        for line in lines(log)? {
+            let line = line?;
             if let Some((from, to)) = window {
-                if let Some(stamp) = stamp(&line).or_else(|| local_stamp(&line, &zone)) {
+                if let Some(stamp) = stamp_in(&line, &zone) {
                     inside = from <= stamp && stamp <= to;
                 }
                 if inside {
@@ -80,6 +72,25 @@ impl LogExcerpt {
         excerpt.tail = tail.into();
         Ok(excerpt)
     }
+}
+
+/// The lines of a log as plain text.
+pub(super) fn lines(mut log: impl Read + Seek) -> io::Result<impl Iterator<Item = io::Result<String>>> {
+    let length = log.seek(SeekFrom::End(0))?;
+    log.seek(SeekFrom::Start(length.saturating_sub(MOST_BYTES)))?;
+    let (mut reader, mut bytes) = (BufReader::new(log), Vec::new());
+    Ok(std::iter::from_fn(move || {
+        bytes.clear();
+        match reader.by_ref().take(LONGEST_LINE).read_until(b'\n', &mut bytes) {
+            Ok(0) => None,
+            read => Some(read.map(|_| plain(&bytes))),
+        }
+    }))
+}
+
+/// The time of a line, in `zone` unless it names another.
+pub(super) fn stamp_in(line: &str, zone: &TimeZone) -> Option<Timestamp> {
+    stamp(line).or_else(|| local_stamp(line, zone))
 }
 
 /// A line without its end, its colours and what is not text.

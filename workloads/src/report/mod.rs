@@ -5,7 +5,7 @@
 //! build, and opened from `file://`.
 //!
 //! Everything here is a function from one value, [`ReportInput`], to text. Nothing is measured, no file is
-//! opened and no clock is read, with one exception: [`LogExcerpt::read`] takes the few lines that matter out of a
+//! opened and no clock is read, with one exception: [`LogExcerpt::read`] and `LogDigest::read` take the few lines that matter out of a
 //! log that may be large.
 //!
 //! Invariants:
@@ -16,13 +16,16 @@
 
 mod charts;
 mod counterexample;
+mod details;
 mod escape;
 mod figures;
 mod headline;
 mod html;
 mod junit;
 mod lanes;
+mod log_digest;
 mod logs;
+mod node_lanes;
 mod promise;
 mod proof;
 mod scale;
@@ -46,14 +49,19 @@ use crate::analysis::{Availability, Cause};
 
 pub use crate::analysis::Finding;
 pub(crate) use crate::analysis::{count, percent};
+pub(crate) use details::Details;
 pub(crate) use escape::{Escaped, markdown};
 pub use figures::{Figure, Figures, figures};
 pub(crate) use headline::Brief;
+pub(crate) use html::html_with;
 pub use html::{html, plot};
 pub use junit::junit;
+pub(crate) use junit::junit_with;
+pub(crate) use log_digest::{LogDigest, Moments};
 pub use logs::LogExcerpt;
 pub(crate) use shell::{STYLE, document, hash_source};
 pub use summary::summary;
+pub(crate) use summary::summary_with;
 
 /// All that a report needs to know.
 #[derive(Debug, Clone, Copy)]

@@ -1,29 +1,38 @@
-//! The page's proof section: the counterexample, drawn and listed.
+//! The page's proof section: one picture of the failure, with the counterexample in detail folded below it.
 
 use std::fmt::Write;
 
 use checker::Counterexample;
+use checker::history::Nanos;
 
-use super::counterexample::{Look, ProofOperation, counterexample};
+use super::counterexample::{Look, ProofOperation, counterexample, reach};
+use super::details::Details;
 use super::escape::{Escaped, shortened};
+use super::node_lanes::node_lanes;
 use super::scale::{duration, seconds};
 use super::{ReportInput, count, lanes};
 
-/// The operations that prove the violation, drawn and listed.
-pub(super) fn section(input: &ReportInput<'_>, operations: &[ProofOperation]) -> String {
-    let Some(found) = counterexample(input).filter(|_| !operations.is_empty()) else {
+/// How much is shown before a fault that is blamed for a failure, in nanoseconds.
+const BEFORE_FAULT_NS: u64 = 500_000_000;
+
+/// The picture of the failure; empty for a run that has none.
+pub(super) fn section(input: &ReportInput<'_>, details: &Details, operations: &[ProofOperation]) -> String {
+    let diagnosis = details.diagnosis.as_ref();
+    let Some((mut from, to)) = reach(operations).or(diagnosis.map(|diagnosis| diagnosis.failure)) else {
         return String::new();
     };
-    let mut html = format!(
-        "<section id=\"proof\"><h2>{}</h2>\n<p>{}</p>\n",
-        match operations.len() {
-            1 => "The operation that proves it".to_owned(),
-            number => format!("The {number} operations that prove it"),
-        },
-        Escaped(proof_text(found)),
-    );
-    html.push_str("<div class=\"drawing scroll\">\n");
-    html.push_str(&lanes::draw(operations, &found.cycle, &input.run.faults));
+    if let Some(fault) = diagnosis.and_then(|diagnosis| diagnosis.fault.as_ref()) {
+        from = from.min(Nanos(fault.from_ns.saturating_sub(BEFORE_FAULT_NS)));
+    }
+    let nodes = node_lanes(input, details, (from, to));
+    if operations.is_empty() && nodes.is_empty() {
+        return String::new();
+    }
+    let found = counterexample(input);
+    let edges = found.map_or(&[][..], |found| &found.cycle);
+    let mut html =
+        String::from("<section id=\"proof\"><h2>The failure</h2>\n<div class=\"drawing scroll\">\n");
+    html.push_str(&lanes::draw(operations, edges, &nodes, (from, to)));
     html.push_str("</div>\n<ul class=\"legend\">");
     let has = |look: Look| operations.iter().any(|operation| operation.look == look);
     let legend = [
@@ -43,6 +52,7 @@ pub(super) fn section(input: &ReportInput<'_>, operations: &[ProofOperation]) ->
             operations.iter().any(|operation| operation.weakened),
             "<i class=\"swatch weakened\"></i>the violation holds whether or not it took effect",
         ),
+        (!edges.is_empty(), "<i class=\"stroke edge\"></i>must come before"),
         (
             true,
             "<span class=\"muted\">order is exact; gaps are compressed, with their lengths below</span>",
@@ -52,8 +62,16 @@ pub(super) fn section(input: &ReportInput<'_>, operations: &[ProofOperation]) ->
         let _ = write!(html, "<li>{entry}</li>");
     }
     html.push_str("</ul>\n");
-    html.push_str(&proof_table(operations));
-    html.push_str(&cycle(found, operations));
+    if let Some(found) = found {
+        let _ = writeln!(
+            html,
+            "<details><summary>The counterexample in detail</summary>\n<p>{}.</p>\n<p>{}</p>\n{}{}</details>",
+            Escaped(&found.sentence),
+            Escaped(proof_text(found)),
+            proof_table(operations),
+            cycle(found, operations)
+        );
+    }
     html.push_str("</section>\n");
     html
 }

@@ -3,13 +3,19 @@
 use std::fmt::Write;
 
 use super::charts::share_bar;
+use super::details::Details;
 use super::escape::{Escaped, shortened};
+use super::log_digest::LogDigest;
 use super::scale::{clock, duration, seconds};
 use super::series::{Group, Series};
 use super::{LogExcerpt, NodeReport, ReportInput, RunOutcome, count, percent};
+use crate::analysis::disk_losses;
 
 /// Longer texts in the table of faults are folded.
 const FOLDED_BEYOND: usize = 160;
+
+/// A longer list of lost files is folded.
+const FILES_SHOWN: usize = 6;
 
 /// Reasons listed before the rest is summed up.
 const REASONS_SHOWN: usize = 12;
@@ -47,8 +53,47 @@ pub(super) fn faults(input: &ReportInput<'_>) -> String {
             seen = seen(fault.bit, &fault.seen, "had no effect"),
         );
     }
-    html.push_str("</tbody></table></div>\n</section>\n");
+    html.push_str("</tbody></table></div>\n");
+    lost_files(&mut html, input);
+    html.push_str("</section>\n");
     html
+}
+
+/// What each node lost in each power failure.
+fn lost_files(html: &mut String, input: &ReportInput<'_>) {
+    let losses = disk_losses(input.history);
+    if losses.is_empty() {
+        return;
+    }
+    html.push_str(
+        "<h3>Lost in power failures</h3>\n<div class=\"scroll\"><table><thead><tr><th class=\"n\">at</th><th>node</th>\
+         <th>files</th></tr></thead><tbody>\n",
+    );
+    for (at, loss) in losses {
+        let mut files: Vec<String> = loss
+            .files
+            .iter()
+            .map(|file| Escaped(file.sentence()).to_string())
+            .collect();
+        if loss.omitted > 0 {
+            files.push(format!("and {} more", count(loss.omitted as u64)));
+        }
+        let cell = match files.len() {
+            0 => "nothing: everything was synced".to_owned(),
+            1..=FILES_SHOWN => files.join("<br>"),
+            _ => format!(
+                "<details class=\"fold\"><summary>{} files</summary><p>{}</p></details>",
+                loss.files.len() + loss.omitted,
+                files.join("<br>")
+            ),
+        };
+        let (at, node) = (seconds(at.0, 2), Escaped(&loss.node));
+        let _ = writeln!(
+            html,
+            "<tr><td class=\"n\">{at} s</td><td>{node}</td><td>{cell}</td></tr>"
+        );
+    }
+    html.push_str("</tbody></table></div>\n");
 }
 
 /// Text in a cell; where a probe tells of every link of a cluster, only its beginning until it is asked for.
@@ -174,13 +219,15 @@ fn reasons(html: &mut String, series: &Series) {
     html.push_str("</tbody></table></div>\n");
 }
 
-pub(super) fn logs(input: &ReportInput<'_>, outcome: RunOutcome) -> String {
+pub(super) fn logs(input: &ReportInput<'_>, details: &Details, outcome: RunOutcome) -> String {
     if input.run.nodes.is_empty() {
         return String::new();
     }
     let mut html = String::from("<section id=\"logs\"><h2>Node logs</h2>\n");
     for node in &input.run.nodes {
-        let open = if outcome == RunOutcome::Invalid && !node.log.around.is_empty() {
+        let digest = details.logs.get(&node.name);
+        let has_errors = digest.is_some_and(|digest| !digest.first_errors.is_empty());
+        let open = if outcome == RunOutcome::Invalid && (has_errors || !node.log.around.is_empty()) {
             " open"
         } else {
             ""
@@ -191,11 +238,29 @@ pub(super) fn logs(input: &ReportInput<'_>, outcome: RunOutcome) -> String {
             Escaped(&node.name),
             Escaped(&node.address),
         );
+        if let Some(digest) = digest {
+            log_digest(&mut html, digest);
+        }
         node_log(&mut html, node);
         html.push_str("</details>\n");
     }
     html.push_str("</section>\n");
     html
+}
+
+fn log_digest(html: &mut String, digest: &LogDigest) {
+    if !digest.first_errors.is_empty() {
+        html.push_str("<h3>First errors</h3>\n");
+        log_lines(html, &digest.first_errors);
+    }
+    if let Some((at, lines)) = &digest.rejoin {
+        let _ = writeln!(
+            html,
+            "<h3>Around its last rejoin, from {} s</h3>",
+            seconds(at.0, 2)
+        );
+        log_lines(html, lines);
+    }
 }
 
 fn node_log(html: &mut String, node: &NodeReport) {

@@ -15,9 +15,13 @@ const ROWS: usize = 20;
 /// The run in Markdown as GitHub and GitLab render it.
 #[must_use]
 pub fn summary(input: &ReportInput<'_>) -> String {
+    summary_with(input, &Brief::of(input))
+}
+
+pub(crate) fn summary_with(input: &ReportInput<'_>, brief: &Brief) -> String {
     let run = input.run;
     let series = input.series();
-    let mut text = verdict(&Brief::of(input), &run.name);
+    let mut text = verdict(brief, &run.name);
     for line in Coverage::of(input.history).summary() {
         let _ = writeln!(text, "- {}", markdown(line));
     }
@@ -71,6 +75,9 @@ fn verdict(brief: &Brief, name: &str) -> String {
         markdown(&brief.headline),
         markdown(&model)
     );
+    for line in &brief.lead {
+        let _ = writeln!(text, "{}\n", markdown(line));
+    }
     if !brief.facts.is_empty() {
         // A table keeps the numbers where operations are left out; a list would be numbered anew.
         text.push_str("| # | time | what happened |\n|--:|---|---|\n");

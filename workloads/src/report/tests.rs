@@ -6,7 +6,7 @@ use checker::{Anomaly, Counterexample, Verdict};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use super::counterexample::{Look, ProofOperation};
+use super::counterexample::{Look, ProofOperation, reach};
 use super::samples::{self, MS, Sample};
 use super::{Brief, ReportInput, RunInfo, RunOutcome, html, junit, lanes, plot, summary};
 
@@ -241,6 +241,7 @@ fn a_proof_is_drawn_and_listed_with_the_faults_of_its_time() {
         "op unknown weakened",
         "12.310 s",
         "1.41 s",
+        "mark state leader",
     ] {
         assert!(drawing.contains(part), "{part} in {drawing}");
     }
@@ -513,7 +514,7 @@ fn numbers(svg: &str, class: &str, attribute: &str) -> Vec<f64> {
 }
 
 #[test]
-fn lanes_keep_the_order_of_time_and_labels_apart() {
+fn lanes_keep_the_order_of_time_and_arrows_away_from_labels() {
     for seed in 0..200 {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut now = 0;
@@ -540,7 +541,18 @@ fn lanes_keep_the_order_of_time_and_labels_apart() {
                 weakened: false,
             });
         }
-        let svg = lanes::draw(&operations, &[], &[]);
+        let edge = |(from, to): (&ProofOperation, &ProofOperation)| checker::CycleEdge {
+            from: from.id,
+            to: to.id,
+            because: String::new(),
+            relation: None,
+        };
+        let edges: Vec<_> = operations
+            .iter()
+            .zip(operations.iter().cycle().skip(1))
+            .map(edge)
+            .collect();
+        let svg = lanes::draw(&operations, &edges, &[], reach(&operations).expect("operations"));
         assert_well_formed(&svg);
         let width: f64 = between(&svg, "width=\"", "\"").parse().expect("a width");
         let bars: Vec<(f64, f64)> = operations
@@ -570,20 +582,31 @@ fn lanes_keep_the_order_of_time_and_labels_apart() {
                 }
             }
         }
-        // In a lane, the next bar begins where the label before it has ended.
-        let rows = numbers(&svg, "op ", "y");
-        for lane in 0..4 {
-            let mine: Vec<usize> = (0..operations.len())
-                .filter(|at| operations[*at].process == lane)
-                .collect();
-            for pair in mine.windows(2) {
-                let label = between(&svg, &format!("data-op=\"{}\"", pair[0] + 1), "</text>");
-                let length = label.rsplit('>').next().expect("text").chars().count() as f64;
+        // Each label has a row of its own, and ends left of every point of every arrow.
+        let mut rows = numbers(&svg, "op ", "y");
+        rows.sort_by(f64::total_cmp);
+        assert!(
+            rows.windows(2).all(|pair| pair[1] - pair[0] > 16.0),
+            "seed {seed}: labels collide"
+        );
+        let label_end = |at: usize| {
+            let label = between(
+                between(&svg, &format!("data-op=\"{}\"", at + 1), "</g>"),
+                "<text",
+                "</text>",
+            );
+            let length = label.rsplit('>').next().expect("text").chars().count() as f64;
+            between(label, "x=\"", "\"").parse::<f64>().expect("a number") + length * 7.3
+        };
+        let labels_end = (0..operations.len()).map(label_end).fold(0.0, f64::max);
+        let arrows: Vec<&str> = svg.split("<path class=\"edge\"").skip(1).collect();
+        assert_eq!(arrows.len(), edges.len());
+        for arrow in arrows {
+            for x in between(arrow, " d=\"M", "\"").split([' ', 'C']).step_by(2) {
                 assert!(
-                    bars[pair[0]].0 + length * 7.3 <= bars[pair[1]].0,
-                    "seed {seed}: labels collide"
+                    x.parse::<f64>().expect("a number") > labels_end,
+                    "seed {seed}: {arrow}"
                 );
-                assert_eq!(rows[pair[0]], rows[pair[1]], "seed {seed}: one lane, one height");
             }
         }
     }

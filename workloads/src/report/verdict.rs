@@ -9,8 +9,7 @@ use super::series::{Counts, Series};
 use super::{ReportInput, count, percent};
 use crate::analysis::{Availability, Coverage};
 
-pub(super) fn verdict(input: &ReportInput<'_>) -> String {
-    let brief = Brief::of(input);
+pub(super) fn verdict(input: &ReportInput<'_>, brief: &Brief) -> String {
     let mut html = format!(
         "<header class=\"verdict {class}\" role=\"alert\">\n<p class=\"word\">{mark} {word} <small>{model}</small></p>\n<h1>{headline}</h1>\n",
         class = brief.outcome.word().to_lowercase(),
@@ -19,6 +18,9 @@ pub(super) fn verdict(input: &ReportInput<'_>) -> String {
         model = Escaped(brief.model.as_deref().unwrap_or_default()),
         headline = Escaped(&brief.headline),
     );
+    for line in &brief.lead {
+        let _ = writeln!(html, "<p class=\"lead\">{}</p>", Escaped(line));
+    }
     if !brief.facts.is_empty() {
         html.push_str("<ol class=\"facts\">\n");
         for fact in &brief.facts {
@@ -31,7 +33,8 @@ pub(super) fn verdict(input: &ReportInput<'_>) -> String {
         html.push_str("</ol>\n");
     }
     html.push_str("<dl>\n");
-    for Section { label, lines } in &brief.sections {
+    // Where the first wrong read says what happened, the checker's explanation is folded under the picture.
+    for Section { label, lines } in brief.sections_without_repeats() {
         let _ = write!(html, "<dt>{label}</dt>");
         for line in lines {
             let _ = writeln!(html, "<dd>{}</dd>", Escaped(line));

@@ -18,15 +18,16 @@ use nemesis::out::one_line;
 use serde::{Deserialize, Serialize};
 
 use super::json;
+use super::node_logs;
 use super::signals::Signals;
 use super::suspicion;
 use crate::analysis::consistency;
-use crate::analysis::{Cause, Conduct, Coverage, Finding, Plan, Role, cause, doubts, incidents};
+use crate::analysis::{Conduct, Coverage, Diagnosis, Finding, Plan, Role, diagnose, doubts, incidents};
 use crate::record::folder::write_whole;
 use crate::record::results;
 use crate::record::results::{Validity, Violation};
 use crate::report::{
-    self, Brief, FaultSpan, LogExcerpt, NodeReport, NodeState, ReportInput, RunInfo, RunOutcome,
+    self, Brief, Details, FaultSpan, LogExcerpt, NodeReport, NodeState, ReportInput, RunInfo, RunOutcome,
 };
 
 /// How long a check may go on once somebody has asked to end.
@@ -82,12 +83,15 @@ impl RunMetadata {
     }
 }
 
-type Results<'a> = results::Results<report::Figures, &'a Analysis, &'a Conduct, &'a Coverage>;
+type Results<'a> = results::Results<report::Figures, &'a Analysis, &'a Conduct, &'a Coverage, &'a Diagnosis>;
 
 impl Violation {
-    fn of(analysis: &Analysis, conduct: &Conduct) -> Option<Self> {
+    fn of(analysis: &Analysis, conduct: &Conduct, diagnosis: Option<&Diagnosis>) -> Option<Self> {
         let (_, at) = violation(analysis)?;
-        let fault = conduct.faults.iter().rfind(|fault| fault.from_ns <= at.0);
+        let mut earlier = conduct.faults.iter().filter(|fault| fault.from_ns <= at.0);
+        let blamed = diagnosis.and_then(|diagnosis| diagnosis.fault.as_ref());
+        let blamed = blamed.and_then(|blamed| earlier.clone().find(|fault| fault.from_ns == blamed.from_ns));
+        let fault = blamed.or_else(|| earlier.next_back());
         Some(Self {
             at_s: at.as_seconds(),
             fault: fault.map(|fault| fault.description.clone()),
@@ -104,7 +108,7 @@ struct Assessment {
     coverage: Coverage,
     anomalies: Vec<Finding>,
     doubts: Vec<String>,
-    cause: Option<Cause>,
+    details: Details,
 }
 
 /// Checks the run in `dir`, prints the verdict and writes `results.json` and the reports there. Returns the exit code:
@@ -121,10 +125,10 @@ pub(super) fn conclude(dir: &Path, check_limit: Duration, signals: Option<&Signa
         analysis: Some(&assessment.analysis),
         run: &run,
     };
-    let (outcome, brief) = (input.outcome(), Brief::of(&input));
+    let (outcome, brief) = (input.outcome(), Brief::with(&input, &assessment.details));
     // Before anything is written: a full disk must not keep the verdict back.
     print(&brief, outcome, &assessment);
-    match save(dir, input, &assessment, brief.sentence()) {
+    match save(dir, input, &assessment, &brief) {
         Err(error) if outcome == RunOutcome::Invalid => complain_unsaved(dir, &error),
         saved => saved?,
     }
@@ -150,13 +154,24 @@ fn assess(
     let (particulars, unread) = RunMetadata::of(history.header());
     let conduct = Conduct::of(history);
     let coverage = Coverage::of(history);
-    let last_log_line = |node: &str| excerpt(&dir.join(node).join("node.log"), None).tail.pop();
+    let failed_at = violation(&analysis).map(|(_, at)| at);
+    let mut details = Details::default();
+    // Reading every log takes time, which a run without any sign of trouble is spared.
+    let is_suspicious = failed_at.is_some() || conduct.cut_short.is_some() || !conduct.crashes.is_empty();
+    if is_suspicious {
+        details.logs = node_logs::digests(dir, history, &conduct, failed_at);
+    }
+    let last_log_line =
+        |node: &str| details.crash_quote(node, &excerpt(&dir.join(node).join("node.log"), None).tail);
     let (incidents, unrecovered) = incidents(history, &conduct, &coverage, last_log_line);
     let mut anomalies: Vec<Finding> = incidents.into_iter().map(|incident| incident.finding).collect();
 
     let mut doubts = doubts(&conduct, &coverage.adjust(&particulars.plan));
     doubts.extend(coverage.doubt().filter(|_| conduct.cut_short.is_none()));
-    doubts.extend(unrecovered);
+    // An outage is why operations and faults are missing, unless it follows from the end of a node or of the run.
+    let is_root = conduct.cut_short.is_none() && conduct.crashes.is_empty() && conduct.suspect.is_empty();
+    let place = if is_root { 0 } else { doubts.len() };
+    doubts.splice(place..place, unrecovered);
     doubts.extend(unread);
     if history.operations().len() == 0 && doubts.is_empty() {
         doubts.push("the history has no operations".to_owned());
@@ -183,8 +198,18 @@ fn assess(
             None => doubts.extend(suspicion::left(&analysis, violated)),
         }
     }
+    let has_findings = !anomalies.is_empty() || !doubts.is_empty();
+    if has_findings && !is_suspicious {
+        details.logs = node_logs::digests(dir, history, &conduct, None);
+    }
+    let errors: Vec<String> = details
+        .logs
+        .values()
+        .flat_map(|log| log.complaints.clone())
+        .collect();
+    details.diagnosis = diagnose(history, &analysis, &conduct, &anomalies, &errors);
     Ok(Assessment {
-        cause: cause(history, &analysis, &conduct, &anomalies),
+        details,
         particulars,
         analysis,
         conduct,
@@ -207,7 +232,7 @@ fn print(brief: &Brief, outcome: RunOutcome, assessment: &Assessment) {
 }
 
 /// Writes `results.json` and the reports.
-fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, sentence: String) -> Result<()> {
+fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, brief: &Brief) -> Result<()> {
     let Assessment {
         particulars,
         analysis,
@@ -215,7 +240,7 @@ fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, sentence: S
         coverage,
         anomalies,
         doubts,
-        cause,
+        details,
     } = assessment;
     let (history, outcome) = (input.history, input.outcome());
     let header = history.header();
@@ -226,7 +251,7 @@ fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, sentence: S
             RunOutcome::Invalid => Validity::Invalid,
             RunOutcome::Unknown => Validity::Unknown,
         },
-        sentence: sentence.clone(),
+        sentence: brief.sentence(),
         test: particulars.test.clone(),
         started: header.started.clone(),
         seed: header.seed,
@@ -234,15 +259,16 @@ fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, sentence: S
         versions: particulars.versions.iter().cloned().collect(),
         anomalies: anomalies.clone(),
         doubts: doubts.clone(),
-        violation: Violation::of(analysis, conduct),
-        cause: cause.clone(),
+        violation: Violation::of(analysis, conduct, details.diagnosis.as_ref()),
+        cause: input.run.cause.clone(),
+        diagnosis: details.diagnosis.as_ref(),
         analysis,
         conduct,
         coverage,
         figures: report::figures(&input),
         again: particulars.again.clone(),
     };
-    write(dir, &results, &input)
+    write(dir, &results, &input, details, brief)
 }
 
 fn complain_unsaved(dir: &Path, error: &anyhow::Error) {
@@ -260,13 +286,28 @@ fn complain_unsaved(dir: &Path, error: &anyhow::Error) {
 }
 
 /// Writes everything that is said about a run.
-fn write(dir: &Path, results: &Results<'_>, input: &ReportInput<'_>) -> Result<()> {
+fn write(
+    dir: &Path,
+    results: &Results<'_>,
+    input: &ReportInput<'_>,
+    details: &Details,
+    brief: &Brief,
+) -> Result<()> {
     let results = json::told(results).context("results.json")?;
     write_whole(&dir.join("results.json"), &results)?;
-    write_whole(&dir.join("report.html"), report::html(input).as_bytes())?;
+    write_whole(
+        &dir.join("report.html"),
+        report::html_with(input, details).as_bytes(),
+    )?;
     write_whole(&dir.join("over-time.svg"), report::plot(input).as_bytes())?;
-    write_whole(&dir.join("junit.xml"), report::junit(input).as_bytes())?;
-    write_whole(&dir.join("summary.md"), report::summary(input).as_bytes())
+    write_whole(
+        &dir.join("junit.xml"),
+        report::junit_with(input, brief).as_bytes(),
+    )?;
+    write_whole(
+        &dir.join("summary.md"),
+        report::summary_with(input, brief).as_bytes(),
+    )
 }
 
 /// Checks a history, and says by which signal the check was cut short, if one came: then it goes on for a moment,
@@ -424,7 +465,7 @@ fn run_info(dir: &Path, history: &History, assessment: &Assessment) -> RunInfo {
         node_states: node_states(conduct),
         faults: faults.collect(),
         anomalies: assessment.anomalies.clone(),
-        cause: assessment.cause.clone(),
+        cause: (assessment.details.diagnosis.as_ref()).map(|diagnosis| diagnosis.summary.clone()),
         doubts: assessment.doubts.clone(),
         notes,
         files,

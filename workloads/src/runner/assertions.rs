@@ -1,6 +1,8 @@
 //! Records the assertions that nodes report through the Antithesis SDK's local output.
 //!
 //! Some SDKs truncate the file when their process starts, so it is followed during the run instead of read at its end.
+//! A child process inherits the file's name and truncates it too. Its parent then goes on at its old offset: after NUL
+//! bytes, or in the middle of what the child wrote.
 //! The format is that of <https://antithesis.com/docs/using_antithesis/sdk/fallback/>: one JSON object a line.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,10 +81,7 @@ impl Assertions {
         }
         for ((node, _), tail) in &mut state.files {
             let lines = tail.lines().unwrap_or_default();
-            for assertion in lines
-                .split(|byte| *byte == b'\n')
-                .filter_map(|line| parse(node, line))
-            {
+            for assertion in assertions_in(node, &lines) {
                 if !(state.recorded).insert((node.clone(), assertion.message.clone(), assertion.failed)) {
                     continue;
                 }
@@ -96,8 +95,9 @@ impl Assertions {
         }
     }
 
-    /// Reads the files for the last time.
+    /// Reads the files for the last time, from their start.
     pub(super) fn finish(&self) {
+        self.state.lock().files.clear();
         self.read();
         *self.state.lock() = State::default();
     }
@@ -108,9 +108,29 @@ impl Assertions {
     }
 }
 
+/// The assertions in these lines that were reached.
+fn assertions_in(node: &str, lines: &[u8]) -> Vec<Assertion> {
+    let text = String::from_utf8_lossy(lines);
+    let objects = text.lines().flat_map(objects_in);
+    objects.filter_map(|object| parse(node, &object)).collect()
+}
+
+/// The JSON object that a line is. If two processes have written to the line, the assertions that are intact in it.
+fn objects_in(line: &str) -> Vec<Value> {
+    if let Ok(whole) = serde_json::from_str(line.trim_start_matches('\0')) {
+        return vec![whole];
+    }
+    let object_with_key_at = |(at, _)| {
+        let start = line[..at].rfind('{')?;
+        let mut values = serde_json::Deserializer::from_str(&line[start..]).into_iter();
+        values.next()?.ok()
+    };
+    let keys = line.match_indices("\"antithesis_assert\"");
+    keys.filter_map(object_with_key_at).collect()
+}
+
 /// The assertion in a line, if it was reached. A `sometimes` counts as reached when its condition holds.
-fn parse(node: &str, line: &[u8]) -> Option<Assertion> {
-    let line: Value = serde_json::from_slice(line).ok()?;
+fn parse(node: &str, line: &Value) -> Option<Assertion> {
     let assert = line
         .get("antithesis_assert")
         .filter(|assert| assert["hit"] == true)?;
@@ -135,13 +155,13 @@ struct Tail {
     path: PathBuf,
     /// The end of the last whole line that was read.
     offset: u64,
-    /// The bytes before `offset`. If they have changed, the file was truncated.
+    /// The bytes before `offset`. If they have changed, the file was truncated or overwritten.
     last: Vec<u8>,
 }
 
 impl Tail {
-    /// How many bytes are compared to detect a truncation.
-    const COMPARED: usize = 4096;
+    /// How many bytes are compared to detect that. An earlier change is found when the run ends.
+    const COMPARED: usize = 1 << 20;
 
     fn new(path: PathBuf) -> Self {
         Self {
@@ -200,7 +220,7 @@ mod tests {
             let line = json!({"antithesis_assert": {
                 "assert_type": kind, "hit": hit, "must_hit": must_hit, "condition": condition, "message": "m",
             }});
-            let parsed = parse("n1", line.to_string().as_bytes());
+            let parsed = parse("n1", &line);
             assert_eq!(parsed.map(|it| it.failed), expected, "{line}");
         }
         for other in [
@@ -209,7 +229,35 @@ mod tests {
             "{\"anti",
             "",
         ] {
-            assert_eq!(parse("n1", other.as_bytes()), None);
+            assert_eq!(assertions_in("n1", other.as_bytes()), []);
+        }
+    }
+
+    #[test]
+    fn a_failure_is_found_when_a_parent_and_its_child_share_the_file() {
+        use std::io::Write;
+        let failure = |message: &str| {
+            let assert =
+                json!({"assert_type": "always", "hit": true, "condition": false, "message": message});
+            format!("{}\n", json!({ "antithesis_assert": assert }))
+        };
+        let padding = |length: usize| format!("{}\n", json!({ "event": "x".repeat(length) }));
+        // The child's first line ends before the parent's offset, or after it.
+        for (of_parent, of_child) in [(20_000, 10), (500, 20_000)] {
+            let folder = tempfile::tempdir().expect("a folder");
+            let mut tail = Tail::new(folder.path().join("output"));
+            let path = tail.path.clone();
+            let mut write = |file: &mut File, line: String| -> Vec<String> {
+                file.write_all(line.as_bytes()).expect("written");
+                let found = assertions_in("n1", &tail.lines().expect("read"));
+                found.into_iter().map(|assertion| assertion.message).collect()
+            };
+            let mut parent = File::create(&path).expect("created");
+            write(&mut parent, padding(of_parent));
+            let mut child = File::create(&path).expect("truncated");
+            write(&mut child, padding(of_child));
+            assert_eq!(write(&mut parent, failure("parent")), ["parent"]);
+            assert!(write(&mut child, failure("child")).contains(&"child".to_owned()));
         }
     }
 

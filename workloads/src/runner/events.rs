@@ -16,6 +16,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use super::log_tail::LogTail;
 use super::observer::{Claim, Observer};
+use super::rereads::Returned;
 use super::sides::returning;
 use crate::client::Client;
 use crate::cluster::{Cluster, LeaderProber, Member};
@@ -96,6 +97,8 @@ pub(super) struct Events {
     recorder: Arc<Recorder>,
     /// The nodes whose fault has just ended.
     returning: broadcast::Sender<usize>,
+    /// The same, for the load.
+    pub(super) returned: Returned,
     wake: Arc<Notify>,
 }
 
@@ -117,6 +120,7 @@ impl Events {
             observer,
             recorder,
             returning: broadcast::Sender::new(cluster.members.len() * 4),
+            returned: Returned::default(),
             wake: Arc::default(),
         })
     }
@@ -130,6 +134,7 @@ impl Events {
     pub(super) fn ended(&self, effect: &Effect) {
         let nodes: Vec<NodeId> = self.members.iter().map(|it| it.id.clone()).collect();
         for place in returning(&nodes, effect) {
+            self.returned.lock().insert(place);
             // It fails when no trigger waits for that.
             let _ = self.returning.send(place);
         }

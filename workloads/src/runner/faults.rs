@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use checker::history::Nanos;
 use nemesis::{FaultId, Nemesis, Record};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::progress::Live;
+use crate::analysis::{DiskLoss, Note};
 use crate::record::recorder::Recorder;
 
 /// Writes down what the nemesis does, whoever asked for it: the schedule, or a person at the command line.
@@ -43,6 +45,11 @@ impl Watch {
     pub(super) fn over(&self, nemesis: &mut Nemesis) {
         let watch = self.clone();
         nemesis.observe(move |record| watch.notice(record));
+        let recorder = self.recorder.clone();
+        nemesis.observe_losses(move |node, files| {
+            let loss = DiskLoss::new(node, files, recorder.instant(Nanos(0)));
+            Note::DiskLoss(loss).record(&recorder, "disk-loss");
+        });
     }
 
     fn notice(&self, record: &Record) {

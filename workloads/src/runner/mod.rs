@@ -18,10 +18,14 @@ mod json;
 mod leader_probe;
 mod log_tail;
 mod node_data;
+mod node_logs;
 mod observer;
 mod online;
+mod pacing;
 mod pods;
 pub(crate) mod progress;
+mod pulse;
+mod rereads;
 mod scheduling;
 mod sides;
 pub(crate) mod signals;
@@ -32,8 +36,6 @@ mod waiting;
 mod workers;
 
 use std::sync::Arc;
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -42,16 +44,16 @@ use tokio::sync::watch;
 
 pub use analyze::{analyze, last_line};
 
-use crate::analysis::{FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, Plan, Violated};
+use crate::analysis::{FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, Plan, Violated, revision_order};
 use crate::client::Client;
 use crate::cluster::kubernetes::Link;
 use crate::cluster::{Cluster, Member, Provisioner, StartPlan};
 use crate::config::schedule::Schedule;
-use crate::config::{RunConfig, RunOptions};
+use crate::config::{RunConfig, RunOptions, Settings};
 use crate::generator::{FinalReads, Invocation};
 use crate::record::folder::{RunDir, write_whole};
 use crate::record::recorder::Recorder;
-use crate::system::Clients;
+use crate::system::{Clients, Revisions, System};
 use crate::workload::Load;
 use analyze::{RunMetadata, conclude, report_is_in};
 use assertions::Assertions;
@@ -59,7 +61,10 @@ use driver::Driver;
 use events::Events;
 use faults::Watch;
 use observer::Observer;
+use pacing::{Pacing, Topology};
 use progress::{Live, Tally};
+use pulse::Pulse;
+use rereads::Rereads;
 use signals::Signals;
 use workers::{Workers, client_threads};
 
@@ -87,8 +92,6 @@ const LEAST_SHARE: f64 = 0.02;
 const GREATEST_RATE: f64 = 2500.0;
 /// The longest that final reads wait for a system to recover.
 const LONGEST_RECOVERY: Duration = Duration::from_secs(180);
-/// How often the history is handed to the system and the view redrawn.
-const PULSE: Duration = Duration::from_millis(100);
 
 /// Runs a test; returns its exit code: 0 valid, 1 illegal, 2 unknown.
 ///
@@ -104,17 +107,21 @@ pub fn run(config: &RunConfig) -> Result<u8> {
 /// # Errors
 /// As [`run`].
 pub fn run_with(config: &RunConfig, options: &RunOptions) -> Result<u8> {
-    let options = &options.resolved(config);
-    if options.placement.pods.selector.is_some() && Link::get().is_none() {
-        return pods::run(config, options);
+    execute(&Settings::from_released(config, options)?)
+}
+
+/// See [`run`].
+pub(crate) fn execute(config: &Settings) -> Result<u8> {
+    if config.placement.pods.selector.is_some() && Link::get().is_none() {
+        return pods::run(config);
     }
     let owner = std::process::id();
     file_limit::make_room(config.concurrency)?;
-    let mut provisioner = options.provisioner(config)?;
+    let mut provisioner = config.provisioner()?;
     provisioner.enter()?;
     file_limit::reserve(config.concurrency)?;
     let dir = RunDir::create(&config.store, &config.test_name(), jiff::Timestamp::now())?;
-    write_whole(&dir.join("test.toml"), config.to_toml_with(options).as_bytes())?;
+    write_whole(&dir.join("test.toml"), config.to_toml().as_bytes())?;
     nemesis::say!(
         "{}: seed {}, {}",
         config.test_name(),
@@ -122,7 +129,7 @@ pub fn run_with(config: &RunConfig, options: &RunOptions) -> Result<u8> {
         dir.path().display()
     );
     config.left_out.iter().for_each(|note| nemesis::say!("  {note}"));
-    let longest = options.longest_load(config);
+    let longest = config.longest_load();
     if longest > config.time_limit {
         nemesis::say!(
             "  no --time-limit: the load lasts {}, or up to {} if a slow system needs that long for all faults",
@@ -144,10 +151,9 @@ pub fn run_with(config: &RunConfig, options: &RunOptions) -> Result<u8> {
     let live = Arc::new(Live::new(config.time_limit));
     let signals = Signals::heed(&runtime, &live)?;
     let outcome = cluster.and_then(|cluster| {
-        let outcome = plan_faults(config, options, &cluster, &dir).and_then(|schedule| {
+        let outcome = plan_faults(config, &cluster, &dir).and_then(|schedule| {
             let run = Run {
                 config,
-                options,
                 provisioner: &*provisioner,
                 cluster: &cluster,
                 dir: &dir,
@@ -172,7 +178,7 @@ pub fn run_with(config: &RunConfig, options: &RunOptions) -> Result<u8> {
         nemesis::complain!("cannot update the links in the results directory: {error}");
         dir.path().to_owned()
     });
-    if let Some(line) = node_data::tidy(dir.path(), config.nodes, code == 0, options.discard_data) {
+    if let Some(line) = node_data::tidy(dir.path(), config.nodes, code == 0, config.discard_data) {
         nemesis::say!("{line}");
     }
     report_is_in(&folder);
@@ -193,9 +199,7 @@ fn runtime() -> Result<tokio::runtime::Runtime> {
 }
 
 struct Run<'a> {
-    config: &'a RunConfig,
-    /// With the system file's defaults filled in.
-    options: &'a RunOptions,
+    config: &'a Settings,
     provisioner: &'a dyn Provisioner,
     cluster: &'a Cluster,
     dir: &'a RunDir,
@@ -206,13 +210,8 @@ struct Run<'a> {
 
 /// Draws the schedule of faults, or takes the plan given, and checks that the cluster can do all of it. `plan.json` holds
 /// the schedule until the load is over, and then what was really done.
-fn plan_faults(
-    config: &RunConfig,
-    options: &RunOptions,
-    cluster: &Cluster,
-    dir: &RunDir,
-) -> Result<Schedule> {
-    let schedule = Schedule::of(config, options)?;
+fn plan_faults(config: &Settings, cluster: &Cluster, dir: &RunDir) -> Result<Schedule> {
+    let schedule = Schedule::of(config)?;
     let plan = schedule.plan(config.time_limit);
     check_plan(&plan, &cluster.nemesis.lock())?;
     write_whole(&dir.join("plan.json"), plan.to_json().as_bytes())?;
@@ -223,19 +222,19 @@ fn plan_faults(
 }
 
 /// Checks a plan as if the first node fired every trigger.
-fn check_plan(plan: &nemesis::Plan, nemesis: &nemesis::Nemesis) -> Result<()> {
+fn check_plan(plan: &nemesis::FaultPlan, nemesis: &nemesis::Nemesis) -> Result<()> {
     let (mut plain, nodes) = (plan.clone(), nemesis.nodes());
     for (number, step) in (1..).zip(&mut plain.steps) {
-        let Some((trigger, fault)) = step.fault.trigger() else {
+        let Some(trigger) = &step.fault.trigger else {
             continue;
         };
         if !trigger.node.needs_leader() {
             let watched = nemesis.select(&trigger.node);
             watched.with_context(|| format!("step {number} of the plan, `node` of its trigger"))?;
         }
-        step.fault = fault.caused_by(&nodes[0], nodes);
+        step.fault = step.fault.caused_by(&nodes[0], nodes);
     }
-    Ok(nemesis.check(&plain)?)
+    Ok(nemesis.check_plan(&plain)?)
 }
 
 /// The history being written, and everything that may end the load early.
@@ -320,7 +319,10 @@ impl Run<'_> {
 
         let violated = recording.violation.borrow().is_some();
         let decided = violated || recording.node_failure().is_some();
-        let recovery = driver.recovery_deadline().filter(|_| !decided);
+        let awaits_recovery = !decided && !self.config.families.is_empty() && driver.is_recovery_promised();
+        let recovery = awaits_recovery.then_some(&driver.pacing);
+        // The final reads go to every node.
+        crew.follows_leader = false;
         let final_reads = |node| load.final_reads(node);
         let over = tokio::select! {
             over = self.heal_and_read(&mut crew, final_reads, recovery, violated, decided) => Some(over?),
@@ -405,7 +407,7 @@ impl Run<'_> {
     /// The workers that perform the operations.
     fn crew(&self, client: &Client, recording: &Recording, signals: &Signals) -> Workers {
         Workers {
-            system: Arc::new(self.config.system.clone()),
+            system: Arc::new(System::clone(&self.config.system)),
             nodes: self.served().map(|it| (it.id.to_string(), it.client)).collect(),
             client: client.clone(),
             workload: self.config.workload,
@@ -414,6 +416,7 @@ impl Run<'_> {
             observer: recording.observer.clone(),
             concurrency: self.config.concurrency,
             threads: client_threads(None),
+            follows_leader: self.config.system.sends_on(),
             first_process: 0,
             signals: signals.clone(),
         }
@@ -432,13 +435,11 @@ impl Run<'_> {
     fn fault_driver(&self, crew: &Workers, recording: &Recording, startup: Duration) -> Driver<'_> {
         let context = driver::Context {
             config: self.config,
-            options: self.options,
             nemesis: self.cluster.nemesis.clone(),
             recorder: recording.recorder.clone(),
             live: recording.live.clone(),
             observer: recording.observer.clone(),
             stop: recording.stop.clone(),
-            nodes: self.cluster.members.iter().map(|it| it.id.clone()).collect(),
             events: Events::new(
                 self.cluster,
                 &self.config.system,
@@ -446,10 +447,24 @@ impl Run<'_> {
                 recording.observer.clone(),
                 recording.recorder.clone(),
             ),
+        };
+        let topology = Topology {
+            nodes: self
+                .cluster
+                .members
+                .iter()
+                .map(|member| member.id.clone())
+                .collect(),
             clients: crew.nodes.len(),
             startup,
         };
-        Driver::new(context, self.schedule.clone())
+        let pacing = Pacing::new(
+            self.config,
+            topology,
+            recording.observer.clone(),
+            self.schedule.clone(),
+        );
+        Driver::new(context, pacing)
     }
 
     /// Runs the load and the schedule of faults side by side. Returns the load, which knows what to read at the end.
@@ -466,12 +481,15 @@ impl Run<'_> {
                 .await
                 .is_ok()
         };
+        // A user who has said which operations to do, or how many, gets exactly those.
+        let config = self.config;
+        let is_shaped = config.ops.is_some() || !config.weights.is_empty() || !config.reserve.is_empty();
+        let load = Rereads::new(self.load(config.longest_load()), driver.returned(), !is_shaped);
         let load = async {
-            let load = self.load(self.options.longest_load(self.config));
             let load = crew.work(load, stop.subscribe()).await;
             // The load has the time limit; faults end with it.
             stop.send_replace(true);
-            load
+            Ok(load?.load)
         };
         // A signal does not wait for a fault that is being applied.
         let faults = async {
@@ -503,13 +521,13 @@ impl Run<'_> {
     }
 
     /// What comes after the load: heals, reads everything through every node, compares the replicas. Where a violation or a
-    /// dead node has `decided` the run, nobody who is silent is waited for long. A system that has not served since the last
-    /// fault is read until `recovery`, on the run's clock.
+    /// dead node has `decided` the run, nobody who is silent is waited for long. Otherwise a node that serves nothing is
+    /// asked until the limit that `recovery` gives.
     async fn heal_and_read(
         &self,
         crew: &mut Workers,
         last: impl Fn(usize) -> Vec<Invocation>,
-        recovery: Option<Duration>,
+        recovery: Option<&Pacing<'_>>,
         violated: bool,
         decided: bool,
     ) -> Result<Note> {
@@ -518,13 +536,13 @@ impl Run<'_> {
         if decided {
             patience = patience.min(READY_AGAIN);
         }
-        let not_ready = self.heal(&crew.client, patience).await;
+        let (not_ready, healed) = self.heal(&crew.client, patience, recorder).await;
         // Nothing that is still to come can make the run valid; who is silent now is not worth a long wait.
-        let hopeless = !not_ready.is_empty() && (decided || recovery.is_none());
+        let hopeless = !not_ready.is_empty() && recovery.is_none();
         Note::Healed { not_ready }.record(recorder, "healed");
         // Every node is asked, however few workers there were.
         crew.concurrency = crew.concurrency.max(node_count);
-        let load_lasted = Duration::from_nanos(recorder.now().0).min(self.options.longest_load(self.config));
+        let load_lasted = Duration::from_nanos(recorder.now().0).min(self.config.longest_load());
         // The final reads end by themselves.
         let (_running, never) = watch::channel(false);
         let reading = |patience: Duration| {
@@ -534,12 +552,19 @@ impl Run<'_> {
             FinalReads::new(&last, node_count, now, patience, deadline)
         };
         let now = Duration::from_nanos(recorder.now().0);
-        let patience = match recovery {
-            _ if hopeless => READ_AGAIN,
-            Some(deadline) => deadline.saturating_sub(now).clamp(READ_AGAIN, LONGEST_RECOVERY),
-            None => FINAL_READS,
-        };
-        let mut reads = crew.work(reading(patience), never.clone()).await?;
+        let mut reads = reading(if hopeless { READ_AGAIN } else { FINAL_READS });
+        if let Some(pacing) = recovery {
+            let deadline = match pacing.recovery_deadline() {
+                // The load has already waited until the limit.
+                Some(deadline) if deadline < healed => {
+                    reads = reading(READ_AGAIN);
+                    deadline
+                }
+                _ => pacing.deadline_after(healed).min(now + LONGEST_RECOVERY),
+            };
+            reads = reads.awaiting_nodes_until(Nanos(deadline.as_nanos() as u64));
+        }
+        let mut reads = crew.work(reads, never.clone()).await?;
         if violated {
             // A leader that was cut off may not know yet that it leads no more. Once more, when it does: only then
             // is an answer that was old told from a write that is lost.
@@ -555,7 +580,7 @@ impl Run<'_> {
         let patience = if hopeless { LEVEL_AGAIN } else { LEVEL };
         let replicas = self
             .cluster
-            .replica_states(&self.config.system, &crew.client, patience)
+            .compare_replicas(&self.config.system, &crew.client, patience)
             .await;
         Ok(Note::Over {
             unread: reads.unread() as u64,
@@ -580,11 +605,17 @@ impl Run<'_> {
         for (name, value) in config.workload.header {
             header.other.insert((*name).to_owned(), (*value).into());
         }
-        if let Some(name) = &self.options.consistency {
+        if let Some(name) = &self.config.consistency {
             (header.other).insert(
                 crate::analysis::consistency::HEADER_FIELD.to_owned(),
                 name.as_str().into(),
             );
+        }
+        if config.system.revisions != Revisions::default() {
+            let scope = serde_json::to_value(config.system.revisions).expect("a name");
+            header
+                .other
+                .insert(revision_order::HEADER_FIELD.to_owned(), scope);
         }
         let mut versions = vec![("ordeal", env!("CARGO_PKG_VERSION").to_owned())];
         versions.extend(self.provisioner.versions());
@@ -595,7 +626,7 @@ impl Run<'_> {
                 .map_or(0, usize::from)
                 .to_string(),
         ));
-        let mut settings = config.settings_with(self.options);
+        let mut settings = config.settings();
         settings.extend((self.cluster.key_prefix()).map(|prefix| ("key prefix".to_owned(), prefix)));
         let particulars = RunMetadata {
             test: config.test_name(),
@@ -605,14 +636,16 @@ impl Run<'_> {
                 .into_iter()
                 .map(|(name, value)| (name.to_owned(), value))
                 .collect(),
-            again: config.again_with(self.options),
+            again: config.again(),
             addresses: self
                 .cluster
                 .members
                 .iter()
                 .map(|member| member.client.to_string())
                 .collect(),
-            notes: [config.left_out.clone(), self.schedule.skipped(config)].concat(),
+            notes: (config.left_out.iter().chain(&self.schedule.skipped(config)))
+                .map(ToString::to_string)
+                .collect(),
         };
         particulars.into_header(&mut header);
         header
@@ -650,7 +683,7 @@ impl Run<'_> {
             f: f.to_owned(),
             ok,
         });
-        let mut faults: Vec<String> = self.schedule.owed().map(|it| it.label().to_owned()).collect();
+        let mut faults: Vec<String> = self.schedule.owed().map(nemesis::FaultSpec::label).collect();
         faults.sort();
         faults.dedup();
         Plan {
@@ -661,13 +694,13 @@ impl Run<'_> {
                 && self.cluster.serving().len() == self.cluster.members.len(),
             takes_over: config.system.clients == Clients::All && config.system.sends_on(),
             churn: config.workload.is_about_members(),
-            replicas: config.system.state.as_ref().map_or(0, |_| config.nodes),
+            replicas: self.cluster.compared_replicas(&config.system),
         }
     }
 
     /// What the clients do, and when, for at most `time_limit`.
     fn load(&self, time_limit: Duration) -> Box<dyn Load> {
-        let config = RunConfig {
+        let config = Settings {
             time_limit,
             ..self.config.clone()
         };
@@ -675,8 +708,13 @@ impl Run<'_> {
     }
 
     /// Undoes whatever is in force, has the whole cluster looked at, and waits until it serves, for as long as
-    /// `patience`; returns what is not well.
-    async fn heal(&self, client: &Client, patience: Duration) -> Vec<String> {
+    /// `patience`. Returns what is not well, and when the faults were undone.
+    async fn heal(
+        &self,
+        client: &Client,
+        patience: Duration,
+        recorder: &Recorder,
+    ) -> (Vec<String>, Duration) {
         let begun = Instant::now();
         let mut healed = self.heal_once().await;
         // What an engine or a machine refused now, it may do in a moment.
@@ -684,6 +722,7 @@ impl Run<'_> {
             tokio::time::sleep(HEAL_AGAIN).await;
             healed = self.heal_once().await;
         }
+        let undone = Duration::from_nanos(recorder.now().0);
         let mut not_well = healed.unwrap_or_else(|refused| vec![refused]);
         let ready = self
             .cluster
@@ -691,7 +730,7 @@ impl Run<'_> {
         if let Err(error) = ready.await {
             not_well.push(format!("{error:#}"));
         }
-        not_well
+        (not_well, undone)
     }
 
     /// What is not as it should be after a heal.
@@ -704,59 +743,6 @@ impl Run<'_> {
                 Ok(seen.map(ToString::to_string).collect())
             }
             Err(error) => Err(error.to_string()),
-        }
-    }
-}
-
-/// Keeps the file and the view up to date, until dropped; a history that cannot be written ends the load.
-///
-/// On a thread of its own: a slow disk or terminal must not hold up the clients.
-struct Pulse {
-    stop: Option<Sender<()>>,
-    thread: Option<JoinHandle<()>>,
-}
-
-impl Pulse {
-    fn start(
-        recorder: &Arc<Recorder>,
-        live: &Arc<Live>,
-        tally: &Arc<Tally>,
-        stop_load: watch::Sender<bool>,
-    ) -> Result<Self> {
-        let (recorder, live, tally) = (recorder.clone(), live.clone(), tally.clone());
-        let (stop, stopped) = channel::<()>();
-        let beat = move || {
-            let mut said = false;
-            while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(PULSE) {
-                if let Err(error) = recorder.flush()
-                    && !std::mem::replace(&mut said, true)
-                {
-                    live.say(&format!(
-                        "the history cannot be written: {error}; stopping the load"
-                    ));
-                    stop_load.send_replace(true);
-                }
-                live.tick(Duration::from_nanos(recorder.now().0), &tally);
-            }
-        };
-        let thread = std::thread::Builder::new()
-            .name("pulse".into())
-            .spawn(beat)
-            .context("cannot start the thread that flushes the history")?;
-        Ok(Self {
-            stop: Some(stop),
-            thread: Some(thread),
-        })
-    }
-}
-
-impl Drop for Pulse {
-    fn drop(&mut self) {
-        drop(self.stop.take());
-        if let Some(thread) = self.thread.take()
-            && thread.join().is_err()
-        {
-            tracing::error!("the thread that flushes the history panicked");
         }
     }
 }

@@ -99,7 +99,6 @@ pub(super) fn judge(header: &Header, stop: Option<watch::Sender<bool>>, live: &A
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::workload::WORKLOADS;
     use checker::history::{EventKind, Nanos, ProcessId, Value};
 
     /// A judge that hears one operation again and again, returning one value after the other, until it has found something
@@ -181,7 +180,7 @@ mod tests {
                 });
             }
         });
-        for workload in WORKLOADS {
+        for workload in crate::workload::all() {
             assert!(
                 WRONG.iter().any(|(model, ..)| *model == workload.model),
                 "{}",

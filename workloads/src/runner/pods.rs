@@ -8,14 +8,15 @@ use nemesis::backend::kubernetes::PodsError;
 use super::analyze::{conclude, last_line, report_is_in};
 use super::signals::TerminationSignals;
 use crate::cluster::kubernetes::{Kubernetes, Launch};
-use crate::config::{RunConfig, RunOptions};
+use crate::config::Settings;
 use crate::record::folder::RunDir;
 
 /// Set by the first signal, and once there is no run to stop. A further signal then ends the program.
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
-pub(super) fn run(config: &RunConfig, options: &RunOptions) -> Result<u8> {
-    let pods = Kubernetes::open(&options.placement.pods, &config.system)?;
+pub(super) fn run(config: &Settings) -> Result<u8> {
+    config.system.require_file("--cluster kubernetes")?;
+    let pods = Kubernetes::open(&config.placement.pods, &config.system)?;
     let selection = pods
         .selection()
         .context("the runner in a pod cannot launch another")?;
@@ -25,15 +26,15 @@ pub(super) fn run(config: &RunConfig, options: &RunOptions) -> Result<u8> {
     if !faults.is_empty() {
         selection.confirm()?;
     }
-    let mut options = options.clone();
-    options.placement.pods = selection.pinned_flags();
+    let mut pinned = config.clone();
+    pinned.placement.pods = selection.pinned_flags();
     let dir = RunDir::create(&config.store, &config.test_name(), jiff::Timestamp::now())?;
     let launch = Launch {
         system: &config.system,
         system_name: &config.system_name,
         plan: config.plan.as_ref().map(|(path, _)| path.as_path()),
-        arguments: config.arguments_with(&options),
-        left_out: &config.left_out,
+        arguments: pinned.arguments(),
+        left_out: config.left_out.iter().map(ToString::to_string).collect(),
         faults: &faults,
         dir: &dir,
     };

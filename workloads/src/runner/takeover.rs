@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use nemesis::{Applied, Fault, NodeId};
+use nemesis::{Applied, NodeId};
 
 use super::observer::Observer;
 use super::sides::{Nodes, quorum_side};
@@ -57,7 +57,7 @@ pub(super) struct Takeover {
 }
 
 impl Takeover {
-    /// None if the fault isolates no node, or leaves none that could take over. Clients use the first `clients` nodes.
+    /// None if the fault isolated no node, or left none that could take over. Clients use the first `clients` nodes.
     pub(super) fn of(
         applied: &Applied,
         nodes: &[NodeId],
@@ -66,21 +66,13 @@ impl Takeover {
         before: Before,
         now: Duration,
     ) -> Option<Self> {
-        let isolates = matches!(
-            applied.fault,
-            Fault::Partition { .. }
-                | Fault::Kill { .. }
-                | Fault::KillElection
-                | Fault::Pause { .. }
-                | Fault::PowerFailure { .. }
-        );
         let mut others = quorum_side(nodes, &[&applied.effect]);
         if nodes.len() == 2 && others.len() == 2 {
             // A cut between a primary and its standby.
             let primary = before.leaders.first().or(before.writers.first());
             others.retain(|node| Some(node) != primary);
         }
-        (isolates && applied.bit && (1..nodes.len()).contains(&others.len())).then(|| Self {
+        (applied.bit && (1..nodes.len()).contains(&others.len())).then(|| Self {
             has_clients: others.iter().any(|node| *node < clients),
             before,
             applied: now,

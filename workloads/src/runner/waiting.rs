@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use nemesis::fault::{Outcome, Trigger};
-use nemesis::{Fault, Span};
+use nemesis::{FaultSpec, Span};
 
 use super::events::{Fired, Watcher};
 use crate::config::schedule::Turn;
@@ -13,8 +13,6 @@ pub(super) struct Waiting {
     /// Its fault is the one with the trigger.
     pub(super) turn: Turn,
     pub(super) trigger: Trigger,
-    /// The fault without the trigger.
-    pub(super) fault: Fault,
     /// Its place in the executed plan.
     pub(super) step: usize,
     /// Seeds the choice of its nodes.
@@ -65,7 +63,7 @@ impl Waiting {
     }
 
     /// The fault as `plan.json` records it, with the event that `fired` its trigger.
-    pub(super) fn recorded(&self, fired: Option<&Fired>, now: Duration) -> Fault {
+    pub(super) fn recorded(&self, fired: Option<&Fired>, now: Duration) -> FaultSpec {
         let millis = |time: Duration| Span::from_millis(time.as_millis() as u64);
         let mut trigger = self.trigger.clone();
         if let Some(within) = trigger.within.as_mut().filter(|_| self.provoked) {
@@ -74,6 +72,6 @@ impl Waiting {
         }
         let outcome = |it: &Fired| Outcome::fired(millis(it.at), it.node.clone(), it.detail.clone());
         trigger.outcome = Some(fired.map(outcome).unwrap_or_default());
-        self.fault.clone().when(trigger)
+        self.turn.fault.clone().when(trigger)
     }
 }

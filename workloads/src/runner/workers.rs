@@ -24,11 +24,14 @@ use super::timer::AlarmClock;
 use crate::client::Client;
 use crate::generator::{Context, Generator, Invocation, Next};
 use crate::record::recorder::Recorder;
-use crate::system::{Outcome, System};
+use crate::system::{ErrorCode, Outcome, System, is_elsewhere, is_reply};
 use crate::workload::{Say, Workload};
 
 /// How long a worker leaves a node alone that refused it.
 const REFUSED_PAUSE: Duration = Duration::from_millis(20);
+
+/// How long a worker that stays at a follower waits after a redirect.
+const REDIRECTED_PAUSE: Duration = Duration::from_millis(250);
 
 /// What all workers of a run share.
 #[derive(Debug, Clone)]
@@ -51,6 +54,8 @@ pub(super) struct Workers {
     pub(super) concurrency: usize,
     /// How many threads they share.
     pub(super) threads: usize,
+    /// Whether only the leader serves, so that workers look for it. One stays at each node, to catch a stale read there.
+    pub(super) follows_leader: bool,
     /// The first process id that no worker used yet, for the next phase.
     pub(super) first_process: u64,
     /// Whether somebody asked to end.
@@ -148,10 +153,13 @@ impl Workers {
         mut stop: watch::Receiver<bool>,
     ) -> u64 {
         let stride = self.concurrency as u64;
+        // With few workers, half of them follow.
+        let stays = worker < self.nodes.len().min(self.concurrency / 2);
         // Few workers go from node to node, so that none is left out.
-        let step = match self.concurrency < self.nodes.len() {
-            true => self.concurrency,
-            false => self.nodes.len(),
+        let step = if self.follows_leader && !stays {
+            self.nodes.len()
+        } else {
+            self.concurrency.min(self.nodes.len())
         };
         let mut turn = worker;
         let mut process = self.first_process + worker as u64;
@@ -218,13 +226,25 @@ impl Workers {
                 ..context
             };
             generator.lock().update(context, &invocation, &outcome);
-            match outcome {
-                Outcome::Info { .. } => process += stride,
-                Outcome::Fail { .. } => {
-                    let until = checker::history::Nanos(completed.0 + REFUSED_PAUSE.as_nanos() as u64);
-                    self.sleep_until(clock, until, &mut stop).await;
-                }
-                Outcome::Ok { .. } | Outcome::Mismatch { .. } => {}
+            let (Outcome::Fail { error } | Outcome::Info { error }) = &outcome else {
+                continue;
+            };
+            let is_redirected = self.follows_leader && is_elsewhere(error);
+            let is_silent = ErrorCode::of(error).is_none() && !is_reply(error);
+            let moves = !stays && (is_redirected || self.follows_leader && is_silent);
+            turn += usize::from(moves);
+            // A session may not carry over to another node.
+            if moves || matches!(outcome, Outcome::Info { .. }) {
+                process += stride;
+            }
+            if matches!(outcome, Outcome::Fail { .. }) {
+                let pause = if is_redirected && stays {
+                    REDIRECTED_PAUSE
+                } else {
+                    REFUSED_PAUSE
+                };
+                let until = checker::history::Nanos(completed.0 + pause.as_nanos() as u64);
+                self.sleep_until(clock, until, &mut stop).await;
             }
         }
         // Workers of one phase count in the same steps; the next phase may have more of them, and begins above all.

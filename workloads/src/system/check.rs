@@ -12,7 +12,7 @@ use super::template::Template;
 use super::{Deployment, DriverKind, Login, System};
 
 /// Names of the placeholders that operations may use.
-const OPERATION_PLACEHOLDERS: &[&str] = &["key", "value", "old", "new", REQUEST];
+const OPERATION_PLACEHOLDERS: &[&str] = &["key", "value", "old", "new", "run", REQUEST];
 /// Names of the placeholders that a watch may use besides: the revision after which changes are wanted and the
 /// one after that, what the keys begin with, and the first text that comes after all that begin so.
 const WATCH_PLACEHOLDERS: &[&str] = &["from", "next", "prefix", "after"];
@@ -35,6 +35,26 @@ const REQUEST_PLACEHOLDERS: &[&str] = &["url", "node", "node_url", "address"];
 const OPERATIONS: &[&str] = &[
     "get", "set", "cas", "create", "delete", "append", "txn", "watch", "grant", "lock", "revoke",
 ];
+
+/// Checks `[replica]`.
+pub(super) fn check_replica(system: &System, replica: &Operation, is_program: bool) -> Result<(), Problem> {
+    let rules = replica.steps.iter().flat_map(|step| &step.rules);
+    let mut rules = rules
+        .filter(|rule| rule.outcome == super::OutcomeKind::Ok)
+        .peekable();
+    let is_whole = |rule: &Rule| rule.rev.is_some() && (rule.value.is_some() || rule.missing);
+    let message = if is_program {
+        "the client program does this: remove the table, and list `replica` in [client]"
+    } else if system.state.is_some() {
+        "[state] compares the replicas too: remove one of the two tables"
+    } else if rules.peek().is_none() || !rules.all(is_whole) {
+        "each ok rule needs `rev`, the position in the log, and `value`, the state at that position"
+    } else {
+        let params: Vec<&str> = system.params.keys().map(String::as_str).collect();
+        return check_operation(system.driver, "replica", "replica", replica, &params);
+    };
+    Err(Problem::new("replica", "", message))
+}
 
 /// Checks the whole system.
 pub(super) fn check(system: &System, deployment: &Deployment, is_program: bool) -> Result<(), Problem> {

@@ -1,7 +1,7 @@
 //! The `[fault.*]` tables: operator actions, and damage to selected files.
 
-use nemesis::fault::{Damage, ExtendedFault, FilePattern};
-use nemesis::{Fault, Target};
+use nemesis::fault::{Damage, FilePattern};
+use nemesis::{FaultKind, FaultSpec, Target};
 use serde::Deserialize;
 
 use super::operation::Operation;
@@ -29,19 +29,18 @@ pub(crate) enum CustomKind {
 
 impl CustomFault {
     /// The fault that a schedule holds for it.
-    pub(super) fn aimed_at(&self, name: &str, target: Target) -> Fault {
-        match self.kind.clone() {
-            CustomKind::Damage(damage, None) => Fault::Damage { target, damage },
-            CustomKind::Damage(damage, Some(files)) => Fault::from(ExtendedFault::Damage {
+    pub(super) fn aimed_at(&self, name: &str, target: Target) -> FaultSpec {
+        FaultSpec::from(match self.kind.clone() {
+            CustomKind::Damage(damage, files) => FaultKind::Damage {
                 target,
                 damage,
                 files,
-            }),
-            CustomKind::Request(_) | CustomKind::Shell(_) => Fault::from(ExtendedFault::Action {
+            },
+            CustomKind::Request(_) | CustomKind::Shell(_) => FaultKind::Action {
                 name: name.to_owned(),
                 target,
-            }),
-        }
+            },
+        })
     }
 }
 

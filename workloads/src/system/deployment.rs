@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use nemesis::{Fault, NodeId, Target};
+use nemesis::{FaultSpec, NodeId, Target};
 
 use super::custom_fault::CustomFault;
 use super::node::Node;
@@ -61,7 +61,7 @@ impl Deployment {
     }
 
     /// The faults that `[fault.NAME]` stands for: one, or one for each member of the role that it targets.
-    pub(crate) fn faults_named(&self, name: &str, nodes: usize) -> Option<Vec<Fault>> {
+    pub(crate) fn faults_named(&self, name: &str, nodes: usize) -> Option<Vec<FaultSpec>> {
         let custom = self.faults.get(name)?;
         let targets = match self.members(&custom.target.to_string(), nodes) {
             Some(members) => members.into_iter().map(|it| Target::Named(vec![it])).collect(),

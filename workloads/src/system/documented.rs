@@ -23,8 +23,8 @@ fn fields(after: &str) -> Vec<String> {
 
 #[test]
 fn the_template_is_valid() {
-    let system = System::parse(TEMPLATE, std::path::Path::new("systems/template.toml"));
-    assert_eq!(system.expect("valid").system.operation.len(), 7);
+    let system = super::SystemSpec::parse(TEMPLATE, std::path::Path::new("systems/template.toml"));
+    assert_eq!(system.expect("valid").operation.len(), 7);
 }
 
 #[test]

@@ -89,11 +89,11 @@ impl ExternalFaults {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::system::SystemSpec;
 
     fn parse(external: &str) -> Result<(), String> {
         let text = format!("name = \"s\"\n[ready]\npath = \"/\"\n{external}");
-        let parsed = System::parse(&text, std::path::Path::new("s.toml"));
+        let parsed = SystemSpec::parse(&text, std::path::Path::new("s.toml"));
         parsed.map(drop).map_err(|error| error.to_string())
     }
 

@@ -112,6 +112,24 @@ impl System {
             .filter(|request| request.call.is_rpc())
     }
 
+    /// The metadata of its gRPC calls that depends on nothing but params, such as a token. Reflection may need it even for
+    /// a call that does not, such as a health check.
+    pub(crate) fn constant_metadata(&self, params: &Bindings<'_>) -> Vec<(String, String)> {
+        let names: Vec<&str> = self.params.keys().map(String::as_str).collect();
+        let requests = self
+            .rpcs()
+            .filter(|request| !request.section.starts_with("variant."));
+        let headers = requests.flat_map(|request| match request.call {
+            CallTemplate::Http { headers, .. } => headers,
+            CallTemplate::Command(_) => BTreeMap::new(),
+        });
+        headers
+            .filter(|(_, value)| value.unknown_placeholder(&names).is_none())
+            .map(|(name, value)| (name, value.fill(params)))
+            .filter(|header| !marks_rpc(header))
+            .collect()
+    }
+
     fn all_requests(&self) -> Vec<Request<'_>> {
         let mut operations: Vec<(String, &Operation)> = Vec::new();
         operations.extend(self.setup.iter().map(|setup| ("setup".to_owned(), setup)));
@@ -154,7 +172,7 @@ impl System {
     }
 }
 
-/// Checks what can be checked without the schema. `is_grpc` says whether the driver is `grpc`.
+/// Checks what can be checked without the schema. `is_grpc` says whether the driver is `grpc` or `grpcs`.
 pub(super) fn check(system: &System, is_grpc: bool, protos: Option<&Protos>) -> Result<(), Problem> {
     if protos.is_some() && !is_grpc {
         return Err(Problem::new(
@@ -206,6 +224,7 @@ fn is_method_name(name: &Template) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::system::SystemSpec;
     use crate::system::{Answer, Outcome};
 
     const FILE: &str = r#"name = "s"
@@ -219,8 +238,8 @@ rules = [{ outcome = "ok", status = "OK" }, { outcome = "fail", status = "ABORTE
 "#;
 
     fn parse(text: &str) -> Result<System, String> {
-        let file = System::parse(text, Path::new("s.toml"));
-        file.map(System::from).map_err(|error| error.to_string())
+        let file = SystemSpec::parse(text, Path::new("s.toml"));
+        file.map(|spec| spec.base).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -237,6 +256,16 @@ rules = [{ outcome = "ok", status = "OK" }, { outcome = "fail", status = "ABORTE
                 ),
             }
         }
+    }
+
+    #[test]
+    fn only_metadata_that_is_the_same_for_every_operation_is_constant() {
+        let headers = r#"headers = { authorization = "Bearer {token}", shard = "{key}", id = "{request}" }"#;
+        let system = parse(&format!("{FILE}{headers}\n[params]\ntoken = 't'")).expect("valid");
+        assert_eq!(
+            system.constant_metadata(&Bindings::new().text("token", "t")),
+            [("authorization".to_owned(), "Bearer t".to_owned())]
+        );
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub struct Login {
     pub password: Option<Secret>,
     /// The database: its name, or the number that Redis has for it.
     pub database: Option<String>,
-    /// What clients show a store that speaks HTTPS.
+    /// The client certificate, for a driver with TLS.
     pub identity: Option<Identity>,
 }
 
@@ -87,8 +87,9 @@ impl TryFrom<Table> for Login {
 impl Login {
     /// What is wrong with it for clients that speak so: the field, and what would mend it.
     pub(super) fn flaw(&self, driver: DriverKind) -> Option<(&'static str, &'static str)> {
-        if self.identity.is_some() && driver != DriverKind::Https {
-            let flaw = "`certificate` requires HTTPS: set `driver = \"https\"`, or remove it";
+        if self.identity.is_some() && !matches!(driver, DriverKind::Https | DriverKind::Postgres) {
+            let flaw = "`certificate` requires HTTPS or another driver with TLS: set `driver` to \"https\", \"grpcs\" \
+                        or \"postgres\", or remove it";
             return Some(("certificate", flaw));
         }
         let named = [&self.user, &self.database].into_iter().any(Option::is_some) || self.password.is_some();
@@ -123,7 +124,7 @@ impl Login {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::system::System;
+    use crate::system::SystemSpec;
     use std::path::Path;
 
     /// What a file with this driver and this table comes to.
@@ -131,10 +132,8 @@ mod tests {
         let text = format!(
             "name = \"s\"\ndriver = \"{driver}\"\n[login]\n{login}\n[node]\ncommand = [\"s\"]\nport = 1\n[ready]\ncommand = [\"PING\"]\n"
         );
-        let system = System::parse(&text, Path::new("s.toml"))
-            .map_err(|error| error.to_string())?
-            .system;
-        Ok(system.login)
+        let system = SystemSpec::parse(&text, Path::new("s.toml")).map_err(|error| error.to_string())?;
+        Ok(system.login.clone())
     }
 
     #[test]

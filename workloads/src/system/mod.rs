@@ -17,8 +17,8 @@ mod custom_fault;
 mod deployment;
 #[cfg(test)]
 mod documented;
+mod error_code;
 mod external;
-mod file;
 mod grpc;
 mod login;
 mod member;
@@ -36,14 +36,14 @@ mod rules;
 mod scope;
 mod shell;
 mod shipped;
+mod spec;
 mod stream;
 mod template;
 
 pub(crate) use custom_fault::CustomKind;
 pub(crate) use deployment::Deployment;
+pub(crate) use error_code::{ErrorCode, is_elsewhere, is_lost, is_reply, reply_status};
 pub(crate) use external::{CommandTemplate, ExternalFaults, FaultCommands};
-pub(crate) use file::{CONSISTENCY_MODEL, Extensions, RunDefaults};
-use file::{Driver, RawVariant, SystemFile};
 pub(crate) use grpc::marks_rpc;
 pub use login::{Login, Secret};
 pub use member::Member;
@@ -57,9 +57,11 @@ pub(crate) use program::ClientProgram;
 pub use range::DurationRange;
 pub(crate) use range::WEEK;
 pub use rules::{Answer, Outcome, OutcomeKind, Rule, StatusPattern};
-pub(crate) use rules::{Ruling, classify, is_elsewhere, is_lost, is_reply};
+pub(crate) use rules::{Ruling, classify};
 pub(crate) use shell::quoted;
 pub(crate) use shipped::client_files;
+pub(crate) use spec::{CONSISTENCY_MODEL, Revisions, SystemSpec};
+use spec::{RawSystem, RawVariant};
 pub(crate) use stream::Change;
 pub use stream::{Stream, StreamForm};
 pub use template::{Bindings, JsonTemplate, Template, TemplateError};
@@ -74,7 +76,7 @@ use serde::Deserialize;
 
 /// A store under test, as its system file describes it.
 #[derive(Debug, Clone, Deserialize)]
-#[serde(from = "SystemFile")]
+#[serde(from = "RawSystem")]
 pub struct System {
     /// The name used in histories, reports and folders.
     pub name: String,
@@ -250,23 +252,7 @@ impl System {
     /// When the file cannot be read, is not TOML, has an unknown or missing field, or names a placeholder
     /// that does not exist; the message names file, line and what was probably meant.
     pub fn open(path: &Path) -> Result<Self, SystemError> {
-        Self::open_file(path).map(Self::from)
-    }
-
-    fn open_file(path: &Path) -> Result<SystemFile, SystemError> {
-        let text = std::fs::read_to_string(path).map_err(|source| SystemError::Read {
-            path: path.to_owned(),
-            source,
-        })?;
-        let mut file = Self::parse(&text, path)?;
-        let system = &mut file.system;
-        let folder = path.parent().filter(|folder| *folder != Path::new(""));
-        system.here = folder.unwrap_or(Path::new(".")).canonicalize().ok();
-        if let (Some(here), Some(identity)) = (&system.here, &mut system.login.identity) {
-            *identity = identity.from_folder(here);
-        }
-        system.file = path.canonicalize().ok();
-        Ok(file)
+        Ok(SystemSpec::open(path)?.base)
     }
 
     /// Finds a system by what a user typed: the name of a shipped one (`etcd`), or a path; behind a colon may
@@ -275,48 +261,7 @@ impl System {
     /// # Errors
     /// As [`System::open`], and where there is no such variant.
     pub fn find(name_or_path: &str) -> Result<Self, SystemError> {
-        Self::find_file(name_or_path).map(Self::from)
-    }
-
-    /// The settings for runs that the system found by [`System::find`] has in its file.
-    pub(crate) fn run_defaults(name_or_path: &str) -> Result<RunDefaults, SystemError> {
-        Self::find_file(name_or_path).map(|file| file.extensions.defaults)
-    }
-
-    /// The parts of this system's file that have no field here. The file is read again, so keep the result. A system
-    /// that has no file has the defaults.
-    pub(crate) fn extensions(&self) -> Result<Extensions, SystemError> {
-        let variant_of = |base: &str| self.name.strip_prefix(base)?.strip_prefix('-');
-        let is_base = |base: &&&str| self.name == **base || variant_of(base).is_some();
-        let mut file = match (&self.file, shipped::NAMES.iter().rfind(is_base)) {
-            (Some(path), _) => Self::open_file(path)?,
-            (None, Some(base)) => Self::find_file(base)?,
-            (None, None) => return Ok(Extensions::default()),
-        };
-        let varied = variant_of(&file.system.name).and_then(|name| file.variant_extensions.remove(name));
-        Ok(varied.unwrap_or(file.extensions))
-    }
-
-    fn find_file(name_or_path: &str) -> Result<SystemFile, SystemError> {
-        let name_or_path = &shipped::canonical(name_or_path);
-        let (base, variant) = match name_or_path.rsplit_once(':') {
-            Some((base, variant)) if !variant.contains('/') => (base, Some(variant)),
-            _ => (name_or_path.as_str(), None),
-        };
-        let mut file = match shipped::text(base) {
-            Some(text) => Self::parse(text, &shipped::path(base))?,
-            None if !base.contains(['/', '.']) => {
-                return Err(SystemError::Variant {
-                    message: shipped::unknown(base),
-                });
-            }
-            None => Self::open_file(Path::new(base))?,
-        };
-        if let Some(variant) = variant {
-            file.system = file.system.varied(variant)?;
-            file.extensions = file.variant_extensions.remove(variant).unwrap_or_default();
-        }
-        Ok(file)
+        Ok(SystemSpec::find(name_or_path)?.base)
     }
 
     /// Whether there are nodes that send their clients to another.
@@ -362,19 +307,6 @@ impl System {
         Ok(self)
     }
 
-    fn parse(text: &str, path: &Path) -> Result<SystemFile, SystemError> {
-        let mut file: SystemFile =
-            toml::from_str(text).map_err(|error| problem::syntax(path, text, &error))?;
-        let system = &mut file.system;
-        if system.driver == DriverKind::StdinJson {
-            for (name, operation) in shipped::maelstrom() {
-                system.operation.entry(name).or_insert(operation);
-            }
-        }
-        check_all(system, &file.extensions).map_err(|problem| problem.locate(path, text))?;
-        Ok(file)
-    }
-
     /// The operation that speaks `f` with this value: `create` where a cas expects that nothing is there and
     /// the store says that otherwise than a cas. None where it cannot be said.
     #[must_use]
@@ -408,17 +340,6 @@ impl System {
         word.map(|word| word.fill(&bound)).unwrap_or_default().into()
     }
 
-    /// Fails if the file does not say how to start a node, which the lab needs.
-    pub(crate) fn require_command(&self) -> anyhow::Result<()> {
-        anyhow::ensure!(
-            !self.node.is_absent() || !self.extensions()?.deployment.roles.is_empty(),
-            "the file of system {} does not say how to start a node: add `command` to [node], or name a cluster \
-             with --endpoints or --cluster compose",
-            self.name
-        );
-        Ok(())
-    }
-
     /// How long a node may take to be ready.
     #[must_use]
     pub fn ready_within(&self) -> Duration {
@@ -449,33 +370,9 @@ impl System {
     }
 }
 
-/// Checks every section of a file, and adds the tables that a client program stands for.
-fn check_all(system: &mut System, extensions: &Extensions) -> Result<(), problem::Problem> {
-    let is_program = extensions.driver == Driver::Program;
-    program::check(system, is_program, extensions.client.as_ref())?;
-    let mut faults = extensions.deployment.faults.iter();
-    if is_program
-        && let Some((name, _)) = faults.find(|(_, fault)| matches!(fault.kind, CustomKind::Request(_)))
-    {
-        let message = "a client program cannot send this request: use `shell` instead";
-        return Err(problem::Problem::new(format!("fault.{name}"), "", message));
-    }
-    check::check(system, &extensions.deployment, is_program)?;
-    grpc::check(
-        system,
-        extensions.driver == Driver::Grpc,
-        extensions.grpc.as_ref(),
-    )?;
-    extensions
-        .client
-        .iter()
-        .for_each(|client| client.describe(system));
-    extensions.external.check(system)
-}
-
 /// What an answer means that no rule matches.
 pub(crate) fn unmatched(reads_only: bool, answer: &Answer) -> Outcome {
-    let error = format!("{}{answer}", rules::UNMATCHED);
+    let error = ErrorCode::Unmatched.with(answer);
     if reads_only {
         Outcome::Fail { error }
     } else {
@@ -497,7 +394,7 @@ mod tests {
 
     fn problem(from: &str, to: &str) -> String {
         assert!(KVNODE.contains(from), "the test must change something");
-        System::parse(&KVNODE.replacen(from, to, 1), Path::new("s.toml"))
+        SystemSpec::parse(&KVNODE.replacen(from, to, 1), Path::new("s.toml"))
             .expect_err("refused")
             .to_string()
     }
@@ -550,7 +447,7 @@ command = [\"./node\"]
             ),
         ];
         for (line, typed, meant) in cases {
-            let error = System::parse(&format!("{text}{line}\n"), Path::new("s.toml")).expect_err(line);
+            let error = SystemSpec::parse(&format!("{text}{line}\n"), Path::new("s.toml")).expect_err(line);
             let error = error.to_string();
             let expected = format!("s.toml:6: [requests]: unknown field `{typed}`");
             assert!(error.starts_with(&expected), "{error}");
@@ -564,7 +461,7 @@ command = [\"./node\"]
         let moved = "{ outcome = \"fail\", status = \"200\", present";
         assert!(etcd.contains(moved));
         let text = etcd.replacen(moved, "{ outcome = \"mismatch\", status = \"200\", present", 1);
-        let error = System::parse(&text, Path::new("s.toml")).expect_err("refused");
+        let error = SystemSpec::parse(&text, Path::new("s.toml")).expect_err("refused");
         assert!(error.to_string().contains("use `fail`"), "{error}");
         let steps = text
             .lines()
@@ -593,7 +490,7 @@ command = [\"./node\"]
             "reads_only = true",
         ] {
             let text = format!("{begin}[operation.get]\n{field}\n{step}");
-            let error = System::parse(&text, Path::new("s.toml"))
+            let error = SystemSpec::parse(&text, Path::new("s.toml"))
                 .expect_err(field)
                 .to_string();
             let name = field.split(' ').next().expect("a name");
@@ -605,7 +502,7 @@ command = [\"./node\"]
         let command =
             "command = [\"GET\", \"{key}\"]\nquery = { a = \"b\" }\nrules = [{ outcome = \"ok\" }]\n";
         let text = format!("{begin}[operation.get]\n{command}");
-        let error = System::parse(&text, Path::new("s.toml"))
+        let error = SystemSpec::parse(&text, Path::new("s.toml"))
             .expect_err("refused")
             .to_string();
         assert!(error.contains("are for HTTP"), "{error}");
@@ -627,7 +524,7 @@ command = [\"./node\"]
     #[test]
     fn maelstrom_s_operations_need_not_be_written() {
         let text = "name = \"m\"\ndriver = \"stdin-json\"\n[node]\ncommand = [\"./node\"]\n";
-        let system = System::parse(text, Path::new("s.toml")).expect("valid").system;
+        let system = SystemSpec::parse(text, Path::new("s.toml")).expect("valid");
         let refused = |code: u64| Answer::refused(serde_json::json!({"type": "error", "code": code}));
         assert!(matches!(
             system.classify("set", &refused(11)),

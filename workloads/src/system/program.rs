@@ -25,6 +25,7 @@ const OPERATIONS: &[&str] = &[
     "ready",
     "setup",
     "leader",
+    "replica",
 ];
 /// The placeholders of `command` and `env`, besides the params.
 const PLACEHOLDERS: &[&str] = &["here", "address", "host", "port", "addresses", "node", "nodes"];
@@ -165,7 +166,7 @@ mod tests {
     use std::path::Path;
     use std::time::Duration;
 
-    use crate::system::System;
+    use crate::system::{System, SystemSpec};
 
     const FILE: &str = r#"name = "s"
 driver = "program"
@@ -178,8 +179,8 @@ operations = ["get", "cas", "append"]
 "#;
 
     fn parse(text: &str) -> Result<System, String> {
-        let file = System::parse(text, Path::new("s.toml"));
-        file.map(System::from).map_err(|error| error.to_string())
+        let file = SystemSpec::parse(text, Path::new("s.toml"));
+        file.map(|spec| spec.base).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -10,6 +10,7 @@ use hyper::header::HeaderMap;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
+use super::error_code::ErrorCode;
 use super::pointer::Pointer;
 use super::template::{Bindings, JsonTemplate, Template};
 use super::{Encoding, is_read};
@@ -43,35 +44,7 @@ pub enum Outcome {
     },
 }
 
-/// How the error begins of an operation that the node left to another one.
-const ELSEWHERE: &str = "sent to another node: ";
-
-/// Whether an error says that the node left the operation to another one.
-pub(crate) fn is_elsewhere(error: &str) -> bool {
-    error.starts_with(ELSEWHERE)
-}
-
-/// How the error starts when a `lost` rule matched.
-const LOST: &str = "data lost: ";
-/// How it starts when no rule matched.
-pub(super) const UNMATCHED: &str = "no rule matches: ";
 const STRAY_CURRENT: &str = "`current` is allowed only with outcome \"mismatch\"";
-
-/// Whether an error says that data is gone.
-pub(crate) fn is_lost(error: &str) -> bool {
-    error.starts_with(LOST)
-}
-
-/// Whether an error is a node's own reply, which starts with its status, and not a timeout or a broken connection.
-pub(crate) fn is_reply(error: &str) -> bool {
-    let reply = [ELSEWHERE, LOST, UNMATCHED]
-        .iter()
-        .find_map(|prefix| error.strip_prefix(prefix));
-    let status = reply.unwrap_or(error).split(' ').next().unwrap_or_default();
-    status
-        .parse::<u16>()
-        .is_ok_and(|status| (100..600).contains(&status))
-}
 
 impl Outcome {
     /// It happened, and returned nothing.
@@ -101,7 +74,7 @@ impl Outcome {
 
     /// It did nothing, and the node that gave this answer sends its clients to another.
     pub(crate) fn elsewhere(answer: impl fmt::Display) -> Self {
-        Self::fail(format!("{ELSEWHERE}{answer}"))
+        Self::fail(ErrorCode::Elsewhere.with(answer))
     }
 }
 
@@ -471,7 +444,7 @@ impl Rule {
             }
             OutcomeKind::Fail => Outcome::fail(answer.to_string()),
             OutcomeKind::Elsewhere => Outcome::elsewhere(answer),
-            OutcomeKind::Info if self.means_lost() => Outcome::info(format!("{LOST}{answer}")),
+            OutcomeKind::Info if self.means_lost() => Outcome::info(ErrorCode::Lost.with(answer)),
             OutcomeKind::Info => Outcome::info(answer.to_string()),
             OutcomeKind::Next => {
                 let found = self

@@ -2,11 +2,13 @@
 
 use std::num::NonZeroU8;
 
+use nemesis::plan::specs_named;
 use serde::Deserialize;
 
-use super::{DriverKind, System, Template};
+use super::Deployment;
+use super::problem::Problem;
 
-/// What `workloads hunt` stays within.
+/// The conditions that runs and hunts stay within.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Scope {
@@ -14,26 +16,18 @@ pub(crate) struct Scope {
     pub(crate) nodes: Vec<NonZeroU8>,
     /// The faults and workloads for which it promises nothing.
     pub(crate) except: Vec<String>,
+    /// The faults after which it promises to keep its data, but not to serve again by itself.
+    pub(crate) no_recovery: Vec<String>,
 }
 
-impl System {
-    /// Whether several nodes would form one store, because they learn of each other or have a leader.
-    pub(crate) fn is_clustered(&self) -> bool {
-        let (node, extensions) = (&self.node, self.extensions().unwrap_or_default());
-        let deployment = &extensions.deployment;
-        let mut templates = (node.command.iter().chain(node.env.values()))
-            .chain(node.files.values())
-            .chain(&deployment.before_start)
-            .chain(&deployment.after_start)
-            .chain(extensions.client.iter().flat_map(|client| &client.command));
-        let names_peers = |template: &Template| {
-            (["members", "first", "nodes", "addresses"].iter()).any(|name| template.names(name))
+impl Scope {
+    pub(super) fn check(&self, deployment: &Deployment) -> Result<(), Problem> {
+        let is_unknown =
+            |name: &&String| specs_named(name).is_none() && !deployment.faults.contains_key(*name);
+        let Some(unknown) = self.no_recovery.iter().find(is_unknown) else {
+            return Ok(());
         };
-        templates.any(names_peers)
-            || !deployment.roles.is_empty()
-            || self.driver == DriverKind::StdinJson
-            || self.requests.add.is_some()
-            || self.requests.leader.is_some()
-            || self.leader.is_some()
+        let message = format!("unknown fault `{unknown}`; see `workloads list`");
+        Err(Problem::new("scope", "no_recovery", message))
     }
 }

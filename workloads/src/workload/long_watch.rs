@@ -11,8 +11,8 @@ use rand::{RngExt, SeedableRng};
 
 use super::watch::{WATCH, last_told, watch};
 use super::{Load, LoadOptions, Say, Workload, get, in_vain};
-use crate::generator::{Context, Generator, Invocation, KEPT_NO_LONGER, Next, Window, at_once, is_to_be};
-use crate::system::Outcome;
+use crate::generator::{Context, Generator, Invocation, Next, Window, at_once, is_to_be};
+use crate::system::{ErrorCode, Outcome};
 
 /// `set`, `get`, and `watch` with a `stream` number.
 pub(super) static LONG_WATCH: Workload = Workload {
@@ -36,7 +36,7 @@ const AHEAD: i64 = 1 << 20;
 fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
     match (invocation.f, answers.last()) {
         ("watch", Some(Outcome::Ok { value, .. })) => match value.as_ref().and_then(Value::as_list) {
-            None => Say::Over(Outcome::fail(KEPT_NO_LONGER)),
+            None => Say::Over(Outcome::fail(ErrorCode::Compacted.with(""))),
             // An open connection is also silent if its node is paused, so this is no response.
             Some([]) => Say::Over(in_vain("no change")),
             Some(_) => (WATCH.speak)(invocation, answers),
@@ -141,7 +141,7 @@ impl Generator for LongWatches {
             return;
         };
         stream.from = match outcome {
-            Outcome::Fail { error } if error == KEPT_NO_LONGER => None,
+            Outcome::Fail { error } if ErrorCode::of(error) == Some(ErrorCode::Compacted) => None,
             Outcome::Ok { .. } if stream.ahead > 0 => None,
             // If the stream broke, the client reconnects and resumes there.
             _ => stream.from.max(last_told(outcome)),

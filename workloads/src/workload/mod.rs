@@ -52,9 +52,12 @@ pub(crate) const REPEATED_APPEND: &str = "append that may be sent again";
 /// A read of several keys at once.
 pub(crate) const READ_TOGETHER: &str = "read of several keys";
 
-/// All workloads, the default first.
-pub static WORKLOADS: [&Workload; 16] = [
-    &mix::MIX,
+/// The workload of a run that names none.
+pub(crate) static DEFAULT: &Workload = &mix::MIX;
+
+/// Every workload, the default first. Add new ones at the end.
+static ALL: &[&Workload] = &[
+    DEFAULT,
     &registers::REGISTER,
     &registers::CAS_REGISTER,
     &mix::KV,
@@ -70,10 +73,6 @@ pub static WORKLOADS: [&Workload; 16] = [
     &long_fork::LONG_FORK,
     &watch::WATCH,
     &monotonic::MONOTONIC,
-];
-
-/// The workloads that [`WORKLOADS`] cannot hold, because its length is part of the public API.
-static MORE: &[&Workload] = &[
     &rw_register::RW_REGISTER,
     &create::CREATE,
     &lease::LEASE,
@@ -81,9 +80,12 @@ static MORE: &[&Workload] = &[
     &long_watch::LONG_WATCH,
 ];
 
+/// The 16 workloads of the first release, the default first. [`Workload::named`] also finds the later ones.
+pub static WORKLOADS: [&Workload; 16] = *ALL.first_chunk().expect("no workload is ever removed");
+
 /// Every workload, the default first.
 pub(crate) fn all() -> impl Iterator<Item = &'static Workload> {
-    WORKLOADS.iter().chain(MORE).copied()
+    ALL.iter().copied()
 }
 
 /// What clients do, and how it is judged.
@@ -243,12 +245,9 @@ impl PartialEq for Workload {
 
 impl Eq for Workload {}
 
-/// How the error begins of an operation that the store answered and that had no point, which is nobody's fault.
-pub(crate) const IN_VAIN: &str = "in vain: ";
-
-/// The outcome of such an operation.
+/// The outcome of an operation that the system answered correctly, but that had nothing to do.
 fn in_vain(why: &str) -> Outcome {
-    Outcome::fail(format!("{IN_VAIN}{why}"))
+    Outcome::fail(crate::system::ErrorCode::InVain.with(why))
 }
 
 /// The conversation of workloads whose operations are the store's own.

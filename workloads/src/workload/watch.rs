@@ -7,10 +7,8 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::{Load, LoadOptions, Say, Workload, get};
-use crate::generator::{
-    Context, Generator, Invocation, KEPT_NO_LONGER, Next, Window, at_once, is_to_be, soon,
-};
-use crate::system::Outcome;
+use crate::generator::{Context, Generator, Invocation, Next, Window, at_once, is_to_be, soon};
+use crate::system::{ErrorCode, Outcome};
 
 /// `set`, `cas` and `get` of keys, and `watch` of all of them from a revision on.
 pub(super) static WATCH: Workload = Workload {
@@ -50,7 +48,7 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
             Say::Over(match invocation.value.to_json().get("to") {
                 None => Outcome::told(Value::List(Vec::new())),
                 // Whoever asks for a change by its number has heard nothing of it.
-                Some(_) => Outcome::fail(KEPT_NO_LONGER),
+                Some(_) => Outcome::fail(ErrorCode::Compacted.with("")),
             })
         }
         (_, Some(outcome)) => Say::Over(outcome.clone()),

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::Value as Json;
+use workloads::workload::Workload;
 
 use crate::leftovers::all_gone;
 use crate::program::{folder, said, workloads};
@@ -37,7 +38,7 @@ fn faulty(dir: &Path, how: &str, when: &str, within_s: u8) -> PathBuf {
 
 fn sqlite(dir: &Path) -> PathBuf {
     let client = r#"command = ["python3", "{mocks}/sqlite_client.py", "{here}/db"]
-        operations = ["get", "set", "cas", "delete", "append", "txn", "watch", "setup", "leader"]
+        operations = ["get", "set", "cas", "delete", "append", "txn", "watch", "grant", "lock", "revoke", "setup", "leader"]
         idempotent = true"#;
     system(dir, 60, client)
 }
@@ -87,11 +88,17 @@ fn completions(dir: &Path, f: &str) -> Vec<(String, String)> {
 
 #[test]
 fn every_workload_runs_through_a_program() {
-    for_each(&workloads::workload::WORKLOADS, |workload| {
-        // Membership changes do not go through clients.
-        if workload.is_about_members() {
-            return;
-        }
+    let list = workloads::list::text();
+    let section = list
+        .lines()
+        .skip_while(|line| !line.starts_with("workloads,"))
+        .skip(1);
+    let names = section.map_while(|line| line.split_whitespace().next());
+    let mut all: Vec<_> = names.map(|name| Workload::named(name).expect(name)).collect();
+    assert!(all.len() >= 21, "{list}");
+    // Membership changes do not go through clients.
+    all.retain(|workload| !workload.is_about_members());
+    for_each(&all, |workload| {
         let dir = folder();
         let flags = format!(
             "--workload {} --ops 600 --time-limit 120s --rate 1000 --timeout 30s",

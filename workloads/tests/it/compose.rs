@@ -1,6 +1,8 @@
 //! End-to-end tests of `--cluster compose`, on the installed etcd in an image without a shell.
 
 use std::fs;
+use std::os::unix::net::UnixListener;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use nix::sys::signal::{Signal, kill};
@@ -22,7 +24,8 @@ fn docker(line: &str) -> String {
     out
 }
 
-/// An image, and a volume that stands for the user's own data. Both have this name, and are removed with the test.
+/// An image, and a volume that stands for the user's own data. Both have this name, and are removed with the test, as
+/// is a container of that name.
 struct Fixture {
     name: String,
     dir: tempfile::TempDir,
@@ -49,9 +52,15 @@ impl Fixture {
     }
 
     fn workloads(&self, line: &str) -> Command {
+        self.workloads_on(Path::new(FILE), line)
+    }
+
+    fn workloads_on(&self, file: &Path, line: &str) -> Command {
         let mut command = workloads(self.dir.path());
         command.env("TEST_NAME", &self.name).args(line.split(' '));
-        command.args(["--system", "etcd", "--cluster", "compose", "--compose-file", FILE]);
+        command
+            .args(["--system", "etcd", "--cluster", "compose", "--compose-file"])
+            .arg(file);
         command
     }
 
@@ -62,7 +71,7 @@ impl Fixture {
 
 impl Drop for Fixture {
     fn drop(&mut self) {
-        for kind in ["image", "volume"] {
+        for kind in ["container", "image", "volume"] {
             let _ = Command::new("docker").args([kind, "rm", &self.name]).output();
         }
     }
@@ -112,6 +121,65 @@ fn faults_and_clients_follow_containers_that_change_their_addresses() {
     let again = "--compose-file workloads/tests/data/etcd-compose.yml --services a,b,c";
     assert!(fixture.read("latest/results.json").contains(again));
     docker(&format!("volume inspect {}", fixture.name));
+}
+
+#[test]
+#[ignore = "needs Docker and root"]
+fn the_profiles_in_dot_env_are_started_and_write_only_to_copies() {
+    let fixture = Fixture::new("mounts");
+    let (name, at) = (&fixture.name, |path: &str| fixture.dir.path().join(path));
+    docker(&format!("create --name {name} --volume {name}:/kept {name} none"));
+    let volume = docker(&format!("volume inspect --format {{{{.Mountpoint}}}} {name}"));
+    let originals = [at("bound"), at("state"), volume.trim().into()];
+    for original in &originals {
+        fs::create_dir_all(original).expect("created");
+        fs::write(original.join("precious"), "mine").expect("written");
+    }
+    let _socket = UnixListener::bind(at("socket")).expect("bound");
+    fs::write(at("compose.yml"), include_str!("../data/mounts-compose.yml")).expect("written");
+    let variables = format!(
+        "COMPOSE_PROFILES=\"more\"\nTEST_FOLDER={}\n",
+        fixture.dir.path().display()
+    );
+    fs::write(at(".env"), variables).expect("written");
+    let steps = r#"{"seed":1,"length":"9s","steps":[
+        {"at":"1s","fault":{"fault":"damage","target":"a","damage":DAMAGE},"lasting":"0.5s","recovery":"0s"},
+        {"at":"5s","fault":{"fault":"damage","target":"b","damage":DAMAGE},"lasting":"0.5s","recovery":"0s"}]}"#;
+    let damage = serde_json::to_string(&nemesis::fault::Damage::BitFlip { bits: 1 }).expect("JSON");
+    fs::write(at("plan.json"), steps.replace("DAMAGE", &damage)).expect("written");
+
+    let line = format!(
+        "run --workload register --rate 50 --seed 1 --plan {}",
+        at("plan.json").display()
+    );
+    let (code, out) = finish(&mut fixture.workloads_on(&at("compose.yml"), &line));
+    assert_eq!(code, Some(0), "{out}");
+    let history = fixture.read("latest/history.jsonl");
+    assert!(
+        fixture
+            .read("latest/summary.md")
+            .contains("2 faults, 2 took effect"),
+        "{out}"
+    );
+    assert!(history.contains("/precious: bit"), "{out}");
+    for original in &originals {
+        assert_eq!(
+            fs::read_dir(original).expect("a folder").count(),
+            1,
+            "{original:?}"
+        );
+        assert_eq!(
+            fs::read(original.join("precious")).expect("kept"),
+            b"mine",
+            "{original:?}"
+        );
+    }
+    assert!(!at("missing").exists());
+    let warning = format!("warning: service c mounts {}", at("socket").display());
+    assert!(
+        out.contains(&warning) && out.matches("warning:").count() == 1,
+        "{out}"
+    );
 }
 
 #[test]

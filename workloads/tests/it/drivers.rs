@@ -113,6 +113,31 @@ fn kvnode_serves_transactions_and_watches_over_grpc() {
 }
 
 #[test]
+fn kvnode_serves_grpc_over_tls_to_a_client_with_a_certificate() {
+    let dir = folder();
+    let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).expect("written");
+    let own = rcgen::generate_simple_self_signed(["ordeal.example".to_owned()]).expect("a certificate");
+    write("own.pem", &own.cert.pem());
+    write("own.key", &own.signing_key.serialize_pem());
+    let tls = r#""--insecure", "--tls-cert", "{here}/own.pem", "--tls-key", "{here}/own.key", "--client-ca", "{here}/own.pem","#;
+    let text = include_str!("../../../systems/kvnode-grpc.toml")
+        .replace(
+            "driver = \"grpc\"",
+            "driver = 'grpcs'\nlogin = { certificate = 'own.pem', key = 'own.key' }",
+        )
+        .replace("\"--insecure\",", tls);
+    write("tls.toml", &text);
+    let file = dir.path().join("tls.toml");
+    run(
+        dir.path(),
+        file.to_str().expect("UTF-8"),
+        "--workload register --time-limit 2s",
+        0,
+    );
+    assert!(!succeeded(dir.path(), "set").is_empty());
+}
+
+#[test]
 #[ignore = "needs etcd"]
 fn etcd_serves_writes_and_watches_over_grpc() {
     let dir = folder();

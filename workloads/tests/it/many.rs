@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::leftovers::all_gone;
 use crate::patience::wait_until;
@@ -293,38 +293,15 @@ fn a_clean_run_beside_those_with_bugs_starts_and_keeps_clean_nodes() {
     all_gone(dir.path());
 }
 
-#[test]
-fn a_planted_bug_is_found_kept_and_reduced_to_a_run_that_fails_again() {
-    let dir = folder();
-    let out = dir.path().join("soak");
-    let (code, text) = ran(
-        dir.path(),
-        &[
-            "soak",
-            "--runs",
-            "3",
-            "--stop-on-first",
-            "--out",
-            out.to_str().expect("text"),
-            "--bug",
-            "follower-read",
-            "--workload",
-            "register",
-            "--nemesis",
-            "pause",
-            "--time-limit",
-            "10s",
-            "--nodes",
-            "3",
-            "--tries",
-            "2",
-            "--reduce-budget",
-            "20m",
-        ],
-    );
+/// Soaks until a run is invalid. Returns that run's folder, and what it was reduced to.
+fn find_and_reduce(dir: &Path, flags: &[&str]) -> (PathBuf, Value) {
+    let out = dir.join("soak");
+    let soak = "soak --runs 3 --seed 1 --stop-on-first --workload register --nemesis pause --time-limit 10s --nodes 3 --tries 2 --reduce-budget 20m --out";
+    let soak: Vec<&str> = soak.split(' ').chain(out.to_str()).collect();
+    let (code, text) = ran(dir, &[&soak, flags].concat());
     assert_eq!(code, Some(1), "{text}");
     assert!(
-        text.contains("invalid (") && text.contains("reproduce with: cargo run"),
+        text.contains("invalid (") && text.contains("reproduce with: "),
         "{text}"
     );
     let summary = json(&out.join("soak.json"));
@@ -333,43 +310,81 @@ fn a_planted_bug_is_found_kept_and_reduced_to_a_run_that_fails_again() {
         .iter()
         .find(|failure| failure["verdict"] == "illegal")
         .expect("one");
-    let reduced = &failure["reduced"];
-    assert!(reduced["failed"].as_u64() >= Some(1), "{text}\n{reduced:#}");
-    assert_eq!(
-        reduced["to"]["faults"], 0,
-        "stale reads need no fault: {reduced:#}"
-    );
-    assert!(
-        reduced["to"]["keys"].as_u64() < reduced["from"]["keys"].as_u64(),
-        "{reduced:#}"
-    );
-    assert!(
-        reduced["to"]["time_limit_s"].as_f64() < reduced["from"]["time_limit_s"].as_f64(),
-        "{reduced:#}"
-    );
-    let run = Path::new(failure["folder"].as_str().expect("a folder"));
+    let run = PathBuf::from(failure["folder"].as_str().expect("a folder"));
     assert!(
         run.join("history.jsonl").is_file(),
-        "what failed keeps everything"
+        "an invalid run keeps its history"
     );
-    // The command that comes with it is one, and so is the plan.
+    (run, failure["reduced"].clone())
+}
+
+/// How far a race can be reduced is a matter of luck, so this asserts only what holds for any outcome.
+#[test]
+fn a_planted_bug_is_found_and_reduced_and_an_invalid_run_of_the_reduced_size_is_kept() {
+    let dir = folder();
+    let (run, reduced) = find_and_reduce(dir.path(), &["--bug", "follower-read"]);
+    assert!(reduced["failed"].as_u64() >= Some(1), "{reduced:#}");
+    assert_ne!(reduced["to"], reduced["from"]);
+    let [kept] = &runs(&run.join("reduced"))[..] else {
+        panic!("exactly one run is kept: {reduced:#}");
+    };
+    let (code, text) = ran(dir.path(), &["analyze", kept.to_str().expect("text")]);
+    assert_eq!(code, Some(1), "{text}");
+    assert_eq!(size(kept), reduced["to"]);
+    all_gone(dir.path());
+}
+
+/// The size of a recorded run, in the form that a reduction reports.
+fn size(run: &Path) -> Value {
+    let settings = fs::read_to_string(run.join("test.toml")).expect("a run");
+    let settings: Value = toml::from_str(&settings).expect("TOML");
+    json!({
+        "faults": json(&run.join("plan.json"))["steps"].as_array().expect("steps").len(),
+        "keys": settings["keys"],
+        "clients": settings["concurrency"],
+        "time_limit_s": settings["time_limit_s"],
+    })
+}
+
+/// This store loses every write, so every run of it is invalid, however small it is and however busy the machine.
+#[test]
+fn a_certain_failure_is_reduced_to_the_smallest_run_and_that_fails_again() {
+    let dir = folder();
+    let system = dir.path().join("lossy.toml");
+    let client = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mocks/faulty_client.py");
+    let text = format!(
+        r#"name = "lossy"
+           driver = "program"
+           node = {{ command = ["sleep", "600"], port = 1 }}
+           client.command = ["python3", "{client}", "{{here}}", "", ""]
+           client.operations = ["get", "set", "setup"]"#
+    );
+    fs::write(&system, text).expect("written");
+    let flags = [
+        "--concurrency",
+        "3",
+        "--rate",
+        "200",
+        "--timeout",
+        "30s",
+        "--system",
+        system.to_str().expect("text"),
+    ];
+    let (run, reduced) = find_and_reduce(dir.path(), &flags);
+    assert!(reduced["from"]["faults"].as_u64() >= Some(1), "{reduced:#}");
+    let smallest = json!({ "faults": 0, "keys": 1, "clients": 1, "time_limit_s": 2.0 });
+    assert_eq!(reduced["to"], smallest);
+    assert_eq!((&reduced["failed"], &reduced["tries"]), (&2.into(), &2.into()));
+
     let again = reduced["again"].as_str().expect("a command");
-    let words: Vec<&str> = again
-        .split_once(" -- ")
-        .expect("arguments")
-        .1
-        .split(' ')
-        .collect();
+    let mut words: Vec<&str> = again.split(' ').skip_while(|word| *word != "--system").collect();
     assert!(words.contains(&"--plan"), "{again}");
-    let (code, replay) = ran(
-        dir.path(),
-        &[
-            &words[..],
-            &["--store", dir.path().join("again").to_str().expect("text")],
-        ]
-        .concat(),
-    );
-    assert!(matches!(code, Some(0..=2)), "{replay}");
+    let store = dir.path().join("again");
+    words.extend(["--store", store.to_str().expect("text")]);
+    let (code, text) = ran(dir.path(), &words);
+    assert_eq!(code, Some(1), "{again}: {text}");
+    assert_eq!(size(&store.join("latest")), smallest);
+
     // Reducing it again has nothing left to run.
     let (code, text) = ran(
         dir.path(),

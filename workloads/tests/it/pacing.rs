@@ -13,6 +13,15 @@ use crate::schema;
 pub(crate) const FRAGILE: &str =
     "--workload register --nodes 1 --concurrency 4 --system workloads/tests/data/fragile.toml";
 
+/// The flags for the same store with further tables in its file, and without `--nodes`.
+pub(crate) fn fragile_with(dir: &Path, tables: &str) -> String {
+    let data = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data");
+    let text = include_str!("../data/fragile.toml").replace("{here}", data);
+    let path = dir.join("fragile.toml");
+    fs::write(&path, format!("{text}\n{tables}")).expect("written");
+    format!("--workload register --concurrency 4 --system {}", path.display())
+}
+
 /// What a run left.
 pub(crate) struct Run {
     pub(crate) out: String,

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use crate::patience::wait_until;
 use crate::program::{folder, said, workloads};
@@ -153,7 +153,7 @@ fn bad_input_gets_one_line_and_leaves_nothing() {
 
 #[test]
 fn a_run_without_faults_needs_no_confirmation_and_its_verdict_is_local() {
-    for (problem, expected) in [("", 0), ("stale", 1)] {
+    for (problem, expected) in [("", 0), ("stale", 1), ("registry", 0)] {
         let mock = Mock::start(problem);
         let (code, out, errors) = mock.run(&format!("run {LOAD} {PODS} --nemesis none --ops 80"));
         assert_eq!(code, Some(expected), "{out}{errors}");
@@ -226,6 +226,54 @@ fn faults_and_clients_follow_a_pod_to_its_new_address() {
             .contains("the log of db-1")
     );
     assert!(mock.is_clean());
+}
+
+#[test]
+fn exit_code_2_is_a_crash_after_a_panic_and_not_after_a_failed_health_check() {
+    for (problem, expected) in [("", 0), ("panic", 1)] {
+        let mock = Mock::start(problem);
+        let plan = plan(&mock, "6s", "3s", &[PARTITION]);
+        let mut command = mock.workloads(&format!("run {LOAD} {PODS} --yes {plan}"));
+        let run = command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("starts");
+        wait_until(|| mock.count("rules") == 3, || mock.read("calls"));
+        let mut pod: Json = serde_json::from_str(&mock.read("pods/db-1")).expect("JSON");
+        let status = &mut pod["status"]["containerStatuses"][0];
+        status["lastState"] = json!({"terminated": {"containerID": status["containerID"], "exitCode": 2}});
+        status["containerID"] = "mock://restarted".into();
+        let aside = mock.dir.path().join("restarted");
+        fs::write(&aside, pod.to_string()).expect("written");
+        fs::rename(aside, mock.dir.path().join("pods/db-1")).expect("renamed");
+        let (code, out, errors) = said(&run.wait_with_output().expect("exits"));
+        assert_eq!(code, Some(expected), "{out}{errors}");
+        let is_excused = errors.contains("db-1 exited with code 2, which is not counted as a crash");
+        assert_eq!(is_excused, expected == 0, "{out}{errors}");
+    }
+}
+
+#[test]
+fn the_roles_allow_both_protocols_of_exec_and_attach() {
+    for (manifest, resource) in [
+        (
+            include_str!("../../deploy/kubernetes/rbac-jobs.yaml"),
+            "pods/exec",
+        ),
+        (
+            include_str!("../../deploy/kubernetes/rbac-pods.yaml"),
+            "pods/attach",
+        ),
+    ] {
+        let role = manifest.split("\n---\n").nth(1).expect("a Role");
+        let role: Json = yaml_serde::from_str(role).expect("YAML");
+        let mut rules = role["rules"].as_array().expect("rules").iter();
+        let rule = rules
+            .find(|rule| rule["resources"][0] == resource)
+            .expect(resource);
+        assert_eq!(rule["verbs"], json!(["get", "create"]), "{resource}");
+    }
 }
 
 /// Starts a long run, and waits until its partition is active.

@@ -1,7 +1,7 @@
-//! The files that users wrote or stored for the released version still open. `ci/released` checks the rest.
+//! The files that users wrote or stored for a release still open. `ci/released` checks the rest.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use nemesis::plan::Plan;
@@ -21,24 +21,45 @@ fn unpack(archive: &str, into: &Path) {
     assert!(tar.expect("tar starts").success());
 }
 
+/// The .toml files in and below `folder`.
+fn toml_files(folder: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder).expect("unpacked") {
+        let path = entry.expect("an entry").path();
+        if path.is_dir() {
+            files.extend(toml_files(&path));
+        } else if path.extension().is_some_and(|extension| extension == "toml") {
+            files.push(path);
+        }
+    }
+    files
+}
+
 #[test]
 fn system_files_open_with_all_their_variants() {
-    let dir = folder();
-    unpack("systems.tar.gz", dir.path());
-    let shipped = fs::read_dir(dir.path().join("systems")).expect("unpacked");
-    let examples = [
-        "docs/tutorial/notes.toml",
-        "workloads/examples/maelstrom/maelstrom.toml",
-    ];
-    let files: Vec<_> = shipped
-        .map(|entry| entry.expect("an entry").path())
-        .chain(examples.map(|file| dir.path().join(file)))
-        .collect();
-    assert_eq!(files.len(), 10);
-    for file in files {
-        let system = System::open(&file).unwrap_or_else(|error| panic!("{error}"));
-        for variant in system.variant.keys() {
-            System::find(&format!("{}:{variant}", file.display())).unwrap_or_else(|error| panic!("{error}"));
+    for (release, count) in [("846802c", 10), ("5551782", 21)] {
+        let dir = folder();
+        unpack(&format!("systems/{release}.tar.gz"), dir.path());
+        let files = toml_files(dir.path());
+        assert_eq!(files.len(), count);
+        for file in files {
+            let mut names = vec![file.display().to_string()];
+            if file.starts_with(dir.path().join("systems")) && !file.ends_with("template.toml") {
+                // A built-in system keeps its name and its variants.
+                names.push(file.file_stem().expect("a name").display().to_string());
+            }
+            let text = fs::read_to_string(&file).expect("unpacked");
+            let table: toml::Table = text.parse().expect("TOML");
+            let variants = table.get("variant").and_then(toml::Value::as_table);
+            let variants = variants.into_iter().flat_map(toml::Table::keys);
+            let suffixes = variants.map(|variant| format!(":{variant}"));
+            for suffix in suffixes.chain([String::new()]) {
+                for name in &names {
+                    if let Err(error) = System::find(&format!("{name}{suffix}")) {
+                        panic!("{name}{suffix} of {release}: {error}");
+                    }
+                }
+            }
         }
     }
 }
@@ -46,7 +67,7 @@ fn system_files_open_with_all_their_variants() {
 #[test]
 fn fault_plans_open_whole() {
     let dir = folder();
-    for run in ["run-valid", "run-illegal"] {
+    for run in ["run-valid", "run-illegal", "run-triggered"] {
         unpack(&format!("data/{run}.tar.gz"), dir.path());
         let text = fs::read_to_string(dir.path().join(run).join("run/plan.json")).expect("unpacked");
         let plan = Plan::from_json(&text).expect("a plan");

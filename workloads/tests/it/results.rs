@@ -157,6 +157,47 @@ fn results_of_every_verdict_are_as_their_schema_says() {
 }
 
 #[test]
+fn a_crash_after_a_power_failure_names_the_file_and_quotes_the_exception() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let fault = json!({"fault": "power-failure", "target": "n2", "torn": false});
+    let effect = json!({"processes": {"n2": {"process": "power-failure", "torn": false}}});
+    let file = |path: &str| json!({"path": path, "lost": "file", "bytes": 9, "from_ns": -250_000_000, "to_ns": -250_000_000});
+    let events = [
+        json!({"event": "begin"}),
+        json!({"event": "disk-loss", "node": "n2", "files": [file("banner"), file("meta/epoch")], "omitted": 0}),
+        json!({"event": "applied", "id": 1, "fault": fault, "description": "n2", "effect": effect, "seen": [], "bit": true, "over": false, "took_ms": 0}),
+        json!({"event": "undone", "id": 1, "fault": fault, "description": "n2", "seen": [], "healed": true}),
+        json!({"event": "crashed", "node": "n2", "status": {"exited": 1}}),
+    ];
+    let log = dir.path().join("run/n2/node.log");
+    fs::create_dir_all(log.parent().expect("a folder")).expect("created");
+    let text = "2026-11-21T00:00:00.008Z INFO starting\nFileNotFoundError: meta/epoch\ngoodbye\n";
+    fs::write(log, text).expect("written");
+    let history = whole(&events.map(|event| nemesis("power-failure", event)), json!([]));
+    let (exit, run) = judged(dir.path(), "run", &history, &[]);
+    assert_eq!(exit, Some(1));
+    crate::schema::history(&run.join("history.jsonl")).expect("as the schema says");
+    crate::schema::results(&run.join("results.json")).expect("as the schema says");
+    let read = |name: &str| fs::read_to_string(run.join(name)).expect("read");
+    let results: Value = serde_json::from_str(&read("results.json")).expect("JSON");
+    assert_eq!(results["diagnosis"]["cause"], "unsynced-data");
+    let page = read("report.html");
+    let (verdict, rest) = page.split_once("</header>").expect("a verdict");
+    assert!(verdict.contains(
+        "</h1>\n<p class=\"lead\">n2: `meta/epoch` was written 0.25 s before the load and never synced"
+    ));
+    assert!(verdict.contains("it logged: FileNotFoundError: meta/epoch") && !verdict.contains("banner"));
+    for part in [
+        "`banner` was written",
+        "meta/epoch not synced",
+        "First errors",
+        "Around its last rejoin",
+    ] {
+        assert!(rest.contains(part), "{part}");
+    }
+}
+
+#[test]
 fn recorded_histories_are_as_their_schema_says() {
     let dir = tempfile::tempdir().expect("a folder");
     let path = dir.path().join("history.jsonl");
@@ -210,6 +251,38 @@ fn the_schemas_refuse_what_is_wrong() {
         json!({"index": 0, "time": 0, "process": "nemesis", "type": "info", "f": "kill", "value": {"event": "bite"}}),
     ] {
         assert!(validator.check(&bad, "bad").is_err(), "{bad}");
+    }
+}
+
+#[test]
+fn every_benchmark_bug_expects_causes_that_a_diagnosis_can_name() {
+    let read = |name: &str| fs::read_to_string(Path::new(ROOT).join(name)).expect("read");
+    let table = |name: &str| toml::from_str::<Value>(&read(name)).expect("TOML");
+    let schema = crate::schema::published("results");
+    let words = schema["$defs"]["diagnosis"]["properties"]["cause"]["enum"]
+        .as_array()
+        .expect("a list");
+    let manual = read("docs/reports.md");
+    for word in words.iter().filter_map(Value::as_str) {
+        assert!(
+            manual.contains(&format!("| `{word}` |")),
+            "docs/reports.md lacks {word}"
+        );
+    }
+    let (rows, planted) = (table("ci/bugs/rows.toml"), table("ci/bugs/planted.toml"));
+    let rows = rows["row"].as_object().expect("a table").iter();
+    let rows = rows.map(|(name, row)| (name.as_str(), &row["causes"]));
+    let bugs = workloads::scorecard::BUGS
+        .iter()
+        .map(|bug| (bug.name, &planted[bug.name]));
+    for (name, causes) in rows.chain(bugs) {
+        let causes = causes
+            .as_array()
+            .unwrap_or_else(|| panic!("{name} has no causes"));
+        assert!(
+            !causes.is_empty() && causes.iter().all(|cause| words.contains(cause)),
+            "{name}: {causes:?}"
+        );
     }
 }
 

@@ -10,11 +10,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
-use crate::pacing::{FRAGILE, Run, latest_run, run};
+use crate::pacing::{FRAGILE, Run, fragile_with, latest_run, run};
 use crate::program::{folder, workloads};
 
 /// Writes a plan of steps `(at, lasting, fault)`, and returns the flag for it.
-fn plan(dir: &Path, length: &str, steps: &[(&str, &str, Value)]) -> String {
+pub(crate) fn plan(dir: &Path, length: &str, steps: &[(&str, &str, Value)]) -> String {
     let step =
         |(at, lasting, fault): &_| json!({"at": at, "lasting": lasting, "recovery": "0s", "fault": fault});
     let steps: Vec<Value> = steps.iter().map(step).collect();
@@ -160,6 +160,22 @@ fn a_fault_lands_inside_the_disk_call_and_a_replay_waits_for_it_again() {
             flags = format!("--plan {}", recorded.display());
         }
     }
+}
+
+#[test]
+fn an_action_that_a_trigger_interrupts_has_taken_effect() {
+    let dir = folder();
+    let action =
+        "[fault.compact.request]\npath = \"/compact\"\nrules = [{ outcome = \"ok\", status = \"200\" }]";
+    let pause = json!({"fault": "pause", "target": "trigger", "when": {"event": "fsync"}});
+    let compact = json!({"fault": "action", "name": "compact", "target": "n1"});
+    let steps = plan(dir.path(), "6s", &[("1s", "100ms", pause), ("1s", "0s", compact)]);
+    let flags = format!(
+        "{} --nodes 1 --rate 50 --timeout 1s {steps}",
+        fragile_with(dir.path(), action)
+    );
+    let run = run(dir.path(), &flags, 0);
+    assert!(injected(&run).contains(&"compact n1: n1"), "{}", run.out);
 }
 
 #[test]

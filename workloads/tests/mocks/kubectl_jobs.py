@@ -59,7 +59,8 @@ def pod(job, index):
         homes.append(CLUSTER / f"pod-{index}-{len(homes)}")
         start(job, index, homes[-1])
     if FAULT:
-        phase, state = "Pending", {"waiting": {"reason": "ErrImagePull" if FAULT == "pull" else "ContainerCreating"}}
+        missing = {"reason": "ErrImagePull", "message": "image: not found"}
+        phase, state = "Pending", {"waiting": missing if FAULT == "pull" else {"reason": "ContainerCreating"}}
     elif (code := exit_code(homes[-1])) is None:
         phase, state = "Running", {"running": {}}
     else:

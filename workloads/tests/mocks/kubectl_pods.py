@@ -39,9 +39,10 @@ def pods():
 
 
 def new_pod(name, address, port):
+    container = {"name": "db", "image": "db:1", "ports": [{"containerPort": port}], "livenessProbe": {}}
     return {
         "metadata": {"name": name, "uid": address, "ownerReferences": [{"controller": True, "kind": "StatefulSet"}]},
-        "spec": {"containers": [{"name": "db", "image": "db:1", "ports": [{"containerPort": port}]}]},
+        "spec": {"containers": [container]},
         "status": {
             "phase": "Running",
             "podIPs": [{"ip": address}],
@@ -116,9 +117,10 @@ def agent(name, role):
         write(pod)
 
 
-def runner(name):
-    state = {"waiting": {"reason": "ErrImagePull"}} if PROBLEM == "image" else {"running": {}}
-    status = {"phase": "Pending" if PROBLEM == "image" else "Running"}
+def runner(name, is_new=False):
+    failure = {"image": "i: not found", "registry": is_new and "503 Service Unavailable"}.get(PROBLEM)
+    state = {"waiting": {"reason": "ErrImagePull", "message": failure}} if failure else {"running": {}}
+    status = {"phase": "Pending" if failure else "Running"}
     return {"metadata": {"name": name}, "status": status | {"containerStatuses": [{"image": "i", "state": state}]}}
 
 
@@ -148,7 +150,7 @@ def kubectl(args):
                 print(json.dumps(not is_denied))
             if manifest["kind"] == "Pod":
                 (HOME / "runners" / manifest["metadata"]["name"]).touch()
-                return runner(manifest["metadata"]["name"])
+                return runner(manifest["metadata"]["name"], is_new=True)
         case ["delete", "pod", name, *_]:
             (HOME / "runners" / name).unlink(missing_ok=True)
         case ["delete", url, _]:
@@ -163,6 +165,8 @@ def kubectl(args):
             pod = read(url.split("/")[-2])
             pod["status"].setdefault("ephemeralContainerStatuses", []).append({"name": added, "state": {"running": {}}})
             write(pod)
+        case ["logs", _, _, _, _, "--previous=true", *_]:
+            print("panic: lost" if PROBLEM == "panic" else "serving")
         case ["logs", name, *_]:
             print(f"the log of {name}")
         case ["attach", name, _, "ordeal", *_]:

@@ -26,6 +26,7 @@ class Sqlite(Client):
 
     def setup(self, nodes: int) -> None:
         db.execute("create table if not exists log (rev integer primary key, key, value, request unique)")
+        db.execute("create table if not exists leases (id primary key, holds unique)")
 
     def leader(self) -> str:
         return "n1"
@@ -38,8 +39,8 @@ class Sqlite(Client):
         # A repeated request is ignored.
         return db.execute("insert or ignore into log values (null, ?, ?, ?)", [key, value, self.request]).lastrowid
 
-    def delete(self, key: str) -> None:
-        self.set(key, None)
+    def delete(self, key: str) -> int | None:
+        return self.set(key, None)
 
     def cas(self, key: str, old: Value, new: Value) -> int | None:
         with atomically():
@@ -70,6 +71,20 @@ class Sqlite(Client):
         time.sleep(0.02)
         query = "select rev, key, value from log where rev > ? and key like ? order by rev"
         return db.execute(query, [after, prefix + "%"]).fetchall()
+
+    def other(self, request: Message) -> None:
+        """Leases, which end only when they are revoked."""
+        statement = {
+            "grant": "insert into leases values (:value, null)",
+            "lock": "update or ignore leases set holds = :key where id = :value",
+            "revoke": "delete from leases where id = :value",
+        }[request["f"]]
+        # A lock is waited for a little, as a real one would be.
+        for _ in range(20 if request["f"] == "lock" else 1):
+            if db.execute(statement, request).rowcount == 1:
+                return
+            time.sleep(0.01)
+        raise Mismatch
 
 
 serve(Sqlite())

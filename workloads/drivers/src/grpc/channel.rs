@@ -4,17 +4,25 @@
 //! refusal. A rule that calls that status `fail` would then deny a write that took effect. So this is written directly on
 //! HTTP/2, and a status is always one that the server sent.
 
+use std::io::Read;
+use std::sync::Arc;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use flate2::read::MultiGzDecoder;
 use h2::client::SendRequest;
 use h2::{RecvStream, SendStream};
 use http::HeaderMap;
 use percent_encoding::percent_decode;
+use rustls::ClientConfig;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 
 /// A message is preceded by a flag for compression and its length.
 const PREFIX: usize = 5;
 /// The usual limit of gRPC libraries.
 const LARGEST_MESSAGE: usize = 4 << 20;
+const TOO_LARGE: &str = "the response is larger than 4 MiB";
 
 /// Why a call has no status.
 pub(super) enum Failure {
@@ -43,13 +51,22 @@ pub(super) enum Event {
 /// A connection that is opened when it is needed.
 pub(super) struct Channel {
     address: String,
+    tls: Option<TlsConnector>,
     connection: Option<SendRequest<Bytes>>,
 }
 
 impl Channel {
-    pub(super) fn new(address: String) -> Self {
+    pub(super) fn new(address: String, tls: Option<ClientConfig>) -> Self {
+        let tls = tls.map(|mut config| {
+            config.alpn_protocols = vec![b"h2".to_vec()];
+            TlsConnector::from(Arc::new(config))
+        });
         let connection = None;
-        Self { address, connection }
+        Self {
+            address,
+            tls,
+            connection,
+        }
     }
 
     /// Sends one message, and waits for the response's headers.
@@ -60,7 +77,9 @@ impl Channel {
         message: Vec<u8>,
         keep_open: bool,
     ) -> Result<Call, Failure> {
-        let mut request = http::Request::post(format!("http://{}/{method}", self.address))
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        let mut request = http::Request::post(format!("{scheme}://{}/{method}", self.address))
+            .header("grpc-accept-encoding", "gzip")
             .header("content-type", "application/grpc")
             .header("te", "trailers");
         for (name, value) in metadata {
@@ -98,11 +117,25 @@ impl Channel {
         }
         let socket = TcpStream::connect(&self.address).await.map_err(unsent)?;
         socket.set_nodelay(true).map_err(unsent)?;
-        let (connection, driver) = h2::client::handshake(socket).await.map_err(unsent)?;
-        // Its error reaches the calls on this connection.
-        tokio::spawn(driver);
-        Ok(self.connection.insert(connection.ready().await.map_err(unsent)?))
+        let connection = match &self.tls {
+            Some(tls) => {
+                let name = socket.peer_addr().map_err(unsent)?.ip().into();
+                let stream = tls.connect(name, socket).await;
+                handshake(stream.map_err(|error| unsent(format!("TLS handshake: {error}")))?).await?
+            }
+            None => handshake(socket).await?,
+        };
+        Ok(self.connection.insert(connection))
     }
+}
+
+async fn handshake(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+) -> Result<SendRequest<Bytes>, Failure> {
+    let (connection, driver) = h2::client::handshake(stream).await.map_err(unsent)?;
+    // Its error reaches the calls on this connection.
+    tokio::spawn(driver);
+    connection.ready().await.map_err(unsent)
 }
 
 /// A call in progress. Dropping it cancels it.
@@ -146,11 +179,39 @@ impl Call {
             return Ok(None);
         };
         let (compressed, length) = (prefix.get_u8() != 0, prefix.get_u32() as usize);
-        if compressed || length > LARGEST_MESSAGE {
-            return Err(broken("the response is compressed, or larger than 4 MiB"));
+        if length > LARGEST_MESSAGE {
+            return Err(broken(TOO_LARGE));
         }
-        let complete = self.buffer.len() >= PREFIX + length;
-        Ok(complete.then(|| self.buffer.split_to(PREFIX + length).freeze().slice(PREFIX..)))
+        if self.buffer.len() < PREFIX + length {
+            return Ok(None);
+        }
+        let message = self.buffer.split_to(PREFIX + length).freeze().slice(PREFIX..);
+        if compressed {
+            self.decompress(&message).map(Some)
+        } else {
+            Ok(Some(message))
+        }
+    }
+
+    fn decompress(&self, message: &[u8]) -> Result<Bytes, Failure> {
+        let encoding = self
+            .headers
+            .get("grpc-encoding")
+            .and_then(|name| name.to_str().ok());
+        if encoding != Some("gzip") {
+            return Err(broken(format!(
+                "the response is compressed with `{}`, and only gzip is supported",
+                encoding.unwrap_or_default()
+            )));
+        }
+        let mut plain = Vec::new();
+        let mut decoder = MultiGzDecoder::new(message).take(LARGEST_MESSAGE as u64 + 1);
+        (decoder.read_to_end(&mut plain))
+            .map_err(|error| broken(format!("invalid gzip response: {error}")))?;
+        if plain.len() > LARGEST_MESSAGE {
+            return Err(broken(TOO_LARGE));
+        }
+        Ok(plain.into())
     }
 }
 

@@ -8,6 +8,7 @@ mod reflection;
 mod schema;
 
 use std::io::{self, Write};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use prost::Message;
@@ -22,6 +23,13 @@ use channel::{Channel, Event, Failure};
 struct Setup {
     /// HOST:PORT.
     address: String,
+    #[serde(default)]
+    tls: bool,
+    /// The files of the client's certificate and key.
+    identity: Option<(PathBuf, PathBuf)>,
+    /// Sent with reflection requests, besides the metadata of the call that needs the schema.
+    #[serde(default)]
+    reflection_metadata: Vec<(String, String)>,
     #[serde(flatten)]
     protos: schema::Protos,
 }
@@ -79,8 +87,11 @@ async fn serve_lines() -> Result<()> {
         return Ok(());
     };
     let setup: Setup = serde_json::from_str(&first).context("malformed first line")?;
+    let identity = (setup.identity.as_ref()).map(|(certificate, key)| (certificate.as_path(), key.as_path()));
+    let tls = setup.tls.then(|| crate::tls::client_config(identity));
     let mut client = Client {
-        channel: Channel::new(setup.address),
+        channel: Channel::new(setup.address, tls.transpose()?),
+        reflection_metadata: setup.reflection_metadata,
         compiled: setup.protos.compile(),
         reflected: Vec::new(),
     };
@@ -111,6 +122,7 @@ fn reply(id: u64, reply: &Reply) {
 
 struct Client {
     channel: Channel,
+    reflection_metadata: Vec<(String, String)>,
     /// The schema from .proto files, if there are any.
     compiled: Option<Result<DescriptorPool, String>>,
     /// The methods that reflection has described so far.
@@ -121,7 +133,7 @@ impl Client {
     /// Makes a call, writes its responses, and returns its last line.
     async fn perform(&mut self, request: &Request) -> Result<Reply, Failure> {
         let name = &request.method;
-        let method = self.method(name).await?;
+        let method = self.method(name, &request.metadata).await?;
         schema::check_call(&method, request.stream, &request.message)
             .map_err(|error| Failure::Invalid(format!("{name}: {error}")))?;
         if request.check {
@@ -154,7 +166,11 @@ impl Client {
         }
     }
 
-    async fn method(&mut self, name: &str) -> Result<MethodDescriptor, Failure> {
+    async fn method(
+        &mut self,
+        name: &str,
+        metadata: &[(String, String)],
+    ) -> Result<MethodDescriptor, Failure> {
         let (service, method) = name.split_once('/').ok_or_else(|| {
             Failure::Invalid(format!(
                 "`{name}` is not a gRPC method name; write package.Service/Method"
@@ -167,7 +183,16 @@ impl Client {
         if let Some((_, known)) = self.reflected.iter().find(|(known, _)| known == name) {
             return Ok(known.clone());
         }
-        let pool = reflection::describe(&mut self.channel, service).await?;
+        let mut metadata = metadata.to_vec();
+        for header in &self.reflection_metadata {
+            if !metadata
+                .iter()
+                .any(|(name, _)| name.eq_ignore_ascii_case(&header.0))
+            {
+                metadata.push(header.clone());
+            }
+        }
+        let pool = reflection::describe(&mut self.channel, &metadata, service).await?;
         let found = schema::find(&pool, service, method).map_err(Failure::Invalid)?;
         self.reflected.push((name.to_owned(), found.clone()));
         Ok(found)

@@ -54,13 +54,17 @@ struct Service {
     name: String,
 }
 
-/// The file that defines `service`, with all that it imports.
-pub(super) async fn describe(channel: &mut Channel, service: &str) -> Result<DescriptorPool, Failure> {
+/// The file that defines `service`, with all that it imports. Each request carries `metadata`.
+pub(super) async fn describe(
+    channel: &mut Channel,
+    metadata: &[(String, String)],
+    service: &str,
+) -> Result<DescriptorPool, Failure> {
     let request = Request {
         list_services: Some(String::new()),
         ..Request::default()
     };
-    let listed = ask(channel, &request)
+    let listed = ask(channel, metadata, &request)
         .await?
         .services
         .unwrap_or_default()
@@ -69,7 +73,7 @@ pub(super) async fn describe(channel: &mut Channel, service: &str) -> Result<Des
         file_containing_symbol: Some(service.to_owned()),
         ..Request::default()
     };
-    let Some(mut found) = ask(channel, &request).await?.files else {
+    let Some(mut found) = ask(channel, metadata, &request).await?.files else {
         let names = listed.iter().map(|service| service.name.as_str());
         return Err(Failure::Invalid(super::schema::unknown(
             "service", service, names,
@@ -83,7 +87,11 @@ pub(super) async fn describe(channel: &mut Channel, service: &str) -> Result<Des
                     file_by_filename: Some(import.clone()),
                     ..Request::default()
                 };
-                let imported = ask(channel, &request).await?.files.unwrap_or_default().files;
+                let imported = ask(channel, metadata, &request)
+                    .await?
+                    .files
+                    .unwrap_or_default()
+                    .files;
                 found.files.extend(
                     imported
                         .into_iter()
@@ -111,12 +119,16 @@ pub(super) async fn describe(channel: &mut Channel, service: &str) -> Result<Des
 }
 
 /// Reflection precedes the call that it is for, so after any failure that call is unsent.
-async fn ask(channel: &mut Channel, request: &Request) -> Result<Response, Failure> {
+async fn ask(
+    channel: &mut Channel,
+    metadata: &[(String, String)],
+    request: &Request,
+) -> Result<Response, Failure> {
     let unsent = |error: String| Failure::Unsent(format!("server reflection: {error}"));
     for method in METHODS {
         let event = async {
             channel
-                .call(method, &[], request.encode_to_vec(), false)
+                .call(method, metadata, request.encode_to_vec(), false)
                 .await?
                 .next()
                 .await

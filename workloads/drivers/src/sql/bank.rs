@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
-use super::rows::{ACCOUNTS, Change, Row};
+use super::rows::{Change, Row};
 use super::session::{Failure, Session};
+use super::tables::{self, ACCOUNTS};
 
 #[derive(Deserialize)]
 pub(super) struct Transfer {
@@ -50,7 +51,10 @@ pub(super) fn transfer(session: &mut Session, transfer: &Transfer) -> Result<(),
 pub(super) fn read(session: &mut Session) -> Result<Json, Failure> {
     session.transaction(false, |session| {
         let one_by_one = session.choose(2) == 0;
-        let all = session.query(&format!("SELECT k, v FROM {}", session.table(ACCOUNTS)))?;
+        let all = session.query(&format!(
+            "SELECT k, v FROM {}",
+            tables::name(session, ACCOUNTS, 0)
+        ))?;
         let balances = all.rows.into_iter().map(|columns| {
             let mut columns = columns.into_iter();
             let (account, mut balance) = (

@@ -1,18 +1,28 @@
 //! Connections to PostgreSQL and MySQL, reduced to statements and results in text.
 
 use std::error::Error as _;
+use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use mysql::prelude::Queryable;
 use postgres::SimpleQueryMessage;
+use postgres::config::SslMode;
+use tokio_postgres_rustls::MakeRustlsConnect;
 
 /// MariaDB's "Record has changed since last read", which has no SQLSTATE of its own.
 const ER_CHECKREAD: u16 = 1020;
 
 /// How to reach and log in to a server.
 pub(super) enum Server {
-    Postgres(Box<postgres::Config>),
+    Postgres(Box<postgres::Config>, MakeRustlsConnect),
     Mysql(mysql::Opts),
+}
+
+/// Whether and how connections are encrypted.
+pub(super) struct Tls<'a> {
+    pub(super) required: bool,
+    /// The files of the client's certificate and key.
+    pub(super) identity: Option<(&'a Path, &'a Path)>,
 }
 
 pub(super) enum Connection {
@@ -36,6 +46,14 @@ pub(super) struct SqlError {
 }
 
 impl SqlError {
+    /// Whether a COMMIT with this error has certainly failed.
+    ///
+    /// YugabyteDB reports a transaction whose status it no longer has as a serialization failure, although it may have
+    /// committed. Only the message differs: "Operation expired", or "Transaction ... expired or aborted by a conflict".
+    pub(super) fn rules_out_commit(&self) -> bool {
+        self.is_conflict && !self.message.contains("expired")
+    }
+
     fn from_server(state: &str, message: &str) -> Self {
         Self {
             // Serialization failure, deadlock, duplicate key. Not all of class 40: 40003 is "completion unknown".
@@ -80,20 +98,37 @@ impl From<mysql::Error> for SqlError {
 
 impl Server {
     /// Errors do not repeat the URL, which may hold a password.
-    pub(super) fn parse(url: &str, password: Option<String>) -> Result<Self> {
+    pub(super) fn parse(url: &str, password: Option<String>, tls: &Tls<'_>) -> Result<Self> {
+        // For MySQL too, whose library would read the files only when it connects.
+        let tls_config = crate::tls::client_config(tls.identity)?;
         match url.split_once("://") {
             Some(("postgres" | "postgresql", _)) => {
                 let mut config: postgres::Config = url.parse().context("invalid PostgreSQL URL")?;
                 if let Some(password) = password {
                     config.password(password);
                 }
-                Ok(Self::Postgres(Box::new(config)))
+                if tls.required || config.get_ssl_mode() == SslMode::Require {
+                    config.ssl_mode(SslMode::Require);
+                } else {
+                    config.ssl_mode(SslMode::Disable);
+                }
+                Ok(Self::Postgres(
+                    Box::new(config),
+                    MakeRustlsConnect::new(tls_config),
+                ))
             }
             Some(("mysql", _)) => {
                 let opts = mysql::Opts::from_url(url).context("invalid MySQL URL")?;
                 let password = password.or_else(|| opts.get_pass().map(str::to_owned));
                 // By default the library moves to the server's Unix socket, which no network fault reaches.
-                let opts = mysql::OptsBuilder::from_opts(opts).prefer_socket(false);
+                let mut opts = mysql::OptsBuilder::from_opts(opts).prefer_socket(false);
+                if tls.required {
+                    let identity = (tls.identity).map(|(certificate, key)| {
+                        mysql::ClientIdentity::new(certificate.to_owned(), key.to_owned())
+                    });
+                    let ssl = mysql::SslOpts::default().with_danger_accept_invalid_certs(true);
+                    opts = opts.ssl_opts(ssl.with_client_identity(identity));
+                }
                 Ok(Self::Mysql(opts.pass(password).into()))
             }
             _ => bail!("the URL must start with postgres:// or mysql://"),
@@ -102,7 +137,7 @@ impl Server {
 
     pub(super) fn connect(&self) -> Result<Connection, SqlError> {
         Ok(match self {
-            Self::Postgres(config) => Connection::Postgres(Box::new(config.connect(postgres::NoTls)?)),
+            Self::Postgres(config, tls) => Connection::Postgres(Box::new(config.connect(tls.clone())?)),
             Self::Mysql(opts) => Connection::Mysql(mysql::Conn::new(opts.clone())?),
         })
     }

@@ -6,14 +6,16 @@ mod isolation;
 mod rows;
 mod session;
 mod steps;
+mod tables;
 
 use std::io::{self, BufRead, Write};
+use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-use connection::Server;
+use connection::{Server, Tls};
 use isolation::Isolation;
 use session::{Failure, Session, Settings, Technique};
 
@@ -23,6 +25,15 @@ pub(crate) struct Args {
     /// postgres://USER@HOST:PORT/DATABASE or mysql://USER@HOST:PORT/DATABASE. The password is in the URL or in the
     /// environment variable ORDEAL_SQL_PASSWORD
     url: String,
+    /// Require TLS. Any server certificate is accepted
+    #[arg(long)]
+    tls: bool,
+    /// A client certificate in PEM format; implies --tls
+    #[arg(long, value_name = "FILE", requires = "key")]
+    certificate: Option<PathBuf>,
+    /// The certificate's private key in PEM format
+    #[arg(long, value_name = "FILE", requires = "certificate")]
+    key: Option<PathBuf>,
     /// An SQL isolation level, or a consistency model of the checker, which selects the level that should provide it
     #[arg(long, value_name = "LEVEL", default_value = "serializable")]
     isolation: Isolation,
@@ -32,7 +43,7 @@ pub(crate) struct Args {
     /// The longest pause between two statements, in milliseconds. Pauses make transactions overlap
     #[arg(long, value_name = "MS", default_value_t = 10)]
     pause_ms: u16,
-    /// The prefix of the tables' names. `setup` creates and empties these tables
+    /// The prefix of the tables' names. The run's id follows it
     #[arg(long, value_name = "PREFIX", default_value = "ordeal", value_parser = identifier)]
     tables: String,
     /// Write each request and its statements to standard error
@@ -52,6 +63,8 @@ struct Request {
     f: String,
     #[serde(default)]
     value: Json,
+    /// The same for all client processes of one run.
+    run: Option<String>,
 }
 
 /// Answers requests until standard input ends.
@@ -64,18 +77,31 @@ pub(crate) fn serve(args: &Args) -> Result<()> {
         tables: args.tables.clone(),
         log_statements: args.log_statements,
     };
-    let mut session = Session::new(Server::parse(&args.url, password)?, settings);
+    let tls = Tls {
+        required: args.tls || args.certificate.is_some(),
+        identity: args.certificate.as_deref().zip(args.key.as_deref()),
+    };
+    let mut session = Session::new(Server::parse(&args.url, password, &tls)?, settings);
     for line in io::stdin().lock().lines() {
         let line = line?;
         let request: Request = serde_json::from_str(&line).context("malformed request")?;
-        session.start_request(&line);
+        ensure!(
+            request.run.as_deref().is_none_or(tables::is_run_id),
+            "malformed request: `run` must be a short string of letters and digits"
+        );
+        let operation = (&request.id, &request.f, &request.value);
+        session.start_request(&line, operation, request.run.clone());
         let id = &request.id;
-        let response = match perform(&mut session, &request) {
+        let mut response = match perform(&mut session, &request) {
             Ok(None) => json!({ "id": id, "type": "ok" }),
             Ok(Some(value)) => json!({ "id": id, "type": "ok", "value": value }),
             Err(Failure::NoEffect(error)) => json!({ "id": id, "type": "fail", "error": error }),
             Err(Failure::Indeterminate(error)) => json!({ "id": id, "type": "info", "error": error }),
         };
+        // Also after a failure, which may have left some of the tables.
+        if request.f == "setup" && request.run.is_some() {
+            response["teardown"] = true.into();
+        }
         writeln!(io::stdout(), "{response}")?;
     }
     Ok(())
@@ -85,14 +111,15 @@ fn perform(session: &mut Session, request: &Request) -> Result<Option<Json>, Fai
     let value = &request.value;
     match request.f.as_str() {
         "ready" => session.query("SELECT 1").map(|_| None),
-        "setup" => rows::create_tables(session).map(|()| None),
+        "setup" => tables::create(session).map(|()| None),
+        "teardown" => tables::remove(session).map(|()| None),
         "leader" => session.is_primary().map(|leads| Some(leads.into())),
         "txn" => steps::run(session, &parse::<Vec<_>>(value)?).map(Some),
         "open" => bank::open(session, &parse(value)?).map(|()| None),
         "transfer" => bank::transfer(session, &parse(value)?).map(|()| None),
         "read" => bank::read(session).map(Some),
         other => Err(Failure::NoEffect(format!(
-            "the sql driver has no operation `{other}`; it serves list-append, rw-register, bank, setup and leader"
+            "the sql driver has no operation `{other}`; it serves list-append, rw-register, bank, setup, teardown and leader"
         ))),
     }
 }

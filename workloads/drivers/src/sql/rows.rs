@@ -1,43 +1,7 @@
-//! The tables, and the several ways to write one row.
+//! The several ways to write one row.
 
 use super::session::{Failure, Session, Technique};
-
-/// One row for each register or list.
-pub(super) const KEYS: &str = "keys";
-/// At most one copy of some of those rows. The value is part of the primary key.
-pub(super) const COPIES: &str = "copies";
-/// One row for each account.
-pub(super) const ACCOUNTS: &str = "accounts";
-
-/// Keys and copies are each spread over this many tables. PostgreSQL detects conflicts by index page: in one table, the
-/// keys in use would share a page, and the many false conflicts would hide those that it misses.
-const SHARDS: i64 = 11;
-
-/// The name of the table, without its prefix, that holds `key` among `rows`.
-fn shard(rows: &str, key: i64) -> String {
-    match rows {
-        ACCOUNTS => rows.to_owned(),
-        _ => format!("{rows}{}", key.rem_euclid(SHARDS)),
-    }
-}
-
-/// Creates the tables, and empties them: values from an earlier run would look like anomalies.
-pub(super) fn create_tables(session: &mut Session) -> Result<(), Failure> {
-    let options = match session.is_mysql() {
-        true => " ENGINE=InnoDB CHARACTER SET latin1",
-        false => "",
-    };
-    let shards = (0..SHARDS).flat_map(|key| [(shard(KEYS, key), "k"), (shard(COPIES, key), "k, v")]);
-    for (name, key) in shards.chain([(ACCOUNTS.to_owned(), "k")]) {
-        let table = session.table(&name);
-        let columns = format!("k BIGINT NOT NULL, v VARCHAR(2000) NOT NULL, PRIMARY KEY ({key})");
-        session.query(&format!(
-            "CREATE TABLE IF NOT EXISTS {table} ({columns}){options}"
-        ))?;
-        session.transaction(true, |session| session.query(&format!("DELETE FROM {table}")))?;
-    }
-    Ok(())
-}
+use super::tables;
 
 /// Whether a value from the server is one that can be put between quotes, as all that the driver writes can.
 pub(super) fn is_literal(value: &str) -> bool {
@@ -59,7 +23,7 @@ pub(super) struct Row {
 
 impl Row {
     pub(super) fn new(session: &Session, rows: &str, key: i64) -> Self {
-        let table = session.table(&shard(rows, key));
+        let table = tables::name(session, rows, key);
         Self { table, key }
     }
 

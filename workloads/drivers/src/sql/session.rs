@@ -63,6 +63,8 @@ pub(super) struct Session {
     settings: Settings,
     connection: Option<Connection>,
     in_transaction: bool,
+    /// The id of the run that sent the current request.
+    run: Option<String>,
     /// The source of random choices. It depends only on the request, and so on the run's seed.
     choices: DefaultHasher,
 }
@@ -74,13 +76,16 @@ impl Session {
             settings,
             connection: None,
             in_transaction: false,
+            run: None,
             choices: DefaultHasher::new(),
         }
     }
 
-    pub(super) fn start_request(&mut self, line: &str) {
+    /// `operation` is the request without the run's id, which is random.
+    pub(super) fn start_request(&mut self, line: &str, operation: impl Hash, run: Option<String>) {
+        self.run = run;
         self.choices = DefaultHasher::new();
-        line.hash(&mut self.choices);
+        operation.hash(&mut self.choices);
         self.log(line);
     }
 
@@ -98,9 +103,12 @@ impl Session {
         matches!(self.server, Server::Mysql(_))
     }
 
-    /// The full name of one of the driver's tables.
-    pub(super) fn table(&self, name: &str) -> String {
-        format!("{}_{name}", self.settings.tables)
+    pub(super) fn table_prefix(&self) -> &str {
+        &self.settings.tables
+    }
+
+    pub(super) fn run(&self) -> Option<&str> {
+        self.run.as_deref()
     }
 
     pub(super) fn is_primary(&mut self) -> Result<bool, Failure> {
@@ -127,7 +135,7 @@ impl Session {
         self.in_transaction = true;
         let result = body(self).and_then(|value| match self.send("COMMIT") {
             Ok(_) => Ok(value),
-            Err(error) if error.is_conflict || !writes => Err(Failure::before_commit(error)),
+            Err(error) if error.rules_out_commit() || !writes => Err(Failure::before_commit(error)),
             Err(error) => Err(Failure::Indeterminate(format!("COMMIT: {}", error.message))),
         });
         self.in_transaction = false;

@@ -12,8 +12,9 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::rows::{COPIES, Change, KEYS, Row, is_literal};
+use super::rows::{Change, Row, is_literal};
 use super::session::{Failure, Session, Technique};
+use super::tables::{COPIES, KEYS};
 
 /// `["r", key, null]`, `["w", key, value]` or `["append", key, element]`.
 #[derive(Deserialize)]

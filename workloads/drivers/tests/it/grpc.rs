@@ -1,10 +1,13 @@
 //! The grpc driver against tonic's reflection service, and against a scripted HTTP/2 server.
 
+use std::io::Write;
 use std::net::TcpListener;
 
 use bytes::Bytes;
+use flate2::{Compression, write::GzEncoder};
 use http::{HeaderMap, Response};
 use serde_json::{Value as Json, json};
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 
@@ -58,6 +61,8 @@ async fn answer(request: http::Request<h2::RecvStream>, mut respond: h2::server:
             .header("grpc-status", "14")
             .header("grpc-message", "no%20leader"),
         Some("proxy") => Response::builder().status(503),
+        Some("gzip" | "gzip-huge" | "gzip-corrupt") => Response::builder().header("grpc-encoding", "gzip"),
+        Some("zstd") => Response::builder().header("grpc-encoding", "zstd"),
         Some(_) => Response::builder(),
     };
     let mut stream = respond
@@ -66,6 +71,10 @@ async fn answer(request: http::Request<h2::RecvStream>, mut respond: h2::server:
     let chunks = match script {
         Some("truncated") => vec![frame.slice(..6)],
         Some("empty") => vec![],
+        Some("gzip" | "zstd") => vec![compressed(&frame[5..])],
+        // Valid: a field that is repeated keeps its last value.
+        Some("gzip-huge") => vec![compressed(&frame[5..].repeat(1 << 20))],
+        Some("gzip-corrupt") => vec![[&[1], &frame[1..]].concat().into()],
         Some("stream") => vec![frame.slice(..3), [&frame[3..], &frame[..]].concat().into()],
         _ => vec![frame],
     };
@@ -82,6 +91,16 @@ async fn answer(request: http::Request<h2::RecvStream>, mut respond: h2::server:
             0.into(),
         )])),
     };
+}
+
+/// The frame of a message in gzip.
+fn compressed(message: &[u8]) -> Bytes {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(message).expect("written");
+    let body = encoder.finish().expect("finished");
+    [&[1], &(body.len() as u32).to_be_bytes()[..], &body]
+        .concat()
+        .into()
 }
 
 fn start(address: &str, files: &[&str]) -> Driver {
@@ -129,6 +148,62 @@ fn a_status_is_reported_only_if_the_server_sent_it() {
             "{script}: {reply}"
         );
         assert_eq!(end("echo")["code"], 0, "after {script}");
+    }
+}
+
+#[test]
+fn a_response_in_gzip_is_decompressed_within_the_limit() {
+    let mut driver = start(&scripted(), &["kv.proto"]);
+    assert_eq!(
+        driver.ask(&call("kv.Store/Get", "gzip"))["message"]["key_name"],
+        "a"
+    );
+    assert_eq!(driver.receive()["code"], 0);
+    for (script, cause) in [
+        ("gzip-huge", "4 MiB"),
+        ("gzip-corrupt", "invalid gzip"),
+        ("zstd", "`zstd`"),
+    ] {
+        let reply = driver.ask(&call("kv.Store/Get", script));
+        assert!(
+            reply["sent"] == true && reply["error"].to_string().contains(cause),
+            "{reply}"
+        );
+    }
+}
+
+#[test]
+fn reflection_carries_the_metadata_of_the_call_and_of_the_file() {
+    let service = tonic_reflection::server::Builder::configure()
+        .build_v1()
+        .expect("built");
+    let authorize = |request: tonic::Request<()>| {
+        let tokens: Vec<_> = request.metadata().get_all("token").iter().collect();
+        if tokens == ["right"] {
+            Ok(request)
+        } else {
+            Err(tonic::Status::unauthenticated("no token"))
+        }
+    };
+    let service = InterceptedService::new(service, authorize);
+    let address =
+        spawn(|listener| Server::builder().serve_with_incoming(service, TcpIncoming::from(listener)));
+    let token = |value: &str| json!([["token", value]]);
+    for (of_call, of_file, expected) in [
+        (json!([]), json!([]), "status 16 no token"),
+        (token("right"), token("wrong"), "choose from"),
+        (json!([]), token("right"), "choose from"),
+    ] {
+        let mut driver = Driver::start(&["grpc"]);
+        driver.send(&json!({"address": address, "files": [], "includes": [], "sources": {}, "reflection_metadata": of_file}));
+        let mut request = check("kv.Store/Get", json!({}));
+        request["metadata"] = of_call;
+        // With the token, the driver learns which services there are.
+        let reply = driver.ask(&request);
+        assert!(
+            reply["error"].to_string().contains(expected),
+            "{request}: {reply}"
+        );
     }
 }
 

@@ -1,5 +1,6 @@
 //! The sql driver against a scripted PostgreSQL server.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
@@ -13,7 +14,7 @@ use crate::process::{Driver, PROGRAM};
 const HANG_UP: &str = "";
 
 /// Starts a server on which statements with the given prefix get an error, and all others change one row. Returns its
-/// URL and the statements that it receives.
+/// URL and the statements that it receives. The error's message may follow its code, after a space.
 fn server(prefix: &'static str, code: &'static str) -> (String, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let url = format!(
@@ -55,7 +56,10 @@ fn serve(mut stream: TcpStream, prefix: &str, code: &str, log: &Sender<String>) 
         let _ = log.send(statement);
         response = match (fails, code) {
             (true, HANG_UP) => return Ok(()),
-            (true, _) => message(b'E', &format!("SERROR\0C{code}\0Mscripted\0\0")),
+            (true, _) => {
+                let (code, text) = code.split_once(' ').unwrap_or((code, "scripted"));
+                message(b'E', &format!("SERROR\0C{code}\0M{text}\0\0"))
+            }
             (false, _) => message(b'C', "UPDATE 1\0"),
         };
     }
@@ -70,6 +74,13 @@ fn only_a_commit_without_a_definite_answer_is_indeterminate() {
     for (prefix, code, expected) in [
         ("none", "", "ok"),
         ("COMMIT", "40001", "fail"),
+        ("COMMIT", "40001 Operation expired: Transaction expired", "info"),
+        (
+            "COMMIT",
+            "40001 Transaction 7f expired or aborted by a conflict",
+            "info",
+        ),
+        ("SELECT", "40001 Operation expired: Transaction aborted", "fail"),
         ("COMMIT", "40003", "info"),
         ("COMMIT", "57P01", "info"),
         ("COMMIT", HANG_UP, "info"),
@@ -133,6 +144,53 @@ fn every_kind_of_write_is_used_unless_it_is_turned_off() {
 }
 
 #[test]
+fn every_statement_names_only_tables_of_its_run() {
+    // The longer prefix leaves no room for the rest of a name.
+    for prefix in ["shop".to_owned(), format!("shop{}", "p".repeat(50))] {
+        let (url, statements) = server("none", "");
+        let mut names = BTreeSet::new();
+        for (f, value) in [
+            ("setup", json!(1)),
+            ("txn", json!([["w", 3, 1], ["r", 4, null]])),
+            ("open", json!({"1": 5})),
+            ("teardown", json!(null)),
+        ] {
+            // Each request goes to a new process.
+            let mut driver = Driver::start(&["sql", &url, "--pause-ms=0", "--tables", &prefix]);
+            let response = driver.ask(&json!({"id": 1, "f": f, "value": value, "run": "5f0c21d9a7e3"}));
+            assert_eq!(response["type"], "ok", "{response}");
+            assert_eq!(response["teardown"] == true, f == "setup");
+            let text = statements.try_iter().collect::<Vec<_>>().join(" ");
+            let named = text.split([' ', ',']).filter(|word| word.starts_with("shop"));
+            let named: BTreeSet<String> = named.map(str::to_owned).collect();
+            match f {
+                "setup" => names = named,
+                "teardown" => assert_eq!(named, names),
+                _ => assert!(!named.is_empty() && named.is_subset(&names), "{text}"),
+            }
+        }
+        assert_eq!(names.len(), 23);
+        assert!(
+            names
+                .iter()
+                .all(|name| name.contains("_5f0c21d9a7e3_") && name.len() < 64),
+            "{names:?}"
+        );
+    }
+}
+
+#[test]
+fn without_a_run_an_existing_table_is_neither_reused_nor_dropped() {
+    let (url, statements) = server("CREATE TABLE ordeal_", "42P07");
+    let mut driver = Driver::start(&["sql", &url]);
+    for f in ["setup", "teardown"] {
+        assert_eq!(driver.ask(&json!({"id": 1, "f": f}))["type"], "fail", "{f}");
+    }
+    let statements: Vec<String> = statements.try_iter().filter(|sql| !sql.is_empty()).collect();
+    assert_eq!(statements.len(), 1, "{statements:?}");
+}
+
+#[test]
 fn bad_arguments_get_one_line_without_the_password() {
     for (args, advice) in [
         (&["sql", "oracle://u:secret@h"][..], "postgres:// or mysql://"),
@@ -142,6 +200,11 @@ fn bad_arguments_get_one_line_without_the_password() {
             "use read-uncommitted",
         ),
         (&["sql", "mysql://h", "--tables", "a;b"], "use a letter"),
+        (&["sql", "mysql://h", "--certificate", "no.pem"], "--key"),
+        (
+            &["sql", "mysql://h", "--certificate", "no.pem", "--key", "no.key"],
+            "cannot use no.pem and no.key",
+        ),
         (&["sql", "mysql://h", "--without", "merge"], "upsert, insert"),
     ] {
         let output = Command::new(PROGRAM).args(args).output().expect("it runs");

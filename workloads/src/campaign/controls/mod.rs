@@ -22,7 +22,7 @@ use super::{Attempts, Executor, Job, Ran, Results, STOPPED, Strategy, bound};
 use crate::campaign;
 use crate::cluster::binary::{Binary, installed_package, sha256};
 use crate::record::folder::write_whole;
-use crate::system::{System, nearest};
+use crate::system::{SystemSpec, nearest};
 use known_bugs::{Expected, version_of};
 
 /// Flags of `controls`.
@@ -277,7 +277,7 @@ impl Strategy for Remaining<'_> {
                 row.name,
                 arguments.join(" ")
             );
-            let system = System::find(row.system)?;
+            let system = SystemSpec::find(row.system)?;
             let mut found = Found {
                 row: row.name.to_owned(),
                 round,
@@ -291,7 +291,7 @@ impl Strategy for Remaining<'_> {
                 folder: self.folder.to_owned(),
                 runner: self.runner.to_owned(),
             };
-            match Binary::provide(&system, None) {
+            match Binary::of(&system, None) {
                 Ok(binary) => found.version = version_of(row, installed_package(&system), binary.version),
                 Err(error) => {
                     found.verdict = Outcome::Missing(format!("{error}"));

@@ -8,7 +8,8 @@ use anyhow::{Result, anyhow};
 use clap::Args;
 
 use crate::campaign::reduce::{self, ReductionArgs};
-use crate::config::{RunConfig, RunOptions, duration};
+use crate::config::{Settings, duration};
+use crate::system::SystemSpec;
 
 /// Flags of `hunt`.
 #[derive(Debug, Clone, Args)]
@@ -57,9 +58,9 @@ pub(super) fn words(flags: &Flags) -> Vec<String> {
 }
 
 /// The run that has these flags, validated as `run` validates it.
-pub(super) fn configure(flags: &Flags) -> Result<(RunConfig, RunOptions)> {
+pub(super) fn configure(system: &SystemSpec, flags: &Flags) -> Result<Settings> {
     let arguments = [vec!["run".to_owned()], words(flags)].concat();
     let (args, options) =
         reduce::parse(&arguments).map_err(|error| anyhow!(nemesis::cli::one_line(&error, "workloads")))?;
-    Ok((options.configure(&args)?, options))
+    Settings::for_system(system.clone(), &args, &options)
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use nemesis::Span;
-use nemesis::plan::{Plan, Step};
+use nemesis::plan::{FaultPlan, FaultStep};
 use serde::{Deserialize, Serialize};
 
 use super::args::Flags;
@@ -68,7 +68,7 @@ pub(super) enum Faults {
     /// A name for `--nemesis`; the run holds each fault until the system has failed over.
     Paced(String),
     /// Steps at fixed times.
-    Planned(Vec<Step>),
+    Planned(Vec<FaultStep>),
 }
 
 /// The choices for one run.
@@ -86,13 +86,13 @@ pub(super) struct Experiment {
 
 impl Experiment {
     /// Its plan, if it has planned faults.
-    pub(super) fn plan(&self) -> Option<Plan> {
+    pub(super) fn plan(&self) -> Option<FaultPlan> {
         match &self.faults {
-            Faults::Planned(steps) if !steps.is_empty() => Some(Plan {
-                seed: self.seed ^ STREAM,
-                length: self.length,
-                steps: steps.clone(),
-            }),
+            Faults::Planned(steps) if !steps.is_empty() => {
+                let mut plan = FaultPlan::calm(self.seed ^ STREAM, self.length.0);
+                plan.steps.clone_from(steps);
+                Some(plan)
+            }
             _ => None,
         }
     }

@@ -4,13 +4,14 @@
 //! and timings. Clock faults, disk errors and damage are used only if the system file asks for them.
 
 use anyhow::Result;
-use nemesis::fault::{DiskFault, Event, ExtendedFault, MembershipChange, Side, Trigger};
-use nemesis::plan::{Step, faults_named};
-use nemesis::{Direction, Fault, NodeId, Shape, Target};
+use nemesis::fault::{DiskFault, Event, MembershipChange, Side, Trigger};
+use nemesis::plan::{FaultStep, specs_named};
+use nemesis::{FaultKind, FaultSpec, NodeId, Shape, Target};
 
 use crate::cluster::ClusterSpec;
-use crate::config::triggers::{holds_fsyncs, unsupported};
-use crate::config::{RunConfig, RunOptions};
+pub(super) use crate::config::killed;
+use crate::config::triggers::unsupported;
+use crate::config::{Settings, is_excluded};
 use crate::system::DriverKind;
 
 /// Standard faults, each with the faults that are possible and fair wherever it is.
@@ -29,9 +30,9 @@ pub(super) struct FaultSet {
     pub(super) nodes: u8,
     /// The names of the nodes.
     pub(super) names: Vec<NodeId>,
-    faults: Vec<Fault>,
+    faults: Vec<FaultSpec>,
     /// What the system does not promise to withstand.
-    excluded: Vec<Fault>,
+    excluded: Vec<FaultSpec>,
     /// The names of the events that faults can wait for.
     events: Vec<&'static str>,
 }
@@ -39,19 +40,18 @@ pub(super) struct FaultSet {
 impl FaultSet {
     /// The faults of the run `config`, with their relatives and the system's own unless the user `chose` them.
     pub(super) fn of(
-        config: &RunConfig,
-        options: &RunOptions,
+        config: &Settings,
         chosen: bool,
         triggers: bool,
-        excluded: Vec<Fault>,
+        excluded: Vec<FaultSpec>,
     ) -> Result<Self> {
-        let spec = options
+        let spec = config
             .placement
             .spec(config.cluster, config.net, &config.system)?;
         let names = (spec.nodes()).unwrap_or_else(|| (1..=config.nodes).map(NodeId::numbered).collect());
         let mut all = config.families.concat();
         if !chosen && !spec.is_faultless() {
-            all.extend(further(config, &spec, &names, &all)?);
+            all.extend(further(config, &spec, &names, &all));
         }
         let side = Side::Before;
         let events = [
@@ -64,11 +64,17 @@ impl FaultSet {
             Event::Rename { side, files: None },
         ];
         let is_observed = |event: &&Event| {
-            let fault = Fault::Pause { target: Target::All }.when(Trigger::new((*event).clone()));
-            triggers && unsupported(config, options, &fault).is_none()
+            let fault = FaultSpec::from(FaultKind::Pause { target: Target::All })
+                .when(Trigger::new((*event).clone()));
+            triggers && unsupported(config, &fault).is_none()
         };
-        if triggers && !chosen && all.iter().any(|it| matches!(it, Fault::PowerFailure { .. })) {
-            all.push(ExtendedFault::HoldFsync { target: Target::All }.into());
+        if triggers
+            && !chosen
+            && all
+                .iter()
+                .any(|fault| matches!(fault.kind, FaultKind::PowerFailure { .. }))
+        {
+            all.push(FaultKind::HoldFsync { target: Target::All }.into());
         }
         let mut set = Self {
             events: events.iter().filter(is_observed).map(Event::name).collect(),
@@ -92,12 +98,12 @@ impl FaultSet {
         Ok(set)
     }
 
-    pub(super) fn all(&self) -> &[Fault] {
+    pub(super) fn all(&self) -> &[FaultSpec] {
         &self.faults
     }
 
     /// Those of its faults that have one of these names. A fault comes once for each name that it has.
-    pub(super) fn named(&self, names: &[&str]) -> Vec<Fault> {
+    pub(super) fn named(&self, names: &[&str]) -> Vec<FaultSpec> {
         let named = names.iter().flat_map(|name| named(name));
         named.filter(|fault| self.faults.contains(fault)).collect()
     }
@@ -118,46 +124,27 @@ impl FaultSet {
     }
 
     /// Whether neither the fault nor a milder form of it is excluded.
-    pub(super) fn permits(&self, fault: &Fault) -> bool {
-        let fault = &match plain(fault) {
-            // It ends in a power failure.
-            fault if holds_fsyncs(&fault) => Fault::PowerFailure {
-                target: Target::All,
-                torn: false,
-            },
-            fault => fault,
-        };
-        let covers = |excluded: &Fault| match (excluded, fault) {
-            (Fault::Kill { target }, _) => killed(fault).as_ref() == Some(target),
-            (Fault::PowerFailure { target, torn: false }, Fault::PowerFailure { target: other, .. }) => {
-                target == other
-            }
-            (
-                Fault::Partition { shape, direction },
-                Fault::Partition { shape: other, .. } | Fault::Flap { shape: other, .. },
-            ) if *direction == Direction::Both => shape == other,
-            _ => excluded == fault,
-        };
-        !self.excluded.iter().any(covers)
+    pub(super) fn permits(&self, fault: &FaultSpec) -> bool {
+        !is_excluded(fault, &self.excluded)
     }
 
     /// The steps in order of time, without those that alone or together with earlier ones exceed the system's promises.
-    pub(super) fn restrict(&self, mut steps: Vec<Step>) -> Vec<Step> {
+    pub(super) fn restrict(&self, mut steps: Vec<FaultStep>) -> Vec<FaultStep> {
         steps.sort_by_key(|step| step.at);
         // A replaced node and a damaged one are two lost copies.
         let damages = steps.iter().any(|step| is_damage(&step.fault));
         // Overlapping crashes can add up to an outage.
-        let may_overlap = |fault: &Fault| match fault {
-            Fault::PowerFailure { .. } => self.faults.contains(&aimed(fault, Target::All)),
+        let may_overlap = |fault: &FaultSpec| match fault.kind {
+            FaultKind::PowerFailure { .. } => self.faults.contains(&aimed(fault, Target::All)),
             _ => killed(fault).is_none() || self.survives_outage(),
         };
-        let mut kept: Vec<Step> = Vec::new();
+        let mut kept: Vec<FaultStep> = Vec::new();
         for step in steps {
-            let is_down = |it: &Step| killed(&it.fault).is_some() && it.at.0 + it.lasting.0 >= step.at.0;
+            let is_down = |it: &FaultStep| killed(&it.fault).is_some() && it.at.0 + it.lasting.0 >= step.at.0;
             if self.permits(&step.fault)
-                && !(damages && matches!(step.fault, Fault::Membership { .. }))
+                && !(damages && matches!(step.fault.kind, FaultKind::Membership { .. }))
                 && (may_overlap(&plain(&step.fault))
-                    || step.fault.trigger().is_none() && !kept.iter().any(is_down))
+                    || step.fault.trigger.is_none() && !kept.iter().any(is_down))
             {
                 kept.push(step);
             }
@@ -167,7 +154,7 @@ impl FaultSet {
 }
 
 /// The relatives of the `usual` faults, membership changes, and the file's own faults.
-fn further(config: &RunConfig, spec: &ClusterSpec, nodes: &[NodeId], usual: &[Fault]) -> Result<Vec<Fault>> {
+fn further(config: &Settings, spec: &ClusterSpec, nodes: &[NodeId], usual: &[FaultSpec]) -> Vec<FaultSpec> {
     let has = |name: &str| named(name).iter().any(|fault| usual.contains(fault));
     let requests = &config.system.requests;
     let relatives = RELATIVES.iter().filter(|(standard, _)| has(standard));
@@ -179,16 +166,16 @@ fn further(config: &RunConfig, spec: &ClusterSpec, nodes: &[NodeId], usual: &[Fa
     if config.nodes >= 3 && has("kill-leader") && requests.leader.is_some() {
         names.push("kill-election");
     }
-    let mut faults: Vec<Fault> = names.into_iter().flat_map(named).collect();
+    let mut faults: Vec<FaultSpec> = names.into_iter().flat_map(named).collect();
     // A cluster that outlives the hunt is not reconfigured or damaged unless the user names those faults.
     if !matches!(
         spec,
         ClusterSpec::Lab(_) | ClusterSpec::BuiltInCompose | ClusterSpec::Compose(_)
     ) {
-        return Ok(faults);
+        return faults;
     }
-    let can_change = |fault: &Fault| match fault {
-        Fault::Membership {
+    let can_change = |fault: &FaultSpec| match fault.kind {
+        FaultKind::Membership {
             change: MembershipChange::Transfer,
             ..
         } => requests.transfer.is_some(),
@@ -197,101 +184,61 @@ fn further(config: &RunConfig, spec: &ClusterSpec, nodes: &[NodeId], usual: &[Fa
     if config.nodes >= 3 {
         faults.extend(named("membership").into_iter().filter(can_change));
     }
-    let deployment = config.system.extensions()?.deployment;
+    let deployment = &config.system.deployment;
     let own = (deployment.faults.keys()).filter_map(|name| deployment.faults_named(name, config.nodes));
     faults.extend(own.flatten().filter(|fault| match target(fault) {
         Some(Target::Named(named)) => named.iter().all(|node| nodes.contains(node)),
         _ => true,
     }));
-    Ok(faults)
+    faults
 }
 
 /// The faults of a name in the catalogue.
-pub(super) fn named(name: &str) -> Vec<Fault> {
-    faults_named(name).unwrap_or_default()
+pub(super) fn named(name: &str) -> Vec<FaultSpec> {
+    specs_named(name).unwrap_or_default()
 }
 
 /// The fault without its trigger.
-pub(super) fn plain(fault: &Fault) -> Fault {
-    fault.trigger().map_or_else(|| fault.clone(), |(_, fault)| fault)
+pub(super) fn plain(fault: &FaultSpec) -> FaultSpec {
+    fault.kind.clone().into()
 }
 
 /// The nodes that a fault targets, unless it is a fault of the network.
-pub(super) fn target(fault: &Fault) -> Option<Target> {
-    let mut fault = plain(fault);
-    match fault.extended() {
-        Some(ExtendedFault::Action { target, .. } | ExtendedFault::Damage { target, .. }) => Some(target),
-        Some(ExtendedFault::HoldFsync { target }) => Some(target),
-        Some(_) => None,
-        None => target_mut(&mut fault).cloned(),
-    }
-}
-
-fn target_mut(fault: &mut Fault) -> Option<&mut Target> {
-    match fault {
-        Fault::Kill { target }
-        | Fault::Pause { target }
-        | Fault::Restart { target, .. }
-        | Fault::CrashLoop { target, .. }
-        | Fault::PowerFailure { target, .. }
-        | Fault::Disk { target, .. }
-        | Fault::Damage { target, .. }
-        | Fault::Clock { target, .. }
-        | Fault::Membership { target, .. } => Some(target),
-        Fault::Partition { .. } | Fault::Flap { .. } | Fault::Links { .. } | Fault::KillElection => None,
-    }
+pub(super) fn target(fault: &FaultSpec) -> Option<Target> {
+    fault.kind.target().cloned()
 }
 
 /// The same fault with another target. A partition isolates the target, if that is one node.
-pub(super) fn aimed(fault: &Fault, target: Target) -> Fault {
-    let mut fault = fault.clone();
-    if fault.trigger().is_some() {
-        return fault;
-    }
-    match (fault.extended(), &mut fault, target) {
-        (Some(ExtendedFault::Damage { damage, files, .. }), _, target) => {
-            return Fault::from(ExtendedFault::Damage {
-                target,
-                damage,
-                files,
-            });
-        }
-        (Some(_), ..) => {}
-        (None, Fault::Partition { shape, .. }, Target::Leader) => *shape = Shape::Leader,
-        (None, Fault::Partition { shape, .. }, Target::Named(nodes)) => {
+pub(super) fn aimed(fault: &FaultSpec, target: Target) -> FaultSpec {
+    let mut aimed = fault.clone();
+    match (&mut aimed.kind, target) {
+        // Their targets are a part of what they mean.
+        _ if fault.trigger.is_some() => {}
+        (FaultKind::Action { .. } | FaultKind::HoldFsync { .. }, _) => {}
+        (FaultKind::Partition { shape, .. }, Target::Leader) => *shape = Shape::Leader,
+        (FaultKind::Partition { shape, .. }, Target::Named(nodes)) => {
             *shape = Shape::One(nodes.first().cloned());
         }
-        (None, fault, target) => target_mut(fault)
-            .into_iter()
-            .for_each(|it| it.clone_from(&target)),
+        (kind, target) => {
+            if let Some(old) = kind.target_mut() {
+                *old = target;
+            }
+        }
     }
-    fault
+    aimed
 }
 
 /// The same fault, aimed at this node.
-pub(super) fn at_node(fault: &Fault, node: &NodeId) -> Fault {
+pub(super) fn at_node(fault: &FaultSpec, node: &NodeId) -> FaultSpec {
     aimed(fault, Target::Named(vec![node.clone()]))
 }
 
-/// The nodes that a fault kills.
-pub(super) fn killed(fault: &Fault) -> Option<Target> {
-    let fault = &plain(fault);
-    match fault {
-        _ if fault.action().is_some() => None,
-        Fault::KillElection => Some(Target::Majority),
-        Fault::Kill { .. } | Fault::Restart { .. } | Fault::CrashLoop { .. } | Fault::PowerFailure { .. } => {
-            target(fault)
-        }
-        _ => None,
-    }
-}
-
 /// Whether a fault changes a node's files for good.
-pub(super) fn is_damage(fault: &Fault) -> bool {
+pub(super) fn is_damage(fault: &FaultSpec) -> bool {
     matches!(
-        plain(fault),
-        Fault::Damage { .. }
-            | Fault::Disk {
+        fault.kind,
+        FaultKind::Damage { .. }
+            | FaultKind::Disk {
                 disk: DiskFault::BitFlip { .. },
                 ..
             }

@@ -35,7 +35,7 @@ use super::reduce::{self, Reduced};
 use super::{
     Attempts, Edition, Executor, Job, Journal, Ran, STOPPED, Strategy, Trial, Verdict, bound, keep, soak,
 };
-use crate::config::{RunConfig, RunOptions};
+use crate::config::Settings;
 use crate::record::folder::write_whole;
 use experiment::{Entry, Experiment, Faults};
 use observe::{Behaviours, Observation};
@@ -127,7 +127,7 @@ impl Hunt {
     /// Opens or creates the hunt's directory, and removes the run that a kill cut short.
     fn open(&self) -> Result<(PathBuf, Journal<Entry>)> {
         let config = std::slice::from_ref(&self.space.config);
-        let edition = Edition::with_options(self.settings(), config, &self.space.options)?;
+        let edition = Edition::of_runs(self.settings(), config)?;
         // A system that was changed, perhaps to fix a finding, gets a hunt of its own.
         let marks: Vec<String> = edition
             .settings
@@ -173,12 +173,7 @@ impl Hunt {
     }
 
     /// The run of an experiment, whose plan is written to `plan`. It may take the time that is `left`.
-    fn configure(
-        &self,
-        experiment: &Experiment,
-        plan: &Path,
-        left: Duration,
-    ) -> Result<(RunConfig, RunOptions)> {
+    fn configure(&self, experiment: &Experiment, plan: &Path, left: Duration) -> Result<Settings> {
         let pins = &self.space.pins;
         let mut flags = experiment.load.clone();
         // These flags restrict each other, so a typed one replaces all of its group.
@@ -216,7 +211,7 @@ impl Hunt {
         flags.insert(limit.to_owned(), nemesis::Span(whole_millis(time)).to_string());
         flags.extend(pins.clone());
         flags.extend(chosen.map(|(name, value)| (name.to_owned(), value)));
-        args::configure(&flags)
+        args::configure(&self.space.config.system, &flags)
     }
 }
 
@@ -311,7 +306,7 @@ impl<'a> Session<'a> {
             nemesis::Span(limits.reduce_budget)
         );
         let reduced = reduce::config_of(&folder)
-            .and_then(|(config, options)| reduce::reduce_with(&folder, &config, &options, limits, attempts));
+            .and_then(|config| reduce::reduce_with(&folder, &config, limits, attempts));
         if let Err(error) = reduced {
             nemesis::complain!("cannot reduce the finding: {error:#}");
         }
@@ -339,7 +334,7 @@ impl<'a> Session<'a> {
 }
 
 impl Strategy for Session<'_> {
-    type Pending = (Experiment, RunConfig, RunOptions);
+    type Pending = (Experiment, Settings);
 
     fn next(&mut self) -> Result<Option<(Job, Self::Pending)>> {
         if let Some(end) = self.reason_to_end() {
@@ -360,27 +355,26 @@ impl Strategy for Session<'_> {
             let plan = self
                 .out
                 .join(format!("plans/{}-{}.json", past.len() + 1, experiment.seed));
-            let (config, options) =
-                match hunt.configure(&experiment, &plan, left.saturating_sub(pace.overhead)) {
-                    Ok(run) => run,
-                    Err(error) => {
-                        tracing::debug!(?experiment, "`run` refuses this candidate: {error:#}");
-                        refusal = Some(error);
-                        continue;
-                    }
-                };
+            let config = match hunt.configure(&experiment, &plan, left.saturating_sub(pace.overhead)) {
+                Ok(run) => run,
+                Err(error) => {
+                    tracing::debug!(?experiment, "`run` refuses this candidate: {error:#}");
+                    refusal = Some(error);
+                    continue;
+                }
+            };
             let started = || past.iter().filter(|entry| !entry.is_broken());
             let is_untried =
                 started().next().is_some() && started().all(|it| it.experiment.nodes != experiment.nodes);
             self.start_limit = is_untried.then(|| pace.startup * START_FACTOR + START_MARGIN);
             let job = Job {
                 label: summary::label(past.len() + 1, &experiment),
-                arguments: config.arguments_with(&options),
+                arguments: config.arguments(),
                 estimate,
-                timeout: bound(options.longest_load(&config), config.check_limit),
+                timeout: bound(config.longest_load(), config.check_limit),
                 log: None,
             };
-            return Ok(Some((job, (experiment, config, options))));
+            return Ok(Some((job, (experiment, config))));
         }
         self.end = End::Finished;
         refusal.filter(|_| past.is_empty()).map_or(Ok(None), Err)
@@ -390,14 +384,14 @@ impl Strategy for Session<'_> {
         self.start_limit
     }
 
-    fn record(&mut self, (experiment, config, options): Self::Pending, ran: Ran) -> Result<()> {
+    fn record(&mut self, (experiment, config): Self::Pending, ran: Ran) -> Result<()> {
         let observation = ran
             .folder
             .as_ref()
             .map(|folder| Observation::of(folder, &self.known));
         let entry = Entry {
             experiment,
-            trial: Trial::of(&config, &options, ran, &self.out.join("runs")),
+            trial: Trial::of(&config, ran, &self.out.join("runs")),
             observation: observation.unwrap_or_default(),
             elapsed_s: self.elapsed().as_secs_f64(),
         };

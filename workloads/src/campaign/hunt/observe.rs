@@ -14,7 +14,7 @@ use nemesis::Record;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::analysis::{Entry, Note, Role};
+use crate::analysis::{Conduct, Coverage, Entry, Liveness, Note, Role};
 
 /// The most words in a template. Later ones are mostly values.
 const WORDS: usize = 12;
@@ -103,6 +103,8 @@ pub(super) struct Observation {
     pub(super) failover_ms: Option<u64>,
     /// The longest that the leader was isolated without a failover.
     pub(super) stalled_ms: Option<u64>,
+    /// Whether the system was left without progress although it promises to recover.
+    pub(super) unrecovered: bool,
 }
 
 impl Observation {
@@ -112,6 +114,14 @@ impl Observation {
         let Ok(history) = History::open(folder.join("history.jsonl"), &Default::default()) else {
             return observation;
         };
+        let liveness = Liveness::of(&history, &Conduct::of(&history), &Coverage::of(&history));
+        observation.unrecovered = matches!(
+            liveness,
+            Liveness::Doubtful {
+                is_excused: false,
+                ..
+            }
+        );
         let faults = observation.read_events(&history);
         observation.read_errors(&history, &faults);
         for node in &history.header().nodes {

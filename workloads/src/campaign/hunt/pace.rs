@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use super::experiment::{Entry, Scenario};
-use crate::config::RunOptions;
-use crate::config::schedule::FAULT_LIMIT;
+use crate::config::Settings;
 
 /// What is assumed before the first run.
 const ASSUMED: Duration = Duration::from_secs(1);
@@ -40,7 +39,7 @@ pub(super) struct Pace {
 
 impl Pace {
     /// The pace of a cluster of `nodes` nodes. What was not measured at that size is taken from the other sizes.
-    pub(super) fn of(past: &[Entry], nodes: u8, options: &RunOptions) -> Self {
+    pub(super) fn of(past: &[Entry], nodes: u8, config: &Settings) -> Self {
         let typical = |measure: &dyn Fn(&Entry) -> Option<u64>| {
             let judged = || past.iter().filter(|entry| !entry.is_broken());
             median(
@@ -57,7 +56,7 @@ impl Pace {
                 .recovery_ms
                 .filter(|_| matches!(it.experiment.scenario, Scenario::Outage | Scenario::Tears))
         };
-        let limit = (options.fault_duration).map_or(FAULT_LIMIT, |range| range.max.unwrap_or(range.min));
+        let limit = config.fault_limit();
         let stalled = past.iter().filter_map(|it| it.observation.stalled_ms).max();
         let stalled = Duration::from_millis(stalled.unwrap_or(0));
         let rate = |it: &Entry| it.observation.succeeded as f64 / it.experiment.length.0.as_secs_f64();
@@ -72,8 +71,8 @@ impl Pace {
             },
             throughput: past.iter().map(rate).fold(0.0, f64::max),
             limit,
-            least_fault: options.fault_duration.map_or(Duration::ZERO, |range| range.min),
-            least_rest: options.recovery.map_or(Duration::ZERO, |range| range.min),
+            least_fault: config.fault_duration.map_or(Duration::ZERO, |range| range.min),
+            least_rest: config.recovery.map_or(Duration::ZERO, |range| range.min),
         }
     }
 

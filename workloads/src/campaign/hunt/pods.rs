@@ -91,6 +91,7 @@ impl Pods {
 
     fn remote(&self, hunt: &Hunt) -> Result<Remote<'_>> {
         let config = &hunt.space.config;
+        config.system.require_file("--on kubernetes")?;
         require_lab(config.cluster)?;
         Ok(Remote {
             kind: "hunt",
@@ -118,7 +119,7 @@ impl Pods {
         let arguments = [&own, &self.flags[..]].concat();
         let config = &hunt.space.config;
         // The last run of the search, and that of the reduction, may each exceed their budget.
-        let margin = 2 * bound(hunt.space.options.longest_load(config), config.check_limit);
+        let margin = 2 * bound(config.longest_load(), config.check_limit);
         Order {
             key: remote.key(&arguments),
             name: format!("seed {seed}"),

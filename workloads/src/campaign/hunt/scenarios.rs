@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use nemesis::fault::{DiskFault, MembershipChange};
-use nemesis::{Ability, Fault, Span, Target};
+use nemesis::{Ability, FaultKind, FaultSpec, Span, Target};
 use rand::seq::SliceRandom;
 
 use super::experiment::{Faults, Random, Scenario};
@@ -88,9 +88,9 @@ fn failover(faults: &FaultSet, pace: &Pace, length: Duration, round: usize) -> O
 }
 
 fn outage(plan: &mut Timeline<'_>) -> Option<()> {
-    let all = plan.matching(|fault| killed(fault) == Some(Target::All) && !fault.is_momentary())?;
+    let all = plan.matching(|fault| killed(fault) == Some(Target::All) && !fault.kind.is_momentary())?;
     // A power failure is a kill and more.
-    let power = plan.matching(|fault| all.contains(fault) && fault.needs() == Ability::PowerFailure);
+    let power = plan.matching(|fault| all.contains(fault) && fault.kind.needs() == Ability::PowerFailure);
     let holds = plan.matching(holds_fsyncs).unwrap_or_default();
     let first = [holds.clone(), power.clone().unwrap_or_default()].concat();
     for fault in plan.deck(first.clone()).take(first.len()) {
@@ -107,8 +107,8 @@ fn outage(plan: &mut Timeline<'_>) -> Option<()> {
 fn tears(plan: &mut Timeline<'_>) -> Option<()> {
     let torn = plan.matching(|fault| {
         matches!(
-            fault,
-            Fault::PowerFailure {
+            fault.kind,
+            FaultKind::PowerFailure {
                 target: Target::All,
                 torn: true
             }
@@ -125,13 +125,13 @@ fn crashes(plan: &mut Timeline<'_>) -> Option<()> {
     let alone = plan.faults.nodes == 1;
     let faults = plan.matching(|fault| match killed(fault) {
         Some(target) => alone || target != Target::All,
-        None => alone && matches!(fault, Fault::Pause { .. }),
+        None => alone && matches!(fault.kind, FaultKind::Pause { .. }),
     })?;
     let deck = plan.deck(faults);
     inject_all(plan, deck)
 }
 
-fn inject_all(plan: &mut Timeline<'_>, mut faults: impl Iterator<Item = Fault>) -> Option<()> {
+fn inject_all(plan: &mut Timeline<'_>, mut faults: impl Iterator<Item = FaultSpec>) -> Option<()> {
     while plan.has_time() {
         plan.inject(faults.next()?);
     }
@@ -164,7 +164,7 @@ fn relay(plan: &mut Timeline<'_>) -> Option<()> {
     let nodes = usize::from(plan.faults.nodes);
     let of_one = plan.named(&OF_ONE).filter(|_| nodes >= 3)?;
     let of_leader = plan.named(&["kill-leader", "kill-leader", "partition-leader"]);
-    let crashes = plan.matching(|fault| killed(fault) == Some(Target::One) && !fault.is_momentary());
+    let crashes = plan.matching(|fault| killed(fault) == Some(Target::One) && !fault.kind.is_momentary());
     let minority = (nodes - 1) / 2;
     let mut order = plan.faults.names.clone();
     order.shuffle(plan.random);
@@ -197,11 +197,13 @@ fn relay(plan: &mut Timeline<'_>) -> Option<()> {
 }
 
 fn elections(plan: &mut Timeline<'_>) -> Option<()> {
-    let slow_disks = plan.named(&["slow-disk"]).map(|_| Fault::Disk {
-        target: Target::All,
-        disk: DiskFault::Slow {
-            fsync: Span(plan.millis(40..70)),
-        },
+    let slow_disks = plan.named(&["slow-disk"]).map(|_| {
+        FaultSpec::from(FaultKind::Disk {
+            target: Target::All,
+            disk: DiskFault::Slow {
+                fsync: Span(plan.millis(40..70)),
+            },
+        })
     });
     let delays = plan.named(&["delay"]).unwrap_or_default();
     let mut slow = plan.deck(delays.into_iter().chain(slow_disks).collect());
@@ -225,8 +227,8 @@ fn elections(plan: &mut Timeline<'_>) -> Option<()> {
 }
 
 fn membership(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
-    let changes = plan.matching(|fault| matches!(fault, Fault::Membership { .. }))?;
-    let is_removal = |fault: &Fault| matches!(fault, Fault::Membership { change, .. } if *change == MembershipChange::Remove);
+    let changes = plan.matching(|fault| matches!(fault.kind, FaultKind::Membership { .. }))?;
+    let is_removal = |fault: &FaultSpec| matches!(fault.kind, FaultKind::Membership { change, .. } if change == MembershipChange::Remove);
     let removal = changes.iter().find(|fault| is_removal(fault)).cloned();
     let mut deck = removal
         .filter(|_| round.is_multiple_of(2))
@@ -266,7 +268,7 @@ fn membership(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
 }
 
 fn actions(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
-    let actions = plan.matching(|fault| fault.action().is_some())?;
+    let actions = plan.matching(|fault| fault.kind.action().is_some())?;
     let mut deck = plan.deck(actions);
     let others = plan.matching(|fault| {
         OF_ONE.iter().any(|name| named(name).contains(fault)) || killed(fault) == Some(Target::All)
@@ -301,7 +303,7 @@ fn damage(plan: &mut Timeline<'_>) -> Option<()> {
 }
 
 fn clocks(plan: &mut Timeline<'_>) -> Option<()> {
-    let clocks = plan.matching(|fault| fault.needs() == Ability::Clock)?;
+    let clocks = plan.matching(|fault| fault.kind.needs() == Ability::Clock)?;
     let mut deck = plan.deck(clocks);
     let failovers = plan.named(&OF_THE_LEADER);
     while plan.has_time() {
@@ -320,10 +322,10 @@ fn clocks(plan: &mut Timeline<'_>) -> Option<()> {
 }
 
 fn network(plan: &mut Timeline<'_>) -> Option<()> {
-    let is_network = |fault: &Fault| {
+    let is_network = |fault: &FaultSpec| {
         matches!(
-            fault,
-            Fault::Partition { .. } | Fault::Flap { .. } | Fault::Links { .. }
+            fault.kind,
+            FaultKind::Partition { .. } | FaultKind::Flap { .. } | FaultKind::Links { .. }
         )
     };
     let faults = plan.matching(is_network)?;
@@ -331,15 +333,16 @@ fn network(plan: &mut Timeline<'_>) -> Option<()> {
 }
 
 fn disks(plan: &mut Timeline<'_>) -> Option<()> {
-    let disks =
-        plan.matching(|fault| fault.needs() == Ability::Disk && !is_damage(fault) && !holds_fsyncs(fault))?;
+    let disks = plan
+        .matching(|fault| fault.kind.needs() == Ability::Disk && !is_damage(fault) && !holds_fsyncs(fault))?;
     let mut deck = plan.deck(disks);
-    let crashes = plan.matching(|fault| killed(fault).is_some() && fault.needs() == Ability::PowerFailure);
+    let crashes =
+        plan.matching(|fault| killed(fault).is_some() && fault.kind.needs() == Ability::PowerFailure);
     while plan.has_time() {
         let fault = deck.next()?;
         let is_slow = matches!(
-            fault,
-            Fault::Disk {
+            fault.kind,
+            FaultKind::Disk {
                 disk: DiskFault::Slow { .. },
                 ..
             }
@@ -391,8 +394,13 @@ fn absence(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
 
 fn mixed(plan: &mut Timeline<'_>) -> Option<()> {
     // These need more care than a random overlap takes, unless the user chose nothing else.
-    let is_delicate =
-        |fault: &Fault| is_damage(fault) || matches!(fault, Fault::Membership { .. } | Fault::Disk { .. });
+    let is_delicate = |fault: &FaultSpec| {
+        is_damage(fault)
+            || matches!(
+                fault.kind,
+                FaultKind::Membership { .. } | FaultKind::Disk { .. } | FaultKind::HoldFsync { .. }
+            )
+    };
     let faults = plan
         .matching(|fault| !is_delicate(fault))
         .or_else(|| plan.matching(|_| true))?;
@@ -400,14 +408,16 @@ fn mixed(plan: &mut Timeline<'_>) -> Option<()> {
 }
 
 /// Injects the faults in overlapping pairs.
-fn overlap(plan: &mut Timeline<'_>, faults: Vec<Fault>) -> Option<()> {
+fn overlap(plan: &mut Timeline<'_>, faults: Vec<FaultSpec>) -> Option<()> {
     let mut deck = plan.deck(faults);
     while plan.has_time() {
         let first = deck.next()?;
         let (lasting, recovery) = (plan.duration(&first), plan.recovery(&first));
         let end = plan.now + plan.start(first.clone(), lasting) + recovery;
         // No fault has an effect on a single node while it is down.
-        match plan.faults.nodes == 1 && (killed(&first).is_some() || matches!(first, Fault::Pause { .. })) {
+        match plan.faults.nodes == 1
+            && (killed(&first).is_some() || matches!(first.kind, FaultKind::Pause { .. }))
+        {
             true => plan.now = end,
             false => plan.wait(0..lasting.as_millis() as u64 + 1),
         }

@@ -95,7 +95,7 @@ impl<'a> Search<'a> {
     }
 
     pub(super) fn pace(&self, nodes: u8) -> Pace {
-        Pace::of(self.past, nodes, &self.space.options)
+        Pace::of(self.past, nodes, &self.space.config)
     }
 
     fn runs(&self, wanted: impl Fn(&Experiment) -> bool) -> impl Iterator<Item = &'a Entry> {
@@ -149,7 +149,7 @@ impl<'a> Search<'a> {
         let of_main = |(scenario, _): &(Scenario, f64)| (*scenario, main, usual);
         let mut sweep: Vec<Choice<'a>> = SCENARIOS[..OPENING].iter().map(of_main).collect();
         // Operator actions rarely hide a race between clients, so one run looks for both.
-        let has_actions = usual.all().iter().any(|fault| fault.action().is_some());
+        let has_actions = usual.all().iter().any(|fault| fault.kind.action().is_some());
         let scenario_for = |workload: &Supported| match workload.workload.name {
             LONG_WATCH if usual.nodes > 1 => Scenario::Absence,
             // A compaction would leave its watches little to show.

@@ -4,23 +4,20 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use checker::ModelName;
-use nemesis::Fault;
 use nemesis::lab::MAX_NODES;
-use nemesis::plan::{FAULT_NAMES, faults_named};
+use nemesis::plan::{FAULT_NAMES, specs_named};
+use nemesis::{Ability, FaultSpec};
 
 use super::args::{Flags, HuntArgs, configure};
 use super::faults::FaultSet;
-use crate::analysis::SKIPPED;
-use crate::config::{RunConfig, RunOptions, duration};
-use crate::system::{Extensions, System, nearest};
+use crate::config::{LeftOut, Settings, duration};
+use crate::system::{SystemSpec, nearest};
 use crate::workload::{self, LoadOptions, Workload};
 
 /// The workloads that most runs use, in order of preference. These show most of what a fault did.
 const MAIN: [&str; 6] = ["mix", "append", "cas-register", "register", "list-append", "set"];
 /// The operations that those workloads test.
 const BASIC: [&str; 5] = ["get", "set", "cas", "delete", "append"];
-/// The sizes of a cluster. Three nodes come first: they are the cheapest, and every vote counts.
-const SIZES: [u8; 3] = [3, 1, 5];
 
 /// The workload whose watches stay at one node. It needs that node to fall far behind.
 pub(super) const LONG_WATCH: &str = "long-watch";
@@ -50,9 +47,7 @@ pub(super) struct Space {
     /// The flags that every run gets.
     pub(super) pins: Flags,
     /// A run of the main workload on the preferred cluster size.
-    pub(super) config: RunConfig,
-    /// Its options, with the defaults of the system file.
-    pub(super) options: RunOptions,
+    pub(super) config: Settings,
     /// The main workload first.
     pub(super) workloads: Vec<Supported>,
     /// The faults for each cluster size, the preferred size first.
@@ -66,30 +61,29 @@ pub(super) struct Space {
 impl Space {
     /// The space that the `typed` flags and the exclusions leave.
     pub(super) fn new(typed: &Flags, args: &HuntArgs) -> Result<Self> {
-        let system = System::find(typed.get("system").map_or("kvnode", String::as_str))?;
-        let extensions = system.extensions()?;
-        let except = [&args.except[..], &extensions.scope.except].concat();
-        let excluded = excluded_faults(&except, &extensions)?;
+        let mut system = SystemSpec::find(typed.get("system").map_or("kvnode", String::as_str))?;
+        // The hunt applies these itself, to more faults than a run has.
+        let except = [args.except.clone(), std::mem::take(&mut system.scope.except)].concat();
+        let excluded = excluded_faults(&except, &system)?;
         // These are for the runs of the search; a short one could not hold the standard faults.
         let mut probe = typed.clone();
         probe.remove("time-limit");
 
         let (mut usable, mut refusal) = (Vec::new(), None);
-        for nodes in sizes(typed, &system, &extensions) {
+        for nodes in sizes(typed, &system) {
             let mut probe = probe.clone();
             probe.extend(nodes.map(|nodes| ("nodes".to_owned(), nodes.to_string())));
-            match main_run(&probe, &except) {
+            match main_run(&system, &probe, &except) {
                 Ok(run) => usable.push((probe, run)),
                 Err(error) => refusal = refusal.or(Some(error)),
             }
         }
-        let Some((probe, (config, options))) = usable.first().cloned() else {
+        let Some((probe, config)) = usable.first().cloned() else {
             return Err(refusal.expect("some size was tried"));
         };
         let chosen = typed.contains_key("nemesis");
-        let sets = (usable.iter()).map(|(_, (config, options))| {
-            FaultSet::of(config, options, chosen, !args.no_triggers, excluded.clone())
-        });
+        let sets = (usable.iter())
+            .map(|(_, config)| FaultSet::of(config, chosen, !args.no_triggers, excluded.clone()));
         let mut sizes: Vec<FaultSet> = sets.collect::<Result<_>>()?;
         if config.nodes > 1 {
             // Every crash of a single node is an outage, and it has no second copy to repair damage from.
@@ -99,13 +93,15 @@ impl Space {
             small.for_each(FaultSet::drop_damage);
         }
 
-        let notes = config
-            .left_out
-            .iter()
-            .map(|note| note.trim_start_matches(SKIPPED).to_owned())
-            // One node has neither a leader nor a network.
-            .filter(|note| config.nodes > 1 || !note.starts_with("partition") && !note.contains("-leader"));
-        let is_alone = !typed.contains_key("nodes") && config.nodes == 1 && extensions.scope.nodes.is_empty();
+        // One node has neither a leader nor a network.
+        let needs_peers =
+            |fault: &FaultSpec| fault.needs_leader() || fault.kind.needs() == Ability::Partition;
+        let is_pointless =
+            |name: &str| specs_named(name).is_some_and(|faults| faults.iter().all(needs_peers));
+        let notes = (config.left_out.iter())
+            .filter(|left| config.nodes > 1 || !left.fault().is_some_and(is_pointless))
+            .map(LeftOut::reason);
+        let is_alone = !typed.contains_key("nodes") && config.nodes == 1 && system.scope.nodes.is_empty();
         let alone = "several nodes (the system file does not tell them of each other; use --nodes)";
         let notes = is_alone.then(|| alone.to_owned()).into_iter().chain(notes);
         let mut pins = typed.clone();
@@ -115,8 +111,7 @@ impl Space {
             skipped: notes
                 .chain(except.iter().map(|name| format!("{name} (excluded)")))
                 .collect(),
-            has_client_program: extensions.client.is_some(),
-            options: options.resolved(&config),
+            has_client_program: system.client.is_some(),
             pins,
             config,
             sizes,
@@ -130,11 +125,11 @@ impl Space {
 }
 
 /// The faults that the names stand for; names of workloads stand for none.
-fn excluded_faults(names: &[String], extensions: &Extensions) -> Result<Vec<Fault>> {
-    let deployment = &extensions.deployment;
+fn excluded_faults(names: &[String], system: &SystemSpec) -> Result<Vec<FaultSpec>> {
+    let deployment = &system.deployment;
     let mut excluded = Vec::new();
     for name in names.iter().filter(|name| Workload::named(name).is_none()) {
-        let Some(faults) = faults_named(name).or_else(|| deployment.faults_named(name, MAX_NODES)) else {
+        let Some(faults) = specs_named(name).or_else(|| deployment.faults_named(name, MAX_NODES)) else {
             let known = FAULT_NAMES.into_iter().chain(workload::all().map(|it| it.name));
             let meant = nearest(name, known.chain(deployment.faults.keys().map(String::as_str)));
             bail!(
@@ -148,43 +143,30 @@ fn excluded_faults(names: &[String], extensions: &Extensions) -> Result<Vec<Faul
 }
 
 /// The values of `--nodes` to try; `None` leaves the flag as it was typed.
-fn sizes(typed: &Flags, system: &System, extensions: &Extensions) -> Vec<Option<u8>> {
+fn sizes(typed: &Flags, system: &SystemSpec) -> Vec<Option<u8>> {
     let elsewhere = typed.get("cluster").is_some_and(|kind| kind != "lab") || typed.contains_key("endpoints");
     if elsewhere || typed.contains_key("nodes") {
         return vec![None];
     }
-    let fits = |nodes: &u8| {
-        (extensions
-            .deployment
-            .require_fit(&system.node, usize::from(*nodes)))
-        .is_ok()
-    };
-    let sizes = match &extensions.scope.nodes {
-        promised if !promised.is_empty() => promised.iter().map(|nodes| nodes.get()).collect(),
-        // Nodes that are not told of each other would be separate stores.
-        _ if !system.is_clustered() => vec![1],
-        _ if SIZES.iter().any(fits) => SIZES.to_vec(),
-        _ => vec![(2..=50).find(fits).unwrap_or(SIZES[0])],
-    };
-    sizes.into_iter().map(Some).collect()
+    system.sizes().into_iter().map(Some).collect()
 }
 
 /// The run of this workload, if the system supports it under its consistency model.
-fn run_of(flags: &Flags, workload: &str) -> Result<(RunConfig, RunOptions)> {
+fn run_of(system: &SystemSpec, flags: &Flags, workload: &str) -> Result<Settings> {
     let mut flags = flags.clone();
     flags.insert("workload".to_owned(), workload.to_owned());
-    configure(&flags)
+    configure(system, &flags)
 }
 
 /// A run of the typed workload, or else of the best one that the system supports.
-fn main_run(flags: &Flags, except: &[String]) -> Result<(RunConfig, RunOptions)> {
+fn main_run(system: &SystemSpec, flags: &Flags, except: &[String]) -> Result<Settings> {
     if flags.contains_key("workload") {
-        return configure(flags);
+        return configure(system, flags);
     }
     let mut refusal = None;
     for name in MAIN.into_iter().chain(workload::all().map(|it| it.name)) {
-        match run_of(flags, name) {
-            Ok(run) if !except.iter().any(|it| it == run.0.workload.name) => return Ok(run),
+        match run_of(system, flags, name) {
+            Ok(run) if !except.iter().any(|it| it == run.workload.name) => return Ok(run),
             Ok(_) => {}
             Err(error) => refusal = refusal.or(Some(error)),
         }
@@ -195,7 +177,7 @@ fn main_run(flags: &Flags, except: &[String]) -> Result<(RunConfig, RunOptions)>
     }
 }
 
-fn workloads(flags: &Flags, main: &RunConfig, except: &[String]) -> Vec<Supported> {
+fn workloads(flags: &Flags, main: &Settings, except: &[String]) -> Vec<Supported> {
     let system = &main.system;
     let runs = |workload: &&'static Workload| {
         !flags.contains_key("workload")
@@ -203,7 +185,7 @@ fn workloads(flags: &Flags, main: &RunConfig, except: &[String]) -> Vec<Supporte
             // The search adds membership changes to every workload.
             && !workload.is_about_members()
             && !except.iter().any(|name| name == workload.name)
-            && run_of(flags, workload.name).is_ok_and(|(config, _)| config.workload == *workload)
+            && run_of(system, flags, workload.name).is_ok_and(|config| config.workload == *workload)
     };
     let supported = |workload: &'static Workload| {
         let load = workload.load_for(

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use nemesis::Fault;
+use nemesis::FaultSpec;
 use serde::Serialize;
 
 use super::args::HuntArgs;
@@ -245,6 +245,12 @@ pub(super) fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, S
         (Outcome::Error, sentence)
     } else if end != End::Finished || past.is_empty() {
         unknown("nothing was found so far, but the hunt is not finished")
+    } else if let Some(number) = past.iter().position(|entry| entry.observation.unrecovered) {
+        unknown(&format!(
+            "run {} ended while the system had not recovered; repeat it with a longer --extend-to or --time-limit: {}",
+            number + 1,
+            past[number].trial.again
+        ))
     } else if valid().count() * VALID_OF < past.len() {
         unknown(&format!(
             "only {} of {} runs were valid. The last of the others: {why}",
@@ -289,12 +295,18 @@ fn skipped(space: &Space, past: &[Entry]) -> Vec<String> {
         .sizes
         .iter()
         .filter(|set| !has_run(&|it| it.nodes == set.nodes));
-    let faults: BTreeSet<&str> = space.sizes[0].all().iter().map(Fault::label).collect();
-    let faults = &faults - &families(conclusive());
+    let faults: BTreeSet<String> = space.sizes[0].all().iter().map(FaultSpec::label).collect();
+    let tested = families(conclusive());
     let missed: [(&str, Vec<String>); 3] = [
         ("workloads", workloads.collect()),
         ("nodes", sizes.map(|set| set.nodes.to_string()).collect()),
-        ("faults", faults.into_iter().map(str::to_owned).collect()),
+        (
+            "faults",
+            faults
+                .into_iter()
+                .filter(|label| !tested.contains(label.as_str()))
+                .collect(),
+        ),
     ];
     let missed = missed.into_iter().filter(|(_, names)| !names.is_empty());
     let missed = missed.map(|(what, names)| format!("{what} {}", names.join(", ")));

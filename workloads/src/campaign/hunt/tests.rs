@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use nemesis::fault::Event;
-use nemesis::{Ability, Fault, NodeId, Target};
+use nemesis::{Ability, FaultSpec, NodeId, Target};
 
 use super::experiment::Scenario;
 use super::faults::{is_damage, killed, plain, target};
@@ -54,7 +54,7 @@ fn runs(flags: &str, runs: usize) -> Vec<Entry> {
 }
 
 /// Every planned fault, without its trigger, and the size of its cluster.
-fn faults(past: &[Entry]) -> Vec<(Fault, u8)> {
+fn faults(past: &[Entry]) -> Vec<(FaultSpec, u8)> {
     let of_run = |entry: &Entry| {
         let (steps, nodes) = (
             entry.experiment.plan().map(|plan| plan.steps),
@@ -86,10 +86,9 @@ fn run_accepts_every_experiment() {
         for entry in simulate(&hunt, 32, |_| {}) {
             let (experiment, left) = (&entry.experiment, Duration::from_secs(20));
             let configured = hunt.configure(experiment, &folder.path().join("plan.json"), left);
-            let (config, options) =
-                configured.unwrap_or_else(|error| panic!("{flags}: {error:#}: {experiment:?}"));
+            let config = configured.unwrap_or_else(|error| panic!("{flags}: {error:#}: {experiment:?}"));
             assert!(
-                options.longest_load(&config) <= left.max(experiment.length.0),
+                config.longest_load() <= left.max(experiment.length.0),
                 "{flags}: {experiment:?}"
             );
         }
@@ -117,7 +116,10 @@ fn the_sweep_reaches_every_feature_and_operator_action() {
         );
     }
     let faults = faults(&past);
-    let actions: BTreeSet<&str> = faults.iter().filter_map(|(fault, _)| fault.action()).collect();
+    let actions: BTreeSet<&str> = faults
+        .iter()
+        .filter_map(|(fault, _)| fault.kind.action())
+        .collect();
     assert!(
         actions.is_superset(&["compact", "defragment"].into()),
         "{actions:?}"
@@ -164,7 +166,7 @@ fn elections_are_slow_and_the_writes_between_them_are_not() {
 fn nothing_exceeds_what_the_system_promises() {
     for (fault, _) in faults(&runs("--system etcd", 150)) {
         assert!(
-            !is_damage(&fault) && !["clock", "disk-error"].contains(&fault.family()),
+            !is_damage(&fault) && !["clock", "disk-error"].contains(&fault.kind.family()),
             "{fault}"
         );
     }
@@ -197,7 +199,7 @@ fn an_excluded_fault_is_left_out_with_its_harsher_forms() {
             .all(|(fault, _)| killed(fault) != Some(Target::All))
     );
     for (fault, _) in faults(&runs("--except power-failure", 150)) {
-        assert!(fault.needs() != Ability::PowerFailure, "{fault}");
+        assert!(fault.kind.needs() != Ability::PowerFailure, "{fault}");
     }
     let refused = hunt("--except power-failur").expect_err("refused").to_string();
     assert!(refused.contains("did you mean `power-failure`?"), "{refused}");
@@ -215,7 +217,11 @@ fn the_scope_of_a_system_file_limits_the_search() {
     .expect("written");
     let past = runs(&format!("--system {}", path.display()), 60);
     assert_eq!(values(&past, |it| it.nodes), [5].into());
-    assert!(faults(&past).iter().all(|(fault, _)| fault.family() != "pause"));
+    assert!(
+        faults(&past)
+            .iter()
+            .all(|(fault, _)| fault.kind.family() != "pause")
+    );
     let small = runs(&format!("--system {}:small", path.display()), 20);
     assert_eq!(values(&small, |it| it.nodes), [2].into());
 }
@@ -226,7 +232,7 @@ fn typed_flags_hold_for_every_run() {
     let hunt = hunt("--workload append --nodes 5 --rate 77 --nemesis pause-one").expect("valid");
     let past = simulate(&hunt, 20, |_| {});
     for entry in &past {
-        let (config, _) = hunt
+        let config = hunt
             .configure(&entry.experiment, &folder.path().join("plan"), Duration::MAX)
             .expect("valid");
         assert_eq!(
@@ -238,7 +244,7 @@ fn typed_flags_hold_for_every_run() {
                 .families
                 .concat()
                 .iter()
-                .all(|fault| fault.family() == "pause")
+                .all(|fault| fault.kind.family() == "pause")
         );
     }
     assert!(!faults(&past).is_empty());
@@ -290,7 +296,7 @@ fn faults_wait_for_events_unless_triggers_are_off() {
         let plans = past.iter().filter_map(|it| it.experiment.plan());
         let steps = plans.flat_map(|plan| plan.steps);
         steps
-            .filter_map(|step| Some(step.fault.trigger()?.0.event))
+            .filter_map(|step| Some(step.fault.trigger.as_ref()?.event.clone()))
             .collect::<Vec<_>>()
     };
     let pattern = "[Ss]napshot".to_owned();

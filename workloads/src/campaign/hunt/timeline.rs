@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use nemesis::plan::Step;
-use nemesis::{Fault, NodeId, Span, Target};
+use nemesis::plan::FaultStep;
+use nemesis::{FaultKind, FaultSpec, NodeId, Target};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
@@ -30,7 +30,7 @@ pub(super) struct Timeline<'a> {
     pub(super) now: Duration,
     /// No episode starts after this time.
     until: Duration,
-    steps: Vec<Step>,
+    steps: Vec<FaultStep>,
 }
 
 impl<'a> Timeline<'a> {
@@ -51,12 +51,12 @@ impl<'a> Timeline<'a> {
     }
 
     /// The usable faults with these names; `None` if there is none.
-    pub(super) fn named(&self, names: &[&str]) -> Option<Vec<Fault>> {
+    pub(super) fn named(&self, names: &[&str]) -> Option<Vec<FaultSpec>> {
         self.usable(self.faults.named(names))
     }
 
     /// The usable faults that are `wanted`; `None` if there is none.
-    pub(super) fn matching(&self, wanted: impl Fn(&Fault) -> bool) -> Option<Vec<Fault>> {
+    pub(super) fn matching(&self, wanted: impl Fn(&FaultSpec) -> bool) -> Option<Vec<FaultSpec>> {
         self.usable(
             self.faults
                 .all()
@@ -68,18 +68,18 @@ impl<'a> Timeline<'a> {
     }
 
     /// Without a failover, a fault of the leader would only make the run inconclusive.
-    fn usable(&self, mut faults: Vec<Fault>) -> Option<Vec<Fault>> {
+    fn usable(&self, mut faults: Vec<FaultSpec>) -> Option<Vec<FaultSpec>> {
         faults.retain(|fault| self.pace.failover != Failover::Never || !removes_leader(fault));
         (!faults.is_empty()).then_some(faults)
     }
 
     /// One of some faults.
-    pub(super) fn pick(&mut self, faults: &[Fault]) -> Fault {
+    pub(super) fn pick(&mut self, faults: &[FaultSpec]) -> FaultSpec {
         faults.choose(self.random).expect("there are faults").clone()
     }
 
     /// The faults without end, each once in random order before any comes again.
-    pub(super) fn deck(&mut self, mut faults: Vec<Fault>) -> impl Iterator<Item = Fault> + use<> {
+    pub(super) fn deck(&mut self, mut faults: Vec<FaultSpec>) -> impl Iterator<Item = FaultSpec> + use<> {
         faults.shuffle(self.random);
         faults.into_iter().cycle()
     }
@@ -113,8 +113,8 @@ impl<'a> Timeline<'a> {
     }
 
     /// Starts a fault now, and returns how long it lasts.
-    pub(super) fn start(&mut self, fault: Fault, lasting: Duration) -> Duration {
-        let lasting = match fault.is_momentary() {
+    pub(super) fn start(&mut self, fault: FaultSpec, lasting: Duration) -> Duration {
+        let lasting = match fault.kind.is_momentary() {
             true => Duration::ZERO,
             false => lasting.max(self.pace.least_fault),
         };
@@ -123,33 +123,33 @@ impl<'a> Timeline<'a> {
     }
 
     /// Injects a fault for a suitable time, and lets the system recover from it.
-    pub(super) fn inject(&mut self, fault: Fault) {
+    pub(super) fn inject(&mut self, fault: FaultSpec) {
         let lasting = self.duration(&fault);
         self.inject_for(fault, lasting);
     }
 
     /// Injects a fault, and lets the system recover from it.
-    pub(super) fn inject_for(&mut self, fault: Fault, lasting: Duration) {
+    pub(super) fn inject_for(&mut self, fault: FaultSpec, lasting: Duration) {
         let recovery = self.recovery(&fault);
         let lasting = self.start(fault, lasting);
         self.now += lasting + recovery;
     }
 
     /// A duration for a fault. Most bugs show when a fault starts or ends, so most faults are short.
-    pub(super) fn duration(&mut self, fault: &Fault) -> Duration {
+    pub(super) fn duration(&mut self, fault: &FaultSpec) -> Duration {
         let has_failover = self.steps.iter().any(|step| removes_leader(&step.fault));
-        let is_long = match fault {
+        let is_long = match fault.kind {
             // Some bugs need the old leader to return before a new one is elected.
             _ if removes_leader(fault) => !has_failover || self.chance(0.6),
             _ if holds_fsyncs(fault) => {
                 let writes = self.pace.time_for(FRESH_OPERATIONS, Duration::from_secs(2));
                 return self.millis(300..500).max(writes);
             }
-            _ if killed(fault).is_some() && !matches!(fault, Fault::CrashLoop { .. }) => {
+            _ if killed(fault).is_some() && !matches!(fault.kind, FaultKind::CrashLoop { .. }) => {
                 return self.millis(50..250);
             }
-            Fault::Partition { .. } | Fault::Pause { .. } => self.chance(0.4),
-            Fault::Damage { .. } => false,
+            FaultKind::Partition { .. } | FaultKind::Pause { .. } => self.chance(0.4),
+            FaultKind::Damage { .. } => false,
             _ => return self.millis(800..1600),
         };
         match is_long {
@@ -159,7 +159,7 @@ impl<'a> Timeline<'a> {
     }
 
     /// How long after the end of a fault the system has acknowledged new writes.
-    pub(super) fn recovery(&mut self, fault: &Fault) -> Duration {
+    pub(super) fn recovery(&mut self, fault: &FaultSpec) -> Duration {
         let restart = match killed(fault) {
             Some(Target::All | Target::Majority) => self.pace.restart,
             None if !is_damage(fault) => Duration::ZERO,
@@ -170,7 +170,7 @@ impl<'a> Timeline<'a> {
     }
 
     /// The steps, and the length of the load.
-    pub(super) fn finish(self) -> (Vec<Step>, Duration) {
+    pub(super) fn finish(self) -> (Vec<FaultStep>, Duration) {
         let end = self.steps.iter().map(|step| step.at.0 + step.lasting.0).max();
         let end = end.unwrap_or_default().max(self.now);
         (self.faults.restrict(self.steps), whole_millis(end) + WARM_UP)
@@ -178,13 +178,8 @@ impl<'a> Timeline<'a> {
 }
 
 /// A step; its times are rounded to milliseconds.
-fn step(at: Duration, fault: Fault, lasting: Duration) -> Step {
-    Step {
-        at: Span(whole_millis(at)),
-        fault,
-        lasting: Span(whole_millis(lasting)),
-        recovery: Span::default(),
-    }
+fn step(at: Duration, fault: FaultSpec, lasting: Duration) -> FaultStep {
+    FaultStep::new(whole_millis(at), fault, whole_millis(lasting))
 }
 
 pub(super) fn whole_millis(time: Duration) -> Duration {

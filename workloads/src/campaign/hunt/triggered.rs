@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use nemesis::fault::{Event, Side, Trigger};
-use nemesis::{Fault, Span, Target};
+use nemesis::{FaultKind, FaultSpec, Span, Target};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
@@ -93,18 +93,18 @@ fn episode(plan: &mut Timeline<'_>, event: &Event) -> Option<()> {
 }
 
 /// A fault for the moment of an event: of the node that caused it, or of all nodes.
-fn response(faults: &FaultSet, event: &Event, random: &mut Random) -> Option<Fault> {
-    let is_suitable = |fault: &&Fault| {
+fn response(faults: &FaultSet, event: &Event, random: &mut Random) -> Option<FaultSpec> {
+    let is_suitable = |fault: &&FaultSpec| {
         let hits = matches!(target(fault), Some(Target::One | Target::All));
-        match fault {
+        match fault.kind {
             // These crashes overlap others, which a system that does not survive an outage may not survive either.
             _ if killed(fault).is_some() && !faults.survives_outage() => false,
-            Fault::PowerFailure { .. } => hits,
-            Fault::Kill { .. } | Fault::Pause { .. } => hits && event.disk_call().is_none(),
+            FaultKind::PowerFailure { .. } => hits,
+            FaultKind::Kill { .. } | FaultKind::Pause { .. } => hits && event.disk_call().is_none(),
             _ => false,
         }
     };
-    let suitable: Vec<&Fault> = faults.all().iter().filter(is_suitable).collect();
+    let suitable: Vec<&FaultSpec> = faults.all().iter().filter(is_suitable).collect();
     let fault = *suitable.choose(random)?;
     Some(match target(fault) {
         Some(Target::One) => aimed(fault, Trigger::target()),

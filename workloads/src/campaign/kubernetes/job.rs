@@ -179,6 +179,8 @@ mod tests {
             let resource = resource.trim_end_matches('.');
             granted.extend(items(&rule["verbs"]).map(|verb| format!("{} {resource}", text(verb))));
         }
+        // Not required, because kubectl can fall back from WebSockets to SPDY.
+        assert!(granted.remove("get pods/exec"));
         assert_eq!(
             granted,
             PERMISSIONS

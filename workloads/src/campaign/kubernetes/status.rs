@@ -253,8 +253,12 @@ mod tests {
 
     #[test]
     fn a_job_that_cannot_start_is_reported() {
-        let (state, _) = after(&[(1, &[waiting("a", "ErrImagePull")])]);
+        let (state, _) = after(&[(1, &[waiting("a", "InvalidImageName")])]);
         assert!(is_broken(&state, "cannot pull"), "{state:?}");
+        let retried = [waiting("a", "ErrImagePull")];
+        assert_eq!(after(&[(1, &retried), (20, &[running("a")])]).0, State::Active);
+        let (state, _) = after(&[(1, &retried), (42, &retried)]);
+        assert!(matches!(state, State::Pending { .. }), "{state:?}");
         let slow = [waiting("a", "ContainerCreating")];
         let (state, _) = after(&[(1, &slow), (40, &slow), (42, &slow)]);
         assert!(matches!(state, State::Pending { .. }), "{state:?}");

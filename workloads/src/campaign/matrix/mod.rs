@@ -11,13 +11,13 @@ use nemesis::plan::FAULT_NAMES;
 
 use super::series::Pods;
 use super::soak::{failures, folder, remainder, seeds, settings};
-use super::{Campaign, Edition, ManyArgs, Tally, Task, Trial};
+use super::{Campaign, Edition, ManyArgs, NamedRun, Tally, Trial};
 use crate::cluster::binary::Binary;
 use crate::config::{
-    ClusterKind, RunArgs, RunConfig, RunOptions, is_fault, is_fault_of, unspeakable, workload,
+    ClusterKind, RunArgs, RunOptions, Settings, is_fault, is_fault_of, unsupported_by, workload,
 };
 use crate::record::folder::write_whole;
-use crate::system::System;
+use crate::system::SystemSpec;
 use crate::workload::Workload;
 use table::{Cell, Table};
 
@@ -47,11 +47,11 @@ struct Combination {
     workload: &'static Workload,
     nemesis: String,
     /// Its run, or why it makes no sense.
-    run: Result<RunConfig, String>,
+    run: Result<Settings, String>,
 }
 
 /// What is to be run, checked.
-pub struct Matrix(Vec<Combination>, RunOptions);
+pub struct Matrix(Vec<Combination>);
 
 impl Matrix {
     /// Checks everything that was typed before anything is run.
@@ -86,9 +86,10 @@ impl Matrix {
                 .map(|faults| faults.split('+').map(str::to_owned).collect())
                 .collect(),
         };
+        let found = systems.iter().map(|name| Ok((name, SystemSpec::find(name)?)));
+        let found: Vec<(&String, SystemSpec)> = found.collect::<Result<_>>()?;
         // A name that does not exist is a mistake; what one system cannot bear, another may.
-        let is_own =
-            |name: &str| (systems.iter()).any(|it| System::find(it).is_ok_and(|it| is_fault_of(&it, name)));
+        let is_own = |name: &str| found.iter().any(|(_, system)| is_fault_of(system, name));
         if let Some(unknown) = (nemeses.iter().flatten()).find(|name| !is_fault(name) && !is_own(name)) {
             let known = FAULT_NAMES.join(", ");
             bail!(
@@ -96,8 +97,6 @@ impl Matrix {
             );
         }
         let mut combinations = Vec::new();
-        let found = systems.iter().map(|name| Ok((name, System::find(name)?)));
-        let found: Vec<(&String, System)> = found.collect::<Result<_>>()?;
         for (name, system) in &found {
             // Two files may be of one store, in two versions; then they go by what was typed.
             let alike = found
@@ -107,7 +106,7 @@ impl Matrix {
             let called = if alike > 1 { name.as_str() } else { &system.name };
             let is_local = options.jobs.is_none() && !options.placement.is_own();
             let missing = (run.cluster == ClusterKind::Lab && is_local)
-                .then(|| Binary::provide(system, run.bug.map(|bug| bug.name)).err())
+                .then(|| Binary::of(system, run.bug.map(|bug| bug.name)).err())
                 .flatten();
             // A store that is not installed is left out; one of ours that cannot be built is a failure.
             let missing = match missing {
@@ -122,9 +121,10 @@ impl Matrix {
                         nemesis: nemesis.clone(),
                         ..run.clone()
                     };
-                    let config = match unspeakable(workload, system).or_else(|| missing.clone()) {
+                    let config = match unsupported_by(workload, system).or_else(|| missing.clone()) {
                         Some(why) => Err(why),
-                        None => options.configure(&args).map_err(|error| format!("{error:#}")),
+                        None => Settings::for_system(system.clone(), &args, options)
+                            .map_err(|error| format!("{error:#}")),
                     };
                     combinations.push(Combination {
                         system: called.to_owned(),
@@ -143,7 +143,7 @@ impl Matrix {
         {
             bail!("no combination can run; for the first one: {why}");
         }
-        Ok(Self(combinations, options.clone()))
+        Ok(Self(combinations))
     }
 
     /// Runs it; returns the worst verdict as an exit code (see [`Tally::exit_code`]).
@@ -151,31 +151,28 @@ impl Matrix {
     /// # Errors
     /// When nothing can be run, or the folder cannot be written.
     pub fn run(&self, args: &MatrixArgs) -> Result<u8> {
-        let configs: Vec<RunConfig> = self.0.iter().filter_map(|one| one.run.clone().ok()).collect();
-        let common: Vec<String> = configs
-            .iter()
-            .flat_map(|config| settings(config, &self.1))
-            .collect();
+        let configs: Vec<Settings> = self.0.iter().filter_map(|one| one.run.clone().ok()).collect();
+        let common: Vec<String> = configs.iter().flat_map(settings).collect();
         let names_faults = !(args.nemeses.is_empty() && args.many.run.nemesis.is_empty());
-        let pods = Pods::new("matrix", &args.many, &self.1, &configs, names_faults)?;
+        let pods = Pods::new("matrix", &args.many, &configs, names_faults)?;
         let edition = match &pods {
             Some(pods) => pods.edition(common),
-            None => Edition::with_options(common, &configs, &self.1)?,
+            None => Edition::of_runs(common, &configs)?,
         };
         let out = folder(&args.many, "matrix", "matrix", &edition.settings);
         // One seed of everything before the next seed of anything.
         let seeds = seeds(&args.many, args.runs);
-        let tasks: Vec<Task> = seeds.clone().flat_map(|seed| self.tasks(seed)).collect();
+        let tasks: Vec<NamedRun> = seeds.clone().flat_map(|seed| self.tasks(seed)).collect();
         if let Some(pods) = &pods
             && pods.dry_run(&tasks, &out)?
         {
             return Ok(0);
         }
-        let mut campaign = Campaign::open(&args.many, &out, &edition)?.with_options(&self.1);
+        let mut campaign = Campaign::open(&args.many, &out, &edition)?;
         let ending = campaign.execute(&tasks, pods.as_ref())?;
         let cells = self.0.iter().map(|one| {
             let tasks = seeds.clone().filter_map(|seed| one.task(seed));
-            let trials: Vec<&Trial> = tasks.filter_map(|task| campaign.trial(&task)).collect();
+            let trials: Vec<&Trial> = tasks.filter_map(|task| campaign.trial_of(&task)).collect();
             Cell {
                 system: one.system.clone(),
                 workload: one.workload.name,
@@ -197,24 +194,24 @@ impl Matrix {
             &out.join("matrix.json"),
             &serde_json::to_vec_pretty(&table).context("matrix.json")?,
         )?;
-        let all: Vec<&Trial> = tasks.iter().filter_map(|task| campaign.trial(task)).collect();
+        let all: Vec<&Trial> = tasks.iter().filter_map(|task| campaign.trial_of(task)).collect();
         Ok(Tally::of(all).exit_code(&ending))
     }
 
-    fn tasks(&self, seed: u64) -> impl Iterator<Item = Task> {
+    fn tasks(&self, seed: u64) -> impl Iterator<Item = NamedRun> {
         self.0.iter().filter_map(move |one| one.task(seed))
     }
 }
 
 impl Combination {
-    fn task(&self, seed: u64) -> Option<Task> {
+    fn task(&self, seed: u64) -> Option<NamedRun> {
         let config = self.run.as_ref().ok()?;
-        Some(Task {
+        Some(NamedRun {
             name: format!(
                 "{} {} {} seed {seed}",
                 self.system, self.workload.name, self.nemesis
             ),
-            config: RunConfig {
+            config: Settings {
                 seed,
                 ..config.clone()
             },

@@ -24,7 +24,7 @@ pub use shrink::{Answer, Candidate, Shrunk, shrink};
 use super::{
     Attempts, Edition, Executor, Job, Journal, Ran, Results, STOPPED, Strategy, Verdict, bound, fits, forget,
 };
-use crate::config::{RunArgs, RunConfig, RunOptions, duration, latest};
+use crate::config::{RunArgs, RunConfig, RunOptions, Settings, duration, latest};
 use crate::record::folder::write_whole;
 use crate::record::results::Validity;
 
@@ -111,8 +111,7 @@ struct Tried {
 #[derive(Debug)]
 pub struct Failing {
     folder: PathBuf,
-    config: RunConfig,
-    options: RunOptions,
+    config: Settings,
 }
 
 impl Failing {
@@ -126,16 +125,12 @@ impl Failing {
             .run
             .canonicalize()
             .with_context(|| format!("no run found at {shown}"))?;
-        let (config, options) = config_of(&folder)?;
+        let config = config_of(&folder)?;
         let results = Results::read(&folder).context("the run has no verdict yet")?;
         if results.valid != Validity::Invalid {
             bail!("{shown}: only an invalid run can be reduced, and this one is not invalid");
         }
-        Ok(Self {
-            folder,
-            config,
-            options,
-        })
+        Ok(Self { folder, config })
     }
 
     /// Reduces it; returns 1 where it fails again, 2 where it does not or somebody asked us to end.
@@ -148,14 +143,7 @@ impl Failing {
             let _ = fs::remove_file(self.folder.join(FOLDER).join(RESULT));
         }
         let attempts = Attempts::new()?;
-        let Some(reduced) = reduce_with(
-            &self.folder,
-            &self.config,
-            &self.options,
-            &args.reduction,
-            &attempts,
-        )?
-        else {
+        let Some(reduced) = reduce_with(&self.folder, &self.config, &args.reduction, &attempts)? else {
             nemesis::say!("{STOPPED}");
             return Ok(2);
         };
@@ -165,7 +153,7 @@ impl Failing {
 }
 
 /// The settings of the run in `folder`.
-pub(crate) fn config_of(folder: &Path) -> Result<(RunConfig, RunOptions)> {
+pub(crate) fn config_of(folder: &Path) -> Result<Settings> {
     #[derive(Deserialize)]
     struct TestFile {
         arguments: Vec<String>,
@@ -177,7 +165,7 @@ pub(crate) fn config_of(folder: &Path) -> Result<(RunConfig, RunOptions)> {
         .with_context(|| format!("{shown} is damaged, or was written by an incompatible version"))?;
     let (args, options) =
         parse(&file.arguments).with_context(|| format!("{shown}: `arguments` is not a `run` command"))?;
-    Ok((options.configure(&args)?, options))
+    Settings::new(&args, &options)
 }
 
 /// Parses the recorded arguments of a run. The first, `run`, takes the place of the program's name.
@@ -186,6 +174,7 @@ pub(crate) fn parse(arguments: &[String]) -> Result<(RunArgs, RunOptions), clap:
     let matches = command.try_get_matches_from(arguments)?;
     let options = RunOptions {
         open_ended: matches.value_source("time_limit") == Some(ValueSource::DefaultValue),
+        picks_nodes: matches.value_source("nodes") == Some(ValueSource::DefaultValue),
         ..RunOptions::from_arg_matches(&matches)?
     };
     Ok((RunArgs::from_arg_matches(&matches)?, options))
@@ -207,21 +196,25 @@ pub fn reduce(
     args: &ReductionArgs,
     attempts: &Attempts,
 ) -> Result<Option<Reduced>> {
-    reduce_with(folder, config, &RunOptions::default(), args, attempts)
+    reduce_with(
+        folder,
+        &Settings::from_released(config, &RunOptions::default())?,
+        args,
+        attempts,
+    )
 }
 
-/// Like [`reduce`], for a run that had these options.
+/// See [`reduce`].
 pub(crate) fn reduce_with(
     folder: &Path,
-    config: &RunConfig,
-    options: &RunOptions,
+    config: &Settings,
     args: &ReductionArgs,
     attempts: &Attempts,
 ) -> Result<Option<Reduced>> {
     // Each candidate has a time limit of its own.
-    let options = &RunOptions {
+    let config = &Settings {
         open_ended: false,
-        ..options.clone()
+        ..config.clone()
     };
     let out = make(folder)?;
     let path = folder.join("plan.json");
@@ -234,14 +227,9 @@ pub(crate) fn reduce_with(
         time_limit: config.time_limit.max(plan.length.0),
         plan,
     };
-    let edition = Edition::with_options(
-        config.arguments_with(options),
-        std::slice::from_ref(config),
-        options,
-    )?;
+    let edition = Edition::of_runs(config.arguments(), std::slice::from_ref(config))?;
     let mut bench = Bench {
         config,
-        options,
         args,
         attempts,
         journal: Journal::open(&out.join("trials.jsonl"), &edition)?,
@@ -287,7 +275,7 @@ pub(crate) fn reduce_with(
         anomalies,
         runs: bench.journal.entries().len(),
         complete: shrunk.complete,
-        again: configured(config, best, plan.clone()).again_with(options),
+        again: configured(config, best, plan.clone()).again(),
         plan,
     };
     let json = serde_json::to_vec_pretty(&reduced).context(RESULT)?;
@@ -297,8 +285,7 @@ pub(crate) fn reduce_with(
 
 /// Runs candidates and remembers what came of them.
 struct Bench<'a> {
-    config: &'a RunConfig,
-    options: &'a RunOptions,
+    config: &'a Settings,
     args: &'a ReductionArgs,
     attempts: &'a Attempts,
     out: PathBuf,
@@ -386,7 +373,7 @@ impl Strategy for Repeats<'_, '_> {
         let config = configured(self.bench.config, self.candidate, plan);
         let job = Job {
             label: format!("reducing seed {}: {}", config.seed, Size::of(self.candidate)),
-            arguments: config.arguments_with(self.bench.options),
+            arguments: config.arguments(),
             estimate: config.time_limit + AROUND,
             timeout: bound(config.time_limit, config.check_limit),
             log: None,
@@ -425,9 +412,10 @@ impl Strategy for Repeats<'_, '_> {
 }
 
 /// The run of this size, with its faults in `plan`.
-fn configured(config: &RunConfig, candidate: &Candidate, plan: PathBuf) -> RunConfig {
+fn configured(config: &Settings, candidate: &Candidate, plan: PathBuf) -> Settings {
+    let faults = nemesis::FaultPlan::from(&candidate.plan);
     let reserved: usize = config.reserve.iter().map(|reserved| reserved.clients).sum();
-    RunConfig {
+    Settings {
         // Where there are fewer clients than were reserved, each does everything.
         reserve: if reserved <= candidate.clients {
             config.reserve.clone()
@@ -436,16 +424,9 @@ fn configured(config: &RunConfig, candidate: &Candidate, plan: PathBuf) -> RunCo
         },
         nemesis: Vec::new(),
         left_out: Vec::new(),
-        families: vec![
-            candidate
-                .plan
-                .steps
-                .iter()
-                .map(|step| step.fault.clone())
-                .collect(),
-        ],
+        families: vec![faults.steps.iter().map(|step| step.fault.clone()).collect()],
         at_once: 1,
-        plan: Some((plan, candidate.plan.clone())),
+        plan: Some((plan, faults)),
         keys: candidate.keys,
         concurrency: candidate.clients,
         time_limit: candidate.time_limit,

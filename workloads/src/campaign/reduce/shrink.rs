@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use nemesis::Span;
 use nemesis::plan::{Plan, Step};
+use nemesis::{FaultSpec, Span};
 use serde::{Deserialize, Serialize};
 
 /// The shortest load that is tried.
@@ -127,7 +127,9 @@ impl<Ask: FnMut(&Candidate) -> Result<Answer>> Search<Ask> {
     /// Drops the steps whose triggers never fired in the original run.
     fn drop_unfired(&mut self) -> Result<()> {
         let unfired = |step: &Step| {
-            let outcome = step.fault.trigger().and_then(|(trigger, _)| trigger.outcome);
+            let outcome = FaultSpec::from(&step.fault)
+                .trigger
+                .and_then(|trigger| trigger.outcome);
             outcome.is_some_and(|outcome| !outcome.fired)
         };
         let mut steps = self.best.plan.steps.clone();
@@ -225,7 +227,6 @@ fn lasting(candidate: &Candidate, limit: Duration) -> Candidate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use nemesis::Fault;
     use nemesis::plan::faults_named;
 
     fn seconds(number: u64) -> Duration {
@@ -254,7 +255,7 @@ mod tests {
     }
 
     fn kills(candidate: &Candidate) -> Vec<Duration> {
-        let kill = |step: &&Step| matches!(step.fault, Fault::Kill { .. });
+        let kill = |step: &&Step| step.fault.name() == "kill";
         candidate
             .plan
             .steps

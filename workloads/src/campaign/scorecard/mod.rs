@@ -33,7 +33,7 @@ use super::{Attempts, Executor, Job, Journal, Ran, STOPPED, Strategy, forget};
 use crate::cluster::binary::{Binary, sha256};
 use crate::config::duration;
 use crate::record::folder::write_whole;
-use crate::system::System;
+use crate::system::SystemSpec;
 use tally::Tally;
 
 /// How long a run against its preset may last, in seconds.
@@ -94,12 +94,12 @@ struct Edition {
 /// When nothing can be run, or the folder cannot be written.
 pub fn run(args: &ScorecardArgs) -> Result<u8> {
     let deadline = args.budget.and_then(|budget| Instant::now().checked_add(budget));
-    let system = System::find("kvnode")?;
+    let system = SystemSpec::find("kvnode")?;
     let plans = match args.clean_runs {
         Some(count) => tally::plans(count, args.first_seed, DEFAULT_S),
         None => plans(args)?,
     };
-    let clean = Binary::provide(&system, None)?.sha256;
+    let clean = Binary::of(&system, None)?.sha256;
     let runner = sha256(&std::env::current_exe().context("cannot find the path of this program")?)?;
     let out = fs::create_dir_all(&args.out)
         .and_then(|()| args.out.canonicalize())
@@ -118,7 +118,7 @@ pub fn run(args: &ScorecardArgs) -> Result<u8> {
         unexpected: false,
     };
     if args.clean_runs.is_none() {
-        let planted = Binary::provide(&system, Some(BUGS[0].name))?.sha256;
+        let planted = Binary::of(&system, Some(BUGS[0].name))?.sha256;
         let path = args.out.join("trials.jsonl");
         if args.fresh {
             Journal::<Trial>::begin_anew(&path)?;

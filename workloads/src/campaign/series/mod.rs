@@ -14,7 +14,7 @@ use clap::Args;
 use super::reduce;
 use super::reduce::{Reduced, ReductionArgs};
 use super::{Attempts, Edition, Ending, Executor, Job, Journal, Ran, Strategy, Trial, Verdict, bound, keep};
-use crate::config::{RunArgs, RunConfig, RunOptions, duration};
+use crate::config::{RunArgs, RunConfig, RunOptions, Settings, duration};
 pub(crate) use pods::Pods;
 
 /// What a run takes beside its load, by experience; for budgets.
@@ -61,11 +61,24 @@ pub struct Task {
     pub config: RunConfig,
 }
 
+impl Task {
+    fn with(&self, config: Settings) -> NamedRun {
+        let name = self.name.clone();
+        NamedRun { name, config }
+    }
+}
+
+/// One run of a campaign. [`Task`] is its released form.
+pub(super) struct NamedRun {
+    /// Its name in the output, such as `seed 7`.
+    pub(super) name: String,
+    pub(super) config: Settings,
+}
+
 /// A list of runs under way.
 #[derive(Debug)]
 pub struct Campaign<'a> {
     args: &'a ManyArgs,
-    options: RunOptions,
     out: &'a Path,
     runs: PathBuf,
     journal: Journal<Trial>,
@@ -94,7 +107,6 @@ impl<'a> Campaign<'a> {
         let journal = Journal::open(&path, edition)?;
         let campaign = Self {
             args,
-            options: RunOptions::default(),
             out,
             runs,
             journal,
@@ -111,25 +123,22 @@ impl<'a> Campaign<'a> {
         Ok(campaign)
     }
 
-    /// Gives every run these options.
-    pub(crate) fn with_options(self, options: &RunOptions) -> Self {
-        Self {
-            options: options.clone(),
-            ..self
-        }
-    }
-
     /// The trial of this task, where it was made; the last, if it was made again.
     #[must_use]
     pub fn trial(&self, task: &Task) -> Option<&Trial> {
-        let arguments = task.config.arguments_with(&self.options);
+        self.trial_of(&task.with(Settings::describing(&task.config)))
+    }
+
+    /// See [`Campaign::trial`].
+    pub(super) fn trial_of(&self, task: &NamedRun) -> Option<&Trial> {
+        let arguments = task.config.arguments();
         let mut made = self.journal.entries().iter().rev();
         made.find(|trial| trial.seed == task.config.seed && trial.arguments == arguments)
     }
 
     /// The same, where it came to a verdict. Else it is made again: what was in its way may have been mended.
-    fn judged(&self, task: &Task) -> Option<&Trial> {
-        self.trial(task)
+    fn judged(&self, task: &NamedRun) -> Option<&Trial> {
+        self.trial_of(task)
             .filter(|trial| !matches!(trial.verdict, Verdict::Broken(_)))
     }
 
@@ -150,11 +159,17 @@ impl<'a> Campaign<'a> {
     /// # Errors
     /// When runs cannot be started or noted. A run without a verdict is none: it is noted as such.
     pub fn carry_out(&mut self, tasks: &[Task]) -> Result<Ending> {
-        self.execute(tasks, None)
+        let run = |task: &Task| {
+            // Its arguments stay those that `trial` looks for.
+            let mut config = Settings::from_released(&task.config, &RunOptions::default())?;
+            (config.consistency, config.fault_duration, config.recovery) = (None, None, None);
+            Ok(task.with(config))
+        };
+        self.execute(&tasks.iter().map(run).collect::<Result<Vec<_>>>()?, None)
     }
 
     /// Like [`Campaign::carry_out`], in `pods` if there are any.
-    pub(crate) fn execute(&mut self, tasks: &[Task], pods: Option<&Pods<'_>>) -> Result<Ending> {
+    pub(super) fn execute(&mut self, tasks: &[NamedRun], pods: Option<&Pods<'_>>) -> Result<Ending> {
         let done = tasks.iter().filter(|task| self.judged(task).is_some()).count();
         if done > 0 {
             let next = match done == tasks.len() {
@@ -176,7 +191,7 @@ impl<'a> Campaign<'a> {
             store: &store,
             deadline: self.args.budget.and_then(|budget| self.begun.checked_add(budget)),
         };
-        let mut trials = tasks.iter().filter_map(|task| self.trial(task));
+        let mut trials = tasks.iter().filter_map(|task| self.trial_of(task));
         let mut remaining = Remaining {
             found: trials.any(|trial| trial.verdict == Verdict::Illegal),
             campaign: self,
@@ -192,18 +207,18 @@ impl<'a> Campaign<'a> {
         })
     }
 
-    fn job(&self, task: &Task, label: String) -> Job {
+    fn job(&self, task: &NamedRun, label: String) -> Job {
         let mut estimate = task.config.time_limit + AROUND;
-        if self.options.open_ended {
+        if task.config.open_ended {
             // A slow system extends its runs.
             let earlier = self.journal.entries().iter().map(|trial| trial.wall_s);
             estimate = estimate.max(Duration::from_secs_f64(earlier.fold(0.0, f64::max)));
         }
         Job {
             label,
-            arguments: task.config.arguments_with(&self.options),
+            arguments: task.config.arguments(),
             estimate,
-            timeout: bound(self.options.longest_load(&task.config), task.config.check_limit),
+            timeout: bound(task.config.longest_load(), task.config.check_limit),
             log: None,
         }
     }
@@ -239,7 +254,7 @@ impl<'a> Campaign<'a> {
 
     /// Reduces a trial that failed, where that is wanted and was not done: each, or the first, as far as the budget of
     /// the whole goes.
-    fn reduce(&self, task: &Task, trial: &Trial) -> Result<()> {
+    fn reduce(&self, task: &NamedRun, trial: &Trial) -> Result<()> {
         if self.args.no_reduce || trial.verdict != Verdict::Illegal || self.attempts.interrupted() {
             return Ok(());
         }
@@ -262,9 +277,7 @@ impl<'a> Campaign<'a> {
         else {
             return Ok(());
         };
-        if let Some(reduced) =
-            reduce::reduce_with(&folder, &task.config, &self.options, &reduction, &self.attempts)?
-        {
+        if let Some(reduced) = reduce::reduce_with(&folder, &task.config, &reduction, &self.attempts)? {
             nemesis::say!("{:11}{reduced}", "");
         }
         Ok(())
@@ -274,7 +287,7 @@ impl<'a> Campaign<'a> {
 /// The tasks that have no verdict yet, in order.
 struct Remaining<'c, 'a> {
     campaign: &'c mut Campaign<'a>,
-    tasks: &'c [Task],
+    tasks: &'c [NamedRun],
     position: usize,
     /// Length of the longest name.
     width: usize,
@@ -285,7 +298,7 @@ struct Remaining<'c, 'a> {
 }
 
 impl<'c> Strategy for Remaining<'c, '_> {
-    type Pending = (&'c Task, String);
+    type Pending = (&'c NamedRun, String);
 
     fn next(&mut self) -> Result<Option<(Job, Self::Pending)>> {
         while let Some(task) = self.tasks.get(self.position) {
@@ -305,7 +318,7 @@ impl<'c> Strategy for Remaining<'c, '_> {
     }
 
     fn record(&mut self, (task, label): Self::Pending, ran: Ran) -> Result<()> {
-        let trial = Trial::of(&task.config, &self.campaign.options, ran, &self.campaign.runs);
+        let trial = Trial::of(&task.config, ran, &self.campaign.runs);
         self.found |= trial.verdict == Verdict::Illegal;
         self.campaign.keep(&label, &trial)?;
         self.campaign.reduce(task, &trial)

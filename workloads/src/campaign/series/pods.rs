@@ -7,16 +7,15 @@ use std::time::Instant;
 
 use anyhow::Result;
 
-use super::{AROUND, Campaign, ManyArgs, Task};
+use super::{AROUND, Campaign, ManyArgs, NamedRun};
 use crate::campaign::kubernetes::{Inputs, Order, Remote};
 use crate::campaign::{Edition, Ending, Ran, Trial, Verdict, bound, forget};
-use crate::config::{Privilege, RunConfig, RunOptions};
+use crate::config::{Privilege, Settings};
 
 /// The pods of a campaign that was given `--on kubernetes`.
 #[derive(Debug)]
 pub(crate) struct Pods<'a> {
     remote: Remote<'a>,
-    options: &'a RunOptions,
     /// Flags that the user did not type and whose defaults depend on the machine, so that each pod chooses its own.
     left_to_pods: Vec<&'static str>,
 }
@@ -26,13 +25,15 @@ impl<'a> Pods<'a> {
     pub(crate) fn new(
         kind: &'static str,
         args: &ManyArgs,
-        options: &'a RunOptions,
-        configs: &[RunConfig],
+        configs: &'a [Settings],
         names_faults: bool,
     ) -> Result<Option<Self>> {
-        let Some(jobs) = &options.jobs else {
+        let Some(jobs) = configs.first().and_then(|config| config.jobs.as_ref()) else {
             return Ok(None);
         };
+        for config in configs {
+            config.system.require_file("--on kubernetes")?;
+        }
         let systems: Vec<&str> = configs.iter().map(|config| config.system_name.as_str()).collect();
         let plan = configs.iter().find_map(|config| config.plan.as_ref());
         let has_default_faults = !names_faults && plan.is_none();
@@ -54,11 +55,7 @@ impl<'a> Pods<'a> {
             (true, Some(_)) => vec!["--nemesis"],
             (true, None) => vec!["--nemesis", "--at-once"],
         };
-        Ok(Some(Self {
-            remote,
-            options,
-            left_to_pods,
-        }))
+        Ok(Some(Self { remote, left_to_pods }))
     }
 
     /// The edition of runs with these settings. Their programs are in the image, and need not be installed here.
@@ -69,7 +66,7 @@ impl<'a> Pods<'a> {
     }
 
     /// Prints the manifests if `--dry-run` was given, and returns whether it was.
-    pub(crate) fn dry_run(&self, tasks: &[Task], out: &Path) -> Result<bool> {
+    pub(in crate::campaign) fn dry_run(&self, tasks: &[NamedRun], out: &Path) -> Result<bool> {
         if self.remote.options.dry_run {
             let orders = tasks.iter().map(|task| self.order(task));
             self.remote.dry_run(orders.collect(), &out.join("runs"))?;
@@ -77,14 +74,14 @@ impl<'a> Pods<'a> {
         Ok(self.remote.options.dry_run)
     }
 
-    pub(super) fn execute(&self, campaign: &mut Campaign<'_>, tasks: &[Task]) -> Result<Ending> {
+    pub(super) fn execute(&self, campaign: &mut Campaign<'_>, tasks: &[NamedRun]) -> Result<Ending> {
         let mut orders: Vec<Order> = tasks.iter().map(|task| self.order(task)).collect();
         let keys = orders.iter().map(|order| order.key.clone());
-        let by_key: BTreeMap<String, &Task> = keys.zip(tasks).collect();
+        let by_key: BTreeMap<String, &NamedRun> = keys.zip(tasks).collect();
         orders.retain(|order| campaign.judged(by_key[&order.key]).is_none());
         let (mut done, mut skipped) = (tasks.len() - orders.len(), 0);
         let stops = campaign.args.stop_on_first;
-        let mut trials = tasks.iter().filter_map(|task| campaign.trial(task));
+        let mut trials = tasks.iter().filter_map(|task| campaign.trial_of(task));
         if stops && trials.any(|trial| trial.verdict == Verdict::Illegal) {
             skipped = std::mem::take(&mut orders).len();
         }
@@ -99,7 +96,7 @@ impl<'a> Pods<'a> {
                 ran.folder.clone(),
                 ran.results.as_ref().map(|it| it.again.clone()),
             );
-            let mut trial = Trial::of(&task.config, self.options, ran, &store);
+            let mut trial = Trial::of(&task.config, ran, &store);
             trial.again = again.unwrap_or(trial.again);
             match campaign.judged(task) {
                 Some(earlier) if !trial.replaces(earlier) => folder.iter().for_each(|it| forget(&store, it)),
@@ -129,8 +126,8 @@ impl<'a> Pods<'a> {
         })
     }
 
-    fn order(&self, task: &Task) -> Order {
-        let mut arguments = task.config.arguments_with(self.options);
+    fn order(&self, task: &NamedRun) -> Order {
+        let mut arguments = task.config.arguments();
         for flag in &self.left_to_pods {
             if let Some(at) = arguments.iter().position(|word| word == flag) {
                 arguments.drain(at..at + 2);
@@ -141,7 +138,7 @@ impl<'a> Pods<'a> {
             name: task.name.clone(),
             arguments: self.remote.inputs.relocate(arguments),
             estimate: task.config.time_limit + AROUND,
-            timeout: bound(self.options.longest_load(&task.config), task.config.check_limit),
+            timeout: bound(task.config.longest_load(), task.config.check_limit),
             folder: None,
         }
     }

@@ -10,8 +10,8 @@ use sha2::{Digest, Sha256};
 
 use super::reduce::Reduced;
 use super::series::Pods;
-use super::{Campaign, Edition, Ending, ManyArgs, STOPPED, Tally, Task, Trial, Verdict};
-use crate::config::{RunConfig, RunOptions};
+use super::{Campaign, Edition, Ending, ManyArgs, NamedRun, STOPPED, Tally, Trial, Verdict};
+use crate::config::{RunConfig, RunOptions, Settings};
 use crate::record::folder::write_whole;
 
 /// The first seed where none is given: the same command must mean the same runs when it goes on.
@@ -41,23 +41,22 @@ pub fn run(config: RunConfig, args: &SoakArgs) -> Result<u8> {
 /// # Errors
 /// As [`run`].
 pub fn run_with(config: RunConfig, args: &SoakArgs, options: &RunOptions) -> Result<u8> {
+    repeat(Settings::from_released(&config, options)?, args)
+}
+
+/// See [`run`].
+pub(crate) fn repeat(config: Settings, args: &SoakArgs) -> Result<u8> {
     let configs = std::slice::from_ref(&config);
-    let pods = Pods::new(
-        "soak",
-        &args.many,
-        options,
-        configs,
-        !args.many.run.nemesis.is_empty(),
-    )?;
+    let pods = Pods::new("soak", &args.many, configs, !args.many.run.nemesis.is_empty())?;
     let edition = match &pods {
-        Some(pods) => pods.edition(settings(&config, options)),
-        None => Edition::with_options(settings(&config, options), configs, options)?,
+        Some(pods) => pods.edition(settings(&config)),
+        None => Edition::of_runs(settings(&config), configs)?,
     };
     let out = folder(&args.many, "soak", &config.test_name(), &edition.settings);
-    let tasks: Vec<Task> = seeds(&args.many, args.runs)
-        .map(|seed| Task {
+    let tasks: Vec<NamedRun> = seeds(&args.many, args.runs)
+        .map(|seed| NamedRun {
             name: format!("seed {seed}"),
-            config: RunConfig {
+            config: Settings {
                 seed,
                 ..config.clone()
             },
@@ -68,9 +67,9 @@ pub fn run_with(config: RunConfig, args: &SoakArgs, options: &RunOptions) -> Res
     {
         return Ok(0);
     }
-    let mut campaign = Campaign::open(&args.many, &out, &edition)?.with_options(options);
+    let mut campaign = Campaign::open(&args.many, &out, &edition)?;
     let ending = campaign.execute(&tasks, pods.as_ref())?;
-    let trials: Vec<&Trial> = tasks.iter().filter_map(|task| campaign.trial(task)).collect();
+    let trials: Vec<&Trial> = tasks.iter().filter_map(|task| campaign.trial_of(task)).collect();
     let tally = Tally::of(trials.iter().copied());
     nemesis::say!("\n{}", tally.line());
     let failures = failures(&campaign, &trials);
@@ -89,12 +88,12 @@ pub fn run_with(config: RunConfig, args: &SoakArgs, options: &RunOptions) -> Res
 }
 
 /// The settings of a run, all but the seed.
-pub(crate) fn settings(config: &RunConfig, options: &RunOptions) -> Vec<String> {
-    let mut words = RunConfig {
+pub(crate) fn settings(config: &Settings) -> Vec<String> {
+    let mut words = Settings {
         seed: 0,
         ..config.clone()
     }
-    .arguments_with(options);
+    .arguments();
     // A plan may change while its name stays.
     words.extend(config.plan.iter().map(|(_, plan)| plan.to_json()));
     words

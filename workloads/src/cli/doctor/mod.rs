@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use checker::history::Value;
 use clap::Args;
-use nemesis::Fault;
+use nemesis::FaultKind;
 use nemesis::target::Target;
 use tokio::task::block_in_place;
 
@@ -28,10 +28,12 @@ pub use trial::{Trial, trials};
 
 use crate::client::Client;
 use crate::cluster::{Cluster, Member, StartPlan};
-use crate::config::{Placement, duration};
+use crate::config::{Placement, duration, simulates_disk};
 use crate::generator::Invocation;
 use crate::record::folder::RunDir;
-use crate::system::{CallTemplate, Clients, Method, Outcome, Step, System, is_elsewhere, is_read};
+use crate::system::{
+    CallTemplate, Clients, Method, Outcome, Step, System, SystemSpec, is_elsewhere, is_read, reply_status,
+};
 
 /// How long a cluster may take to have a leader, from when it is ready.
 const ELECTED: Duration = Duration::from_secs(5);
@@ -50,7 +52,7 @@ pub struct DoctorArgs {
     /// Same as --system
     #[arg(id = "named", value_name = "NAME|FILE", conflicts_with = "system")]
     named: Option<String>,
-    /// Number of nodes. Default: the first of 3, 1 and 5 that the system starts with
+    /// Number of nodes. Default: the first that the system starts with, of those in [scope] or else of 3, 1 and 5
     #[arg(long, default_value_t = 1, hide_default_value = true, value_parser = clap::value_parser!(u8).range(1..=50), value_name = "N")]
     pub nodes: u8,
     /// Whether `--nodes` was omitted from this program's command line.
@@ -107,15 +109,30 @@ pub fn run(args: &DoctorArgs, system: &System) -> Result<u8> {
 /// # Errors
 /// As [`run`].
 pub fn run_with(args: &DoctorArgs, system: &System, placement: &Placement) -> Result<u8> {
+    examine_system(args, &SystemSpec::from_released(system)?, placement)
+}
+
+/// See [`run_with`].
+pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: &Placement) -> Result<u8> {
     if args.check {
         // Only a running node shows whether its 404 has a body that a rule could require.
         let findings = unsafe_rules(system, true).into_iter().chain(no_load(system));
         return Ok(report(args, system, &findings.collect::<Vec<_>>()));
     }
     let mut provisioner = placement.spec_alone(system)?.provisioner(system, None)?;
+    let mut nodes = args.nodes;
     if args.picks_nodes && !placement.is_own() {
-        return node_count::try_counts(system);
+        match system.sizes()[..] {
+            [_, _, ..] if !system.is_piped => return node_count::try_counts(system),
+            ref sizes => nodes = sizes[0],
+        }
     }
+    // The disk that a run would use: a store may work on a real one only.
+    let power = FaultKind::PowerFailure {
+        target: Target::All,
+        torn: false,
+    };
+    let faults = Vec::from_iter((!placement.is_own() && simulates_disk(system)).then(|| power.into()));
     let owner = std::process::id();
     provisioner.enter()?;
     let name = format!("{}-doctor", system.name);
@@ -127,10 +144,10 @@ pub fn run_with(args: &DoctorArgs, system: &System, placement: &Placement) -> Re
         .context("cannot start the tokio runtime")?;
     let plan = StartPlan {
         system,
-        nodes: usize::from(args.nodes),
+        nodes: usize::from(nodes),
         dir: &dir,
         seed: 0,
-        faults: &[],
+        faults: &faults,
         owner,
     };
     let findings = provisioner.start(&plan, &runtime).and_then(|cluster| {
@@ -143,17 +160,17 @@ pub fn run_with(args: &DoctorArgs, system: &System, placement: &Placement) -> Re
         .context("cannot update the links in the results directory")?;
     let code = report(args, system, &findings?);
     if code == 0 {
-        next_step::suggest(args.system(), system, args.nodes, placement);
+        next_step::suggest(args.system(), system, nodes, placement);
     }
     Ok(code)
 }
 
 /// Prints the findings and returns the exit code.
-fn report(args: &DoctorArgs, system: &System, findings: &[Finding]) -> u8 {
-    let is_program = system.extensions().is_ok_and(|it| it.client.is_some());
+fn report(args: &DoctorArgs, system: &SystemSpec, findings: &[Finding]) -> u8 {
+    let is_program = system.client.is_some();
     for finding in findings {
         if is_program {
-            nemesis::say!("  ! [client] {}", program::reworded(&finding.message));
+            nemesis::say!("  ! [client] {}", finding.message);
             continue;
         }
         let section = match system.operation.contains_key(&finding.operation) {
@@ -171,7 +188,7 @@ fn report(args: &DoctorArgs, system: &System, findings: &[Finding]) -> u8 {
 }
 
 /// Everything that can be seen on a node that runs, one that is paused and one that is dead.
-async fn examine(system: &System, args: &DoctorArgs, cluster: &Cluster) -> Result<Vec<Finding>> {
+async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> Result<Vec<Finding>> {
     let client = cluster.client(system, args.timeout)?;
     cluster.wait_ready(system, &client).await?;
     cluster.set_up(system, &client).await.context("setup failed")?;
@@ -194,6 +211,15 @@ async fn examine(system: &System, args: &DoctorArgs, cluster: &Cluster) -> Resul
     }
     findings.extend(who_leads(system, &client, cluster).await);
     findings.extend(what_it_shows(system, &client, node.client).await);
+    if let Some(request) = cluster.replica_request(system) {
+        let error = client.replica(system, request, node.client).await.err();
+        nemesis::say!(
+            "  {} {:<44}",
+            if error.is_some() { "!" } else { "✓" },
+            "state of the replica"
+        );
+        findings.extend(error.map(|error| Finding::new("replica", error)));
+    }
     if cluster.outlives_run() {
         nemesis::say!(
             "  ? {:<44} not tried on a running cluster",
@@ -202,13 +228,25 @@ async fn examine(system: &System, args: &DoctorArgs, cluster: &Cluster) -> Resul
         return Ok(findings);
     }
     let target = || Target::Named(vec![node.id.clone()]);
-    let pause = block_in_place(|| cluster.nemesis.lock().apply(&Fault::Pause { target: target() }))?;
-    let paused = when_stopped(system, &client, node.client, "paused").await;
+    let pause = block_in_place(|| {
+        cluster
+            .nemesis
+            .lock()
+            .inject(&FaultKind::Pause { target: target() }.into(), None)
+    })?;
+    let (paused, refused) = when_stopped(system, &client, node.client, true).await;
     block_in_place(|| cluster.nemesis.lock().undo(pause.id))?;
-    findings.extend(program::confirmed(system, &client, node.client, paused).await);
-    block_in_place(|| cluster.nemesis.lock().apply(&Fault::Kill { target: target() }))?;
-    let dead = when_stopped(system, &client, node.client, "dead").await;
-    findings.extend(program::confirmed(system, &client, node.client, dead).await);
+    findings.extend(paused);
+    if let Some(error) = refused {
+        findings.extend(program::failed_while_paused(system, &client, node.client, &error).await);
+    }
+    block_in_place(|| {
+        cluster
+            .nemesis
+            .lock()
+            .inject(&FaultKind::Kill { target: target() }.into(), None)
+    })?;
+    findings.extend(when_stopped(system, &client, node.client, false).await.0);
     Ok(findings)
 }
 
@@ -222,7 +260,7 @@ async fn has_bare_404(system: &System, client: &Client, node: SocketAddr) -> boo
     }
     let read = Invocation::new("get", "doctor-nothing", Value::Nil);
     let outcome = client.invoke(&without_rules, node, &read).await;
-    matches!(outcome, Outcome::Fail { error } if error.trim_end().ends_with("matches: 404"))
+    matches!(outcome, Outcome::Fail { error } if reply_status(error.trim_end()) == Some((404, "")))
 }
 
 /// The members, starting with one that accepts writes: in many systems only the leader does.
@@ -248,7 +286,7 @@ async fn served_first<'a>(system: &System, client: &Client, cluster: &'a Cluster
 }
 
 /// A store that no workload can ask anything is fine as far as it goes, and cannot be tested.
-fn no_load(system: &System) -> Option<Finding> {
+fn no_load(system: &SystemSpec) -> Option<Finding> {
     next_step::first_workload(system).is_none().then(|| {
         Finding::new(
             "operation",
@@ -325,7 +363,7 @@ pub async fn on_a_node(system: &System, client: &Client, node: SocketAddr) -> Ve
     let mut findings = Vec::new();
     for trial in trials(system) {
         let outcome = client.invoke(system, node, &trial.invocation).await;
-        let complaint = trial.complaint(&outcome);
+        let complaint = trial.complaint_about(&outcome, client.is_program());
         let mark = match &complaint {
             Some(_) => "!",
             None if trial.is_open(&outcome) => "?",
@@ -433,9 +471,16 @@ async fn settled_read(
     }
 }
 
-/// A node that does not answer: a write may have happened, unless nobody listened.
-async fn when_stopped(system: &System, client: &Client, node: SocketAddr, state: &str) -> Vec<Finding> {
-    let mut findings = Vec::new();
+/// Sends requests to a paused or dead node. Also returns the error if a write to a paused node was classified as fail,
+/// although it may still take effect.
+async fn when_stopped(
+    system: &System,
+    client: &Client,
+    node: SocketAddr,
+    is_paused: bool,
+) -> (Vec<Finding>, Option<String>) {
+    let (mut findings, mut refused) = (Vec::new(), None);
+    let state = if is_paused { "paused" } else { "dead" };
     let asked = ["get", "set"]
         .into_iter()
         .filter(|f| system.operation.contains_key(*f));
@@ -446,30 +491,28 @@ async fn when_stopped(system: &System, client: &Client, node: SocketAddr, state:
             if f == "get" { Value::Nil } else { Value::Int(1) },
         );
         let outcome = client.invoke(system, node, &invocation).await;
-        let complaint = match (&outcome, f) {
-            (Outcome::Ok { .. } | Outcome::Mismatch { .. }, _) => Some(format!(
-                "a {state} node returned {}: another process is serving its port",
-                shown(&outcome)
-            )),
-            (Outcome::Fail { error }, "set") if state == "paused" => Some(format!(
-                "{}, but it may still take effect: {error}",
-                program::FAILED_WHILE_PAUSED
-            )),
-            _ => None,
-        };
-        let mark = match (&complaint, &outcome) {
-            (Some(_), Outcome::Fail { .. }) if client.is_program() => "?",
-            (Some(_), _) => "!",
-            (None, _) => "✓",
+        let mark = match (&outcome, f) {
+            (Outcome::Ok { .. } | Outcome::Mismatch { .. }, _) => {
+                let message = format!(
+                    "a {state} node returned {}: another process is serving its port",
+                    shown(&outcome)
+                );
+                findings.push(Finding::new(f, message));
+                "!"
+            }
+            (Outcome::Fail { error }, "set") if is_paused => {
+                refused = Some(error.clone());
+                if client.is_program() { "?" } else { "!" }
+            }
+            _ => "✓",
         };
         nemesis::say!(
             "  {mark} {:<44} {}",
             format!("{f} on a {state} node"),
             shown(&outcome)
         );
-        findings.extend(complaint.map(|message| Finding::new(f, message)));
     }
-    findings
+    (findings, refused)
 }
 
 fn shown(outcome: &Outcome) -> String {

@@ -1,16 +1,16 @@
 //! The `run` command that the doctor suggests for a system.
 
-use crate::config::{Placement, unspeakable};
-use crate::system::{System, quoted};
-use crate::workload::{WORKLOADS, Workload};
+use crate::config::{Placement, unsupported_by};
+use crate::system::{SystemSpec, quoted};
+use crate::workload::{DEFAULT, Workload};
 
 /// The default workload if the system supports it, or else the first that it supports.
-pub(super) fn first_workload(system: &System) -> Option<&'static Workload> {
-    crate::workload::all().find(|workload| unspeakable(workload, system).is_none())
+pub(super) fn first_workload(system: &SystemSpec) -> Option<&'static Workload> {
+    crate::workload::all().find(|workload| unsupported_by(workload, system).is_none())
 }
 
 /// Prints a command that tests the system, which the user named as `typed`, on `nodes` nodes.
-pub(super) fn suggest(typed: &str, system: &System, nodes: u8, placement: &Placement) {
+pub(super) fn suggest(typed: &str, system: &SystemSpec, nodes: u8, placement: &Placement) {
     let Some(workload) = first_workload(system) else {
         return;
     };
@@ -22,11 +22,10 @@ pub(super) fn suggest(typed: &str, system: &System, nodes: u8, placement: &Place
     for (flag, value) in placement.values().chain([nodes_flag]) {
         command.extend(value.map(|value| format!(" --{flag} {}", quoted(&value))));
     }
-    if workload.name != WORKLOADS[0].name {
+    if workload != DEFAULT {
         command += &format!(" --workload {}", workload.name);
     }
-    let roles_use_disk = system.extensions().is_ok_and(|it| it.deployment.uses_disk());
-    if !placement.is_own() && !system.node.uses_disk() && !roles_use_disk {
+    if !placement.is_own() && !system.uses_disk() {
         nemesis::say!("[node] does not use {{data}}, so this command kills no node: its data would be lost");
         command += if nodes > 1 {
             " --nemesis partition,pause"

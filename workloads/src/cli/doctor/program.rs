@@ -13,57 +13,35 @@ use crate::client::Client;
 use crate::generator::Invocation;
 use crate::system::{Outcome, System};
 
-/// How the finding about such a write begins.
-pub(super) const FAILED_WHILE_PAUSED: &str = "a write to a paused node was classified as fail";
-/// The key of that write.
+/// The key of the write to a paused node.
 pub(super) const KEY: &str = "doctor-stopped";
 /// How long after the node resumes the write is looked for.
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// A finding's message, with any advice about rules replaced, since a program has none.
-pub(super) fn reworded(message: &str) -> String {
-    let starts = [
-        ": check ",
-        ": put a rule",
-        ": a rule",
-        ": add a ",
-        ": make the ",
-        ": define ",
-    ];
-    match starts.iter().filter_map(|start| message.find(start)).min() {
-        Some(at) => format!(
-            "{}: check the program, and that it has all of `operations`",
-            &message[..at]
-        ),
-        None => message.to_owned(),
-    }
-}
-
-/// Of the `findings` about a paused node, those that stand once it has resumed.
-pub(super) async fn confirmed(
+/// The finding for a write to a paused node that failed with `error`. Call it once the node has resumed.
+pub(super) async fn failed_while_paused(
     system: &System,
     client: &Client,
     node: SocketAddr,
-    mut findings: Vec<Finding>,
-) -> Vec<Finding> {
-    let suspected = findings
-        .iter()
-        .position(|it| it.message.starts_with(FAILED_WHILE_PAUSED));
-    let Some(place) = suspected.filter(|_| client.is_program()) else {
-        return findings;
-    };
+    error: &str,
+) -> Option<Finding> {
+    let seen = "a write to a paused node was classified as fail";
+    if !client.is_program() {
+        return Some(Finding::new(
+            "set",
+            format!("{seen}, but it may still take effect: {error}"),
+        ));
+    }
     let (read, resumed) = (Invocation::new("get", KEY, Value::Nil), Instant::now());
     while resumed.elapsed() < WINDOW {
         if client.invoke(system, node, &read).await == Outcome::told(Value::Int(1)) {
             let advice = "respond with `info` unless the request was certainly not sent";
-            findings[place] = Finding::new(
+            return Some(Finding::new(
                 "client",
-                format!("{FAILED_WHILE_PAUSED}, but it took effect: {advice}"),
-            );
-            return findings;
+                format!("{seen}, but it took effect: {advice}"),
+            ));
         }
         tokio::time::sleep(WINDOW / 10).await;
     }
-    findings.remove(place);
-    findings
+    None
 }

@@ -3,7 +3,7 @@
 use checker::history::Value;
 
 use crate::generator::{Invocation, Repeat};
-use crate::system::{Operation, Outcome, System};
+use crate::system::{ErrorCode, Operation, Outcome, System, reply_status};
 use crate::workload::Workload;
 use crate::workload::transactions::{Step, results, transaction};
 
@@ -226,9 +226,27 @@ impl Trial {
         self.expected == Expected::Anything && matches!(outcome, Outcome::Fail { .. } | Outcome::Info { .. })
     }
 
-    /// What is wrong with `outcome`, and what would mend it; none where it is right.
+    /// What is wrong with `outcome`, if anything, and how to fix the rules.
     #[must_use]
     pub fn complaint(&self, outcome: &Outcome) -> Option<String> {
+        self.complaint_about(outcome, false)
+    }
+
+    /// Like [`Self::complaint`]. A client program has no rules, so it gets other advice.
+    pub(super) fn complaint_about(&self, outcome: &Outcome, is_program: bool) -> Option<String> {
+        Some(match self.problem(outcome)? {
+            (seen, None) => seen,
+            (seen, Some(_)) if is_program => {
+                format!("{seen}: check the program, and that it has all of `operations`")
+            }
+            (seen, Some(advice)) => format!("{seen}: {advice}"),
+        })
+    }
+
+    /// What is wrong with `outcome`, and the change to the rules that would fix it.
+    fn problem(&self, outcome: &Outcome) -> Option<(String, Option<&'static str>)> {
+        let plain = |seen| Some((seen, None));
+        let advised = |seen, advice| Some((seen, Some(advice)));
         let what = &self.what;
         let told = match outcome {
             Outcome::Fail { error } | Outcome::Info { error } => error.as_str(),
@@ -240,10 +258,11 @@ impl Trial {
             } => value.to_string(),
             _ => "no value".to_owned(),
         };
-        if let Some(answer) = told.strip_prefix("no rule matches: ") {
+        let status = reply_status(told).map(|(status, _)| status);
+        if let (Some(ErrorCode::Unmatched), answer) = ErrorCode::split(told) {
             let mend = match &self.expected {
                 // Not here, whatever it was.
-                _ if answer.starts_with("30") || answer.starts_with("421") => {
+                _ if matches!(status, Some(300..310 | 421)) => {
                     "this is a redirect: add a rule with outcome \"elsewhere\" that matches it"
                 }
                 Expected::Read(Value::Nil) => {
@@ -265,57 +284,42 @@ impl Trial {
                 Expected::Certain => "add a rule that matches it, with outcome \"ok\" or \"fail\"",
                 Expected::Done | Expected::Anything => "add a rule that matches it",
             };
-            return Some(format!(
+            return plain(format!(
                 "no rule for {what}: the system returned {answer}; {mend}"
             ));
         }
         match (&self.expected, outcome) {
             (Expected::Anything, _) => None,
-            (Expected::Certain, Outcome::Info { error }) => Some(format!(
-                "{what} was indeterminate ({error}): add a rule for it with outcome \"ok\" or \"fail\""
-            )),
+            (Expected::Certain, Outcome::Info { error }) => advised(format!("{what} was indeterminate ({error})"), "add a rule for it with outcome \"ok\" or \"fail\""),
             (Expected::Certain, _) => None,
             (Expected::Once(once), Outcome::Ok { value, .. }) => (value.as_ref() != Some(once)).then(|| {
-                format!(
+                (format!(
                     "{what} read {read}, but two appends with one request id should apply once. Runs retry \
                      requests that have `{{request}}` in a header: remove it from [operation.append] if the \
                      system does not deduplicate them"
-                )
+                ), None)
             }),
-            (Expected::Read(_), Outcome::Fail { error }) if error.starts_with('2') => Some(format!(
-                "{what} was classified as fail, though the system returned {error}: no rule with outcome \"ok\" \
-                 matched. Check its `value` pointer, and `encode` in [values]"
-            )),
-            (Expected::Read(wanted), Outcome::Ok { value, .. }) if value.as_ref() == Some(wanted) => None,
-            (Expected::Read(Value::Nil), Outcome::Ok { .. }) => Some(format!(
-                "{what} read {read}, but the key does not exist: put a rule with `missing = true` before the one \
-                 that matched",
-            )),
-            (Expected::Read(wanted), Outcome::Ok { value, .. }) if *value == Some(Value::Nil) => {
-                Some(format!(
-                    "{what} found no key, but {wanted} was written: a rule with `missing = true` matches too much"
-                ))
+            (Expected::Read(_), Outcome::Fail { error }) if matches!(status, Some(200..300)) => {
+                plain(format!("{what} was classified as fail, though the system returned {error}: no rule with outcome \"ok\" \
+                 matched. Check its `value` pointer, and `encode` in [values]"))
             }
-            (Expected::Read(wanted), Outcome::Ok { .. }) => Some(format!(
-                "{what} read {read}, but {wanted} was written: check the rule's `value`, and `encode` in [values]",
-            )),
+            (Expected::Read(wanted), Outcome::Ok { value, .. }) if value.as_ref() == Some(wanted) => None,
+            (Expected::Read(Value::Nil), Outcome::Ok { .. }) => advised(format!("{what} read {read}, but the key does not exist"), "put a rule with `missing = true` before the one that matched"),
+            (Expected::Read(wanted), Outcome::Ok { value, .. }) if *value == Some(Value::Nil) => {
+                advised(format!("{what} found no key, but {wanted} was written"), "a rule with `missing = true` matches too much")
+            }
+            (Expected::Read(wanted), Outcome::Ok { .. }) => advised(format!("{what} read {read}, but {wanted} was written"), "check the rule's `value`, and `encode` in [values]"),
             (Expected::Done | Expected::Hit, Outcome::Ok { .. }) | (Expected::Hit, Outcome::Fail { .. }) => {
                 None
             }
-            (Expected::Hit, Outcome::Mismatch { .. }) => Some(format!(
-                "{what} was classified as mismatch: define how to create a key in [operation.create], or use \
-                 outcome \"fail\" there if the system cannot"
-            )),
-            (Expected::Hit, Outcome::Info { error }) => Some(format!(
-                "{what} was indeterminate ({error}): add a rule for it to [operation.create]"
-            )),
+            (Expected::Hit, Outcome::Mismatch { .. }) => advised(format!("{what} was classified as mismatch"), "define how to create a key in [operation.create], or use outcome \"fail\" there if the system \
+                 cannot"),
+            (Expected::Hit, Outcome::Info { error }) => advised(format!("{what} was indeterminate ({error})"), "add a rule for it to [operation.create]"),
             // Every transaction that is tried ends with a read of what it wrote.
             (Expected::Told, Outcome::Ok { value, .. })
                 if self.invocation.f == "txn" && !tells_the_one(value.as_ref()) =>
             {
-                Some(format!(
-                    "{what} did not return the 1 that it wrote: check `value` in the rule and in `parts`"
-                ))
+                advised(format!("{what} did not return the 1 that it wrote"), "check `value` in the rule and in `parts`")
             }
             (
                 Expected::Told,
@@ -323,43 +327,26 @@ impl Trial {
                     value: Some(told), ..
                 },
             ) if told.as_list().is_some_and(|told| !told.is_empty()) => None,
-            (Expected::Told, Outcome::Ok { .. }) => Some(format!(
-                "{what} returned no results, but there should be some: check the rule's `value`, or `stream`"
-            )),
+            (Expected::Told, Outcome::Ok { .. }) => advised(format!("{what} returned no results, but there should be some"), "check the rule's `value`, or `stream`"),
             (Expected::Refused, Outcome::Mismatch { .. } | Outcome::Fail { .. }) => None,
-            (Expected::Refused, Outcome::Ok { .. }) => Some(format!(
-                "{what} was classified as ok: make the ok rule match only when the comparison succeeded"
-            )),
-            (Expected::Refused, Outcome::Info { error }) => Some(format!(
-                "{what} was indeterminate ({error}): add a rule with outcome \"mismatch\" for it"
-            )),
+            (Expected::Refused, Outcome::Ok { .. }) => advised(format!("{what} was classified as ok"), "make the ok rule match only when the comparison succeeded"),
+            (Expected::Refused, Outcome::Info { error }) => advised(format!("{what} was indeterminate ({error})"), "add a rule with outcome \"mismatch\" for it"),
             (
                 Expected::Missed { holds },
                 Outcome::Mismatch {
                     current: Some(current),
                 },
-            ) if current != holds => Some(format!(
-                "{what} reported the current value as {current}, but it was {holds}: check the rule's `current`"
-            )),
+            ) if current != holds => advised(format!("{what} reported the current value as {current}, but it was {holds}"), "check the rule's `current`"),
             (Expected::Missed { .. }, Outcome::Mismatch { .. } | Outcome::Fail { .. }) => None,
-            (Expected::Missed { .. }, Outcome::Ok { .. }) => Some(format!(
-                "{what} was classified as ok: check that the request sends {{old}}, and that the ok rule \
-                 matches only when the comparison succeeded"
-            )),
-            (Expected::Missed { .. }, Outcome::Info { error }) => Some(format!(
-                "{what} was indeterminate ({error}): add a rule with outcome \"mismatch\" (or \"fail\") for it"
-            )),
-            (Expected::Done | Expected::Told, Outcome::Mismatch { .. }) => Some(format!(
-                "{what} was classified as mismatch, but the expected value was there: check the request and the \
-                 mismatch rule"
-            )),
+            (Expected::Missed { .. }, Outcome::Ok { .. }) => advised(format!("{what} was classified as ok"), "check that the request sends {old}, and that the ok rule matches only when the comparison \
+                 succeeded"),
+            (Expected::Missed { .. }, Outcome::Info { error }) => advised(format!("{what} was indeterminate ({error})"), "add a rule with outcome \"mismatch\" (or \"fail\") for it"),
+            (Expected::Done | Expected::Told, Outcome::Mismatch { .. }) => advised(format!("{what} was classified as mismatch, but the expected value was there"), "check the request and the mismatch rule"),
             (
                 Expected::Done | Expected::Told | Expected::Read(_) | Expected::Once(_),
                 Outcome::Fail { error } | Outcome::Info { error },
-            ) => Some(format!("{what} did not succeed: {error}")),
-            (Expected::Read(_) | Expected::Once(_), Outcome::Mismatch { .. }) => Some(format!(
-                "{what} was classified as mismatch, which a read cannot be"
-            )),
+            ) => plain(format!("{what} did not succeed: {error}")),
+            (Expected::Read(_) | Expected::Once(_), Outcome::Mismatch { .. }) => plain(format!("{what} was classified as mismatch, which a read cannot be")),
         }
     }
 }

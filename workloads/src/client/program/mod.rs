@@ -33,6 +33,9 @@ const GRACE: Duration = Duration::from_secs(3);
 /// How long programs have to exit after their standard input is closed, and again after they are killed.
 const EXITING: Duration = Duration::from_millis(500);
 
+/// The timeout of `teardown` at one node.
+const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// A request or a response.
 pub(crate) type Message = Map<String, Json>;
 
@@ -75,6 +78,10 @@ type SharedSlot = Arc<tokio::sync::Mutex<Slot>>;
 #[derive(Debug)]
 pub(crate) struct Programs {
     launches: Mutex<Arc<HashMap<SocketAddr, Launch>>>,
+    /// The id of the run, which every request carries.
+    run: String,
+    /// The node at which a response to `setup` asked for `teardown`.
+    teardown_node: Mutex<Option<SocketAddr>>,
     /// How long a new process may take to read its first request.
     start_limit: Duration,
     log: Arc<Log>,
@@ -92,11 +99,14 @@ impl Programs {
     /// `launches` says how to start the program for each node. Standard error goes to the file `log`.
     pub(crate) fn new(
         launches: HashMap<SocketAddr, Launch>,
+        run: &str,
         start_limit: Duration,
         log: &Path,
     ) -> io::Result<Self> {
         Ok(Self {
             launches: Mutex::new(Arc::new(launches)),
+            run: run.to_owned(),
+            teardown_node: Mutex::default(),
             start_limit,
             log: Arc::new(Log::create(PathBuf::from(log))?),
             tree: ProcessTree::default(),
@@ -135,6 +145,7 @@ impl Programs {
         }
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         request.insert("id".to_owned(), id.into());
+        request.insert("run".to_owned(), self.run.as_str().into());
         let process = match &mut slot.process {
             Some(process) => process,
             None => match self.start(slot.not_before, owner, launch).await {
@@ -221,6 +232,45 @@ impl Programs {
                 self.log.path().display()
             )
         })
+    }
+
+    /// Has the program remove what `setup` created, if it asked for that. Prints a warning if every node fails to.
+    pub(crate) fn tear_down(self: &Arc<Self>) {
+        let Some(first) = self.teardown_node.lock().take() else {
+            return;
+        };
+        let mut nodes: Vec<SocketAddr> = self.launches.lock().keys().copied().collect();
+        nodes.sort_by_key(|node| (*node != first, *node));
+        let session = Session {
+            programs: self.clone(),
+            owner: Owner::Runner,
+            timeout: TEARDOWN_TIMEOUT,
+            knows_leader: false,
+        };
+        let try_each_node = async {
+            let mut first_error = None;
+            for node in nodes {
+                // Twice the timeout, because the process may still be busy with another request.
+                let request = session.probe(node, "teardown", Json::Null);
+                match tokio::time::timeout(2 * TEARDOWN_TIMEOUT, request).await {
+                    Ok(Ok(_)) => return None,
+                    Ok(Err(error)) => first_error.get_or_insert(error),
+                    Err(_) => first_error.get_or_insert("timeout".to_owned()),
+                };
+            }
+            first_error
+        };
+        // On a thread of its own, because the caller may be inside a runtime.
+        let run = || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => runtime.block_on(try_each_node),
+            Err(error) => Some(error.to_string()),
+        };
+        if let Ok(Some(error)) = std::thread::scope(|scope| scope.spawn(run).join()) {
+            nemesis::complain!(
+                "warning: `teardown` failed: {error}; remove what `setup` created for run {} yourself",
+                self.run
+            );
+        }
     }
 
     /// Closes every program's standard input, and soon afterwards kills whatever they have left running.

@@ -11,7 +11,7 @@ use super::process::quote;
 use super::{Message, Owner, Programs};
 use crate::client::{Leader, Lost, Standing, lost_outcome};
 use crate::generator::Invocation;
-use crate::system::{Encoding, Outcome, is_read};
+use crate::system::{Encoding, ErrorCode, Outcome, is_read};
 
 /// The shortest timeout of `ready`, `setup` and `leader`, which may have to connect first.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,10 +43,15 @@ impl Session {
         }
     }
 
-    /// Sends `ready`, `setup` or `leader`. Returns the response if it is ok, and otherwise the error.
+    /// Sends `ready`, `setup`, `teardown` or `leader`. Returns the response if it is ok, and otherwise the error.
     pub(crate) async fn probe(&self, node: SocketAddr, f: &str, value: Json) -> Result<Message, String> {
         let request = Message::from_iter([("f".to_owned(), f.into()), ("value".to_owned(), value)]);
-        let parse = |response: Message| Ok(refusal(&response)?.map_or(Ok(response), Err));
+        let parse = |response: Message| {
+            if f == "setup" && response.get("teardown") == Some(&Json::Bool(true)) {
+                *self.programs.teardown_node.lock() = Some(node);
+            }
+            Ok(refusal(&response)?.map_or(Ok(response), Err))
+        };
         let timeout = self.timeout.max(PROBE_TIMEOUT);
         match self
             .programs
@@ -138,8 +143,8 @@ fn refusal(response: &Message) -> Result<Option<Outcome>, String> {
             (Some("fail"), "elsewhere") => Outcome::elsewhere("not the leader"),
             (Some("fail"), "") => Outcome::fail("the client program gave no reason"),
             (Some("info"), "") => Outcome::info("the client program gave no reason"),
-            (Some("fail"), _) => Outcome::fail(error),
-            (Some("info"), _) => Outcome::info(error),
+            (Some("fail"), _) => Outcome::fail(ErrorCode::none(error)),
+            (Some("info"), _) => Outcome::info(ErrorCode::none(error)),
             _ => {
                 return Err(malformed(
                     response,

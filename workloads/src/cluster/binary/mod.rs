@@ -9,6 +9,7 @@ mod client;
 mod drivers;
 mod installed;
 mod package;
+mod version;
 
 use std::env;
 use std::fs::File;
@@ -20,7 +21,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail};
 use sha2::{Digest, Sha256};
 
-use crate::system::System;
+use crate::system::{System, SystemSpec};
 pub(crate) use client::client_program;
 pub(crate) use drivers::drivers;
 use package::Package;
@@ -48,9 +49,14 @@ impl Binary {
     /// When it cannot be built or found, when a planted build turns up without `--bug`, or when it does not
     /// know the bug.
     pub fn provide(system: &System, bug: Option<&str>) -> Result<Self> {
+        Self::of(&SystemSpec::from_released(system)?, bug)
+    }
+
+    /// See [`Self::provide`].
+    pub(crate) fn of(system: &SystemSpec, bug: Option<&str>) -> Result<Self> {
         system.require_command()?;
         // A missing client program is reported before any node starts.
-        if let Some(client) = &system.extensions()?.client {
+        if let Some(client) = &system.client {
             client_program(system, client)?;
         }
         if system.rpcs().next().is_some() {
@@ -70,7 +76,7 @@ impl Binary {
         })?;
         Self {
             sha256: sha256(&path)?,
-            version: version(&path),
+            version: version::of_foreign(&path, system),
             path,
             _in_use: None,
         }
@@ -81,7 +87,7 @@ impl Binary {
     fn of_package(package: &Package, bug: Option<&str>) -> Result<Self> {
         let program = package.provide(bug.is_some())?;
         Self {
-            version: version(&program.path),
+            version: version::of_ours(&program.path),
             sha256: program.sha256,
             path: program.path,
             _in_use: program.in_use.map(Arc::new),
@@ -209,15 +215,4 @@ pub fn sha256(path: &Path) -> Result<String> {
             .collect())
     };
     hash().with_context(|| format!("cannot read the node's program {}", path.display()))
-}
-
-fn version(path: &Path) -> String {
-    match Command::new(path).arg("--version").output() {
-        Ok(output) if output.status.success() => String::from_utf8_lossy(&output.stdout)
-            .lines()
-            .next()
-            .unwrap_or_default()
-            .to_owned(),
-        _ => String::new(),
-    }
 }

@@ -3,7 +3,11 @@
 //! Every run starts a private copy of the project, so that it meets neither another run nor the user's own containers.
 //! A janitor saves the logs and removes the copy, even after SIGKILL.
 
+mod copier;
+mod model;
+mod mounts;
 mod project;
+mod sharing;
 mod tool;
 
 use std::collections::BTreeMap;
@@ -20,6 +24,7 @@ use rand::RngExt;
 use rand::rngs::ChaCha12Rng;
 use tokio::runtime::Runtime;
 
+use copier::Copier;
 pub(crate) use project::Project;
 use project::Published;
 
@@ -28,7 +33,7 @@ use super::provisioner::{Provisioned, Provisioner, StartPlan};
 use super::{Cluster, Member, Parts, binary};
 use crate::client::KeySpace;
 use crate::record::folder::{RunDir, write_whole};
-use crate::system::System;
+use crate::system::{System, SystemSpec};
 
 /// The compose file, which an installed `workloads` carries along.
 const COMPOSE_FILE: &str = include_str!("../../../../docker-compose.yml");
@@ -58,7 +63,7 @@ impl Cluster {
     /// # Errors
     /// When Docker or Compose is missing or refuses.
     pub fn start_docker(system: &System, dir: &RunDir, seed: u64) -> Result<Self> {
-        ComposeProvisioner::built_in()?.up(system, dir, seed)
+        ComposeProvisioner::built_in()?.up(&SystemSpec::from_released(system)?, dir, seed)
     }
 }
 
@@ -87,7 +92,7 @@ impl ComposeProvisioner {
         Self::new(Project::from_text(COMPOSE_FILE, ("ORDEAL_SUBNET", &subnet))?)
     }
 
-    fn up(&self, system: &System, dir: &RunDir, seed: u64) -> Result<Cluster> {
+    fn up(&self, system: &SystemSpec, dir: &RunDir, seed: u64) -> Result<Cluster> {
         let (project, nodes) = (&self.project, self.project.nodes());
         let file = match &project.file {
             Some(file) => file.clone(),
@@ -155,7 +160,7 @@ struct Containers {
     ids: BTreeMap<String, String>,
     client_port: u16,
     published: Published,
-    /// Bind mounts keep the data of earlier runs.
+    /// Copies of mounts may hold other data.
     keys: Option<KeySpace>,
     janitor: Janitor,
 }
@@ -169,9 +174,18 @@ impl Containers {
         janitor.set_script(Some(&include_str!("teardown.sh").replace("@PROJECT@", &name)))?;
 
         // The copy is never written to a file: its environment may hold secrets.
-        let copy = project.private_copy(&published).to_string();
+        let mut copy = project.private_copy(&published);
+        let mut warnings = sharing::warnings(&copy);
+        warnings.extend(mounts::make_private(
+            &mut copy,
+            &mut Copier::new(&name, &mut janitor),
+        )?);
+        for warning in warnings {
+            nemesis::complain!("warning: {warning}");
+        }
+        let copy = copy.to_string();
         let mut up = tool::compose(&name)?;
-        up.current_dir(file.parent().unwrap_or(dir))
+        up.current_dir(project::folder_of(file))
             .args(["--file", "-", "up", "--detach"]);
         let output = janitor.supervise(&mut up, |child| tool::communicate(child, &copy));
         tool::succeeded(&output.context("cannot run docker compose")?, "docker compose up")?;

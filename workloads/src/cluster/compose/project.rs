@@ -8,6 +8,8 @@ use nemesis::NodeId;
 use parking_lot::Mutex;
 use serde_json::{Map, Value as Json, json};
 
+use super::model::{remove, section, section_mut, strings};
+use super::sharing::NAMESPACES;
 use super::tool;
 use crate::system::System;
 
@@ -32,7 +34,8 @@ pub(super) type Published = BTreeMap<NodeId, BTreeMap<u16, u16>>;
 impl Project {
     /// Reads the user's file. `services` are the nodes; if it is empty, all services are.
     pub(crate) fn open(file: &Path, services: &[String], system: &System) -> Result<Self> {
-        let project = Self::new(resolve_once(file)?, services, system.node.port);
+        let (model, profiles) = resolve_once(file)?;
+        let project = Self::new(model, &profiles, services, system.node.port);
         Ok(Self {
             file: Some(file.to_owned()),
             ..project.with_context(|| file.display().to_string())?
@@ -44,18 +47,21 @@ impl Project {
         let mut config = tool::compose(RESOLVING)?;
         // Away from any `.env` file.
         config.current_dir("/").env(name, value).args(["--file", "-"]);
-        Self::new(resolve(config, text)?, &[], 0)
+        Self::new(resolve(config, text)?, "", &[], 0)
     }
 
-    fn new(mut model: Json, named: &[String], port: u16) -> Result<Self> {
+    /// `profiles` are the active ones, separated by commas.
+    fn new(mut model: Json, profiles: &str, named: &[String], port: u16) -> Result<Self> {
         let Some(services) = model.get_mut("services").and_then(Json::as_object_mut) else {
             bail!("the file has no services")
         };
-        let active = std::env::var("COMPOSE_PROFILES").unwrap_or_default();
-        // Compose 1 also prints the services of inactive profiles.
+        let is_active = |profile: &str| {
+            profiles
+                .split(',')
+                .any(|active| active == profile || active == "*")
+        };
         services.retain(|name, service| {
             let mut profiles = strings(&service["profiles"]).peekable();
-            let is_active = |profile: &str| active.split(',').any(|it| it == profile || it == "*");
             profiles.peek().is_none() || profiles.any(is_active) || named.contains(name)
         });
         let names = select_nodes(services, named)?;
@@ -80,14 +86,10 @@ impl Project {
         &self.nodes
     }
 
-    fn services(&self) -> impl Iterator<Item = (&String, &Json)> {
-        self.model["services"].as_object().into_iter().flatten()
-    }
-
     /// The id of every image that the file names. Nothing is pulled, so a missing image is an error.
     pub(crate) fn images(&self) -> Result<BTreeMap<String, String>> {
         let mut ids = BTreeMap::new();
-        for (name, service) in self.services() {
+        for (name, service) in section(&self.model, "services") {
             let Some(image) = service["image"].as_str().filter(|it| !ids.contains_key(*it)) else {
                 continue;
             };
@@ -111,17 +113,17 @@ impl Project {
         fixed.unwrap_or(node.as_str()).to_owned()
     }
 
-    /// The project with nothing left that it would share with another copy of itself: no fixed name of a container, volume
-    /// or network, and no port of the host but those in `published`.
+    /// The project with no fixed name of a container, volume or network, and no port of the host but those in `published`.
     pub(super) fn private_copy(&self, published: &Published) -> Json {
         let mut model = self.model.clone();
         remove(&mut model, &["name"]);
+        refer_to_services(&mut model);
         for kind in ["networks", "volumes"] {
-            for (_, definition) in entries(&mut model, kind) {
+            for (_, definition) in section_mut(&mut model, kind) {
                 remove(definition, &["name", "external"]);
             }
         }
-        for (name, service) in entries(&mut model, "services") {
+        for (name, service) in section_mut(&mut model, "services") {
             keep_name_as_alias(service);
             remove(service, &["container_name", "ports", "profiles", "pull_policy"]);
             if service.get("image").is_some() {
@@ -144,18 +146,44 @@ impl Project {
     }
 }
 
-/// Resolves a file once for each process: that takes up to a second, and `matrix` configures many runs.
-fn resolve_once(file: &Path) -> Result<Json> {
-    static RESOLVED: Mutex<BTreeMap<PathBuf, Json>> = Mutex::new(BTreeMap::new());
-    if let Some(model) = RESOLVED.lock().get(file) {
-        return Ok(model.clone());
+/// Resolves a file once for each process: that takes up to a second, and `matrix` configures many runs. Returns
+/// its model and its active profiles.
+fn resolve_once(file: &Path) -> Result<(Json, String)> {
+    static RESOLVED: Mutex<BTreeMap<PathBuf, (Json, String)>> = Mutex::new(BTreeMap::new());
+    if let Some(resolved) = RESOLVED.lock().get(file) {
+        return Ok(resolved.clone());
     }
     std::fs::read(file).with_context(|| format!("cannot read the compose file {}", file.display()))?;
     let mut config = tool::compose(RESOLVING)?;
     config.arg("--file").arg(file);
     let model = resolve(config, "").with_context(|| file.display().to_string())?;
-    RESOLVED.lock().insert(file.to_owned(), model.clone());
-    Ok(model)
+    let profiles = active_profiles(file, &model).with_context(|| file.display().to_string())?;
+    RESOLVED
+        .lock()
+        .insert(file.to_owned(), (model.clone(), profiles.clone()));
+    Ok((model, profiles))
+}
+
+/// The profiles in `model` that are active. Compose 1, whose output has no `name`, also prints the others.
+fn active_profiles(file: &Path, model: &Json) -> Result<String> {
+    let has_profiles = section(model, "services").any(|(_, service)| service.get("profiles").is_some());
+    if !has_profiles || model.get("name").is_some() {
+        return Ok("*".to_owned());
+    }
+    // Compose itself reads the variable, from the environment or from `.env`.
+    let question =
+        json!({"services": {"s": {"image": "i", "labels": {"profiles": "${COMPOSE_PROFILES:-}"}}}});
+    let mut config = tool::compose(RESOLVING)?;
+    config.current_dir(folder_of(file)).args(["--file", "-"]);
+    let resolved = resolve(config, &question.to_string())?;
+    let profiles = resolved["services"]["s"]["labels"]["profiles"].as_str();
+    Ok(profiles.unwrap_or_default().to_owned())
+}
+
+/// The folder of a compose file, which has its `.env`.
+pub(super) fn folder_of(file: &Path) -> &Path {
+    let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
+    folder.unwrap_or(Path::new("."))
 }
 
 fn resolve(mut compose: std::process::Command, input: &str) -> Result<Json> {
@@ -259,21 +287,29 @@ fn keep_name_as_alias(service: &mut Json) {
     service["networks"] = networks.into();
 }
 
-fn strings(list: &Json) -> impl Iterator<Item = &str> {
-    list.as_array().into_iter().flatten().filter_map(Json::as_str)
-}
-
-fn entries<'a>(
-    model: &'a mut Json,
-    section: &str,
-) -> impl Iterator<Item = (&'a String, &'a mut Json)> + use<'a> {
-    let section = model.get_mut(section).and_then(Json::as_object_mut);
-    section.into_iter().flatten()
-}
-
-fn remove(object: &mut Json, fields: &[&str]) {
-    if let Some(object) = object.as_object_mut() {
-        object.retain(|field, _| !fields.contains(&field.as_str()));
+/// Turns each `container:NAME` that means a container of the project into its service: the name is the original's.
+fn refer_to_services(model: &mut Json) {
+    let named = section(model, "services").filter_map(|(name, service)| {
+        Some((
+            format!("container:{}", service["container_name"].as_str()?),
+            name.clone(),
+        ))
+    });
+    let named: BTreeMap<String, String> = named.collect();
+    for (_, service) in section_mut(model, "services") {
+        for field in NAMESPACES {
+            if let Some(name) = service[field].as_str().and_then(|mode| named.get(mode)) {
+                service[field] = format!("service:{name}").into();
+            }
+        }
+        let sources = service.get_mut("volumes_from").and_then(Json::as_array_mut);
+        for source in sources.into_iter().flatten() {
+            let text = source.as_str().unwrap_or_default();
+            let container = text.trim_end_matches(":ro").trim_end_matches(":rw");
+            if let Some(name) = named.get(container) {
+                *source = text.replacen(container, name, 1).into();
+            }
+        }
     }
 }
 
@@ -283,7 +319,7 @@ mod tests {
 
     fn project(yaml: &str, services: &[&str]) -> Result<Project> {
         let services: Vec<String> = services.iter().map(|name| (*name).to_owned()).collect();
-        Project::new(yaml_serde::from_str(yaml).expect("YAML"), &services, 0)
+        Project::new(yaml_serde::from_str(yaml).expect("YAML"), "", &services, 0)
     }
 
     #[test]
@@ -321,6 +357,22 @@ mod tests {
             "volumes": { "data": {}, "backup": {}, "plain": null },
         });
         assert_eq!(project.private_copy(&published), expected);
+    }
+
+    #[test]
+    fn a_container_of_the_project_is_not_taken_from_the_original() {
+        let yaml = "
+            services:
+              db: {image: db, container_name: shop-db, expose: [1]}
+              side: {image: x, pid: 'container:shop-db', volumes_from: ['container:shop-db:ro', 'container:shop-db2']}";
+        let copy = project(yaml, &["db"])
+            .expect("usable")
+            .private_copy(&Published::new());
+        assert_eq!(copy["services"]["side"]["pid"], "service:db");
+        assert_eq!(
+            copy["services"]["side"]["volumes_from"],
+            json!(["db:ro", "container:shop-db2"])
+        );
     }
 
     #[test]

@@ -16,6 +16,8 @@ for _ in 1 2 3 4 5; do
     echo "$containers" | xargs -r docker kill 2>/dev/null
     docker ps --all --filter "$label" --format '{{.ID}} {{.Label "com.docker.compose.service"}}' |
         while read -r id service; do
+            # A container that only serves to copy files belongs to no service.
+            [ -n "$service" ] || continue
             mkdir -p "./$service" && docker logs "$id" >>"./$service/node.log" 2>&1
         done
     echo "$containers" | xargs -r docker rm --force --volumes

@@ -130,7 +130,7 @@ impl CommandBackend {
         if plan
             .faults
             .iter()
-            .any(|fault| fault.needs() == Ability::Partition)
+            .any(|fault| fault.kind.needs() == Ability::Partition)
         {
             backend.check_reach()?;
         }

@@ -11,7 +11,7 @@ use nemesis::cluster_file::{self, BackendKind, ClusterNode};
 use nemesis::site::Site;
 use nemesis::ssh::{SshBackend, SshCluster};
 use nemesis::watchdog::Watchdog;
-use nemesis::{Ability, Backend, Fault, NodeId};
+use nemesis::{Ability, Backend, FaultSpec, NodeId};
 use tokio::runtime::Runtime;
 
 use commands::{CommandBackend, Shared};
@@ -21,7 +21,7 @@ pub(crate) use endpoint::parse as parse_endpoint;
 use super::provisioner::{Provisioned, Provisioner, StartPlan};
 use super::{Cluster, Member, Parts};
 use crate::client::{Client, KeySpace};
-use crate::system::{ExternalFaults, FaultCommands, System};
+use crate::system::{ExternalFaults, FaultCommands, System, SystemSpec};
 
 /// The endpoints of a running cluster, and the means of injecting faults into it.
 pub(crate) struct External {
@@ -31,7 +31,7 @@ pub(crate) struct External {
 
 impl External {
     /// Resolves the endpoints and checks that each accepts connections.
-    pub(crate) fn connect(typed: &[String], system: &System) -> Result<Self> {
+    pub(crate) fn connect(typed: &[String], system: &SystemSpec) -> Result<Self> {
         let mut endpoints: Vec<Endpoint> = Vec::new();
         for (index, text) in (1..).zip(typed) {
             let endpoint = Endpoint::connect(index, text)?;
@@ -40,7 +40,7 @@ impl External {
             }
             endpoints.push(endpoint);
         }
-        let faults = Box::new(system.extensions()?.external);
+        let faults = Box::new(system.external.clone());
         Ok(Self { endpoints, faults })
     }
 
@@ -54,8 +54,8 @@ impl External {
     }
 
     /// Why a fault is impossible. What the machines behind ssh support is known only once they are connected.
-    pub(super) fn cannot(&self, fault: &Fault) -> Option<String> {
-        match (&self.faults.ssh, fault.needs()) {
+    pub(super) fn cannot(&self, fault: &FaultSpec) -> Option<String> {
+        match (&self.faults.ssh, fault.kind.needs()) {
             (_, ability @ (Ability::PowerFailure | Ability::Disk | Ability::Clock)) => {
                 Some(format!("{ability} faults need the lab"))
             }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use nemesis::backend::kubernetes::{OwnPod, PodState, Pods, PodsError, Selection, Stream};
-use nemesis::{Ability, Backend, BackendError, Fault};
+use nemesis::{Ability, Backend, BackendError, FaultSpec};
 use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 
@@ -35,8 +35,8 @@ pub(crate) struct Launch<'a> {
     pub(crate) plan: Option<&'a Path>,
     /// The arguments that repeat the run on this machine.
     pub(crate) arguments: Vec<String>,
-    pub(crate) left_out: &'a [String],
-    pub(crate) faults: &'a [Fault],
+    pub(crate) left_out: Vec<String>,
+    pub(crate) faults: &'a [FaultSpec],
     pub(crate) dir: &'a RunDir,
 }
 
@@ -64,8 +64,12 @@ impl Kubernetes {
                 .and_then(|folder| File::create(folder.join("node.log")));
             pods.follow_log(&node, log.context("cannot create a node's log")?);
         }
-        let with_agents = run.faults.iter().filter(|fault| fault.action().is_none());
-        pods.prepare(&with_agents.map(Fault::needs).collect::<Vec<Ability>>())?;
+        let with_agents = run.faults.iter().filter(|fault| fault.kind.action().is_none());
+        pods.prepare(
+            &with_agents
+                .map(|fault| fault.kind.needs())
+                .collect::<Vec<Ability>>(),
+        )?;
         let order = self.upload(run, &stream)?;
         let session = Session {
             stream,
@@ -116,7 +120,7 @@ impl Kubernetes {
             arguments,
             system_name: run.system_name.to_owned(),
             plan: run.plan.map(Path::to_owned),
-            left_out: run.left_out.to_vec(),
+            left_out: run.left_out.clone(),
             password,
             pods: self.description.clone(),
         })

@@ -13,8 +13,7 @@ mod runner;
 
 use anyhow::{Result, bail};
 use nemesis::backend::kubernetes::{DELETE_POD, PodFlags, Selection};
-use nemesis::fault::ExtendedFault;
-use nemesis::{Ability, Fault, NodeId, Target};
+use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Target};
 use tokio::runtime::Runtime;
 
 pub(crate) use launcher::Launch;
@@ -82,25 +81,25 @@ impl Kubernetes {
         self.description.nodes.clone()
     }
 
-    pub(super) fn cannot(&self, fault: &Fault) -> Option<String> {
-        let why = match fault.action() {
+    pub(super) fn cannot(&self, fault: &FaultSpec) -> Option<String> {
+        let why = match fault.kind.action() {
             Some(DELETE_POD) => self.description.undeletable.as_ref(),
             Some(_) => None,
-            None => self.description.unsupported.get(&fault.needs()),
+            None => self.description.unsupported.get(&fault.kind.needs()),
         };
         why.map(ToString::to_string)
     }
 }
 
 /// The faults that `delete-pod` and `delete-pod-leader` stand for.
-pub(crate) fn pod_deletion(name: &str) -> Option<Vec<Fault>> {
+pub(crate) fn pod_deletion(name: &str) -> Option<Vec<FaultSpec>> {
     let target = match name.strip_prefix(DELETE_POD)? {
         "" => Target::One,
         "-leader" => Target::Leader,
         _ => return None,
     };
     let name = DELETE_POD.to_owned();
-    Some(vec![ExtendedFault::Action { name, target }.into()])
+    Some(vec![FaultKind::Action { name, target }.into()])
 }
 
 impl Provisioner for Kubernetes {

@@ -20,7 +20,7 @@ use crate::cluster::leader::Chair;
 use crate::cluster::provisioner::{Provisioned, StartPlan};
 use crate::cluster::{Cluster, Parts, programs};
 use crate::record::folder::RunDir;
-use crate::system::{Member, System};
+use crate::system::{Member, SystemSpec};
 
 /// How often the latest addresses are passed on to the clients.
 const FOLLOW_EVERY: Duration = Duration::from_millis(20);
@@ -77,7 +77,7 @@ pub(super) fn start(link: &'static Link, plan: &StartPlan<'_>) -> Result<Cluster
 struct Follower {
     first: Vec<Member>,
     moves: Moves,
-    system: System,
+    system: SystemSpec,
     dir: RunDir,
     programs: Option<Arc<Programs>>,
     file: ClusterFile,

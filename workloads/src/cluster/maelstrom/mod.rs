@@ -18,7 +18,7 @@ use nemesis::NodeId;
 use nemesis::lab::Seat;
 use serde_json::json;
 
-use super::lab::{LabPlan, furnish, stops};
+use super::lab::{LabSpec, furnish, stops};
 use super::provisioner::Provisioned;
 use super::{Cluster, Member, Parts};
 use crate::client::maelstrom::{
@@ -50,24 +50,30 @@ impl Cluster {
     /// When one does not start.
     pub(super) fn start_stdin_json(
         seat: Seat,
-        plan: &LabPlan<'_>,
+        plan: &LabSpec<'_>,
         runtime: &tokio::runtime::Handle,
     ) -> Result<Self> {
-        let ids: Vec<NodeId> = (1..=plan.nodes).map(NodeId::numbered).collect();
-        let network = Network::new(&ids, plan.seed, IntegerKeys::of(plan.system), runtime.clone());
+        let ids: Vec<NodeId> = (1..=plan.start.nodes).map(NodeId::numbered).collect();
+        let network = Network::new(
+            &ids,
+            plan.start.seed,
+            IntegerKeys::of(plan.start.system),
+            runtime.clone(),
+        );
         let mut processes = Vec::new();
         let mut members = Vec::new();
         for (place, id) in ids.iter().enumerate() {
             let (dir, bound) = furnish(plan, &Deployment::default(), place)?;
             let log = dir.join("node.log");
             let words = plan
+                .start
                 .system
                 .node
                 .command
                 .iter()
                 .map(|word| word.fill(&bound))
                 .collect();
-            let env = plan.system.node.env.iter();
+            let env = plan.start.system.node.env.iter();
             let env = env
                 .map(|(name, value)| (name.clone(), value.fill(&bound)))
                 .collect();
@@ -105,10 +111,10 @@ impl Cluster {
             backend_kind: nemesis::cluster_file::BackendKind::Lab,
             members,
             stops,
-            seed: plan.seed,
-            owner: plan.owner,
+            seed: plan.start.seed,
+            owner: plan.start.owner,
         };
-        Self::assemble(parts, plan.system, plan.dir)
+        Self::assemble(parts, plan.start.system, plan.start.dir)
     }
 }
 

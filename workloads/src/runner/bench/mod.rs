@@ -36,12 +36,12 @@ use super::signals::Signals;
 use super::workers::{Workers, client_threads};
 use crate::client::Client;
 use crate::cluster::binary::Binary;
-use crate::cluster::{self, Cluster, LabPlan};
+use crate::cluster::{self, Cluster, LabSpec, StartPlan};
 use crate::config::{duration, positive};
 use crate::generator::{Pace, Paced, TimeLimit};
 use crate::record::folder::RunDir;
 use crate::record::recorder::Recorder;
-use crate::system::System;
+use crate::system::{System, SystemSpec};
 use crate::workload::{Load, LoadOptions, Workload};
 use processors::Usage;
 use stand_in::{Seen, StandIns};
@@ -87,8 +87,8 @@ pub struct BenchArgs {
 /// When there is no cluster, or the harness broke.
 pub fn run(args: &BenchArgs) -> Result<u8> {
     let owner = std::process::id();
-    let system = System::find("kvnode")?;
-    let binary = Binary::provide(&system, None)?;
+    let system = SystemSpec::find("kvnode")?;
+    let binary = Binary::of(&system, None)?;
     let seat = cluster::enter()?;
     // The stand-ins' ends of the connections are in this process too.
     let ends = 2 * usize::from(args.concurrency);
@@ -102,22 +102,24 @@ pub fn run(args: &BenchArgs) -> Result<u8> {
         signals: Signals::heed(&runtime, &Arc::new(Live::new(args.time_limit)))?,
         runtime,
     };
-    let plan = LabPlan {
-        system: &bench.system,
+    let plan = LabSpec {
+        start: StartPlan {
+            system: &bench.system,
+            nodes: usize::from(args.nodes),
+            dir: &dir,
+            seed: 1,
+            faults: &[],
+            owner,
+        },
         binary: &binary,
         bug: None,
-        nodes: usize::from(args.nodes),
-        dir: &dir,
-        seed: 1,
         net: args.net,
         host_port: None,
-        faults: &[],
-        owner,
     };
     // Latencies first: a machine that clears up after a cluster is not quiet.
     let fastest = bench.added(&dir.join("added.jsonl")).and_then(|added| {
         nemesis::say!("{added}");
-        let cluster = Cluster::start(seat, &plan, &bench.runtime)?;
+        let cluster = Cluster::launch(seat, &plan, &bench.runtime)?;
         let fastest = bench.fastest(&cluster, &dir.join("fastest.jsonl"));
         cluster.stop();
         fastest
@@ -130,7 +132,7 @@ pub fn run(args: &BenchArgs) -> Result<u8> {
 
 struct Bench<'a> {
     args: &'a BenchArgs,
-    system: System,
+    system: SystemSpec,
     signals: Signals,
     runtime: Runtime,
 }
@@ -228,7 +230,7 @@ impl Bench<'_> {
         let recorder = Arc::new(Recorder::create(history, &header, Some(judge.events))?);
         let tally = Arc::new(Tally::default());
         let mut crew = Workers {
-            system: Arc::new(self.system.clone()),
+            system: Arc::new(System::clone(&self.system)),
             nodes: nodes.into(),
             client: Client::new(TIMEOUT)?,
             workload,
@@ -237,6 +239,7 @@ impl Bench<'_> {
             observer: Arc::default(),
             concurrency: usize::from(self.args.concurrency),
             threads: client_threads(self.args.client_threads),
+            follows_leader: false,
             first_process: 0,
             signals: self.signals.clone(),
         };

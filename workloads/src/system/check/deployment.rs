@@ -202,13 +202,14 @@ mod tests {
     use std::path::Path;
 
     use super::*;
+    use crate::system::SystemSpec;
 
     const BASE: &str =
         "name = \"s\"\n[ready]\npath = \"/\"\n[node]\nprogram = \"p\"\ncommand = [\"p\"]\nport = 1\n";
 
     fn parse(text: &str) -> Result<Deployment, String> {
-        let file = System::parse(text, Path::new("s.toml")).map_err(|error| error.to_string())?;
-        Ok(file.extensions.deployment)
+        let file = SystemSpec::parse(text, Path::new("s.toml")).map_err(|error| error.to_string())?;
+        Ok(file.deployment)
     }
 
     #[test]
@@ -290,12 +291,12 @@ mod tests {
     fn roles_must_fit_the_cluster() {
         let roles = "[role.a]\nnodes = \"1\"\ncommand = [\"a\"]\n[role.b]\nnodes = \"2-3\"\ncommand = [\"b\"]\nclients = true\n";
         let text = BASE.replace("command = [\"p\"]\n", "") + roles;
-        let file = System::parse(&text, Path::new("s.toml")).expect("valid");
-        let fit = |nodes| file.extensions.deployment.require_fit(&file.system.node, nodes);
+        let file = SystemSpec::parse(&text, Path::new("s.toml")).expect("valid");
+        let fit = |nodes| file.deployment.require_fit(&file.node, nodes);
         assert!(fit(1).expect_err("too few").contains("--nodes 2 or more"));
         assert_eq!((fit(2), fit(3)), (Ok(()), Ok(())));
         assert!(fit(4).expect_err("too many").contains("n4 would run nothing"));
-        let serves = [0, 1, 2].map(|place| file.extensions.deployment.serves_clients(place));
+        let serves = [0, 1, 2].map(|place| file.deployment.serves_clients(place));
         assert_eq!(serves, [false, true, true]);
         let nameless = parse(&text.replace("program = \"p\"\n", ""));
         assert!(nameless.expect_err("refused").contains("`program` is required"));

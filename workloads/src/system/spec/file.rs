@@ -1,18 +1,19 @@
-//! Deserialization of a system file: a [`System`] and its [`Extensions`].
+//! Deserialization of a system file: everything in it becomes one [`SystemSpec`].
 
 use std::collections::BTreeMap;
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
-use super::custom_fault::CustomFault;
-use super::deployment::Deployment;
-use super::external::ExternalFaults;
-use super::grpc::{self, Protos};
-use super::node::RawNode;
-use super::program::ClientProgram;
-use super::role::Role;
-use super::scope::Scope;
-use super::{
+use super::SystemSpec;
+use crate::system::custom_fault::CustomFault;
+use crate::system::deployment::Deployment;
+use crate::system::external::ExternalFaults;
+use crate::system::grpc::{self, Protos};
+use crate::system::node::RawNode;
+use crate::system::program::ClientProgram;
+use crate::system::role::Role;
+use crate::system::scope::Scope;
+use crate::system::{
     Clients, DriverKind, DurationRange, LeaderProbe, Login, Operation, Ready, StateProbe, System, Values,
     Variant, requests,
 };
@@ -28,23 +29,17 @@ pub(crate) struct RunDefaults {
     pub(crate) recovery: Option<DurationRange>,
 }
 
-/// The parts of a system file that have no field in [`System`], whose fields are frozen by the public API.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Extensions {
-    /// Defaults for runs.
-    pub(crate) defaults: RunDefaults,
-    /// The `[external]` table.
-    pub(crate) external: ExternalFaults,
-    /// The file's `driver`. [`System::driver`] is HTTP for those that [`DriverKind`] lacks.
-    pub(crate) driver: Driver,
-    /// The `[client]` table.
-    pub(crate) client: Option<ClientProgram>,
-    /// The `[grpc]` table.
-    pub(crate) grpc: Option<Protos>,
-    /// Roles, shell commands and the file's own faults.
-    pub(crate) deployment: Deployment,
-    /// The `[scope]` table.
-    pub(crate) scope: Scope,
+/// The values of `revisions`: among which writes the revisions are unique and grow.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Revisions {
+    /// Those of one key, until it is deleted.
+    #[default]
+    PerKey,
+    /// All writes.
+    Global,
+    /// Nothing is promised.
+    Unchecked,
 }
 
 /// The values of `driver`: those of [`DriverKind`], which is frozen by the public API, and later ones.
@@ -61,13 +56,14 @@ pub(crate) enum Driver {
     StdinJson,
     Program,
     Grpc,
+    Grpcs,
 }
 
 impl From<Driver> for DriverKind {
     fn from(driver: Driver) -> Self {
         match driver {
             Driver::Http | Driver::Program | Driver::Grpc => Self::Http,
-            Driver::Https => Self::Https,
+            Driver::Https | Driver::Grpcs => Self::Https,
             Driver::Redis => Self::Redis,
             Driver::Postgres => Self::Postgres,
             Driver::Zookeeper => Self::Zookeeper,
@@ -77,20 +73,10 @@ impl From<Driver> for DriverKind {
     }
 }
 
-/// Everything that a system file holds.
-#[derive(Debug, Deserialize)]
-#[serde(from = "RawSystem")]
-pub(super) struct SystemFile {
-    pub(super) system: System,
-    pub(super) extensions: Extensions,
-    /// The extensions of each variant, with the file's own filled in.
-    pub(super) variant_extensions: BTreeMap<String, Extensions>,
-}
-
 /// The fields are documented at [`System`].
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RawSystem {
+pub(in crate::system) struct RawSystem {
     name: String,
     #[serde(default)]
     about: String,
@@ -127,6 +113,9 @@ struct RawSystem {
     requests: nemesis::requests::Requests,
     leader: Option<LeaderProbe>,
     state: Option<StateProbe>,
+    replica: Option<Operation>,
+    #[serde(default)]
+    revisions: Revisions,
     #[serde(default)]
     values: Values,
     #[serde(default)]
@@ -138,7 +127,7 @@ struct RawSystem {
 /// The fields are documented at [`Variant`].
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct RawVariant {
+pub(in crate::system) struct RawVariant {
     #[serde(default)]
     about: String,
     clients: Option<Clients>,
@@ -152,32 +141,7 @@ pub(super) struct RawVariant {
     operation: BTreeMap<String, Operation>,
 }
 
-impl RawSystem {
-    /// The extensions of the file itself, or of one of its variants.
-    fn extensions(&self, variant: Option<&RawVariant>) -> Extensions {
-        let defaults = RunDefaults {
-            consistency: (variant.and_then(|it| it.consistency.clone())).or_else(|| self.consistency.clone()),
-            fault_duration: variant.and_then(|it| it.fault_duration).or(self.fault_duration),
-            recovery: variant.and_then(|it| it.recovery).or(self.recovery),
-        };
-        Extensions {
-            defaults,
-            scope: (variant.and_then(|it| it.scope.clone())).unwrap_or_else(|| self.scope.clone()),
-            external: self.external.clone(),
-            driver: self.driver,
-            client: self.client.clone(),
-            grpc: self.grpc.clone(),
-            deployment: Deployment {
-                before_start: self.node.before_start.clone(),
-                after_start: self.node.after_start.clone(),
-                roles: self.role.clone(),
-                faults: self.fault.clone(),
-            },
-        }
-    }
-}
-
-impl From<RawSystem> for SystemFile {
+impl From<RawSystem> for SystemSpec {
     fn from(mut raw: RawSystem) -> Self {
         if let Some(model) = &raw.consistency {
             raw.params.insert(CONSISTENCY_MODEL.to_owned(), model.clone());
@@ -188,14 +152,42 @@ impl From<RawSystem> for SystemFile {
                     .extend(model.map(|it| (CONSISTENCY_MODEL.to_owned(), it)));
             }
         }
-        if raw.driver == Driver::Grpc {
+        if matches!(raw.driver, Driver::Grpc | Driver::Grpcs) {
             raw.ready.iter_mut().for_each(grpc::adopt_ready);
         }
-        let of_variant = |(name, variant): (&String, _)| (name.clone(), raw.extensions(Some(variant)));
+        let settings = |variant: &RawVariant| {
+            let defaults = RunDefaults {
+                consistency: variant.consistency.clone().or_else(|| raw.consistency.clone()),
+                fault_duration: variant.fault_duration.or(raw.fault_duration),
+                recovery: variant.recovery.or(raw.recovery),
+            };
+            (defaults, variant.scope.as_ref().unwrap_or(&raw.scope).clone())
+        };
+        let variants = raw.variant.iter();
         Self {
-            variant_extensions: raw.variant.iter().map(of_variant).collect(),
-            extensions: raw.extensions(None),
-            system: System {
+            variant_settings: variants
+                .map(|(name, variant)| (name.clone(), settings(variant)))
+                .collect(),
+            defaults: RunDefaults {
+                consistency: raw.consistency,
+                fault_duration: raw.fault_duration,
+                recovery: raw.recovery,
+            },
+            scope: raw.scope,
+            external: raw.external,
+            protocol: raw.driver,
+            client: raw.client,
+            grpc: raw.grpc,
+            deployment: Deployment {
+                before_start: raw.node.before_start.clone(),
+                after_start: raw.node.after_start.clone(),
+                roles: raw.role,
+                faults: raw.fault,
+            },
+            replica: raw.replica,
+            revisions: raw.revisions,
+            is_piped: false,
+            base: System {
                 name: raw.name,
                 about: raw.about,
                 driver: raw.driver.into(),
@@ -222,9 +214,9 @@ impl From<RawSystem> for SystemFile {
     }
 }
 
-impl From<SystemFile> for System {
-    fn from(file: SystemFile) -> Self {
-        file.system
+impl From<RawSystem> for System {
+    fn from(raw: RawSystem) -> Self {
+        SystemSpec::from(raw).base
     }
 }
 

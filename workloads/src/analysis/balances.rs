@@ -1,0 +1,209 @@
+//! Explains the first wrong read of a bank or a counter, whose writes add up and cannot be told apart in a read.
+
+use std::collections::BTreeMap;
+
+use checker::history::{History, Nanos, Operation, Outcome, Value};
+
+/// How many of the latest changes before a wrong read are tried as its explanation.
+const RECENT: usize = 64;
+
+/// What would make a wrong read right.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Discrepancy {
+    AppliedTwice,
+    FailedButApplied,
+    /// Acknowledged changes are absent. `for_good` is `None` if indeterminate changes could have made up for them later.
+    Missing {
+        for_good: Option<bool>,
+    },
+    Unexplained,
+}
+
+pub(super) struct WrongBalance<'a> {
+    pub(super) read: Operation<'a>,
+    /// When the last read before it was invoked that was right.
+    pub(super) right_at: Nanos,
+    pub(super) discrepancy: Discrepancy,
+    /// The changes that explain it, by invocation.
+    pub(super) changes: Vec<Operation<'a>>,
+}
+
+/// An operation and what it adds to each account.
+struct Change<'a> {
+    operation: Operation<'a>,
+    amounts: Vec<(String, i64)>,
+}
+
+/// By account, the least and the most by which a read is above what the changes lead to. A right read has 0 within each.
+#[derive(Clone)]
+struct Excess(BTreeMap<String, (i64, i64)>);
+
+impl Excess {
+    fn is_right(&self) -> bool {
+        self.0.values().all(|(least, most)| *least <= 0 && 0 <= *most)
+    }
+
+    /// Supposes that a change was applied `least` to `most` more times.
+    fn apply(&mut self, change: &Change<'_>, least: i64, most: i64) {
+        for (account, amount) in &change.amounts {
+            if let Some(excess) = self.0.get_mut(account) {
+                let (one, other) = (amount.saturating_mul(least), amount.saturating_mul(most));
+                *excess = (
+                    excess.0.saturating_sub(one.max(other)),
+                    excess.1.saturating_sub(one.min(other)),
+                );
+            }
+        }
+    }
+
+    fn is_right_with(&self, change: &Change<'_>, times: i64) -> bool {
+        let mut excess = self.clone();
+        excess.apply(change, times, times);
+        excess.is_right()
+    }
+}
+
+/// Explains the first of these reads that the changes do not lead to. `None` for other workloads.
+pub(super) fn wrong_balance<'a>(history: &'a History, reads: &[Operation<'a>]) -> Option<WrongBalance<'a>> {
+    let header = history.header();
+    let initial = match header.model.as_deref()? {
+        "counter" => 0,
+        "bank" => header.other.get("untouched-balance")?.as_i64()?,
+        _ => return None,
+    };
+    let is_read = |read: &Operation<'_>| read.f() == "read" && read.outcome() == Outcome::Ok;
+    let changes: Vec<Change<'a>> = history.operations().filter_map(change).collect();
+    let excess_of = |read: Operation<'_>| excess(read, &changes, initial);
+    let read = reads
+        .iter()
+        .copied()
+        .filter(is_read)
+        .find(|read| !excess_of(*read).is_right())?;
+    let excess = excess_of(read);
+
+    let same_key = |operation: Operation<'_>| operation.key() == read.key();
+    let earlier = |change: &&Change<'_>| {
+        same_key(change.operation) && Some(change.operation.invoked_at()) < read.completed_at()
+    };
+    let recent: Vec<&Change<'a>> = changes.iter().rev().filter(earlier).take(RECENT).collect();
+    let all_reads: Vec<Operation<'_>> = history
+        .operations()
+        .filter(|other| is_read(other) && same_key(*other))
+        .collect();
+    let last_read = *all_reads.last()?;
+    let before = all_reads
+        .iter()
+        .rev()
+        .filter(|other| other.completed_at() < Some(read.invoked_at()));
+    let right = before.take(RECENT).find(|other| excess_of(**other).is_right());
+    let is_uncertain = |change: &Change<'_>| {
+        let operation = change.operation;
+        same_key(operation)
+            && operation.outcome() == Outcome::Info
+            && Some(operation.invoked_at()) > read.completed_at()
+    };
+    let for_good = if excess_of(last_read).is_right() {
+        (!changes.iter().any(is_uncertain)).then_some(false)
+    } else {
+        Some(true)
+    };
+    let missing = Discrepancy::Missing { for_good };
+
+    // Each hypothesis about a single change. The latest fits best: an earlier one would have shown in an earlier read.
+    let explain = |change: &&Change<'a>| {
+        let discrepancy = match change.operation.outcome() {
+            Outcome::Fail if excess.is_right_with(change, 1) => Discrepancy::FailedButApplied,
+            Outcome::Fail => return None,
+            _ if excess.is_right_with(change, 1) => Discrepancy::AppliedTwice,
+            _ if is_due(change.operation, read) && excess.is_right_with(change, -1) => missing,
+            _ => return None,
+        };
+        Some((discrepancy, vec![change.operation]))
+    };
+    // The state of an earlier moment: all changes since then are absent.
+    let rewind = || {
+        let due = changes
+            .iter()
+            .rev()
+            .filter(earlier)
+            .filter(|change| is_due(change.operation, read));
+        let (mut excess, mut absent) = (excess.clone(), Vec::new());
+        for change in due {
+            excess.apply(change, -1, -1);
+            absent.push(change.operation);
+            if excess.is_right() {
+                absent.reverse();
+                return Some((missing, absent));
+            }
+        }
+        None
+    };
+    let singles: Vec<_> = recent.iter().filter_map(explain).collect();
+    let (discrepancy, changes) = match (rewind(), singles.first()) {
+        (Some(rewound), _) => rewound,
+        (None, Some(latest)) if singles.iter().all(|(other, _)| *other == latest.0) => latest.clone(),
+        _ => (Discrepancy::Unexplained, Vec::new()),
+    };
+    Some(WrongBalance {
+        read,
+        right_at: right.map_or(Nanos(0), |right| right.invoked_at()),
+        discrepancy,
+        changes,
+    })
+}
+
+fn is_due(change: Operation<'_>, read: Operation<'_>) -> bool {
+    change.outcome() == Outcome::Ok && change.completed_at() < Some(read.invoked_at())
+}
+
+fn excess(read: Operation<'_>, changes: &[Change<'_>], initial: i64) -> Excess {
+    let balances = match read.output() {
+        Value::Map(balances) => balances,
+        total => vec![(read.key().unwrap_or_default(), total)],
+    };
+    let above_initial = |(account, balance): &(Value, Value)| {
+        let above = balance.as_int().unwrap_or(initial).saturating_sub(initial);
+        (name(account), (above, above))
+    };
+    let mut excess = Excess(balances.iter().map(above_initial).collect());
+    let end = read.completed_at().unwrap_or(Nanos(u64::MAX));
+    for change in changes
+        .iter()
+        .take_while(|change| change.operation.invoked_at() < end)
+    {
+        if change.operation.outcome() != Outcome::Fail {
+            excess.apply(change, i64::from(is_due(change.operation, read)), 1);
+        }
+    }
+    excess
+}
+
+fn change(operation: Operation<'_>) -> Option<Change<'_>> {
+    let input = operation.input();
+    let field = |wanted: &str| {
+        let (_, value) = input
+            .as_map()?
+            .iter()
+            .find(|(field, _)| field.as_str() == Some(wanted))?;
+        Some(value)
+    };
+    let amounts = match operation.f() {
+        "add" => vec![(name(&operation.key().unwrap_or_default()), input.as_int()?)],
+        "transfer" => {
+            let amount = field("amount")?.as_int()?;
+            vec![
+                (name(field("from")?), amount.checked_neg()?),
+                (name(field("to")?), amount),
+            ]
+        }
+        _ => return None,
+    };
+    Some(Change { operation, amounts })
+}
+
+/// A transfer names an account by a number, and a read by a string.
+fn name(account: &Value) -> String {
+    account
+        .as_str()
+        .map_or_else(|| account.to_string(), str::to_owned)
+}

@@ -1,0 +1,542 @@
+//! Tests of the diagnosis, on small histories that the checker finds invalid.
+
+use checker::CheckOptions;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::analysis::{Coverage, incidents};
+
+const MS: i64 = 1_000_000;
+
+/// A history in the making. Times are in milliseconds, and each operation takes one.
+struct Run {
+    header: Value,
+    events: Vec<(i64, Value)>,
+    errors: Vec<String>,
+}
+
+impl Run {
+    fn new(model: &str, nodes: usize) -> Self {
+        let nodes: Vec<String> = (1..=nodes).map(|number| format!("n{number}")).collect();
+        Self {
+            header: json!({"ordeal": 1, "model": model, "nodes": nodes, "total-amount": 60, "untouched-balance": 20}),
+            events: Vec::new(),
+            errors: Vec::new(),
+        }
+    }
+
+    fn operation(
+        &mut self,
+        at: i64,
+        node: &str,
+        (f, key): (&str, &str),
+        input: Value,
+        (outcome, output): (&str, Value),
+    ) -> &mut Self {
+        let process = self.events.len();
+        for (at, kind, value) in [(at, "invoke", input), (at + 1, outcome, output)] {
+            let mut event = json!({"process": process, "type": kind, "f": f, "value": value, "node": node});
+            if !key.is_empty() {
+                event["key"] = key.into();
+            }
+            self.events.push((at, event));
+        }
+        self
+    }
+
+    fn write(&mut self, at: i64, node: &str, f: &str, key: &str, value: Value) -> &mut Self {
+        self.operation(at, node, (f, key), value.clone(), ("ok", value))
+    }
+
+    fn set(&mut self, at: i64, node: &str, key: &str, value: i64) -> &mut Self {
+        self.write(at, node, "set", key, value.into())
+    }
+
+    fn append(&mut self, at: i64, node: &str, key: &str, value: i64) -> &mut Self {
+        self.write(at, node, "append", key, format!("{value},").into())
+    }
+
+    fn get(&mut self, at: i64, node: &str, key: &str, value: impl Into<Value>) -> &mut Self {
+        self.operation(at, node, ("get", key), Value::Null, ("ok", value.into()))
+    }
+
+    fn note(&mut self, at: i64, value: Value) -> &mut Self {
+        self.events.push((
+            at,
+            json!({"process": "nemesis", "type": "info", "f": "x", "value": value}),
+        ));
+        self
+    }
+
+    fn fault(&mut self, (from, to): (i64, i64), fault: Value, effect: Value) -> &mut Self {
+        let id = self.events.len();
+        self.note(from, json!({"event": "applied", "id": id, "fault": fault, "description": "", "effect": effect, "seen": [], "bit": true, "over": false}));
+        self.note(to, json!({"event": "undone", "id": id, "fault": fault, "description": "", "seen": [], "healed": true}))
+    }
+
+    /// `kind` is `kill`, `pause` or `power-failure`.
+    fn stop(&mut self, kind: &str, nodes: &[&str], span: (i64, i64)) -> &mut Self {
+        let (mut fault, mut change) = (json!({"fault": kind, "target": "all"}), json!({"process": kind}));
+        if kind == "power-failure" {
+            (fault["torn"], change["torn"]) = (false.into(), false.into());
+        }
+        let processes: serde_json::Map<_, _> = nodes
+            .iter()
+            .map(|node| ((*node).to_owned(), change.clone()))
+            .collect();
+        self.fault(span, fault, json!({"processes": processes}))
+    }
+
+    /// Each file is a path, a kind of loss, and the times of its first and last change.
+    fn lose(&mut self, at: i64, node: &str, files: &[(&str, &str, i64, i64)]) -> &mut Self {
+        let file = |(path, lost, from, to): &(&str, &str, i64, i64)| json!({"path": path, "lost": lost, "bytes": 36, "earlier_path": "tmp", "from_ns": from * MS, "to_ns": to * MS});
+        let files: Vec<Value> = files.iter().map(file).collect();
+        self.note(
+            at,
+            json!({"event": "disk-loss", "node": node, "files": files, "omitted": 0}),
+        )
+    }
+
+    fn role(&mut self, at: i64, node: &str, role: &str, term: u64) -> &mut Self {
+        self.note(
+            at,
+            json!({"event": "standing", "node": node, "role": role, "term": term}),
+        )
+    }
+
+    fn load_over(&mut self, at: i64) -> &mut Self {
+        self.note(at, json!({"event": "load-over", "cut_short": null}))
+    }
+
+    fn crash(&mut self, at: i64, node: &str) -> &mut Self {
+        self.note(
+            at,
+            json!({"event": "crashed", "node": node, "status": {"exited": 1}}),
+        )
+    }
+
+    fn history(&mut self) -> History {
+        self.events.sort_by_key(|(at, _)| *at);
+        let mut text = format!("{}\n", self.header);
+        for (index, (at, event)) in self.events.iter_mut().enumerate() {
+            (event["index"], event["time"]) = (index.into(), (*at * MS).into());
+            text += &format!("{event}\n");
+        }
+        let history = History::read(text.as_bytes(), None, &Default::default()).expect("a history");
+        assert_eq!(Conduct::of(&history).unknown_events, 0, "{text}");
+        history
+    }
+
+    fn diagnose_with(&mut self, more: Option<&str>) -> Option<Diagnosis> {
+        let history = self.history();
+        let analysis = checker::check(&history, &CheckOptions::default()).expect("checked");
+        let conduct = Conduct::of(&history);
+        let (incidents, _) = incidents(&history, &conduct, &Coverage::of(&history), |_| None);
+        let mut findings: Vec<Finding> = incidents.into_iter().map(|incident| incident.finding).collect();
+        findings.extend(more.map(|kind| Finding {
+            kind: kind.to_owned(),
+            sentence: String::new(),
+        }));
+        diagnose(&history, &analysis, &conduct, &findings, &self.errors)
+    }
+
+    #[track_caller]
+    fn expect(&mut self, cause: CauseKind) -> Diagnosis {
+        let diagnosis = self.diagnose_with(None).expect("an invalid run");
+        assert_eq!(diagnosis.cause, cause, "{diagnosis:#?}");
+        diagnosis
+    }
+}
+
+/// The numbers of lost, diverged, hidden and undecided writes.
+fn fates(diagnosis: &Diagnosis) -> [u64; 4] {
+    [
+        &diagnosis.lost,
+        &diagnosis.diverged,
+        &diagnosis.hidden,
+        &diagnosis.undecided,
+    ]
+    .map(|extent| extent.as_ref().map_or(0, |extent| extent.count))
+}
+
+fn files(diagnosis: &Diagnosis) -> Vec<String> {
+    diagnosis.files.iter().map(DecisiveFile::sentence).collect()
+}
+
+/// Of four appends to two keys, the three from second 5 on are missing in the final reads at second 20.
+fn three_lost(nodes: usize) -> Run {
+    let mut run = Run::new("kv", nodes);
+    run.append(1000, "n1", "a", 1).append(5000, "n1", "a", 2);
+    run.append(5500, "n1", "b", 1).append(5900, "n1", "b", 2);
+    run.load_over(19_000);
+    run.get(20_000, "n1", "a", "1,")
+        .get(20_010, "n1", "b", Value::Null);
+    run
+}
+
+#[test]
+fn a_valid_run_has_no_diagnosis() {
+    let mut run = Run::new("kv", 1);
+    assert!(
+        run.set(0, "n1", "k", 1)
+            .get(5, "n1", "k", 1)
+            .diagnose_with(None)
+            .is_none()
+    );
+}
+
+#[test]
+fn lost_writes_are_counted_over_all_keys_and_blamed_on_the_fault_that_follows_them() {
+    let mut run = three_lost(1);
+    run.stop("pause", &["n1"], (2000, 2500))
+        .stop("power-failure", &["n1"], (6000, 7000));
+    let noise = [
+        ("journal", "writes", 4990, 5900),
+        ("pid", "file", -50, -50),
+        ("stats", "writes", 100, 200),
+    ];
+    run.lose(6001, "n1", &noise);
+    run.stop("kill", &["n1"], (9000, 9500))
+        .stop("power-failure", &["n1"], (12_000, 13_000));
+    run.lose(12_001, "n1", &[("other", "writes", 4000, 11_000)]);
+    run.operation(18_000, "n1", ("append", "a"), json!("3,"), ("info", json!("3,")));
+    let diagnosis = run.expect(CauseKind::UnsyncedData);
+    assert_eq!(diagnosis.summary.class, "lost-after-power-failure");
+    assert_eq!(
+        diagnosis.headline.as_deref(),
+        Some("Lost 3 of 4 acknowledged writes")
+    );
+    assert_eq!(
+        diagnosis.extent,
+        [
+            "Lost for good: 3 of 4 acknowledged writes, acknowledged via n1 from 5.001 to 5.901 s; missed via n1 from 20.000 to 20.010 s"
+        ]
+    );
+    assert_eq!(
+        files(&diagnosis),
+        ["n1: `journal` lost 36 bytes that were written from 4.99 s to 5.90 s and not synced"]
+    );
+    assert_eq!(diagnosis.fault.expect("blamed").from_ns, 6000 * MS as u64);
+    let read = diagnosis.first_wrong_read.expect("a read");
+    assert!(
+        read.sentence
+            .starts_with("the get of key a via n1 at 20.000 s missed the append"),
+        "{}",
+        read.sentence
+    );
+    assert!(!read.sentence.contains("leader"));
+    assert!(read.indeterminate_lines[0].contains("at 18.000 s"));
+}
+
+#[test]
+fn the_lost_file_decides_between_data_names_failed_syncs_and_recovery() {
+    for (lost, cause) in [
+        (&[("log", "file", 900, 5900)][..], CauseKind::UnsyncedData),
+        (
+            &[("manifest", "rename", 4000, 4000), ("log", "writes", 5999, 5999)],
+            CauseKind::UnsyncedName,
+        ),
+        (&[("log", "failed-sync", 5000, 5900)], CauseKind::IgnoredDiskError),
+        (&[("log", "writes", 5999, 5999)], CauseKind::BadRecovery),
+    ] {
+        let mut run = three_lost(1);
+        run.stop("power-failure", &["n1"], (6000, 7000))
+            .lose(6001, "n1", lost);
+        let diagnosis = run.expect(cause);
+        let named = diagnosis.files.first().map(|decisive| &*decisive.file.path);
+        assert_eq!(named, (cause != CauseKind::BadRecovery).then_some(lost[0].0));
+    }
+}
+
+#[test]
+fn the_nodes_that_a_fault_hit_decide_between_a_restart_and_a_failover() {
+    let led = || {
+        let mut run = three_lost(3);
+        run.role(0, "n1", "leader", 1);
+        run
+    };
+    led()
+        .stop("kill", &["n1", "n2", "n3"], (6000, 7000))
+        .expect(CauseKind::BadRecovery);
+    for kind in ["kill", "pause", "power-failure"] {
+        let mut run = led();
+        run.stop(kind, &["n1"], (6000, 9000))
+            .role(7000, "n2", "leader", 2);
+        let diagnosis = run.expect(CauseKind::LostInFailover);
+        assert!(
+            diagnosis
+                .first_wrong_read
+                .expect("a read")
+                .sentence
+                .ends_with("n2 reported being the leader (term 2)")
+        );
+    }
+    led().expect(CauseKind::DroppedWrite);
+    // A write that the new leader loses in peace shows that the failover was a coincidence.
+    let mut run = led();
+    run.stop("kill", &["n1"], (6000, 9000))
+        .role(7000, "n2", "leader", 2);
+    run.append(15_000, "n2", "a", 3).expect(CauseKind::DroppedWrite);
+    led()
+        .stop("kill", &["n1"], (21_000, 22_000))
+        .expect(CauseKind::DroppedWrite);
+    // A follower's restart explains nothing, and does not rule a late effect out.
+    led()
+        .stop("kill", &["n3"], (6000, 7000))
+        .expect(CauseKind::CannotTell);
+    let leaderless = three_lost(3)
+        .stop("kill", &["n1"], (6000, 7000))
+        .expect(CauseKind::LostInFailover);
+    assert!(!leaderless.summary.sentence.contains("leader"));
+}
+
+#[test]
+fn a_write_that_appears_again_was_only_hidden() {
+    let stale_at = |node| {
+        let mut run = Run::new("kv", 3);
+        run.role(0, "n1", "leader", 1)
+            .set(10, "n1", "k", 1)
+            .set(20, "n1", "k", 2);
+        run.get(30, node, "k", 1).get(40, node, "k", 2);
+        run
+    };
+    let diagnosis = stale_at("n2").expect(CauseKind::StaleRead);
+    assert_eq!((fates(&diagnosis), diagnosis.headline), ([0, 0, 1, 0], None));
+    stale_at("n1").expect(CauseKind::EarlyAcknowledgement);
+}
+
+#[test]
+fn an_isolated_node_proves_neither_a_loss_nor_a_survival() {
+    // The old leader serves an old value until the key is overwritten.
+    let mut run = Run::new("kv", 3);
+    run.set(10, "n1", "k", 1).stop("pause", &["n1"], (100, 5000));
+    run.set(2000, "n2", "k", 2)
+        .get(5001, "n1", "k", 1)
+        .set(5100, "n2", "k", 3);
+    assert_eq!(fates(&run.expect(CauseKind::StaleRead)), [0, 0, 1, 0]);
+    // It shows a write of its own, which the majority never gets.
+    let mut run = Run::new("kv", 3);
+    run.set(10, "n1", "k", 1)
+        .stop("pause", &["n1"], (100, 5000))
+        .set(200, "n1", "k", 2);
+    run.get(2000, "n2", "k", 1)
+        .get(2100, "n3", "k", 1)
+        .get(3000, "n1", "k", 2)
+        .set(7000, "n2", "k", 3);
+    assert_eq!(fates(&run.expect(CauseKind::LostInFailover)), [1, 0, 0, 0]);
+    // That it still has another such write at the end is a part of the same failure.
+    run.set(300, "n1", "j", 1)
+        .load_over(8000)
+        .get(8100, "n1", "j", 1)
+        .get(8200, "n2", "j", Value::Null);
+    assert_eq!(fates(&run.expect(CauseKind::LostInFailover)), [1, 1, 0, 0]);
+}
+
+#[test]
+fn a_write_that_is_overwritten_before_its_fate_shows_gets_no_guess() {
+    let mut run = Run::new("kv", 3);
+    run.set(10, "n1", "k", 1)
+        .set(20, "n1", "k", 2)
+        .get(30, "n2", "k", 1);
+    run.set(40, "n1", "k", 3).get(50, "n2", "k", 3);
+    let diagnosis = run.expect(CauseKind::CannotTell);
+    assert_eq!(fates(&diagnosis), [0, 0, 0, 1]);
+    assert!(diagnosis.summary.sentence.contains("either lost or hidden"));
+    let mut alone = Run::new("kv", 1);
+    alone
+        .set(10, "n1", "k", 1)
+        .get(30, "n1", "k", Value::Null)
+        .expect(CauseKind::CannotTell);
+    alone
+        .stop("kill", &["n1"], (15, 25))
+        .expect(CauseKind::BadRecovery);
+    // A cas that succeeds on the old value settles it.
+    run.write(35, "n1", "cas", "k", json!([1, 9]))
+        .expect(CauseKind::DroppedWrite);
+}
+
+#[test]
+fn a_write_that_only_some_nodes_keep_is_a_divergence() {
+    let mut run = Run::new("kv", 3);
+    run.append(10, "n1", "k", 1)
+        .append(20, "n1", "k", 2)
+        .load_over(100);
+    run.get(110, "n1", "k", "1,2,").get(120, "n2", "k", "2,");
+    let diagnosis = run.expect(CauseKind::ReplicaDivergence);
+    assert_eq!(
+        (fates(&diagnosis), &*diagnosis.summary.class),
+        ([0, 1, 0, 0], "divergence")
+    );
+}
+
+#[test]
+fn a_revision_that_is_returned_twice_across_a_failover_shows_a_loss() {
+    let mut run = Run::new("kv", 3);
+    for (at, node, key, revision) in [
+        (10, "n1", "a", 1),
+        (20, "n1", "b", 2),
+        (900, "n2", "c", 2),
+        (950, "n2", "d", 3),
+    ] {
+        run.set(at, node, key, 1);
+        run.events.last_mut().expect("a completion").1["rev"] = revision.into();
+    }
+    run.stop("kill", &["n1"], (100, 2000));
+    let diagnosis = run.diagnose_with(Some("any")).expect("an invalid run");
+    assert_eq!(diagnosis.cause, CauseKind::LostInFailover);
+    assert!(
+        diagnosis
+            .summary
+            .sentence
+            .contains("revision 2 was returned to both")
+    );
+}
+
+#[test]
+fn a_bank_is_diagnosed_in_transfers() {
+    let bank = |outcome: &str, then: [i64; 3], last: [i64; 3]| {
+        let mut run = Run::new("bank", 1);
+        let transfer = json!({"from": 0, "to": 1, "amount": 3});
+        run.operation(20, "n1", ("transfer", ""), transfer.clone(), (outcome, transfer));
+        for (at, [a, b, c]) in [(10, [20, 20, 20]), (30, then), (40, last)] {
+            run.operation(
+                at,
+                "n1",
+                ("read", ""),
+                Value::Null,
+                ("ok", json!({"0": a, "1": b, "2": c})),
+            );
+        }
+        run
+    };
+    let twice = bank("ok", [14, 26, 20], [14, 26, 20]).expect(CauseKind::DuplicateApply);
+    assert_eq!(twice.headline.as_deref(), Some("One transfer was applied twice"));
+    assert_eq!(twice.summary.class, "duplicate");
+    bank("fail", [17, 23, 20], [17, 23, 20]).expect(CauseKind::FailedWriteApplied);
+    bank("ok", [20, 20, 20], [17, 23, 20]).expect(CauseKind::StaleRead);
+    bank("ok", [20, 20, 20], [20, 20, 20]).expect(CauseKind::DroppedWrite);
+    bank("ok", [17, 20, 20], [17, 23, 20]).expect(CauseKind::WeakIsolation);
+    bank("ok", [17, 22, 21], [17, 22, 21]).expect(CauseKind::CannotTell);
+}
+
+#[test]
+fn increments_after_a_restart_do_not_hide_those_that_it_lost() {
+    let mut run = Run::new("counter", 1);
+    run.write(10, "n1", "add", "k", json!(1))
+        .stop("kill", &["n1"], (100, 200));
+    run.write(5000, "n1", "add", "k", json!(1));
+    run.operation(5100, "n1", ("read", "k"), Value::Null, ("ok", json!(1)));
+    let headline = run.expect(CauseKind::BadRecovery).headline;
+    assert_eq!(headline.as_deref(), Some("A read lacks 1 acknowledged increment"));
+}
+
+#[test]
+fn a_crash_or_an_outage_after_a_power_failure_names_the_file() {
+    let lost = [
+        ("serf/snapshot", "file", -300, 900),
+        ("node-id", "file", -400, -400),
+        ("run.pid", "file", -400, -400),
+    ];
+    let outage = |files: &[(&str, &str, i64, i64)]| {
+        let mut run = Run::new("kv", 2);
+        run.set(10, "n1", "k", 1)
+            .stop("power-failure", &["n1", "n2"], (1000, 2000));
+        run.lose(1001, "n1", files).lose(1002, "n2", files);
+        run
+    };
+    let diagnosis = outage(&lost)
+        .diagnose_with(Some("no-recovery"))
+        .expect("an invalid run");
+    assert_eq!(
+        (diagnosis.cause, &*diagnosis.summary.class),
+        (CauseKind::UnsyncedData, "no-recovery")
+    );
+    assert_eq!(
+        files(&diagnosis),
+        ["n1, n2: `node-id` was written 0.40 s before the load and never synced (36 bytes)"]
+    );
+
+    let two = [("a/epoch", "rename", 500, 500), ("vote", "file", 600, 600)];
+    let mut run = outage(&two);
+    assert_eq!(run.crash(2100, "n2").expect(CauseKind::CannotTell).files.len(), 2);
+    run.errors.push("FATAL cannot open the Epoch file".to_owned());
+    let named = files(&run.expect(CauseKind::UnsyncedName));
+    assert_eq!(
+        named,
+        ["n2: `a/epoch` was renamed from `tmp` at 0.50 s, and its directory was not synced"]
+    );
+
+    outage(&[("log", "torn", 990, 999)])
+        .crash(2100, "n1")
+        .expect(CauseKind::TornWrite);
+    outage(&[]).crash(2100, "n1").expect(CauseKind::BadRecovery);
+    Run::new("kv", 1).crash(5, "n1").expect(CauseKind::CannotTell);
+}
+
+#[test]
+fn a_node_that_never_serves_again_is_blamed_on_the_fault_that_hit_it() {
+    let mut run = Run::new("kv", 3);
+    run.set(10, "n1", "k", 1)
+        .stop("power-failure", &["n1"], (1000, 2000));
+    run.lose(1001, "n1", &[("identity", "file", -400, -400)]);
+    run.set(3000, "n2", "k", 2)
+        .stop("kill", &["n3"], (4000, 5000))
+        .load_over(9000)
+        .get(9100, "n2", "k", 2);
+    let unrelated = run.diagnose_with(Some("any")).expect("an invalid run");
+    assert_eq!(unrelated.cause, CauseKind::CannotTell);
+    run.note(9500, json!({"event": "over", "unread": 1, "replicas": []}));
+    let diagnosis = run.diagnose_with(Some("any")).expect("an invalid run");
+    assert_eq!(
+        (diagnosis.cause, &*diagnosis.files[0].file.path),
+        (CauseKind::UnsyncedData, "identity")
+    );
+}
+
+#[test]
+fn a_kill_of_a_node_that_is_still_starting_is_counted_apart() {
+    let mut run = Run::new("kv", 2);
+    run.stop("kill", &["n1"], (100, 110))
+        .stop("kill", &["n1"], (120, 130));
+    run.set(135, "n2", "k", 1).stop("kill", &["n1"], (140, 150));
+    run.set(500, "n1", "k", 2).stop("kill", &["n1"], (600, 610));
+    let summary = Coverage::of(&run.history()).summary()[1].clone();
+    assert!(
+        summary.ends_with("node restarts: 2, and 2 more of nodes that were still starting"),
+        "{summary}"
+    );
+}
+
+#[test]
+fn deleting_the_pod_of_the_leader_is_a_restart_and_a_failover() {
+    let mut run = Run::new("kv", 3);
+    run.role(0, "n1", "leader", 1);
+    for (at, node) in [(1000, "n1"), (5000, "n3")] {
+        let seen = json!([{"probe": "trial", "node": node, "seen": "succeeded", "as_wanted": true}]);
+        let fault = json!({"fault": "action", "name": "delete-pod", "target": "leader"});
+        run.note(at, json!({"event": "begin"}));
+        run.note(at + 2000, json!({"event": "applied", "id": at, "fault": fault, "description": node, "effect": {}, "seen": seen, "bit": true, "over": true}));
+    }
+    run.role(1200, "n1", "silent", 1).role(1800, "n2", "leader", 2);
+    run.note(9000, json!({"event": "measured", "startup_ms": 1, "recovery_ms": null, "recovery_limit_ms": 1, "planned_rate": 1}));
+    assert_eq!(
+        Coverage::of(&run.history()).summary()[1],
+        "Failovers: 1 (the slowest took 0.8 s); node restarts: 2"
+    );
+}
+
+#[test]
+fn a_system_without_a_leader_gets_no_sentence_about_one() {
+    let mut run = Run::new("kv", 3);
+    run.note(
+        900,
+        json!({"event": "isolation", "aimed": true, "lasted_ms": 500, "failover_ms": null, "limit_ms": 9000}),
+    );
+    let mentions_leader = |run: &mut Run| {
+        let coverage = Coverage::of(&run.history());
+        [coverage.summary().concat(), coverage.doubt().expect("too short")]
+            .map(|text| text.contains("leader"))
+    };
+    assert_eq!(mentions_leader(&mut run), [false; 2]);
+    assert_eq!(mentions_leader(run.role(0, "n1", "leader", 1)), [true; 2]);
+}

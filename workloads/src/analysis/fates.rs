@@ -1,0 +1,141 @@
+//! What became of each acknowledged write that a read missed: whether it was lost, or only hidden.
+//!
+//! A node that is cut off from the majority proves neither. It may miss a write that is safe, and show one that is doomed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use checker::history::{History, Nanos, OpId, Operation};
+
+use super::timeline::Timeline;
+use super::versions::{Key, Read, keys};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fate {
+    /// It never appeared again, and the system went on without it.
+    Lost,
+    /// Some nodes have it and others went on without it.
+    Diverged,
+    /// It was overwritten, or its key was not read again, before its fate showed.
+    Undecided,
+    /// The system still had it after the miss.
+    Hidden,
+}
+
+/// An acknowledged write that at least one read missed.
+pub(super) struct MissedWrite<'a> {
+    pub(super) write: Operation<'a>,
+    pub(super) fate: Fate,
+    /// The operations that missed it, by invocation.
+    pub(super) misses: Vec<Operation<'a>>,
+    /// The first of them via a node that was not isolated, or else the first.
+    pub(super) first_miss: Operation<'a>,
+    /// The last moment before that miss at which the system may still have had it.
+    pub(super) present_at: Nanos,
+    /// Whether a read showed later elements of its collection without it, which a node that merely lags never does.
+    pub(super) left_gap: bool,
+    /// Whether a node that must have had it missed it, repeatedly or after a restart, although nothing shows that the system went on without it.
+    is_suspect: bool,
+}
+
+/// Every missed write, by invocation. The final reads start at `load_end`. Unless the system promises `real_time` order,
+/// it may hide writes, and only those that it lost are returned.
+pub(super) fn missed_writes<'a>(
+    history: &'a History,
+    timeline: &Timeline<'_>,
+    load_end: Nanos,
+    real_time: bool,
+) -> Vec<MissedWrite<'a>> {
+    // A transaction counts once, with the worst fate of its writes.
+    let mut by_id: BTreeMap<OpId, MissedWrite<'a>> = BTreeMap::new();
+    for key in keys(history) {
+        for place in key.missed() {
+            let missed = trace(&key, place, timeline, load_end);
+            let id = missed.write.id();
+            if by_id.get(&id).is_none_or(|known| missed.fate < known.fate) {
+                by_id.insert(id, missed);
+            }
+        }
+    }
+    let mut all: Vec<MissedWrite<'a>> = by_id.into_values().collect();
+    if !real_time {
+        all.retain(|missed| missed.fate == Fate::Lost);
+    }
+    // A register forgets a write when the next one comes. In a run in which no write ever came back, it was not just late.
+    let came_back =
+        |missed: &MissedWrite<'_>| missed.fate == Fate::Hidden && !timeline.is_isolated(missed.first_miss);
+    if !all.iter().any(came_back) {
+        for missed in all.iter_mut().filter(|missed| missed.is_suspect) {
+            missed.fate = Fate::Lost;
+        }
+    }
+    all
+}
+
+fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nanos) -> MissedWrite<'a> {
+    let write = key.writes[place].operation;
+    let start = |read: &Read<'_>| read.operation.invoked_at();
+    let is_connected = |read: &&Read<'_>| start(read) >= load_end || !timeline.is_isolated(read.operation);
+    let all_misses: Vec<&Read<'a>> = key.reads.iter().filter(|read| key.misses(read, place)).collect();
+    let misses: Vec<&Read<'a>> = all_misses.iter().copied().filter(is_connected).collect();
+    let first_miss = misses.first().unwrap_or(&all_misses[0]).operation;
+    let shows = |read: &&Read<'_>| key.shows(read, place, first_miss.invoked_at());
+    let sightings: Vec<&Read<'a>> = key.reads.iter().filter(shows).filter(is_connected).collect();
+
+    // The last word of each node among the final reads.
+    let mut finals: Vec<(&Read<'_>, bool)> = misses.iter().map(|read| (*read, false)).collect();
+    finals.extend(sightings.iter().map(|read| (*read, true)));
+    finals.retain(|(read, _)| start(read) >= load_end);
+    finals.sort_by_key(|(read, _)| start(read));
+    let finals: BTreeMap<_, bool> = finals
+        .iter()
+        .map(|(read, has)| (read.operation.node(), *has))
+        .collect();
+    let ends_with = |has: bool| finals.values().any(|found| *found == has);
+
+    let seen_after = |miss: &Read<'_>| {
+        let later = |sighting: &&&Read<'_>| sighting.operation.completed_at() > Some(start(miss));
+        sightings
+            .iter()
+            .rfind(later)
+            .map(|sighting| sighting.operation.node())
+    };
+    let gap = misses.iter().rfind(|read| key.builds_over(read, place));
+    // A replica that merely lags returns a prefix of a collection, never one with a gap.
+    let gap_at_one_node = gap.is_some_and(|gap| {
+        let node = gap.operation.node();
+        key.is_collection
+            && finals.get(&node) != Some(&true)
+            && seen_after(gap).is_some_and(|other| other != node)
+    });
+    let fate = match misses.last() {
+        _ if ends_with(true) && ends_with(false) || gap_at_one_node => Fate::Diverged,
+        Some(last) if seen_after(last).is_some() => Fate::Hidden,
+        Some(_) if ends_with(false) || gap.is_some() => Fate::Lost,
+        Some(_) if sightings.is_empty() && timeline.is_cut_off(write) => Fate::Lost,
+        // Another node's lag outlasted the last read of the value.
+        Some(_) if seen_after(misses[0]).is_some() => Fate::Hidden,
+        None if !timeline.is_isolated(write) || !sightings.is_empty() => Fate::Hidden,
+        _ => Fate::Undecided,
+    };
+
+    let nodes: BTreeSet<_> = misses.iter().map(|read| read.operation.node()).collect();
+    let must_have_it = |read: &&Read<'_>| {
+        let leader = timeline.leader_at(start(read));
+        leader.is_some_and(|leader| Some(&*leader.node) == read.operation.node())
+    };
+    let mut stops = timeline.faults.iter().filter(|fault| fault.stops_nodes());
+    let follows_restart = stops.any(|fault| fault.overlaps(write.invoked_at(), first_miss.invoked_at()));
+    let before_miss = sightings.iter().map(|read| start(read));
+    let before_miss = before_miss.filter(|at| *at < first_miss.invoked_at());
+    MissedWrite {
+        write,
+        fate,
+        misses: all_misses.iter().map(|read| read.operation).collect(),
+        first_miss,
+        present_at: before_miss.fold(write.invoked_at(), Nanos::max),
+        left_gap: key.is_collection && gap.is_some(),
+        is_suspect: fate == Fate::Undecided
+            && (misses.len() > 1 || follows_restart)
+            && (timeline.is_majority(nodes.len()) || misses.iter().any(must_have_it)),
+    }
+}

@@ -1,0 +1,384 @@
+//! Checks that a system makes progress again once every fault is healed.
+//!
+//! A stall is a finding only if the requests that fail at its end are of a kind that succeeded earlier, so that a flaw of
+//! the system file is not taken for one. Time in which the runner itself was kept waiting does not count.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use checker::history::{History, Nanos, Operation, Outcome};
+
+use super::coverage::Coverage;
+use super::events::{Entry, Measurements, Note};
+use super::faults::FaultRecord;
+use super::incident::{Incident, is_write, last_write, node_of};
+use super::numbers::seconds;
+use super::summary::Conduct;
+use crate::system::{ErrorCode, is_elsewhere, is_reply};
+
+/// Families of faults after which a correct system may refuse to serve until it is repaired.
+const NEEDS_REPAIR: [&str; 4] = ["damage", "bit-flip", "disk-full", "disk-error"];
+/// A shorter stall at the end of the load raises no doubt, in milliseconds.
+const SHORTEST_STALL_MS: u64 = 10_000;
+/// Nor does one that is shorter than this multiple of the slowest recovery.
+const STALL_FACTOR: u64 = 3;
+
+/// What a run shows about recovery.
+pub(crate) enum Liveness {
+    /// The system recovered, or the run does not show whether it would.
+    Unremarkable,
+    /// The system was stalled at the end, but that does not make the run invalid.
+    Doubtful {
+        why: String,
+        /// Whether the system may stay so, and not merely have had too little time.
+        is_excused: bool,
+    },
+    Violated(Incident),
+}
+
+/// A time without progress that lasts until the history ends.
+struct Stall<'a> {
+    since: Nanos,
+    /// The last request that failed.
+    last: Operation<'a>,
+    /// The time from `since` to that request, without the time in which the runner was starved.
+    counted_ms: u64,
+}
+
+/// A run whose faults were all healed.
+struct Healed<'a> {
+    history: &'a History,
+    /// When the last one was.
+    at: Nanos,
+    measured: Measurements,
+    /// The end and the length in milliseconds of each time in which the runner was starved.
+    starved: Vec<(Nanos, u64)>,
+}
+
+impl Liveness {
+    pub(crate) fn of(history: &History, conduct: &Conduct, coverage: &Coverage) -> Self {
+        let Some(run) = Healed::of(history, conduct, coverage) else {
+            return Self::Unremarkable;
+        };
+        let needs_repair =
+            |fault: &FaultRecord| fault.applied && NEEDS_REPAIR.contains(&fault.plain_family());
+        let excuse = if conduct.faults.iter().any(needs_repair) {
+            Some("a store may wait for repair after a fault of its disk")
+        } else if !conduct.crashes.is_empty() || !conduct.suspect.is_empty() {
+            Some("a node had exited")
+        } else {
+            (run.measured.no_recovery_promised).then_some("`no_recovery` of [scope] covers one of the faults")
+        };
+        let incident = || {
+            run.stalled_cluster()
+                .or_else(|| run.stalled_nodes(Nanos(conduct.load_end_ns)))
+        };
+        match excuse.is_none().then(incident).flatten() {
+            Some(incident) => Self::Violated(incident),
+            None => run
+                .doubt(excuse)
+                .map_or(Self::Unremarkable, |why| Self::Doubtful {
+                    why,
+                    is_excused: excuse.is_some(),
+                }),
+        }
+    }
+}
+
+/// Whether the system answered as it should, even if that changed nothing.
+fn is_served(operation: Operation<'_>) -> bool {
+    let is_answer = |error: &str| {
+        error == "mismatch"
+            || matches!(
+                ErrorCode::of(error),
+                Some(ErrorCode::InVain | ErrorCode::Compacted)
+            )
+    };
+    operation.outcome() == Outcome::Ok || operation.error().is_some_and(is_answer)
+}
+
+impl<'a> Healed<'a> {
+    /// None unless there were faults, all are healed, and the system has acknowledged a write.
+    fn of(history: &'a History, conduct: &Conduct, coverage: &Coverage) -> Option<Self> {
+        let applied = conduct.faults.iter().filter(|fault| fault.applied);
+        let ends: Option<Vec<u64>> = applied
+            .map(|fault| fault.to_ns.filter(|_| fault.healed))
+            .collect();
+        last_write(history, Nanos(u64::MAX))?;
+        let starved = history
+            .nemesis_events()
+            .iter()
+            .filter_map(|event| match Entry::of(event) {
+                Entry::Note(Note::Starved { lasted_ms }) => Some((event.time, lasted_ms)),
+                _ => None,
+            });
+        Some(Self {
+            history,
+            at: Nanos(ends?.into_iter().max()?),
+            measured: coverage.measured?,
+            starved: starved.collect(),
+        })
+    }
+
+    /// The stall of `operations`, if some failed after the last heal and the last that made `progress`.
+    fn stall(
+        &self,
+        operations: &[Operation<'a>],
+        progress: impl Fn(Operation<'_>) -> bool,
+    ) -> Option<Stall<'a>> {
+        let served = operations.iter().filter(|operation| progress(**operation));
+        let worked: BTreeSet<&str> = served.clone().map(|operation| operation.f()).collect();
+        let since = served
+            .filter_map(|operation| operation.completed_at())
+            .max()?
+            .max(self.at);
+        let last = *operations.iter().rfind(|operation| {
+            operation.invoked_at() > since && !is_served(**operation) && worked.contains(operation.f())
+        })?;
+        let lasted_ms = (last.invoked_at().0 - since.0) / 1_000_000;
+        let starved = self.starved.iter().filter(|(end, _)| *end > since);
+        Some(Stall {
+            since,
+            last,
+            counted_ms: lasted_ms.saturating_sub(starved.map(|(_, ms)| ms).sum()),
+        })
+    }
+
+    fn stalled_writes(&self) -> Option<Stall<'a>> {
+        let writes: Vec<_> = self
+            .history
+            .operations()
+            .filter(|operation| is_write(*operation))
+            .collect();
+        self.stall(&writes, |write| write.outcome() == Outcome::Ok)
+    }
+
+    /// No node has acknowledged a write for as long as the limit.
+    fn stalled_cluster(&self) -> Option<Incident> {
+        let stall =
+            (self.stalled_writes()).filter(|stall| stall.counted_ms >= self.measured.recovery_limit_ms)?;
+        Some(self.incident(&stall, None, "no node acknowledged a write"))
+    }
+
+    /// Some nodes have served nothing for as long as the limit, not even one of the final reads that start at `load_end`.
+    fn stalled_nodes(&self, load_end: Nanos) -> Option<Incident> {
+        let mut by_node: BTreeMap<&str, Vec<Operation<'a>>> = BTreeMap::new();
+        for operation in self.history.operations() {
+            by_node.entry(node_of(operation)).or_default().push(operation);
+        }
+        let is_final = |operation: &Operation<'_>| operation.invoked_at() > load_end.max(self.at);
+        // A redirect is all that a follower owes, as long as there is a node to redirect to.
+        let has_server = self.history.operations().filter(is_final).any(is_served);
+        let progress = |operation: Operation<'_>| {
+            is_served(operation) || has_server && operation.error().is_some_and(is_elsewhere)
+        };
+        let all: Vec<_> = self.history.operations().collect();
+        let is_long = |stall: &Stall<'_>| stall.counted_ms >= self.measured.recovery_limit_ms;
+        if !has_server {
+            return Some(self.incident(
+                &self.stall(&all, progress).filter(is_long)?,
+                None,
+                "no node served a request",
+            ));
+        }
+        by_node.retain(|_, operations| {
+            !operations
+                .iter()
+                .filter(|it| is_final(it))
+                .any(|it| progress(*it))
+        });
+        let stalls = by_node
+            .iter()
+            .filter_map(|(node, operations)| Some((*node, self.stall(operations, progress)?)));
+        let (nodes, stalls): (Vec<&str>, Vec<_>) = stalls.filter(|(_, stall)| is_long(stall)).unzip();
+        let nodes = nodes.join(", ");
+        Some(self.incident(
+            stalls.first()?,
+            Some(&nodes),
+            &format!("{nodes} served no request"),
+        ))
+    }
+
+    /// The finding for a stall of these `nodes`, or else of the whole system.
+    fn incident(&self, stall: &Stall<'_>, nodes: Option<&str>, what: &str) -> Incident {
+        let (node, f) = (node_of(stall.last), stall.last.f());
+        let failure = match stall.last.error() {
+            Some(error) if is_reply(error) => format!("{node} returned an error to a {f}: {error}"),
+            error => format!("a {f} at {node} failed: {}", error.unwrap_or("no response")),
+        };
+        let at = stall.last.completed_at().unwrap_or(stall.last.invoked_at());
+        let outage = format!(
+            "{what} for {}, with every fault healed (the slowest start or recovery took {})",
+            seconds(stall.counted_ms),
+            seconds(self.slowest_ms()),
+        );
+        let sentence = format!("the system worked before, but {outage}; {failure}");
+        let mut facts = Vec::from_iter(last_write(self.history, at).filter(|_| nodes.is_none()));
+        if nodes.is_some() && stall.since > self.at {
+            facts.push((stall.since, format!("{node} served its last request")));
+        }
+        facts.extend([
+            (self.at, "the last fault was healed".to_owned()),
+            (at, failure),
+            (at, outage),
+        ]);
+        facts.sort_by_key(|(at, _)| *at);
+        let headline = match nodes {
+            Some(nodes) => format!("No recovery of {nodes} after the faults were healed"),
+            None => "No recovery after the faults were healed".to_owned(),
+        };
+        Incident::new("no-recovery", headline, sentence, facts)
+    }
+
+    fn slowest_ms(&self) -> u64 {
+        self.measured
+            .recovery_ms
+            .unwrap_or(0)
+            .max(self.measured.startup_ms)
+    }
+
+    fn doubt(&self, excuse: Option<&str>) -> Option<String> {
+        let (stall, limit_ms) = (self.stalled_writes()?, self.measured.recovery_limit_ms);
+        let lasted_ms = (stall.last.invoked_at().0 - stall.since.0) / 1_000_000;
+        if lasted_ms
+            < SHORTEST_STALL_MS
+                .max(self.slowest_ms() * STALL_FACTOR)
+                .min(limit_ms)
+        {
+            return None;
+        }
+        let why = match excuse {
+            Some(excuse) => format!("that is no finding, because {excuse}"),
+            None if stall.counted_ms < lasted_ms => format!(
+                "this machine was overloaded for {} of that time, so repeat the run on an idle one",
+                seconds(lasted_ms - stall.counted_ms)
+            ),
+            None => format!(
+                "the run would be invalid if writes still failed after {}",
+                seconds(limit_ms)
+            ),
+        };
+        Some(format!(
+            "no write was acknowledged in the last {} of the load, with every fault healed; {why}",
+            seconds(lasted_ms)
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::analysis::made_up::{history, nemesis, operation};
+
+    /// Second, node, function, and the error unless it succeeded.
+    type Did = (u64, &'static str, &'static str, Option<&'static str>);
+
+    const SERVED: [Did; 4] = [
+        (1, "n1", "set", None),
+        (1, "n2", "set", None),
+        (1, "n1", "get", None),
+        (1, "n2", "get", None),
+    ];
+    const NO_RECOVERY: &str = "No recovery after the faults were healed";
+
+    /// The headline, "doubt" or "", for a run with a fault from second 2 to 3 and a recovery limit of 60 s.
+    fn check(fault: &Value, notes: &[(u64, Value)], operations: &[Did]) -> String {
+        let mut events = vec![
+            nemesis(
+                2,
+                &json!({"event": "applied", "id": 1, "fault": fault, "description": "", "effect": {}, "seen": [], "bit": true, "over": false}),
+            ),
+            nemesis(
+                3,
+                &json!({"event": "undone", "id": 1, "fault": fault, "description": "", "seen": [], "healed": true}),
+            ),
+            nemesis(3, &measured()),
+        ];
+        events.extend(notes.iter().map(|(at, note)| nemesis(*at, note)));
+        for (process, &(at, node, f, error)) in operations.iter().enumerate() {
+            let fields = json!({"process": process, "f": f, "key": "k", "value": 1, "node": node});
+            let end = error.map_or(
+                json!({"type": "ok"}),
+                |error| json!({"type": "fail", "error": error}),
+            );
+            events.extend(operation(at, at, &fields, &end));
+        }
+        let history = history(&json!({}), events);
+        match Liveness::of(&history, &Conduct::of(&history), &Coverage::of(&history)) {
+            Liveness::Violated(incident) => {
+                assert!(incident.facts.is_sorted_by_key(|(at, _)| *at));
+                incident.headline
+            }
+            Liveness::Doubtful { .. } => "doubt".to_owned(),
+            Liveness::Unremarkable => String::new(),
+        }
+    }
+
+    fn measured() -> Value {
+        json!({"event": "measured", "startup_ms": 1, "recovery_ms": null, "recovery_limit_ms": 60_000, "planned_rate": 1})
+    }
+
+    fn after_kill(notes: &[(u64, Value)], later: &[Did]) -> String {
+        check(
+            &json!({"fault": "kill", "target": "all"}),
+            notes,
+            &[&SERVED[..], later].concat(),
+        )
+    }
+
+    #[test]
+    fn writes_that_fail_until_the_limit_are_a_finding_however_they_fail() {
+        for error in ["503 down", "timeout", "sent to another node: 307"] {
+            assert_eq!(after_kill(&[], &[(70, "n1", "set", Some(error))]), NO_RECOVERY);
+        }
+        let (slipped, failed) = ((20, "n2", "set", None), |at| (at, "n1", "set", Some("timeout")));
+        assert_eq!(after_kill(&[], &[slipped, failed(85)]), NO_RECOVERY);
+        assert_eq!(after_kill(&[], &[slipped, failed(70)]), "doubt");
+        assert_eq!(after_kill(&[], &[failed(5)]), "", "it had no time");
+        assert_eq!(after_kill(&[], &[failed(70), (71, "n2", "set", None)]), "");
+        assert_eq!(
+            after_kill(&[], &[(70, "n1", "cas", Some("404"))]),
+            "",
+            "no cas ever worked"
+        );
+        assert_eq!(
+            check(&json!({"fault": "kill", "target": "all"}), &[], &[failed(70)]),
+            "",
+            "it never served"
+        );
+    }
+
+    #[test]
+    fn a_stall_is_excused_by_a_failed_disk_the_system_file_or_an_overloaded_machine() {
+        let late = [(70, "n1", "set", Some("timeout"))];
+        let full = json!({"fault": "disk", "target": "all", "disk": {"kind": "full"}});
+        assert_eq!(check(&full, &[], &[&SERVED[..], &late].concat()), "doubt");
+        let mut unpromised = measured();
+        unpromised["no_recovery_promised"] = true.into();
+        assert_eq!(after_kill(&[(4, unpromised)], &late), "doubt");
+        let starved = |at| [(at, json!({"event": "starved", "lasted_ms": 20_000}))];
+        assert_eq!(after_kill(&starved(40), &late), "doubt");
+        assert_eq!(after_kill(&starved(2), &late), NO_RECOVERY);
+    }
+
+    #[test]
+    fn a_node_that_serves_no_final_read_is_a_finding() {
+        let over = [(10, json!({"event": "load-over", "cut_short": null}))];
+        let (healthy, down) = ((11, "n1", "get", None), (70, "n2", "get", Some("timeout")));
+        assert_eq!(
+            after_kill(&over, &[healthy, down]),
+            "No recovery of n2 after the faults were healed"
+        );
+        assert_eq!(after_kill(&over, &[down]), NO_RECOVERY);
+        let redirect = (70, "n2", "get", Some("sent to another node: 307"));
+        assert_eq!(after_kill(&over, &[healthy, redirect]), "");
+        assert_eq!(after_kill(&over, &[redirect]), NO_RECOVERY, "there is no leader");
+        let one_bad_key = [
+            healthy,
+            (11, "n2", "get", None),
+            (80, "n2", "get", Some("no rule matches: 404")),
+        ];
+        assert_eq!(after_kill(&over, &one_bad_key), "");
+    }
+}

@@ -1,0 +1,264 @@
+//! Matches the reads of a history with its writes, key by key: which read shows which write, and which misses it.
+//!
+//! A key is either a register, whose writes replace each other, or a collection, whose writes add up. Only real-time order
+//! is used, so a read misses a write only if no linearization could put the read first.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+
+use checker::history::{History, Nanos, Operation, Outcome, Value};
+
+const NEVER: Nanos = Nanos(u64::MAX);
+
+/// A write that was acknowledged, or whose outcome is unknown.
+pub(super) struct Write<'a> {
+    pub(super) operation: Operation<'a>,
+    value: Value,
+    adds: bool,
+    /// When it had certainly taken effect.
+    effective_by: Nanos,
+}
+
+impl Write<'_> {
+    pub(super) fn acknowledged_at(&self) -> Option<Nanos> {
+        let operation = self.operation;
+        operation
+            .completed_at()
+            .filter(|_| operation.outcome() == Outcome::Ok)
+    }
+}
+
+/// A response that tells the state of a key.
+pub(super) struct Read<'a> {
+    pub(super) operation: Operation<'a>,
+    value: Value,
+    /// Whether the operation went on to replace that state, as a successful cas does.
+    replaces: bool,
+    /// The writes that it returned, by their place in [`Key::writes`].
+    sources: HashSet<usize>,
+    /// Of a register, when the returned value had certainly been written. Of a collection, when the newest of its elements
+    /// was invoked.
+    as_of: Nanos,
+}
+
+/// The operations on one key, by invocation.
+#[derive(Default)]
+pub(super) struct Key<'a> {
+    pub(super) writes: Vec<Write<'a>>,
+    pub(super) reads: Vec<Read<'a>>,
+    pub(super) is_collection: bool,
+}
+
+impl Key<'_> {
+    /// The acknowledged writes that some read misses, by their place.
+    pub(super) fn missed(&self) -> BTreeSet<usize> {
+        let mut missed = BTreeSet::new();
+        for read in &self.reads {
+            let invoked_before = |at: Nanos| {
+                self.writes
+                    .partition_point(|write| write.operation.invoked_at() < at)
+            };
+            let from = if self.is_collection {
+                0
+            } else {
+                invoked_before(read.as_of)
+            };
+            let candidates = from..invoked_before(read.operation.invoked_at());
+            missed.extend(candidates.filter(|write| self.misses(read, *write)));
+        }
+        missed
+    }
+
+    pub(super) fn misses(&self, read: &Read<'_>, place: usize) -> bool {
+        let write = &self.writes[place];
+        let is_due = write
+            .acknowledged_at()
+            .is_some_and(|at| at < read.operation.invoked_at());
+        is_due
+            && !read.sources.contains(&place)
+            && (self.is_collection || read.as_of <= write.operation.invoked_at())
+    }
+
+    /// Whether a read shows a write. A register also shows it through a successor that was written before `cutoff`.
+    pub(super) fn shows(&self, read: &Read<'_>, place: usize, cutoff: Nanos) -> bool {
+        let is_successor = |source: &usize| *source > place && self.writes[*source].effective_by < cutoff;
+        read.sources.contains(&place)
+            || !self.is_collection && !self.misses(read, place) && read.sources.iter().any(is_successor)
+    }
+
+    /// Whether a read that misses a write also proves that a later write was applied to a state without it.
+    pub(super) fn builds_over(&self, read: &Read<'_>, place: usize) -> bool {
+        read.replaces || self.is_collection && self.writes[place].effective_by < read.as_of
+    }
+
+    /// Finds the sources of the reads. Returns false if the key is neither a register nor a collection.
+    fn resolve(&mut self) -> bool {
+        self.is_collection = self.writes.iter().any(|write| write.adds);
+        if self.writes.iter().any(|write| write.adds != self.is_collection) {
+            return false;
+        }
+        let mut by_value: HashMap<Value, Vec<usize>> = HashMap::new();
+        for (place, write) in self.writes.iter().enumerate() {
+            by_value.entry(write.value.clone()).or_default().push(place);
+        }
+        if self.is_collection {
+            self.resolve_elements(&by_value);
+        } else {
+            self.resolve_values(&by_value);
+        }
+        true
+    }
+
+    fn resolve_elements(&mut self, by_value: &HashMap<Value, Vec<usize>>) {
+        for read in &mut self.reads {
+            let elements = match std::mem::take(&mut read.value) {
+                Value::List(elements) => elements,
+                Value::Str(text) => text.split_inclusive(',').map(Value::from).collect(),
+                _ => Vec::new(),
+            };
+            let sources = elements.iter().filter_map(|element| by_value.get(element));
+            read.sources = sources.flatten().copied().collect();
+            let newest = read.sources.iter().max();
+            read.as_of = newest.map_or(Nanos(0), |newest| self.writes[*newest].operation.invoked_at());
+        }
+    }
+
+    fn resolve_values(&mut self, by_value: &HashMap<Value, Vec<usize>>) {
+        let writers = |read: &Read<'_>| by_value.get(&read.value).map_or(&[][..], Vec::as_slice);
+        for read in self.reads.iter().filter(|read| !read.value.is_nil()) {
+            if let ([only], Some(seen)) = (writers(read), read.operation.completed_at()) {
+                let write = &mut self.writes[*only];
+                write.effective_by = write.effective_by.min(seen);
+            }
+        }
+        for read in &mut self.reads {
+            let possible = |place: &&usize| {
+                let write = self.writes[**place].operation;
+                Some(write.invoked_at()) < read.operation.completed_at()
+            };
+            let sources = writers(read).iter().filter(possible);
+            let source = sources.max_by_key(|place| self.writes[**place].effective_by);
+            read.as_of = match source {
+                Some(place) => self.writes[*place].effective_by,
+                None if read.value.is_nil() => Nanos(0),
+                None => NEVER,
+            };
+            read.sources.extend(source);
+        }
+    }
+}
+
+/// The keys of a history whose workload has registers or collections.
+pub(super) fn keys(history: &History) -> Vec<Key<'_>> {
+    let model = history.header().model.as_deref().unwrap_or_default();
+    let mut keys = Keys::default();
+    for operation in history.operations() {
+        let key = operation.key().unwrap_or_default();
+        match (operation.f(), operation.input()) {
+            _ if matches!(model, "bank" | "counter" | "queue" | "lock") => break,
+            ("get" | "read", _) => match operation.output() {
+                Value::Map(values) if model == "monotonic" => {
+                    values
+                        .into_iter()
+                        .for_each(|(key, value)| keys.read(operation, key, value, false));
+                }
+                value => keys.read(operation, key, value, false),
+            },
+            ("set" | "write" | "put", value) => keys.write(operation, key, value, false),
+            ("delete", _) => keys.write(operation, key, Value::Nil, false),
+            ("add", element) => keys.write(operation, key, element, true),
+            ("append", piece) if piece.as_str().is_some_and(|piece| piece.ends_with(',')) => {
+                keys.write(operation, key, piece, true);
+            }
+            ("cas", Value::List(pair)) if pair.len() == 2 => {
+                // The expected value of a cas on a revision says nothing.
+                if operation.asked_rev().is_none() {
+                    keys.read(operation, key.clone(), pair[0].clone(), true);
+                }
+                if let Some(current) = operation.current() {
+                    keys.push_read(operation, key.clone(), current, false);
+                }
+                keys.write(operation, key, pair[1].clone(), false);
+            }
+            ("inc", _) => {
+                if let Some(number) = operation.output().as_int() {
+                    let before = if number == 1 {
+                        Value::Nil
+                    } else {
+                        Value::Int(number - 1)
+                    };
+                    keys.read(operation, key.clone(), before, true);
+                    keys.write(operation, key, Value::Int(number), false);
+                }
+            }
+            ("txn", steps) => keys.transaction(operation, steps),
+            ("watch", _) => {}
+            _ => drop(keys.opaque.insert(key)),
+        }
+    }
+    let Keys { by_name, opaque } = keys;
+    let known = by_name.into_iter().filter(|(name, _)| !opaque.contains(name));
+    known
+        .filter_map(|(_, mut key)| key.resolve().then_some(key))
+        .collect()
+}
+
+#[derive(Default)]
+struct Keys<'a> {
+    by_name: BTreeMap<Value, Key<'a>>,
+    /// Keys with operations whose effect is not known here.
+    opaque: HashSet<Value>,
+}
+
+impl<'a> Keys<'a> {
+    fn write(&mut self, operation: Operation<'a>, key: Value, value: Value, adds: bool) {
+        let effective_by = match operation.outcome() {
+            Outcome::Ok => operation.completed_at().unwrap_or(NEVER),
+            Outcome::Info => NEVER,
+            Outcome::Fail => return,
+        };
+        self.by_name.entry(key).or_default().writes.push(Write {
+            operation,
+            value,
+            adds,
+            effective_by,
+        });
+    }
+
+    fn read(&mut self, operation: Operation<'a>, key: Value, value: Value, replaces: bool) {
+        if operation.outcome() == Outcome::Ok {
+            self.push_read(operation, key, value, replaces);
+        }
+    }
+
+    fn push_read(&mut self, operation: Operation<'a>, key: Value, value: Value, replaces: bool) {
+        self.by_name.entry(key).or_default().reads.push(Read {
+            operation,
+            value,
+            replaces,
+            sources: HashSet::new(),
+            as_of: NEVER,
+        });
+    }
+
+    /// Takes the writes of a transaction, and its reads of keys that it had not written yet.
+    fn transaction(&mut self, operation: Operation<'a>, asked: Value) {
+        let steps = match operation.output() {
+            steps @ Value::List(_) if operation.outcome() == Outcome::Ok => steps,
+            _ => asked,
+        };
+        let mut written = HashSet::new();
+        for step in steps.as_list().unwrap_or_default() {
+            let Some([f, key, value]) = step.as_list() else {
+                continue;
+            };
+            match f.as_str() {
+                Some("r") if written.contains(key) => {}
+                Some("r") => self.read(operation, key.clone(), value.clone(), false),
+                f => {
+                    written.insert(key);
+                    self.write(operation, key.clone(), value.clone(), f == Some("append"));
+                }
+            }
+        }
+    }
+}

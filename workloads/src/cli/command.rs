@@ -1,0 +1,394 @@
+//! The commands of the `workloads` program, their help, and parsing.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{ArgMatches, Args, FromArgMatches, Subcommand};
+use clap_complete::Shell;
+
+use super::ci::{AnnotateArgs, BundleArgs};
+use super::export::ExportArgs;
+use super::flags::{DoctorFlags, Flags, Parsed, WithOptions};
+use super::hunt::HuntFlags;
+use super::init::InitArgs;
+use super::jobs;
+use super::up::UpArgs;
+use crate::campaign::controls::ControlsArgs;
+use crate::campaign::matrix::MatrixArgs;
+use crate::campaign::reduce::ReduceArgs;
+use crate::campaign::scorecard::ScorecardArgs;
+use crate::campaign::soak::SoakArgs;
+use crate::cluster::kubernetes::IN_POD;
+use crate::config::{RunArgs, duration, latest};
+use crate::runner::bench::BenchArgs;
+use crate::serve::ServeArgs;
+
+/// The program's own help, which fits a terminal of 80 by 24 characters.
+const HELP: &str = "\
+Test a distributed system: run it under faults and check what its clients saw
+
+Usage: workloads [COMMAND] [OPTIONS]
+
+Start here:
+  init    Write a working system file to adapt to your store
+  doctor  Test a system file against a live node
+  run     Run a workload under faults, check the history and write a report
+  hunt    Search over workloads and faults until a run is invalid
+
+More commands:
+  Many runs:       soak, matrix, reduce
+  Results:         serve, analyze, export, annotate, bundle
+  Manual testing:  up, status, down
+  Testing Ordeal:  scorecard, controls, bench
+  Reference:       list, completion, help
+
+Without a command, workloads does `run` and takes its flags.
+`workloads COMMAND --help` describes a command. --version prints the version.
+";
+
+/// The commands. Each one that is not hidden also has a place in [`HELP`].
+#[derive(Debug, Subcommand)]
+pub(super) enum Command {
+    /// Start a cluster, run a workload under faults, check the history and write a report
+    #[command(after_help = "\
+Exit codes: 0 valid, 1 invalid, 2 unknown, 254 bad arguments or input, 255 the harness failed.
+
+Examples:
+  workloads run                              test kvnode under the standard faults
+  workloads run --bug follower-read          catch a planted bug: invalid, exit code 1
+  workloads run --nemesis partition,kill --time-limit 1m30s --seed 7
+  workloads run --system etcd --workload append --nodes 3
+  workloads run --system ./mine.toml --workload register --rate 200
+  workloads run --system ./mine.toml --endpoints db1:2379,db2:2379,db3:2379
+  workloads run --system ./mine.toml --cluster compose --compose-file compose.yml
+  workloads run --system ./mine.toml --cluster kubernetes --namespace test --selector app=mine
+  workloads run --plan store/latest/plan.json")]
+    Run(Parsed<WithOptions<RunArgs>>),
+    /// Start a cluster for manual testing, print its addresses and leave it running
+    Up(UpArgs),
+    /// Stop the cluster that `up` started
+    Down(StoreArgs),
+    /// Show the nodes and active faults of the running cluster
+    Status(StoreArgs),
+    /// Check a recorded run again and rewrite its report
+    Analyze(AnalyzeArgs),
+    /// Run every planted bug with several seeds and report how often each is caught
+    #[command(after_help = "\
+Examples:
+  workloads scorecard --seeds 10             all bugs; repeat the command to resume
+  workloads scorecard --quick                the five quickest bugs, once each
+  workloads scorecard --bugs no-fsync --against default --seeds 20")]
+    Scorecard(ScorecardArgs),
+    /// Repeat a test with consecutive seeds and keep the failing runs
+    ///
+    /// Takes all flags of `run`. Repeat the command to resume after an interruption.
+    #[command(after_help = "\
+Examples:
+  workloads soak --runs 100 --time-limit 60s
+  workloads soak --runs 1000 --budget 8h --stop-on-first
+  workloads soak --runs 1000 --on kubernetes --image registry.example.com/ordeal:1 --parallel 50
+  workloads soak --system systems/etcd.toml --workload append --nemesis kill,partition")]
+    #[command(args = jobs::flags())]
+    Soak(Parsed<WithOptions<SoakArgs>>),
+    /// Run every combination of systems, workloads and faults, and print a table
+    ///
+    /// Takes all flags of `run`. Repeat the command to resume after an interruption.
+    #[command(after_help = "\
+Examples:
+  workloads matrix --systems kvnode,etcd --workloads register,append,set
+  workloads matrix --nemeses none,partition,kill+pause --runs 3")]
+    #[command(args = jobs::flags())]
+    Matrix(Parsed<WithOptions<MatrixArgs>>),
+    /// Shrink an invalid run to fewer faults, keys, clients and seconds that still fail
+    #[command(after_help = "\
+Examples:
+  workloads reduce store/latest
+  workloads reduce store/latest --tries 5 --reduce-budget 30m")]
+    Reduce(ReduceArgs),
+    /// Browse the results directory: reports, files, comparisons and the run in progress
+    #[command(after_help = "\
+Examples:
+  workloads serve                            then open http://127.0.0.1:8080
+  workloads serve --store /var/ordeal --listen 127.0.0.1:9000")]
+    Serve(ServeArgs),
+    /// Write a run's history and results as EDN, for Jepsen's tools
+    #[command(after_help = "\
+Examples:
+  workloads export store/latest              writes history.edn, knossos.edn and results.edn there
+  checker check store/latest/history.edn     gives the same verdict")]
+    Export(ExportArgs),
+    /// Test a system file against a live node and report missing or unsafe rules
+    Doctor(Parsed<DoctorFlags>),
+    /// Run real systems whose verdicts are known, and compare the results
+    ///
+    /// The controls run one after another. Repeat the command to resume after an interruption.
+    Controls(ControlsArgs),
+    /// Measure the runner's own overhead: throughput against kvnode, and added latency
+    Bench(BenchArgs),
+    /// Print the results of runs as CI annotations, and add their summaries to the job's page
+    Annotate(AnnotateArgs),
+    /// Copy the files of runs into a size-limited directory, most useful first
+    ///
+    /// The order is results and settings, reports, histories, node logs, starting with the worst run. Files that do not
+    /// fit are printed and listed in bundle.txt.
+    Bundle(BundleArgs),
+    /// List systems, workloads, faults and planted bugs
+    List,
+    /// Search over workloads and fault plans until a run is invalid or the budget ends
+    #[command(after_help = "\
+Exit codes: 0 nothing found, 1 a violation, 2 inconclusive, 254 bad arguments or input, 255 the runs failed.
+Repeat the command to resume after an interruption.
+
+Examples:
+  workloads hunt --system etcd
+  workloads hunt --system ./mine.toml --budget 1h --except power-failure
+  workloads hunt --bug snapshot-off-by-one   find a planted bug
+  workloads hunt --workload append --nodes 3 --rate 300")]
+    Hunt(Parsed<HuntFlags>),
+    /// Write a working system file to adapt to your store
+    #[command(after_help = "\
+Examples:
+  workloads init
+  workloads init program my-store")]
+    Init(InitArgs),
+    /// Print a completion script for a shell
+    Completion {
+        /// Shell to generate the script for
+        shell: Shell,
+    },
+    /// The runner that `run --cluster kubernetes` starts in a pod
+    #[command(hide = true, name = IN_POD)]
+    InPod,
+    /// A process in a pod of a campaign's Job
+    #[command(hide = true)]
+    JobPod {
+        /// The protocol's version, and that version's arguments
+        #[arg(allow_hyphen_values = true)]
+        words: Vec<OsString>,
+    },
+}
+
+/// Flags of `down` and `status`.
+#[derive(Debug, Clone, Args)]
+pub struct StoreArgs {
+    /// Results directory
+    #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
+    pub store: PathBuf,
+}
+
+/// Flags of `analyze`.
+#[derive(Debug, Clone, Args)]
+pub struct AnalyzeArgs {
+    /// A run's directory, or its history.jsonl
+    #[arg(default_value_os_t = latest())]
+    pub path: PathBuf,
+    /// Time limit for the checker; if it is reached, the verdict is unknown
+    #[arg(long, default_value = "60s", value_parser = duration, value_name = "TIME")]
+    pub check_limit: Duration,
+}
+
+impl Command {
+    /// The command of a command line that [`interface`] has accepted.
+    pub(super) fn of(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        if matches.subcommand().is_some() {
+            Self::from_arg_matches(matches)
+        } else {
+            Parsed::from_arg_matches(matches).map(Self::Run)
+        }
+    }
+
+    /// Parses a command line, the program's name included.
+    pub(super) fn parse(
+        words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
+    ) -> Result<Self, clap::Error> {
+        Self::of(&interface().try_get_matches_from(words)?)
+    }
+}
+
+/// The program without its commands. It takes the flags of `run`.
+fn program() -> clap::Command {
+    WithOptions::<RunArgs>::declare(clap::Command::new("workloads"))
+        .version(env!("CARGO_PKG_VERSION"))
+        .args_conflicts_with_subcommands(true)
+        .override_help(HELP)
+}
+
+/// The whole command line.
+pub(super) fn interface() -> clap::Command {
+    Command::augment_subcommands(program())
+}
+
+/// The command line without the hidden commands, which a completion script would otherwise offer.
+pub(super) fn visible_interface() -> clap::Command {
+    let all = interface();
+    program().subcommands(
+        all.get_subcommands()
+            .filter(|command| !command.is_hide_set())
+            .cloned(),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::one_line;
+
+    #[test]
+    fn the_command_line_is_well_formed() {
+        interface().debug_assert();
+    }
+
+    #[test]
+    fn the_help_fits_one_screen_and_names_every_command() {
+        let help = Command::parse(["workloads", "--help"])
+            .expect_err("help")
+            .to_string();
+        assert!(
+            help.lines().count() < 24 && help.lines().all(|line| line.len() <= 80),
+            "{help}"
+        );
+        let mut named = Vec::new();
+        for line in help.lines().filter(|line| line.starts_with("  ")) {
+            match line.split_once(":  ") {
+                Some((_, group)) => named.extend(group.trim().split(", ")),
+                None => named.extend(line.split_whitespace().next()),
+            }
+        }
+        assert_eq!(named[..4], ["init", "doctor", "run", "hunt"]);
+        let mut interface = visible_interface();
+        interface.build();
+        let mut commands: Vec<&str> = interface.get_subcommands().map(clap::Command::get_name).collect();
+        commands.sort_unstable();
+        named.sort_unstable();
+        assert_eq!(named, commands);
+    }
+
+    #[test]
+    fn the_examples_in_the_help_parse() {
+        for command in interface().get_subcommands() {
+            let help = command.get_after_help().map(ToString::to_string);
+            let lines = help.iter().flat_map(|help| help.lines());
+            let examples: Vec<&str> = lines.filter(|line| line.starts_with("  workloads ")).collect();
+            assert!(command.get_name() != "run" || examples.len() >= 3);
+            for example in examples {
+                let typed = example.split("   ").next().expect("a command");
+                if let Err(error) = interface().try_get_matches_from(typed.split_whitespace()) {
+                    panic!("{typed}: {error}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn the_help_of_run_has_common_flags_first_and_examples_last() {
+        let help = Command::parse(["workloads", "run", "--help"])
+            .expect_err("help")
+            .to_string();
+        let order = [
+            "--system <",
+            "--time-limit <",
+            "\nFaults:",
+            "--fault-duration <",
+            "\nLoad:",
+            "\nCluster:",
+            "\nChecking and results:",
+            "--consistency <",
+            "\nExamples:",
+        ];
+        assert!(
+            order.map(|text| help.find(text).expect(text)).is_sorted(),
+            "{help}"
+        );
+    }
+
+    #[test]
+    fn every_duration_flag_takes_every_form() {
+        let (mut flags, mut refused) = (0, Vec::new());
+        for command in interface().get_subcommands() {
+            for flag in command.get_arguments() {
+                let forms = match flag.get_value_names().map(|names| names[0].as_str()) {
+                    Some("TIME") => ["30", "30s", "500ms", "1m30s"],
+                    Some("TIME[..TIME]") => ["30", "30s", "500ms..30", "30s..1m30s"],
+                    // A phase lasts at least a second.
+                    Some("TIME:RATE,...") => ["30:5", "30s:5", "1500ms:5", "1m30s:5"],
+                    _ => {
+                        let parsed = flag.get_value_parser().type_id();
+                        assert!(
+                            parsed != std::any::TypeId::of::<Duration>(),
+                            "{flag} must say TIME"
+                        );
+                        continue;
+                    }
+                };
+                flags += 1;
+                for form in forms {
+                    let flag = format!("--{}={form}", flag.get_long().expect("a flag"));
+                    let mut words = vec!["workloads", command.get_name(), &flag];
+                    words.extend((command.get_name() == "doctor").then_some("kvnode"));
+                    refused.extend(Command::parse(&words).err().map(|error| one_line(&error)));
+                }
+            }
+        }
+        assert!(flags >= 27, "only {flags} duration flags were found");
+        assert!(refused.is_empty(), "{refused:#?}");
+    }
+
+    #[test]
+    fn durations_read_as_people_write_them() {
+        let cases = [
+            ("30", 30_000),
+            ("30s", 30_000),
+            ("1.5s", 1_500),
+            ("500ms", 500),
+            ("2m", 120_000),
+            ("1m30s", 90_000),
+        ];
+        for (text, ms) in cases {
+            assert_eq!(duration(text), Ok(Duration::from_millis(ms)), "{text}");
+        }
+        for text in ["", "s", "-1", "0", "3 parsecs", "1e9h", "169h", "nan"] {
+            assert!(duration(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_command_line_is_one_line_that_says_what_mends_it() {
+        let cases: [(&[&str], &str); 8] = [
+            (&["run", "--sede", "4"], "'--seed'"),
+            (&["run", "--cluster", "cloud"], "lab, docker"),
+            (&["run", "--rate", "0"], "it must be a number above 0"),
+            (&["doctor"], "--system <NAME|FILE>"),
+            (&["run", "--bug", "folower-read"], "did you mean `follower-read`?"),
+            (&["up", "--bug", "elephant"], "`workloads list` names all"),
+            (&["scorecard", "--bugs", "no-fsync,no-fsink"], "'no-fsink'"),
+            (&["frobnicate"], "unrecognized subcommand"),
+        ];
+        for (args, expected) in cases {
+            let typed = [&["workloads"], args].concat();
+            let line = one_line(&Command::parse(typed).expect_err("refused"));
+            assert!(line.contains(expected), "{line}");
+            assert!(!line.contains('\n') && line.contains("--help"), "{line}");
+            assert!(!line.contains("error:") && !line.contains("Usage"), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_doctor_is_told_whom_to_examine_with_or_without_a_flag() {
+        for words in [&["doctor", "etcd"][..], &["doctor", "--system", "etcd"]] {
+            let typed = [&["workloads"], words].concat();
+            match Command::parse(typed).expect("understood") {
+                Command::Doctor(Parsed(flags)) => assert_eq!(flags.args.system(), "etcd"),
+                other => panic!("{other:?}"),
+            }
+        }
+        let both = ["workloads", "doctor", "etcd", "--system", "nats"];
+        assert!(Command::parse(both).is_err());
+    }
+
+    #[test]
+    fn run_is_what_nothing_means() {
+        let command = Command::parse(["workloads", "--seed", "4"]).expect("valid");
+        assert!(matches!(command, Command::Run(Parsed(run)) if run.args.seed == Some(4)));
+    }
+}

@@ -1,0 +1,171 @@
+//! Runs a command, and turns its outcome into an exit code.
+
+use std::ffi::OsString;
+use std::io::IsTerminal;
+use std::process::ExitCode;
+
+use nemesis::backend::kubernetes::PodsError;
+use tracing_subscriber::EnvFilter;
+
+use super::command::Command;
+use super::flags::{DoctorFlags, Parsed, WithOptions};
+use super::{ci, completion, doctor, export, in_pod, init, list, one_line, up};
+use crate::campaign::kubernetes::serve_job_pod;
+use crate::campaign::matrix::Matrix;
+use crate::campaign::reduce::Failing;
+use crate::campaign::{controls, scorecard, soak};
+use crate::cluster::kubernetes::Order;
+use crate::config::{RunArgs, RunOptions, Settings};
+use crate::system::SystemSpec;
+use crate::{runner, serve};
+
+/// The log filter if `RUST_LOG` is not set. FUSE logs an error when a killed node leaves a request behind.
+const QUIET: &str = "warn,fuser=off";
+
+/// Why a command came to no result.
+enum Failure {
+    /// Bad arguments or input.
+    Input(anyhow::Error),
+    /// The harness failed.
+    Harness(anyhow::Error),
+}
+
+impl Failure {
+    /// The failure of a command that starts clusters. A Kubernetes cluster that cannot be used is bad input.
+    fn of_run(error: anyhow::Error) -> Self {
+        if error.is::<PodsError>() {
+            Self::Input(error)
+        } else {
+            Self::Harness(error)
+        }
+    }
+
+    fn exit_code(&self) -> u8 {
+        match self {
+            Self::Input(_) => 254,
+            Self::Harness(_) => 255,
+        }
+    }
+
+    fn into_error(self) -> anyhow::Error {
+        let (Self::Input(error) | Self::Harness(error)) = self;
+        error
+    }
+}
+
+/// The `workloads` program: runs the command in this process's arguments, and returns its exit code.
+///
+/// Call it before any thread is started, because a run enters namespaces.
+#[must_use]
+pub fn main() -> ExitCode {
+    if let Some(code) = nemesis::control::watchdog::serve_if_watchdog() {
+        return code;
+    }
+    let outcome = match Command::parse(std::env::args_os()) {
+        Ok(command) => execute(command),
+        Err(error) if error.use_stderr() => Err(Failure::Input(anyhow::anyhow!(one_line(&error)))),
+        Err(help) => {
+            // A reader that has gone is no failure.
+            let _ = help.print();
+            Ok(0)
+        }
+    };
+    ExitCode::from(outcome.unwrap_or_else(|failure| {
+        let code = failure.exit_code();
+        nemesis::complain!("workloads: {}", nemesis::out::chain(&failure.into_error()));
+        code
+    }))
+}
+
+fn execute(command: Command) -> Result<u8, Failure> {
+    use Failure::{Harness, Input};
+
+    // In a pod, the standard streams belong to the process that is attached.
+    if !matches!(command, Command::InPod | Command::JobPod { .. }) {
+        init_logging();
+    }
+    let success = |()| 0;
+    match command {
+        Command::Init(args) => init::write(&args).map(success).map_err(Input),
+        Command::Doctor(Parsed(flags)) => examine(&flags),
+        Command::Run(Parsed(flags)) => run(&flags, None),
+        Command::Hunt(Parsed(flags)) => flags.configure().map_err(Input)?.run().map_err(Failure::of_run),
+        Command::Soak(Parsed(WithOptions { args, options })) => {
+            soak::repeat(configure(&args.many.run, &options)?, &args).map_err(Failure::of_run)
+        }
+        Command::Matrix(Parsed(WithOptions { args, options })) => {
+            let matrix = Matrix::with_options(&args, &options).map_err(Input)?;
+            matrix.run(&args).map_err(Failure::of_run)
+        }
+        Command::Reduce(args) => Failing::open(&args)
+            .map_err(Input)?
+            .reduce(&args)
+            .map_err(Harness),
+        Command::Serve(args) => serve::run(&args).map_err(Input),
+        Command::Analyze(args) => runner::analyze(&args.path, args.check_limit).map_err(Input),
+        Command::Export(args) => export::run(&args).map_err(Input),
+        Command::Annotate(args) => ci::annotate(&args).map(success).map_err(Input),
+        Command::Bundle(args) => ci::bundle(&args).map(success).map_err(Input),
+        Command::Up(args) => up::start(&args, &find(&args.system)?)
+            .map(success)
+            .map_err(Harness),
+        Command::Status(args) => up::status(&args.store).map(success).map_err(Harness),
+        Command::Down(args) => up::down(&args.store).map(success).map_err(Harness),
+        Command::Scorecard(args) => scorecard::run(&args).map_err(Harness),
+        Command::Controls(args) => controls::run(&args).map_err(Input),
+        Command::Bench(args) => runner::bench::run(&args).map_err(Harness),
+        Command::List => Ok(print(list::text())),
+        Command::Completion { shell } => Ok(print(completion::script(shell))),
+        Command::InPod => in_pod().map(success).map_err(Input),
+        Command::JobPod { words } => {
+            let line = ["workloads", "job-pod"]
+                .map(OsString::from)
+                .into_iter()
+                .chain(words);
+            serve_job_pod(line).expect("its own command").map_err(Harness)
+        }
+    }
+}
+
+fn init_logging() {
+    tracing_subscriber::fmt()
+        .with_env_filter(EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(QUIET)))
+        .with_writer(std::io::stderr)
+        .with_ansi(std::io::stderr().is_terminal())
+        .init();
+}
+
+fn print(text: String) -> u8 {
+    nemesis::out::text(text);
+    0
+}
+
+fn find(system: &str) -> Result<SystemSpec, Failure> {
+    SystemSpec::find(system).map_err(|error| Failure::Input(error.into()))
+}
+
+fn configure(args: &RunArgs, options: &RunOptions) -> Result<Settings, Failure> {
+    Settings::new(args, options).map_err(Failure::Input)
+}
+
+/// Performs one run. In a pod, `order` is what its launcher sent.
+fn run(flags: &WithOptions<RunArgs>, order: Option<&Order>) -> Result<u8, Failure> {
+    let mut config = configure(&flags.args, &flags.options)?;
+    if let Some(order) = order {
+        in_pod::restore_names(&mut config, order);
+    }
+    runner::execute(&config).map_err(Failure::of_run)
+}
+
+/// Performs the run of a pod. Returns only if the launcher's order cannot be read.
+pub(super) fn in_pod() -> anyhow::Result<()> {
+    in_pod::serve(|flags, order| run(flags, Some(order)).map(drop).map_err(Failure::into_error))
+}
+
+fn examine(DoctorFlags { args, placement }: &DoctorFlags) -> Result<u8, Failure> {
+    let system = find(args.system())?;
+    if !args.check {
+        placement.spec_alone(&system).map_err(Failure::Input)?;
+    }
+    doctor::examine_system(args, &system, placement).map_err(Failure::Harness)
+}

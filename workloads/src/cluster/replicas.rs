@@ -1,0 +1,154 @@
+//! Compares the state of the replicas at the end of a run.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use super::{Cluster, Member, READY_EVERY};
+use crate::client::Client;
+use crate::system::{Operation, StateProbe, System, SystemSpec};
+
+/// A longer state is replaced by its digest, in bytes.
+const LONGEST_STATE: usize = 64;
+
+/// What a replica says about its state.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaState {
+    /// The node.
+    pub node: String,
+    /// Up to where it applied the log.
+    pub applied: u64,
+    /// The digest of its state there.
+    pub hash: String,
+}
+
+impl Cluster {
+    /// What the replicas report through `[state]`. They are asked until all stand at the same applied index, or for as
+    /// long as `patience`.
+    pub async fn replica_states(
+        &self,
+        system: &System,
+        client: &Client,
+        patience: Duration,
+    ) -> Vec<ReplicaState> {
+        let Some(probe) = &system.state else {
+            return Vec::new();
+        };
+        level(&self.members, patience, |member| get_state(probe, client, member)).await
+    }
+
+    /// The request of `[replica]`. It may read all data, so it is not sent to a cluster that others use.
+    pub(crate) fn replica_request<'a>(&self, system: &'a SystemSpec) -> Option<&'a Operation> {
+        system.replica.as_ref().filter(|_| !self.outlives_run())
+    }
+
+    /// How many replicas [`Self::compare_replicas`] asks.
+    pub(crate) fn compared_replicas(&self, system: &SystemSpec) -> usize {
+        match self.replica_request(system) {
+            Some(_) => self.serving().len(),
+            None => system.state.as_ref().map_or(0, |_| self.members.len()),
+        }
+    }
+
+    /// Like [`Self::replica_states`], through `[replica]` if the file has that.
+    pub(crate) async fn compare_replicas(
+        &self,
+        system: &SystemSpec,
+        client: &Client,
+        limit: Duration,
+    ) -> Vec<ReplicaState> {
+        let Some(request) = self.replica_request(system) else {
+            return self.replica_states(system, client, limit).await;
+        };
+        let ask = |member: &Member| {
+            let node = member.client;
+            async move {
+                let (applied, state) = client.replica(system, request, node).await.ok()?;
+                Some((applied, short(state)))
+            }
+        };
+        level(self.serving(), limit, ask).await
+    }
+}
+
+async fn get_state(probe: &StateProbe, client: &Client, member: &Member) -> Option<(u64, String)> {
+    let (200, body) = client.get(member.client, &probe.path).await.ok()? else {
+        return None;
+    };
+    let hash = body.pointer(&probe.hash)?;
+    let hash = hash.as_str().map_or_else(|| hash.to_string(), str::to_owned);
+    Some((body.pointer(&probe.applied)?.as_u64()?, hash))
+}
+
+fn short(state: String) -> String {
+    if state.len() <= LONGEST_STATE {
+        return state;
+    }
+    Sha256::digest(state)[..8]
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
+}
+
+/// Asks every member until all report the same applied index, or for as long as `limit`.
+async fn level<'a, F: Future<Output = Option<(u64, String)>>>(
+    members: &'a [Member],
+    limit: Duration,
+    ask: impl Fn(&'a Member) -> F,
+) -> Vec<ReplicaState> {
+    let deadline = Instant::now() + limit;
+    loop {
+        let mut states = Vec::new();
+        for member in members {
+            let node = member.id.to_string();
+            states.extend(
+                ask(member)
+                    .await
+                    .map(|(applied, hash)| ReplicaState { node, applied, hash }),
+            );
+        }
+        let is_level =
+            states.len() == members.len() && states.windows(2).all(|pair| pair[0].applied == pair[1].applied);
+        if is_level || Instant::now() > deadline {
+            return states;
+        }
+        tokio::time::sleep(READY_EVERY).await;
+    }
+}
+
+/// Groups of replicas that differ although they stand at the same applied index.
+#[must_use]
+pub fn divergences(states: &[ReplicaState]) -> Vec<(u64, Vec<(String, String)>)> {
+    let mut by_index = BTreeMap::<u64, Vec<(String, String)>>::new();
+    for state in states {
+        by_index
+            .entry(state.applied)
+            .or_default()
+            .push((state.node.clone(), state.hash.clone()));
+    }
+    by_index.retain(|_, replicas| replicas.windows(2).any(|w| w[0].1 != w[1].1));
+    by_index.into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replicas_differ_only_where_they_stand_at_the_same_index() {
+        let state = |node: &str, applied, hash: &str| ReplicaState {
+            node: node.into(),
+            applied,
+            hash: hash.into(),
+        };
+        let apart = [state("n1", 5, "a"), state("n2", 6, "b"), state("n3", 6, "b")];
+        assert!(divergences(&apart).is_empty());
+        let differ = [state("n1", 6, "a"), state("n2", 6, "b"), state("n3", 7, "c")];
+        assert_eq!(
+            divergences(&differ),
+            [(6, vec![("n1".into(), "a".into()), ("n2".into(), "b".into())])]
+        );
+    }
+}

@@ -1,0 +1,229 @@
+//! The released [`RunConfig`] and the functions around it: adapters to [`Settings`].
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::Result;
+use nemesis::{Fault, Plan};
+
+use super::{ClusterKind, LeftOut, RunArgs, RunOptions, Settings, unsupported_by};
+use crate::generator::{Arrivals, KeyChoice, Pace};
+use crate::system::{System, SystemSpec};
+use crate::workload::{Load, Phase, Reserved, Timing, Weighed, Workload};
+
+/// Everything that decides a run. Written to `test.toml`.
+#[derive(Debug, Clone)]
+pub struct RunConfig {
+    /// The system as the user named it: a built-in name or a path.
+    pub system_name: String,
+    /// The system under test.
+    pub system: System,
+    /// What the clients do.
+    pub workload: &'static Workload,
+    /// The names of faults, families of faults or presets that were typed; empty for none.
+    pub nemesis: Vec<String>,
+    /// Of the usual faults, those that are left out since they cannot be done here, and why.
+    pub left_out: Vec<String>,
+    /// The faults that they stand for, by family: each has its turn before any comes again.
+    pub families: Vec<Vec<Fault>>,
+    /// The plan of faults and the file that it came from, where it is not drawn from the seed.
+    pub plan: Option<(PathBuf, Plan)>,
+    /// Most faults at once.
+    pub at_once: usize,
+    /// Where the cluster runs.
+    pub cluster: ClusterKind,
+    /// What carries packets in the lab.
+    pub net: nemesis::lab::Net,
+    /// How long the load lasts.
+    pub time_limit: Duration,
+    /// After how many operations it ends before that.
+    pub ops: Option<u64>,
+    /// Operations a second.
+    pub rate: f64,
+    /// Rates that come round instead.
+    pub phases: Vec<Phase>,
+    /// Open or closed loop.
+    pub pace: Pace,
+    /// How operations follow each other.
+    pub arrivals: Arrivals,
+    /// The number of clients.
+    pub concurrency: usize,
+    /// Those of them that do one operation only.
+    pub reserve: Vec<Reserved>,
+    /// How often each operation is done, where that is not the workload's choice.
+    pub weights: Vec<Weighed>,
+    /// The number of nodes.
+    pub nodes: usize,
+    /// Decides every choice.
+    pub seed: u64,
+    /// Keys in use at any time.
+    pub keys: usize,
+    /// How keys are chosen.
+    pub key_choice: KeyChoice,
+    /// Operations after which a key retires.
+    pub operations_per_key: u32,
+    /// The timeout of a request.
+    pub timeout: Duration,
+    /// Whether a violation is no reason to stop.
+    pub keep_going: bool,
+    /// The planted bug.
+    pub bug: Option<String>,
+    /// The checker's time limit.
+    pub check_limit: Duration,
+    /// The results directory.
+    pub store: PathBuf,
+}
+
+/// A `$type` with the fields that it shares with `$from` copied, and the others as given.
+macro_rules! with_shared_fields {
+    ($from:ident => $type:ident { $($others:tt)* }) => {
+        $type {
+            system_name: $from.system_name.clone(),
+            workload: $from.workload,
+            nemesis: $from.nemesis.clone(),
+            at_once: $from.at_once,
+            cluster: $from.cluster,
+            net: $from.net,
+            time_limit: $from.time_limit,
+            ops: $from.ops,
+            rate: $from.rate,
+            phases: $from.phases.clone(),
+            pace: $from.pace,
+            arrivals: $from.arrivals,
+            concurrency: $from.concurrency,
+            reserve: $from.reserve.clone(),
+            weights: $from.weights.clone(),
+            nodes: $from.nodes,
+            seed: $from.seed,
+            keys: $from.keys,
+            key_choice: $from.key_choice,
+            operations_per_key: $from.operations_per_key,
+            timeout: $from.timeout,
+            keep_going: $from.keep_going,
+            bug: $from.bug.clone(),
+            check_limit: $from.check_limit,
+            store: $from.store.clone(),
+            $($others)*
+        }
+    };
+}
+
+fn converted<'a, A, B: From<&'a A>>(families: &'a [Vec<A>]) -> Vec<Vec<B>> {
+    let convert = |family: &'a Vec<A>| family.iter().map(B::from).collect();
+    families.iter().map(convert).collect()
+}
+
+impl From<&Settings> for RunConfig {
+    fn from(settings: &Settings) -> Self {
+        with_shared_fields!(settings => Self {
+            system: System::clone(&settings.system),
+            left_out: settings.left_out.iter().map(LeftOut::to_string).collect(),
+            families: converted(&settings.families),
+            plan: settings.plan.as_ref().map(|(path, plan)| (path.clone(), plan.into())),
+        })
+    }
+}
+
+impl Settings {
+    /// The settings that were passed to a released function. Reads the system file for the sections that `config` lacks.
+    pub(crate) fn from_released(config: &RunConfig, options: &RunOptions) -> Result<Self> {
+        Ok(Self::assemble(
+            SystemSpec::from_released(&config.system)?,
+            config,
+            options,
+        ))
+    }
+
+    /// The settings of `config` alone; enough to describe it, but not to run it.
+    pub(crate) fn describing(config: &RunConfig) -> Self {
+        Self::assemble(SystemSpec::bare(&config.system), config, &RunOptions::default())
+    }
+
+    fn assemble(system: SystemSpec, config: &RunConfig, options: &RunOptions) -> Self {
+        with_shared_fields!(config => Self {
+            left_out: config.left_out.iter().cloned().map(LeftOut::Note).collect(),
+            families: converted(&config.families),
+            plan: config.plan.as_ref().map(|(path, plan)| (path.clone(), plan.into())),
+            consistency: options.consistency.clone().or(system.defaults.consistency.clone()),
+            fault_duration: options.fault_duration.or(system.defaults.fault_duration),
+            recovery: options.recovery.or(system.defaults.recovery),
+            placement: options.placement.clone(),
+            jobs: options.jobs.clone(),
+            open_ended: options.open_ended,
+            extend_to: options.extend_to,
+            discard_data: options.discard_data,
+            system,
+        })
+    }
+}
+
+impl RunOptions {
+    /// Like [`RunConfig::new`], for a run with these options.
+    ///
+    /// # Errors
+    /// As [`RunConfig::new`].
+    pub fn configure(&self, args: &RunArgs) -> Result<RunConfig> {
+        Ok(RunConfig::from(&Settings::new(args, self)?))
+    }
+}
+
+impl RunConfig {
+    /// Checks the flags, and draws a seed if none was given.
+    ///
+    /// # Errors
+    /// When the system file is wrong, a fault is unknown, or the settings contradict each other.
+    pub fn new(args: &RunArgs) -> Result<Self> {
+        RunOptions::default().configure(args)
+    }
+
+    /// What the clients do, and when.
+    ///
+    /// # Errors
+    /// When more clients are reserved than exist, the workload lacks a requested operation, or nothing is written.
+    pub fn load(&self) -> Result<Box<dyn Load>, String> {
+        Settings::describing(self).load()
+    }
+
+    /// When operations are due.
+    #[must_use]
+    pub fn timing(&self) -> Timing {
+        Settings::describing(self).timing()
+    }
+
+    /// The name of the test, which is its folder in the results directory: `kvnode-register`.
+    #[must_use]
+    pub fn test_name(&self) -> String {
+        Settings::describing(self).test_name()
+    }
+
+    /// Every setting by name, in the order of the report.
+    #[must_use]
+    pub fn settings(&self) -> Vec<(String, String)> {
+        Settings::describing(self).settings()
+    }
+
+    /// The command that repeats the run.
+    #[must_use]
+    pub fn again(&self) -> String {
+        Settings::describing(self).again()
+    }
+
+    /// The arguments of `workloads` that repeat the run, without `--store`.
+    #[must_use]
+    pub fn arguments(&self) -> Vec<String> {
+        Settings::describing(self).arguments()
+    }
+
+    /// The text of `test.toml`.
+    #[must_use]
+    pub fn to_toml(&self) -> String {
+        Settings::describing(self).to_toml()
+    }
+}
+
+/// Why `system` cannot run `workload`, if it cannot.
+#[must_use]
+pub fn unspeakable(workload: &Workload, system: &System) -> Option<String> {
+    let spec = SystemSpec::from_released(system).unwrap_or_else(|_| SystemSpec::bare(system));
+    unsupported_by(workload, &spec)
+}

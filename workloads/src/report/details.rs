@@ -1,0 +1,36 @@
+//! What the reports of a failed run show beyond [`ReportInput`]: its diagnosis, and a digest of each node's log.
+
+use std::collections::BTreeMap;
+
+use super::ReportInput;
+use super::log_digest::LogDigest;
+use crate::analysis::{Conduct, Diagnosis, diagnose};
+
+#[derive(Debug, Default)]
+pub(crate) struct Details {
+    pub(crate) diagnosis: Option<Diagnosis>,
+    /// By node.
+    pub(crate) logs: BTreeMap<String, LogDigest>,
+}
+
+impl Details {
+    /// As much as the history alone gives.
+    pub(super) fn of(input: &ReportInput<'_>) -> Self {
+        let (history, run) = (input.history, input.run);
+        let analysis = input.analysis.filter(|_| run.cause.is_some());
+        let diagnose = |analysis| diagnose(history, analysis, &Conduct::of(history), &run.anomalies, &[]);
+        Self {
+            diagnosis: analysis.and_then(diagnose),
+            logs: BTreeMap::new(),
+        }
+    }
+
+    /// What to quote of a crashed node's log: the line that gives the reason, or else the last of `tail`.
+    pub(crate) fn crash_quote(&self, node: &str, tail: &[String]) -> Option<String> {
+        let fatal = self.logs.get(node).and_then(|log| log.fatal.as_ref());
+        match fatal {
+            Some(line) => Some(format!("it logged: {line}")),
+            None => Some(format!("last log line: {}", tail.last()?)),
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Finds the leader of a system without `[leader]`: a fault of one random node tries the nodes in turn.
+
+use std::collections::BTreeMap;
+
+use nemesis::{FaultSpec, NodeId};
+
+use crate::config::schedule::aimed_at;
+use crate::runner::sides::Nodes;
+
+#[derive(Default)]
+pub(super) struct LeaderSearch {
+    /// By kind of fault, the nodes that may be the leader and were not tried yet.
+    suspects: BTreeMap<&'static str, Nodes>,
+    /// Whether every node was tried and the others served without it.
+    is_leaderless: bool,
+}
+
+impl LeaderSearch {
+    /// `fault`, aimed at the next suspect. The `writers`, which acknowledged writes just now, come first.
+    pub(super) fn next(&mut self, fault: &FaultSpec, nodes: &[NodeId], writers: &Nodes) -> Option<FaultSpec> {
+        if self.is_leaderless || nodes.len() < 2 {
+            return None;
+        }
+        aimed_at(fault, &nodes[0])?;
+        let suspects = (self.suspects.entry(fault.kind.name())).or_insert_with(|| (0..nodes.len()).collect());
+        let node = *suspects.intersection(writers).next().or(suspects.first())?;
+        suspects.remove(&node);
+        aimed_at(fault, &nodes[node])
+    }
+
+    /// Notes whether `fault` has `found` the leader. Returns whether it should try another node.
+    pub(super) fn tried(&mut self, fault: &FaultSpec, found: bool) -> bool {
+        let suspects = self.suspects.entry(fault.kind.name()).or_default();
+        if found {
+            suspects.clear();
+        } else if suspects.is_empty() {
+            self.is_leaderless = true;
+        }
+        !suspects.is_empty()
+    }
+}

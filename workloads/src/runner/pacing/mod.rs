@@ -1,0 +1,586 @@
+//! Decides when faults start and end. It does no I/O and reads no clock: the [driver](super::driver) passes the time in.
+//!
+//! A fault that isolates a minority is held until the other nodes have taken over; after a slow failover the same fault
+//! comes once more, too short for one. The next fault starts when the system serves again. A plan given with `--plan`
+//! keeps its own times, unless the system recovers much later than planned.
+//!
+//! All times are on the run's clock.
+
+mod leader_search;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use nemesis::effect::Effect;
+use nemesis::{Applied, FaultId, FaultKind, FaultSpec, NodeId, Target};
+
+use super::held_fsync::{Hold, bystanders};
+use super::observer::Observer;
+use super::sides::quorum_side;
+use super::takeover::{Before, Takeover};
+use crate::analysis::Isolation;
+use crate::config::Settings;
+use crate::config::schedule::{Schedule, Turn, removes_leader};
+use crate::config::triggers::holds_fsyncs;
+use leader_search::LeaderSearch;
+
+/// The longest that a fault goes on after a failover, and that a system is left alone after a recovery.
+pub(super) const SETTLE: Duration = Duration::from_secs(5);
+/// A system that recovers faster than this gets no extra time before the next fault.
+const QUICK: Duration = Duration::from_secs(1);
+/// The system serves if it acknowledged a write that started at most this long ago.
+pub(super) const JUST_NOW: Duration = Duration::from_millis(500);
+/// What applying and undoing a fault is expected to take.
+const OVERHEAD: Duration = Duration::from_secs(1);
+/// The least time after a heal that a system may fail requests, unless `--recovery` gives another.
+const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
+/// The same as a multiple of the system's slowest start, failover or recovery.
+const RECOVERY_FACTOR: u32 = 5;
+/// While the other nodes serve, a plan waits for a node for this multiple of the startup time.
+const STRAGGLER_FACTOR: u32 = 3;
+/// How long nodes are without power after a write was acknowledged while their fsyncs were held.
+const OUTAGE: Duration = Duration::from_millis(200);
+/// Steps of a plan that start within this time start together.
+const TOGETHER: Duration = Duration::from_millis(100);
+
+/// The cluster under test.
+pub(super) struct Topology {
+    pub(super) nodes: Vec<NodeId>,
+    /// Clients use this many of the nodes, from the first on.
+    pub(super) clients: usize,
+    /// How long the cluster took to start.
+    pub(super) startup: Duration,
+}
+
+/// What the driver is to do next.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    /// Cut the power, for this reason, and then end the hold of fsyncs at this place of the active faults.
+    CutPower(usize, String),
+    /// Undo the active fault at this place.
+    End(usize),
+    /// Wait for the recovery that a trigger interrupted.
+    Recover,
+    /// Nothing is due.
+    Wait,
+    /// Start the next fault once a write is acknowledged.
+    StartWhenServing,
+    /// Start the next fault.
+    Start,
+}
+
+/// Why a fault is active.
+pub(super) enum Purpose {
+    /// It is the step at this place of the executed plan.
+    Step(usize),
+    /// It holds fsyncs. Its step keeps the planned length, however early the power fails.
+    Hold(Hold),
+    /// It is the power failure that ends a hold.
+    Outage,
+    /// The same on nodes that were not held, which stay down until the others acknowledge a write.
+    Bystanders,
+}
+
+/// A fault that is applied.
+struct Active {
+    id: FaultId,
+    effect: Effect,
+    turn: Turn,
+    purpose: Purpose,
+    started: Duration,
+    /// When it ends, unless it is held.
+    due: Duration,
+    /// When it ends at the latest.
+    deadline: Duration,
+    takeover: Option<Takeover>,
+    /// Whether it is part of a search for the leader.
+    searching: bool,
+}
+
+/// A fault that is over, and what it showed.
+pub(super) struct Ended {
+    pub(super) id: FaultId,
+    pub(super) effect: Effect,
+    /// Its place in the executed plan, if that is to say how long it `lasted`.
+    pub(super) step: Option<usize>,
+    pub(super) lasted: Duration,
+    pub(super) isolation: Option<Isolation>,
+    /// How long the failover took, if that was longer than a fault usually lasts.
+    pub(super) slow_failover: Option<Duration>,
+}
+
+/// How the system has recovered so far.
+#[derive(Default)]
+pub(super) struct Recovery {
+    /// Since when no fault is active and no write was acknowledged.
+    pub(super) since: Option<Duration>,
+    /// Whether a trigger interrupted the wait for it.
+    pub(super) is_owed: bool,
+    pub(super) slowest: Option<Duration>,
+    pub(super) slowest_failover: Option<Duration>,
+}
+
+/// The policy for one run's faults.
+pub(super) struct Pacing<'a> {
+    config: &'a Settings,
+    pub(super) cluster: Topology,
+    observer: Arc<Observer>,
+    pub(super) schedule: Schedule,
+    active: Vec<Active>,
+    next_start: Duration,
+    /// Up to when delays are already added to `next_start`.
+    delayed_until: Duration,
+    pub(super) recovery: Recovery,
+    search: LeaderSearch,
+    /// Faults that were held to the limit without a failover, and are not held again.
+    futile: Vec<FaultSpec>,
+    /// How many writes were acknowledged when each fault started.
+    progress: Vec<u64>,
+}
+
+impl<'a> Pacing<'a> {
+    pub(super) fn new(
+        config: &'a Settings,
+        cluster: Topology,
+        observer: Arc<Observer>,
+        schedule: Schedule,
+    ) -> Self {
+        Self {
+            config,
+            cluster,
+            observer,
+            next_start: schedule.first,
+            schedule,
+            active: Vec::new(),
+            delayed_until: Duration::ZERO,
+            recovery: Recovery::default(),
+            search: LeaderSearch::default(),
+            futile: Vec::new(),
+            progress: Vec::new(),
+        }
+    }
+
+    /// Whether the faults follow the system's pace, and not the times of a given plan.
+    pub(super) fn is_paced(&self) -> bool {
+        self.config.plan.is_none()
+    }
+
+    /// Whether no fault is active.
+    pub(super) fn is_calm(&self) -> bool {
+        self.active.is_empty()
+    }
+
+    /// Takes in what the clients have seen.
+    pub(super) fn observe(&mut self, now: Duration) {
+        let (observer, recovery) = (&self.observer, &mut self.recovery);
+        for takeover in self
+            .active
+            .iter_mut()
+            .filter_map(|active| active.takeover.as_mut())
+        {
+            takeover.observe(observer, now);
+        }
+        if let Some(healed) = recovery
+            .since
+            .take_if(|healed| !observer.writers(*healed).is_empty())
+        {
+            recovery.slowest = recovery.slowest.max(Some(now - healed));
+        }
+    }
+
+    /// What to do now. `awaits_trigger` is whether a step waits for its event.
+    pub(super) fn next(&self, now: Duration, awaits_trigger: bool) -> Action {
+        if let Some((place, why)) = self.broken_hold(now) {
+            Action::CutPower(place, why)
+        } else if let Some(place) = self.active.iter().position(|active| self.is_over(active, now)) {
+            Action::End(place)
+        } else if self.recovery.is_owed && self.is_calm() && !self.is_trigger_next(now) {
+            Action::Recover
+        } else if now < self.next_start || self.is_paced() && awaits_trigger || !self.has_room(now) {
+            Action::Wait
+        } else if self.is_paced()
+            && self.is_calm()
+            && !self.is_serving(now)
+            && self.schedule.turns.iter().any(|turn| self.is_wanted(turn, now))
+        {
+            Action::StartWhenServing
+        } else {
+            Action::Start
+        }
+    }
+
+    /// The times at which [`Self::next`] may change without news from the clients.
+    pub(super) fn appointments(&self) -> impl Iterator<Item = Duration> {
+        self.active
+            .iter()
+            .map(|active| active.due)
+            .chain([self.next_start])
+    }
+
+    fn is_serving(&self, now: Duration) -> bool {
+        !self.observer.writers(now.saturating_sub(JUST_NOW)).is_empty()
+    }
+
+    /// The nodes that the active faults leave a quorum.
+    fn quorum(&self) -> super::sides::Nodes {
+        let effects: Vec<&Effect> = self.active.iter().map(|active| &active.effect).collect();
+        quorum_side(&self.cluster.nodes, &effects)
+    }
+
+    fn is_over(&self, active: &Active, now: Duration) -> bool {
+        let is_held = |takeover: &Takeover| {
+            let dwell = self.config.timeout.min(SETTLE);
+            let waits = self.config.workload.needs.contains(&"lock");
+            // Faults that overlap it may have taken the quorum away.
+            !takeover.is_complete(&self.observer, dwell, waits, now)
+                && !self.quorum().is_disjoint(&takeover.others)
+        };
+        let is_held = match active.purpose {
+            Purpose::Bystanders => self.observer.writers(active.due).is_empty(),
+            _ => active.takeover.as_ref().is_some_and(is_held),
+        };
+        now >= active.due && (now >= active.deadline || !is_held)
+    }
+
+    /// Whether another fault may start beside the active ones.
+    fn has_room(&self, now: Duration) -> bool {
+        let is_outage = |active: &Active| matches!(active.purpose, Purpose::Outage | Purpose::Bystanders);
+        if self.active.iter().any(is_outage) && !self.is_trigger_next(now) {
+            return false;
+        }
+        if !self.is_paced() || self.is_calm() {
+            return true;
+        }
+        // The first failover is measured without interference.
+        let measures = |active: &Active| {
+            self.recovery.slowest_failover.is_none()
+                && active.takeover.as_ref().is_some_and(|takeover| takeover.aimed)
+        };
+        // Overlap tests nothing once the system has served under none of the last faults.
+        let earlier = self.progress.iter().rev().nth(self.schedule.at_once);
+        self.active.len() < self.schedule.at_once
+            && !self
+                .active
+                .iter()
+                .any(|active| now >= active.due || measures(active))
+            && earlier != Some(&self.observer.acknowledged())
+    }
+
+    fn is_wanted(&self, turn: &Turn, now: Duration) -> bool {
+        if turn.owed {
+            now < self.config.longest_load()
+        } else {
+            now + turn.lasting + self.schedule.calm / 2 <= self.config.time_limit
+        }
+    }
+
+    /// How much longer the load may last than the faults that are still owed need.
+    fn spare_time(&self, now: Duration) -> Duration {
+        let each = OVERHEAD + self.recovery.slowest.unwrap_or_default();
+        let owed = self.schedule.turns.iter().filter(|turn| turn.owed);
+        let needed: Duration = owed.map(|turn| turn.period.max(turn.lasting) + each).sum();
+        let end = match self.config.ops {
+            Some(_) => self.config.time_limit,
+            None => self.config.longest_load(),
+        };
+        end.saturating_sub(now + needed + self.schedule.calm)
+    }
+
+    /// Whether the next step of a given plan is due and only starts to wait, so that a recovery must not delay it. One
+    /// that starts together with a timed fault waits for an effect of that fault, and so stays with it.
+    pub(super) fn is_trigger_next(&self, now: Duration) -> bool {
+        let turns = &self.schedule.turns;
+        if self.is_paced()
+            || now < self.next_start
+            || !turns.front().is_some_and(|turn| self.is_wanted(turn, now))
+        {
+            return false;
+        }
+        let waits = turns.iter().take_while(|turn| turn.fault.trigger.is_some());
+        let periods: Vec<Duration> = waits.map(|turn| turn.period).collect();
+        periods.len() == turns.len() || periods.iter().sum::<Duration>() >= TOGETHER
+    }
+
+    // ---- Starting faults ----
+
+    /// Removes the next turn that is owed or that there is time for.
+    pub(super) fn take_turn(&mut self, now: Duration) -> Option<Turn> {
+        let place = self
+            .schedule
+            .turns
+            .iter()
+            .position(|turn| self.is_wanted(turn, now))?;
+        self.schedule.turns.drain(..=place).next_back()
+    }
+
+    /// Notes that a turn started, or was refused, at `at`.
+    pub(super) fn started(&mut self, turn: &Turn, at: Duration) {
+        self.next_start = at + turn.period;
+    }
+
+    /// Notes that the fault of a turn with a trigger was injected at `at`.
+    pub(super) fn fired(&mut self, turn: &Turn, at: Duration) {
+        if self.is_paced() {
+            self.next_start = self.next_start.max(at + turn.period);
+        }
+    }
+
+    /// The fault aimed at the next node that may be the leader, if the system file cannot say which one is.
+    pub(super) fn next_suspect(&mut self, fault: &FaultSpec, now: Duration) -> Option<FaultSpec> {
+        if !self.is_paced() || self.config.knows_leader() {
+            return None;
+        }
+        let writers = self.observer.writers(now.saturating_sub(JUST_NOW));
+        self.search.next(fault, &self.cluster.nodes, &writers)
+    }
+
+    /// Whether a search for the leader counts as a fault aimed at it: that of `partition-one`, when it was asked for by
+    /// that name or by default.
+    fn search_is_binding(&self, fault: &FaultSpec) -> bool {
+        let mut families = self.config.families.iter();
+        matches!(fault.kind, FaultKind::Partition { .. }) && families.any(|family| family.iter().eq([fault]))
+    }
+
+    /// Takes in the applied fault of the executed plan's `step`. Returns whether it is to be undone before the load ends.
+    pub(super) fn activate(
+        &mut self,
+        turn: Turn,
+        step: usize,
+        (applied, before): (Applied, Before),
+        searching: bool,
+        now: Duration,
+    ) -> bool {
+        self.recovery.since = None;
+        self.progress.push(self.observer.acknowledged());
+        if applied.over || turn.lasting.is_zero() {
+            return false;
+        }
+        let (started, cluster, fault) = (before.at, &self.cluster, &turn.fault);
+        let purpose = if holds_fsyncs(fault) {
+            Purpose::Hold(Hold::new(before.acknowledged, now))
+        } else {
+            Purpose::Step(step)
+        };
+        let aimed = removes_leader(fault);
+        let takeover = Takeover::of(&applied, &cluster.nodes, cluster.clients, aimed, before, now)
+            .filter(|_| fault.kind.isolates());
+        let futile =
+            |earlier: &FaultSpec| earlier == fault || !aimed && earlier.kind.name() == fault.kind.name();
+        let holds = turn.may_hold
+            && takeover.as_ref().is_some_and(Takeover::is_visible)
+            && !self.futile.iter().any(futile);
+        let longest = if !holds {
+            turn.lasting
+        } else if aimed || searching && self.search_is_binding(fault) {
+            self.schedule.limit
+        } else {
+            // It must not cost other faults their turns.
+            self.schedule.limit.min(turn.lasting + self.spare_time(now))
+        };
+        self.active.push(Active {
+            id: applied.id,
+            effect: applied.effect,
+            purpose,
+            started,
+            due: started + turn.lasting,
+            deadline: started + longest,
+            turn,
+            takeover,
+            searching,
+        });
+        true
+    }
+
+    /// Stops following the failovers that a later fault has made impossible: their absence says nothing.
+    pub(super) fn abandon_takeovers(&mut self) {
+        let quorum = self.quorum();
+        for active in &mut self.active {
+            (active.takeover)
+                .take_if(|takeover| takeover.failover().is_none() && quorum.is_disjoint(&takeover.others));
+        }
+    }
+
+    // ---- Held fsyncs ----
+
+    /// A hold of fsyncs during which a write was acknowledged, and the reason to cut the power.
+    fn broken_hold(&self, now: Duration) -> Option<(usize, String)> {
+        self.active.iter().enumerate().find_map(|(place, active)| {
+            let Purpose::Hold(hold) = &active.purpose else {
+                return None;
+            };
+            let why = hold.reason(&self.observer, &self.cluster.nodes, now >= active.due)?;
+            Some((place, why))
+        })
+    }
+
+    /// The fault of the hold at `place`, and the power failures that end it.
+    pub(super) fn outages(&self, place: usize) -> (FaultSpec, Vec<(Turn, Purpose)>) {
+        let hold = &self.active[place];
+        let held: Vec<NodeId> = hold.effect.disks.keys().cloned().collect();
+        let others = bystanders(&self.cluster.nodes, &held);
+        let outage = |(nodes, purpose)| {
+            let target = Target::Named(nodes);
+            let fault = FaultKind::PowerFailure { target, torn: false }.into();
+            (
+                Turn {
+                    fault,
+                    ..hold.turn.clone()
+                },
+                purpose,
+            )
+        };
+        let groups = [(held, Purpose::Outage), (others, Purpose::Bystanders)].into_iter();
+        let outages = groups.filter(|(nodes, _)| !nodes.is_empty()).map(outage);
+        (hold.turn.fault.clone(), outages.collect())
+    }
+
+    /// Takes in one of the [outages](Self::outages).
+    pub(super) fn activate_outage(
+        &mut self,
+        (turn, purpose): (Turn, Purpose),
+        (applied, before): (Applied, Before),
+        now: Duration,
+    ) {
+        self.active.push(Active {
+            id: applied.id,
+            effect: applied.effect,
+            turn,
+            purpose,
+            started: before.at,
+            due: now + OUTAGE,
+            deadline: now + OUTAGE + SETTLE.max(2 * self.slowest()),
+            takeover: None,
+            searching: false,
+        });
+    }
+
+    // ---- Ending faults ----
+
+    /// Ends the active fault at `place`, and adapts the schedule to what it showed.
+    pub(super) fn end(&mut self, place: usize, now: Duration) -> Ended {
+        let active = self.active.remove(place);
+        self.next_start += now.saturating_sub(active.due.max(self.delayed_until));
+        self.delayed_until = now;
+        let mut ended = self.measure(&active, now);
+        if let Some(takeover) = active.takeover.as_ref().filter(|_| self.is_paced()) {
+            if ended.lasted >= self.schedule.limit {
+                self.futile.push(active.turn.fault.clone());
+            }
+            ended.slow_failover = takeover.failover().filter(|took| *took > self.schedule.short);
+            if let Some(failover) = ended.slow_failover.filter(|_| active.turn.may_hold) {
+                self.repeat_without_failover(&active.turn.fault, failover, takeover.aimed);
+            }
+            if active.searching {
+                let found = takeover.found_leader(self.schedule.short, now);
+                let has_time = self.spare_time(now) > active.turn.period + OVERHEAD;
+                if self.search.tried(&active.turn.fault, found) && has_time {
+                    self.schedule.turns.push_front(active.turn.clone());
+                }
+            }
+        }
+        ended
+    }
+
+    /// Ends every active fault, because the load has ended.
+    pub(super) fn end_all(&mut self, now: Duration) -> Vec<Ended> {
+        let active = std::mem::take(&mut self.active);
+        if !active.is_empty() {
+            self.recovery.since = Some(now);
+        }
+        active.iter().map(|active| self.measure(active, now)).collect()
+    }
+
+    fn measure(&mut self, active: &Active, now: Duration) -> Ended {
+        let takeover = active.takeover.as_ref();
+        let slowest = &mut self.recovery.slowest_failover;
+        *slowest = takeover.and_then(Takeover::failover).max(*slowest);
+        let binding = active.searching && self.search_is_binding(&active.turn.fault);
+        Ended {
+            id: active.id,
+            effect: active.effect.clone(),
+            step: match active.purpose {
+                Purpose::Step(step) => Some(step),
+                _ => None,
+            },
+            lasted: whole_millis(now - whole_millis(active.started)),
+            isolation: takeover.and_then(|takeover| takeover.summary(self.schedule.limit, binding, now)),
+            slow_failover: None,
+        }
+    }
+
+    /// Makes the next turn of `fault` end halfway through a failover: other bugs need the old leader to return before one.
+    fn repeat_without_failover(&mut self, fault: &FaultSpec, failover: Duration, aimed: bool) {
+        let extends = self.config.open_ended && self.config.ops.is_none();
+        if let Some(next) = self.schedule.turns.iter_mut().find(|turn| turn.fault == *fault) {
+            let longer = (failover / 2).saturating_sub(next.lasting);
+            (next.lasting, next.period) = (next.lasting + longer, next.period + longer);
+            next.may_hold = false;
+            next.owed |= extends && aimed;
+        }
+    }
+
+    // ---- Recovery ----
+
+    /// The slowest failover or recovery so far.
+    fn slowest(&self) -> Duration {
+        let recovery = &self.recovery;
+        recovery
+            .slowest
+            .max(recovery.slowest_failover)
+            .unwrap_or_default()
+    }
+
+    /// How long after a heal the system may fail requests.
+    pub(super) fn recovery_limit(&self) -> Duration {
+        let given = self.config.recovery.and_then(|range| range.max);
+        let least = given.unwrap_or(RECOVERY_LIMIT.max(self.config.system.ready_within()));
+        least.max(self.slowest().max(self.cluster.startup) * RECOVERY_FACTOR)
+    }
+
+    /// Until when a system that has not served since the last heal is given time to recover.
+    pub(super) fn recovery_deadline(&self) -> Option<Duration> {
+        Some(self.deadline_after(self.recovery.since?))
+    }
+
+    /// The same for a system or a node that has made no progress since `since`.
+    pub(super) fn deadline_after(&self, since: Duration) -> Duration {
+        // Requests must still start and end after the limit.
+        since + self.recovery_limit() + self.config.timeout + SETTLE
+    }
+
+    /// Notes that a system that was healed at `healed` serves again. One that is slow to recover is also slow to catch up.
+    pub(super) fn recovered(&mut self, healed: Duration, now: Duration) {
+        let rest = match (self.config.recovery, now - healed) {
+            (Some(range), _) => range.min,
+            (None, took) if took < QUICK => Duration::ZERO,
+            (None, took) => took.min(SETTLE),
+        };
+        self.next_start = self.next_start.max(now + rest);
+    }
+
+    /// Whether a given plan should go on without the nodes that are not ready. A node that never catches up is a state
+    /// in which further faults lose data, so the plan must not spend its time waiting.
+    pub(super) fn is_straggling(&self, healed: Duration, now: Duration) -> bool {
+        // Only a cluster that the run has started has a startup time.
+        !self.is_paced()
+            && !self.config.placement.is_own()
+            && now > healed + self.cluster.startup * STRAGGLER_FACTOR + QUICK
+            && self.is_serving(now)
+    }
+
+    /// Whether a recovery took the time in which a given plan meant the system to serve.
+    pub(super) fn is_behind_plan(&self, now: Duration) -> bool {
+        let due = if self.schedule.turns.is_empty() {
+            self.config.time_limit
+        } else {
+            self.next_start
+        };
+        now > due + QUICK
+    }
+}
+
+pub(super) fn whole_millis(time: Duration) -> Duration {
+    Duration::from_millis(time.as_millis() as u64)
+}

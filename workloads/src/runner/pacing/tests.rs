@@ -1,0 +1,201 @@
+//! The policy on a fake clock, with made-up clients.
+
+use checker::history::{Nanos, Value};
+use rand::SeedableRng;
+
+use super::*;
+use crate::generator::Invocation;
+use crate::runner::observer::Claim;
+use crate::system::Outcome;
+
+fn ms(millis: u64) -> Duration {
+    Duration::from_millis(millis)
+}
+
+fn settings(flags: &str) -> Settings {
+    let line = format!("workloads --nodes 3 --seed 1 {flags}");
+    let (cli, options) = crate::cli::parse(line.split_whitespace()).expect("valid flags");
+    Settings::new(&cli.run, &options).expect("consistent")
+}
+
+/// A policy for three nodes, of which the first leads.
+struct Simulation<'a> {
+    pacing: Pacing<'a>,
+    now: Duration,
+}
+
+impl<'a> Simulation<'a> {
+    fn new(config: &'a Settings) -> Self {
+        let cluster = Topology {
+            nodes: (1..=3).map(NodeId::numbered).collect(),
+            clients: 3,
+            startup: ms(500),
+        };
+        let schedule = Schedule::of(config).expect("long enough");
+        let simulation = Self {
+            now: schedule.first,
+            pacing: Pacing::new(config, cluster, Arc::default(), schedule),
+        };
+        simulation.elect(0);
+        simulation
+    }
+
+    fn elect(&self, node: usize) {
+        let claim = Claim {
+            leads: true,
+            term: None,
+        };
+        self.pacing.observer.role(node, Some(claim));
+    }
+
+    /// A node acknowledges a write.
+    fn write(&self, node: usize) {
+        let (observer, now) = (&self.pacing.observer, Nanos(self.now.as_nanos() as u64));
+        observer.invoked(node, node, &Invocation::new("set", "k", Value::Int(1)), now);
+        observer.completed(node, node, &Outcome::DONE, now, now);
+    }
+
+    fn after(&mut self, time: Duration) -> Action {
+        self.now += time;
+        self.pacing.observe(self.now);
+        self.pacing.next(self.now, false)
+    }
+
+    /// Injects the next fault, and returns its turn.
+    fn start(&mut self) -> Turn {
+        let turn = self.pacing.take_turn(self.now).expect("a turn is left");
+        self.inject(turn.clone());
+        turn
+    }
+
+    fn inject(&mut self, turn: Turn) {
+        let (fault, nodes) = ((&turn.fault).into(), &self.pacing.cluster.nodes);
+        let mut random = rand::rngs::ChaCha12Rng::seed_from_u64(1);
+        let (effect, description) = Effect::of(&fault, nodes, nodes.first(), &mut random).expect("it fits");
+        let applied = Applied {
+            id: FaultId(1),
+            fault,
+            description,
+            effect,
+            seen: Vec::new(),
+            bit: true,
+            idle: false,
+            over: false,
+            took_ms: 0,
+        };
+        let before = Before::observe(&self.pacing.observer, self.now);
+        self.pacing.started(&turn, self.now);
+        assert!(self.pacing.activate(turn, 0, (applied, before), false, self.now));
+    }
+}
+
+#[test]
+fn a_fault_starts_only_when_it_is_due_and_the_system_serves() {
+    let config = settings("--nemesis kill-one");
+    let mut run = Simulation::new(&config);
+    assert_eq!(run.pacing.next(run.now - ms(1), false), Action::Wait);
+    assert_eq!(run.after(ms(0)), Action::StartWhenServing);
+    run.write(0);
+    assert_eq!(run.after(ms(1)), Action::Start);
+    assert_eq!(
+        run.pacing.next(run.now, true),
+        Action::Wait,
+        "a trigger is waiting"
+    );
+}
+
+#[test]
+fn the_leader_stays_isolated_until_the_others_have_served_and_then_returns_early_once() {
+    let config = settings("--nemesis partition-leader");
+    let mut run = Simulation::new(&config);
+    run.write(0);
+    run.start();
+    assert_eq!(run.after(ms(12_000)), Action::Wait);
+    run.elect(1);
+    run.write(1);
+    assert_eq!(
+        run.after(ms(0)),
+        Action::Wait,
+        "the old leader's clients need time to read"
+    );
+    assert_eq!(run.after(config.timeout), Action::End(0));
+    assert_eq!(run.pacing.end(0, run.now).slow_failover, Some(ms(12_000)));
+    assert_eq!(run.pacing.recovery_limit(), RECOVERY_LIMIT);
+
+    let turn = run.start();
+    assert_eq!((turn.lasting, turn.may_hold), (ms(6_000), false));
+    assert_eq!(run.after(turn.lasting), Action::End(0));
+}
+
+#[test]
+fn a_fault_that_caused_no_failover_is_held_only_once() {
+    let config = settings("--nemesis kill-leader");
+    let mut run = Simulation::new(&config);
+    run.start();
+    assert_eq!(run.after(config.fault_limit() - ms(1)), Action::Wait);
+    assert_eq!(run.after(ms(1)), Action::End(0));
+    let isolation = run.pacing.end(0, run.now).isolation;
+    assert_eq!(isolation.expect("it is recorded").failover_ms, None);
+    let turn = run.start();
+    assert_eq!(run.after(turn.lasting), Action::End(0));
+}
+
+#[test]
+fn a_slow_recovery_delays_the_next_fault_and_raises_the_limit() {
+    let config = settings("--nemesis kill-all");
+    let mut run = Simulation::new(&config);
+    let healed = run.now;
+    run.pacing.recovery.since = Some(healed);
+    run.now += ms(20_000);
+    run.write(0);
+    run.after(ms(0));
+    run.pacing.recovered(healed, run.now);
+    assert_eq!(run.pacing.recovery_deadline(), None);
+    assert_eq!(run.pacing.recovery_limit(), ms(100_000));
+    assert_eq!(run.after(SETTLE - ms(1)), Action::Wait);
+    run.write(0);
+    assert_eq!(run.after(ms(1)), Action::Start);
+}
+
+#[test]
+fn only_a_hold_of_fsyncs_ends_in_a_power_failure() {
+    let config = settings("--nemesis slow-disk");
+    for (json, cuts_power) in [
+        (r#"{"fault":"hold-fsync","target":"n1,n2"}"#, true),
+        (
+            r#"{"fault":"disk","target":"n1,n2","disk":{"kind":"slow","fsync":"24h"}}"#,
+            false,
+        ),
+    ] {
+        let mut run = Simulation::new(&config);
+        let mut turn = run.pacing.take_turn(run.now).expect("a turn");
+        turn.fault = serde_json::from_str(json).expect("a fault");
+        run.inject(turn);
+        run.write(0);
+        assert_eq!(
+            matches!(run.after(ms(1)), Action::CutPower(0, _)),
+            cuts_power,
+            "{json}"
+        );
+        if cuts_power {
+            let outages = run.pacing.outages(0).1;
+            let faults: Vec<String> = outages.iter().map(|(turn, _)| turn.fault.to_string()).collect();
+            assert_eq!(faults, ["power-failure n1,n2", "power-failure n3"]);
+        }
+    }
+}
+
+#[test]
+fn a_search_tries_the_writer_first_and_gives_up_after_every_node() {
+    let nodes: Vec<NodeId> = (1..=3).map(NodeId::numbered).collect();
+    let fault = FaultSpec::from(FaultKind::Kill { target: Target::One });
+    let (mut search, mut tried) = (LeaderSearch::default(), Vec::new());
+    while let Some(aimed) = search.next(&fault, &nodes, &[2].into()) {
+        tried.push((aimed.to_string(), search.tried(&fault, false)));
+    }
+    let expected = [("kill n3", true), ("kill n1", true), ("kill n2", false)];
+    assert_eq!(
+        tried,
+        expected.map(|(fault, goes_on)| (fault.to_owned(), goes_on))
+    );
+}

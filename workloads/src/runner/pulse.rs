@@ -1,0 +1,108 @@
+//! A thread that flushes the history, redraws the progress, and notices when the machine starves the runner.
+
+use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use tokio::sync::watch;
+
+use super::progress::{Live, Tally};
+use crate::analysis::Note;
+use crate::record::recorder::Recorder;
+
+/// How often the history is flushed and the view redrawn.
+const PULSE: Duration = Duration::from_millis(100);
+/// The runner is starved if this many sleeps of one pulse take half as long again in all.
+const WINDOW: u32 = 10;
+
+/// Runs until it is dropped. A history that cannot be written ends the load.
+///
+/// It has a thread of its own, so that a slow disk or terminal does not hold up the clients.
+pub(super) struct Pulse {
+    stop: Option<Sender<()>>,
+    thread: Option<JoinHandle<()>>,
+}
+
+/// Sums how long the thread really sleeps.
+#[derive(Default)]
+struct Sleeps {
+    count: u32,
+    total: Duration,
+}
+
+impl Sleeps {
+    /// Takes in one sleep. At the end of a window in which the thread was starved, returns the window's length.
+    fn add(&mut self, slept: Duration) -> Option<Duration> {
+        self.count += 1;
+        self.total += slept;
+        let window = (self.count == WINDOW).then(|| std::mem::take(self))?;
+        Some(window.total).filter(|total| *total > PULSE * WINDOW * 3 / 2)
+    }
+}
+
+impl Pulse {
+    pub(super) fn start(
+        recorder: &Arc<Recorder>,
+        live: &Arc<Live>,
+        tally: &Arc<Tally>,
+        stop_load: watch::Sender<bool>,
+    ) -> Result<Self> {
+        let (recorder, live, tally) = (recorder.clone(), live.clone(), tally.clone());
+        let (stop, stopped) = channel::<()>();
+        let beat = move || {
+            let (mut said, mut sleeps, mut asleep) = (false, Sleeps::default(), Instant::now());
+            while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(PULSE) {
+                if let Some(lasted) = sleeps.add(asleep.elapsed()) {
+                    let lasted_ms = lasted.as_millis() as u64;
+                    Note::Starved { lasted_ms }.record(&recorder, "starved");
+                }
+                if let Err(error) = recorder.flush()
+                    && !std::mem::replace(&mut said, true)
+                {
+                    live.say(&format!(
+                        "the history cannot be written: {error}; stopping the load"
+                    ));
+                    stop_load.send_replace(true);
+                }
+                live.tick(Duration::from_nanos(recorder.now().0), &tally);
+                asleep = Instant::now();
+            }
+        };
+        let thread = std::thread::Builder::new()
+            .name("pulse".into())
+            .spawn(beat)
+            .context("cannot start the thread that flushes the history")?;
+        Ok(Self {
+            stop: Some(stop),
+            thread: Some(thread),
+        })
+    }
+}
+
+impl Drop for Pulse {
+    fn drop(&mut self) {
+        drop(self.stop.take());
+        if let Some(thread) = self.thread.take()
+            && thread.join().is_err()
+        {
+            tracing::error!("the thread that flushes the history panicked");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_window_that_took_much_too_long_is_starvation() {
+        let mut sleeps = Sleeps::default();
+        let mut window =
+            |ms: u64| Vec::from_iter((0..WINDOW).filter_map(|_| sleeps.add(Duration::from_millis(ms))));
+        assert_eq!(window(120), []);
+        assert_eq!(window(300), [Duration::from_secs(3)]);
+        assert_eq!(window(100), []);
+    }
+}

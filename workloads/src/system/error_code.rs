@@ -1,0 +1,109 @@
+//! The errors of operations on which behaviour depends.
+//!
+//! A history, like [`Outcome`](super::Outcome), holds an error as one string. Its code is a prefix of that string, and a
+//! part of the history format: stored histories are analysed again, so a prefix never changes. Only this file knows them.
+
+use std::fmt::Display;
+
+/// Why an operation did not succeed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ErrorCode {
+    /// The node left the operation to another one.
+    Elsewhere,
+    /// A `lost` rule matched: the node reports that data is gone.
+    Lost,
+    /// No rule matched the response.
+    Unmatched,
+    /// The system answered correctly, but the operation had nothing to do, such as a transfer from an empty account.
+    InVain,
+    /// A watch asked for changes that the node no longer keeps.
+    Compacted,
+}
+
+impl ErrorCode {
+    const ALL: [Self; 5] = [
+        Self::Elsewhere,
+        Self::Lost,
+        Self::Unmatched,
+        Self::InVain,
+        Self::Compacted,
+    ];
+
+    const fn prefix(self) -> &'static str {
+        match self {
+            Self::Elsewhere => "sent to another node: ",
+            Self::Lost => "data lost: ",
+            Self::Unmatched => "no rule matches: ",
+            Self::InVain => "in vain: ",
+            Self::Compacted => "the node has compacted these changes",
+        }
+    }
+
+    /// The error with this code.
+    pub(crate) fn with(self, detail: impl Display) -> String {
+        format!("{}{detail}", self.prefix())
+    }
+
+    /// The code of an error, and the rest of it.
+    pub(crate) fn split(error: &str) -> (Option<Self>, &str) {
+        let coded = |code: &Self| Some((Some(*code), error.strip_prefix(code.prefix())?));
+        Self::ALL.iter().find_map(coded).unwrap_or((None, error))
+    }
+
+    /// The code of an error.
+    pub(crate) fn of(error: &str) -> Option<Self> {
+        Self::split(error).0
+    }
+
+    /// The error without a code that has this text, which came from outside and may look like one.
+    pub(crate) fn none(text: String) -> String {
+        if Self::of(&text).is_some() {
+            format!("\"{text}\"")
+        } else {
+            text
+        }
+    }
+}
+
+/// Whether the node left the operation to another one.
+pub(crate) fn is_elsewhere(error: &str) -> bool {
+    ErrorCode::of(error) == Some(ErrorCode::Elsewhere)
+}
+
+/// Whether the node reports that data is gone.
+pub(crate) fn is_lost(error: &str) -> bool {
+    ErrorCode::of(error) == Some(ErrorCode::Lost)
+}
+
+/// The status and the body, if the error is a node's own reply and not a timeout or a broken connection.
+pub(crate) fn reply_status(error: &str) -> Option<(u16, &str)> {
+    let reply = ErrorCode::split(error).1;
+    let (status, body) = reply.split_once(' ').unwrap_or((reply, ""));
+    let status = status.parse().ok().filter(|status| (100..600).contains(status))?;
+    Some((status, body))
+}
+
+/// Whether the error is a node's own reply.
+pub(crate) fn is_reply(error: &str) -> bool {
+    reply_status(error).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_errors_keep_their_codes_and_foreign_text_gets_none() {
+        for (stored, code) in [
+            ("sent to another node: 307", ErrorCode::Elsewhere),
+            ("data lost: 404 stream not found", ErrorCode::Lost),
+            ("no rule matches: 500", ErrorCode::Unmatched),
+            ("in vain: aborted", ErrorCode::InVain),
+        ] {
+            assert_eq!(ErrorCode::of(stored), Some(code));
+            assert_eq!(ErrorCode::of(&ErrorCode::none(stored.to_owned())), None);
+        }
+        assert_eq!(reply_status("data lost: 404 gone"), Some((404, "gone")));
+        assert_eq!(reply_status("timeout"), None);
+    }
+}

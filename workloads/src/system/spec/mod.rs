@@ -1,0 +1,210 @@
+//! [`SystemSpec`]: everything that a system file says, read and checked once.
+
+mod file;
+mod sizes;
+
+use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
+use std::path::Path;
+
+use super::custom_fault::CustomKind;
+use super::deployment::Deployment;
+use super::external::ExternalFaults;
+use super::grpc::{self, Protos};
+use super::problem::{self, Problem};
+use super::program::{self, ClientProgram};
+use super::scope::Scope;
+use super::{DriverKind, Operation, System, SystemError, check, shipped};
+pub(crate) use file::{CONSISTENCY_MODEL, Revisions};
+use file::{Driver, RunDefaults};
+pub(super) use file::{RawSystem, RawVariant};
+
+/// A system under test. It dereferences to the released [`System`], which holds the sections of the first release.
+#[derive(Debug, Clone)]
+pub(crate) struct SystemSpec {
+    pub(super) base: System,
+    /// Defaults for runs.
+    pub(crate) defaults: RunDefaults,
+    /// The `[external]` table.
+    pub(crate) external: ExternalFaults,
+    /// The file's `driver`. [`System::driver`] is HTTP for those that [`DriverKind`] lacks.
+    pub(crate) protocol: Driver,
+    /// The `[client]` table.
+    pub(crate) client: Option<ClientProgram>,
+    /// The `[grpc]` table.
+    pub(crate) grpc: Option<Protos>,
+    /// Roles, shell commands and the file's own faults.
+    pub(crate) deployment: Deployment,
+    /// The `[scope]` table.
+    pub(crate) scope: Scope,
+    /// The `[replica]` table.
+    pub(crate) replica: Option<Operation>,
+    pub(crate) revisions: Revisions,
+    /// Whether the text came from a pipe, which no other process can read again.
+    pub(crate) is_piped: bool,
+    /// The `defaults` and `scope` of each variant.
+    pub(super) variant_settings: BTreeMap<String, (RunDefaults, Scope)>,
+}
+
+impl SystemSpec {
+    /// See [`System::find`].
+    pub(crate) fn find(name_or_path: &str) -> Result<Self, SystemError> {
+        let name_or_path = &shipped::canonical(name_or_path);
+        let (base, variant) = match name_or_path.rsplit_once(':') {
+            Some((base, variant)) if !variant.contains('/') => (base, Some(variant)),
+            _ => (name_or_path.as_str(), None),
+        };
+        let mut spec = match shipped::text(base) {
+            Some(text) => Self::parse(text, &shipped::path(base))?,
+            None if !base.contains(['/', '.']) => {
+                let message = shipped::unknown(base);
+                return Err(SystemError::Variant { message });
+            }
+            None => Self::open(Path::new(base))?,
+        };
+        if let Some(variant) = variant {
+            spec.base = spec.base.varied(variant)?;
+            spec.use_settings_of(variant);
+        }
+        Ok(spec)
+    }
+
+    /// See [`System::open`].
+    pub(crate) fn open(path: &Path) -> Result<Self, SystemError> {
+        let text = std::fs::read_to_string(path).map_err(|source| SystemError::Read {
+            path: path.to_owned(),
+            source,
+        })?;
+        let mut spec = Self::parse(&text, path)?;
+        spec.is_piped = !path.is_file();
+        let folder = (path.parent()).filter(|folder| *folder != Path::new("") && !spec.is_piped);
+        let system = &mut spec.base;
+        system.here = folder.unwrap_or(Path::new(".")).canonicalize().ok();
+        if let (Some(here), Some(identity)) = (&system.here, &mut system.login.identity) {
+            *identity = identity.from_folder(here);
+        }
+        system.file = path.canonicalize().ok().filter(|_| !spec.is_piped);
+        Ok(spec)
+    }
+
+    pub(super) fn parse(text: &str, path: &Path) -> Result<Self, SystemError> {
+        let raw: RawSystem = toml::from_str(text).map_err(|error| problem::syntax(path, text, &error))?;
+        let mut spec = Self::from(raw);
+        if spec.driver == DriverKind::StdinJson {
+            for (name, operation) in shipped::maelstrom() {
+                spec.operation.entry(name).or_insert(operation);
+            }
+        }
+        spec.check().map_err(|problem| problem.locate(path, text))?;
+        Ok(spec)
+    }
+
+    /// Checks every section, and adds the tables that a client program stands for.
+    fn check(&mut self) -> Result<(), Problem> {
+        let (system, is_program) = (&mut self.base, self.protocol == Driver::Program);
+        program::check(system, is_program, self.client.as_ref())?;
+        let mut faults = self.deployment.faults.iter();
+        if is_program
+            && let Some((name, _)) = faults.find(|(_, fault)| matches!(fault.kind, CustomKind::Request(_)))
+        {
+            let message = "a client program cannot send this request: use `shell` instead";
+            return Err(Problem::new(format!("fault.{name}"), "", message));
+        }
+        check::check(system, &self.deployment, is_program)?;
+        if let Some(replica) = &self.replica {
+            check::check_replica(system, replica, is_program)?;
+        }
+        self.scope.check(&self.deployment)?;
+        grpc::check(
+            system,
+            matches!(self.protocol, Driver::Grpc | Driver::Grpcs),
+            self.grpc.as_ref(),
+        )?;
+        if let Some(client) = &self.client {
+            client.describe(system);
+            self.replica = system.operation.remove("replica");
+        }
+        self.external.check(system)
+    }
+
+    fn use_settings_of(&mut self, variant: &str) {
+        if let Some(settings) = self.variant_settings.remove(variant) {
+            (self.defaults, self.scope) = settings;
+        }
+    }
+
+    /// The whole of a [`System`] that was passed to a released function. The sections that it lacks are read from its file.
+    pub(crate) fn from_released(system: &System) -> Result<Self, SystemError> {
+        let variant_of = |base: &str| system.name.strip_prefix(base)?.strip_prefix('-');
+        let is_base = |base: &&&str| system.name == **base || variant_of(base).is_some();
+        let mut spec = match (&system.file, shipped::NAMES.iter().rfind(is_base)) {
+            (Some(path), _) => Self::open(path)?,
+            (None, Some(base)) => Self::find(base)?,
+            (None, None) => return Ok(Self::bare(system)),
+        };
+        if let Some(variant) = variant_of(&spec.name) {
+            spec.use_settings_of(variant);
+        }
+        spec.base = system.clone();
+        Ok(spec)
+    }
+
+    /// `system` without any later section.
+    pub(crate) fn bare(system: &System) -> Self {
+        Self {
+            base: system.clone(),
+            defaults: RunDefaults::default(),
+            external: ExternalFaults::default(),
+            protocol: Driver::default(),
+            client: None,
+            grpc: None,
+            deployment: Deployment::default(),
+            scope: Scope::default(),
+            replica: None,
+            revisions: Revisions::default(),
+            is_piped: false,
+            variant_settings: BTreeMap::new(),
+        }
+    }
+
+    /// Whether any process of a node is given the node's disk.
+    pub(crate) fn uses_disk(&self) -> bool {
+        self.node.uses_disk() || self.deployment.uses_disk()
+    }
+
+    /// Fails if the file does not say how to start a node, which the lab needs.
+    pub(crate) fn require_command(&self) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            !self.node.is_absent() || !self.deployment.roles.is_empty(),
+            "the file of system {} does not say how to start a node: add `command` to [node], or name a cluster \
+             with --endpoints or --cluster compose",
+            self.name
+        );
+        Ok(())
+    }
+
+    /// Fails if another process cannot read the file, as `command` requires.
+    pub(crate) fn require_file(&self, command: &str) -> anyhow::Result<()> {
+        anyhow::ensure!(
+            !self.is_piped,
+            "the file of system {} comes from a pipe, but {command} starts processes that read it again: save it, \
+             and give its path",
+            self.name
+        );
+        Ok(())
+    }
+}
+
+impl Deref for SystemSpec {
+    type Target = System;
+
+    fn deref(&self) -> &System {
+        &self.base
+    }
+}
+
+impl DerefMut for SystemSpec {
+    fn deref_mut(&mut self) -> &mut System {
+        &mut self.base
+    }
+}
