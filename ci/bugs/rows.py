@@ -84,6 +84,7 @@ class Signature:
 class Row:
     name: str
     report: str
+    causes: tuple[str, ...]
     affected: Subject
     control: Subject | None
     signature: Signature
@@ -100,6 +101,7 @@ def read_table() -> tuple[dict[str, Row], dict[str, Subject]]:
         name: Row(
             name,
             row["report"],
+            tuple(row["causes"]),
             Subject.parse(row),
             Subject.parse(row | row["control"]) if "control" in row else None,
             Signature(**row["signature"]),

@@ -4,6 +4,7 @@ from collections import Counter
 from dataclasses import dataclass
 from statistics import median
 
+from .causes import CauseScore, reported_cause
 from .hunts import Hunt, Result, Settings
 from .rows import Finding, Row, Subject, read_table
 
@@ -73,6 +74,13 @@ def score_rows(rows: list[Row], hunts: list[Hunt], settings: Settings) -> Score:
                 verdicts(control),
             ]
         )
+    causes = CauseScore.of(
+        (row.name, reported_cause(finding.folder), row.causes)
+        for hunt, result in results.items()
+        for row in hunt.rows
+        if (finding := result.first_of(row))
+    )
+    has_failed |= causes.has_failed
     signatures = [(row.affected, row.signature) for row in read_table()[0].values()]
     others = [
         (hunt, finding)
@@ -84,6 +92,7 @@ def score_rows(rows: list[Row], hunts: list[Hunt], settings: Settings) -> Score:
         table(["bug", "affected", "found", "median time", "control", "control's verdicts"], lines),
         "",
         f"Found {found_rows} of {len(rows)} bugs, with a budget of {settings.budget_s} s for each hunt.",
+        str(causes),
         *listed("Findings in controls:", [it for it in others if it[0].side == "control"]),
         *listed("Findings that may be other bugs:", [it for it in others if it[0].side == "affected"]),
     ]

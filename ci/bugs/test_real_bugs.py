@@ -9,6 +9,7 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 
+from causes import CauseScore  # noqa: E402
 from histories import loses_commit_in_crash  # noqa: E402
 
 SCRIPT = Path(__file__).resolve().parents[1] / "real-bugs"
@@ -26,6 +27,7 @@ out.mkdir(exist_ok=True)
 common = {"seconds": 10 * int(flag("--seed")), "workload": "mix", "faults": [], "folder": str(out)}
 summary = {"verdict": "invalid" if anomalies else "valid", "finished": True, "runs": 1}
 summary |= {"budget_s": int(flag("--budget")[:-1]), "findings": [common | {"anomaly": it} for it in anomalies]}
+(out / "results.json").write_text(json.dumps({"diagnosis": {"cause": "".join(anomalies[:1])}}))
 (out / "next.json").write_text(json.dumps(summary))
 (out / "next.json").rename(out / "hunt.json")
 sys.exit(bool(anomalies))
@@ -55,6 +57,19 @@ class RealBugs(unittest.TestCase):
         self.assertIn("| nats 1, `nats` | 2 of 3 | 30 s | nats 2, `nats:safe` | 3 valid |", output)
         self.assertRegex(output, r"may be other bugs:\n- .*seed 3: crash")
         self.assertEqual(self.run_with({})[::2], (0, []))
+
+    def test_the_cause_of_each_finding_of_a_row_is_scored(self):
+        output = self.run_with(FOUND, "--only", "affected")[1]
+        self.assertIn("2 findings: 1 right, 1 wrong, 0 cannot tell.\n- nats-cas: crash, not non-atomic-cas", output)
+
+    def test_cannot_tell_is_neither_right_nor_wrong_and_has_a_limit_of_its_own(self):
+        def has_failed(right, wrong, undecided):
+            causes = ["a"] * right + ["b"] * wrong + ["cannot-tell"] * undecided
+            return CauseScore.of(("bug", cause, ["a"]) for cause in causes).has_failed
+
+        self.assertFalse(has_failed(9, 1, 2))
+        self.assertTrue(has_failed(8, 1, 2))
+        self.assertTrue(has_failed(10, 0, 3))
 
     def test_a_larger_budget_resumes_the_hunts_without_a_finding(self):
         self.run_with(FOUND, "--only", "affected")

@@ -1,29 +1,25 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S python3 -B
 """Records the public Rust API of this checkout in api/, as code that uses every item of it.
 
-Run it at a release, and only then. Each crate's integration tests compile its record, so the compiler decides whether
-a program written against the release still builds. Moved items and type aliases pass; a changed signature, a lost
-trait, or a new field, variant or required method does not.
+    ci/released/record_api.py RELEASE
+
+Run it at a release, and only then. Each crate's integration tests compile all of its records, so the compiler decides
+whether a program written against any release still builds. Moved items and type aliases pass; a changed signature, a
+lost trait, or a new field, variant or required method does not. A record leaves out what the earlier ones have.
 
 The input is rustdoc's JSON output, as Rust 1.95 writes it. The record itself is ordinary, stable Rust.
 """
 
+import argparse
 import json
-import os
-import subprocess
-import tempfile
-from collections import defaultdict, deque
+import re
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from pathlib import Path
-from typing import Any
 
-Json = dict[str, Any]
+from public_items import CRATES, HERE, Crate, Json, documents, only, record_items
 
-HERE = Path(__file__).resolve().parent
-# A crate comes after those whose types it mentions.
-CRATES = ["checker", "nemesis", "kvnode", "workloads"]
 # Traits that rustdoc lists and stable Rust cannot name.
 UNSTABLE = {"Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"}
 # rustdoc names a foreign item by the module that defines it, which is often private. These modules export the items
@@ -63,11 +59,6 @@ def exported(path: list[str]) -> str:
     facade = FACADES.get(crate, crate)
     depth = max(listed, default=int(facade == "std"))
     return MOVED.get("::".join(path)) or "::".join([facade, *modules[:depth], name])
-
-
-def only(tagged: Json | str) -> tuple[str, Any]:
-    """The tag and the content of one of rustdoc's enums."""
-    return (tagged, None) if isinstance(tagged, str) else next(iter(tagged.items()))
 
 
 def angled(parts: Iterable[str]) -> str:
@@ -124,7 +115,11 @@ class Printer:
                 return self.binder(pointer) + "fn" + self.call(inputs, pointer["sig"]["output"])
             case "qualified_path", path:
                 owner, name = self.type(path["self_type"]), path["name"] + self.arguments(path["args"])
-                return f"<{owner} as {self.path(path['trait'])}>::{name}" if path["trait"] else f"{owner}::{name}"
+                # Of `T::Item`, rustdoc gives the trait without its arguments.
+                is_parameter = path["self_type"].get("generic", "Self") != "Self"
+                if not path["trait"] or (is_parameter and not path["trait"]["path"]):
+                    return f"{owner}::{name}"
+                return f"<{owner} as {self.path(path['trait'])}>::{name}"
         raise NotImplementedError(f"cannot print the type {node}")
 
     def lifetime(self, name: str | None) -> str:
@@ -198,15 +193,29 @@ def explicit(generics: Json) -> list[Json]:
     return [each for each in generics["params"] if not only(each["kind"])[1].get("is_synthetic")]
 
 
+def unnumbered(line: str) -> str:
+    return re.sub(r"\b(f|Impl)\d+\b", r"\1", line)
+
+
+class Earlier:
+    """What the records of earlier releases already require of one crate."""
+
+    def __init__(self, records: Iterable[str]) -> None:
+        self.lines = {unnumbered(line) for record in records for line in record.splitlines()}
+        uses = (line for line in self.lines if not line.startswith("use "))
+        self.paths = {path for line in uses for path in re.findall(r"\w+(?:::\w+)+", line)}
+
+
 class Recorder:
     """Writes the code that uses the public items of one crate."""
 
-    def __init__(self, document: Json, ours: dict[tuple[str, ...], str]) -> None:
+    def __init__(self, document: Json, ours: dict[tuple[str, ...], str], earlier: Earlier) -> None:
         """`ours` maps the defining paths of our crates' items to public ones, and gains those of this crate."""
-        self.index: dict[int, Json] = {int(key): item for key, item in document["index"].items()}
-        self.public = list(self.walk(self.index[document["root"]]))
+        crate = Crate(document)
+        self.index, self.public, self.earlier = crate.index, crate.public, earlier
         paths: dict[int, str] = {}
-        for path, item in self.public:
+        # An item keeps the path that the earlier records use, so that its lines can be compared with theirs.
+        for path, item in sorted(self.public, key=lambda entry: entry[0] not in earlier.paths):
             paths.setdefault(item["id"], path)
         for key, summary in document["paths"].items():
             defined = tuple(summary["path"])
@@ -218,23 +227,6 @@ class Recorder:
                 paths[int(key)] = exported(summary["path"])
         self.printer = Printer(paths)
         self.count = 0
-
-    def walk(self, root: Json) -> Iterator[tuple[str, Json]]:
-        """Every public path with its item, the shortest first."""
-        modules = deque([(root["name"], root)])
-        while modules:
-            prefix, module = modules.popleft()
-            for item in (self.index[key] for key in module["inner"]["module"]["items"]):
-                name = item["name"]
-                if use := item["inner"].get("use"):
-                    if use["is_glob"]:
-                        modules.append((prefix, self.index[use["id"]]))
-                        continue
-                    name = use["name"]
-                    item = self.index.get(use["id"], {"id": None, "inner": {"foreign": None}})
-                yield f"{prefix}::{name}", item
-                if "module" in item["inner"]:
-                    modules.append((f"{prefix}::{name}", item))
 
     def lines(self) -> Iterator[str]:
         for path, item in sorted(self.public, key=lambda entry: entry[0]):
@@ -249,7 +241,10 @@ class Recorder:
                     yield f"const _: *const {self.printer.type(inner['type'])} = &raw const {path};"
                 case "type_alias":
                     value = f"v: {self.applied(path, inner)}"
-                    yield self.function([inner["generics"]], value, self.printer.type(inner["type"]), "v")
+                    try:
+                        yield self.function([inner["generics"]], value, self.printer.type(inner["type"]), "v")
+                    except UnnameableError:
+                        yield f"use {path} as _;"
                 case "struct" | "enum":
                     yield self.shape(path, item)
                     yield from self.impls(inner)
@@ -391,29 +386,32 @@ class Recorder:
         return f"{'async ' * inner['header']['is_async']}fn {name}{parameters}({inputs}){output}{where} {{ {body} }}"
 
 
-def documents() -> Iterator[Json]:
-    """rustdoc's JSON of each crate."""
-    root = HERE.parent.parent
-    with tempfile.TemporaryDirectory() as folder:
-        # JSON output is unstable. Set for cargo itself, the variable that allows it would rebuild dependencies.
-        rustdoc = Path(folder, "rustdoc")
-        rustdoc.write_text('#!/bin/sh\nRUSTC_BOOTSTRAP=1 exec rustdoc -Z unstable-options --output-format json "$@"\n')
-        rustdoc.chmod(0o755)
-        command = ["cargo", "doc", "--locked", "--workspace", "--lib", "--no-deps"]
-        subprocess.run(command, cwd=root, env={**os.environ, "RUSTDOC": str(rustdoc)}, check=True)
-    for crate in CRATES:
-        yield json.loads((root / os.environ.get("CARGO_TARGET_DIR", "target") / "doc" / f"{crate}.json").read_text())
-
-
 def main() -> None:
+    parser = argparse.ArgumentParser(description="Records the public Rust API of this checkout as released.")
+    parser.add_argument("release", help="the release's name, such as its abbreviated commit hash")
+    folder = HERE / "api" / parser.parse_args().release
     ours: dict[tuple[str, ...], str] = {}
-    for crate, document in zip(CRATES, documents(), strict=True):
+    crates = documents()
+    folder.mkdir(exist_ok=True)
+    for name, document in zip(CRATES, crates, strict=True):
+        record = folder / f"{name}.rs"
+        others = [path for path in folder.parent.glob(f"*/{name}.rs") if path != record]
+        earlier = Earlier(path.read_text() for path in others)
         head = [
-            f"//! Uses every public item of the released `{crate}`. If this does not compile, a change has broken",
-            "//! users' programs: see docs/compatibility.md. Written by ci/released/record_api.py; do not edit.",
+            f"//! Uses the public items of `{name}` at {folder.name} that no earlier record uses in the same way.",
+            "//! Written by ci/released/record_api.py; do not edit.",
             "#![allow(warnings, clippy::all, clippy::pedantic, clippy::restriction)]",
         ]
-        (HERE / "api" / f"{crate}.rs").write_text("\n".join([*head, *Recorder(document, ours).lines(), ""]))
+        lines = [line for line in Recorder(document, ours, earlier).lines() if unnumbered(line) not in earlier.lines]
+        record.write_text("\n".join([*head, *lines, ""]))
+        index = [
+            f"//! The records of the released `{name}`. If one does not compile, a change has broken users' programs:",
+            "//! see docs/compatibility.md. Written by ci/released/record_api.py; do not edit.",
+        ]
+        for release in sorted(path.parent.name for path in [*others, record]):
+            index += [f'#[path = "{release}/{name}.rs"]', f"mod at_{re.sub(r'[^0-9a-z]', '_', release)};"]
+        (folder.parent / f"{name}.rs").write_text("\n".join([*index, ""]))
+    record_items(crates)
 
 
 if __name__ == "__main__":

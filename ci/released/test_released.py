@@ -5,10 +5,15 @@ docs/compatibility.md states the promises. The Rust API is checked by compiling 
 """
 
 import csv
+import fcntl
+import functools
 import json
+import os
 import re
 import socket
+import struct
 import subprocess
+import sys
 import tarfile
 import tempfile
 import time
@@ -21,6 +26,8 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 TIMEOUT = 60
+# A restored cluster must have a name of its own.
+RENAMED = ["--cluster-id", "restored"]
 # No proxy from the environment stands between the tests and their nodes.
 OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
@@ -30,8 +37,8 @@ def rows(name):
         return list(csv.DictReader(file, delimiter="\t"))
 
 
-def run(*command):
-    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT)
+def run(*command, timeout=TIMEOUT):
+    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout)
 
 
 def request(port, method, path, body=None, headers=None):
@@ -64,11 +71,31 @@ def fields(value, prefix=""):
     return set()
 
 
+def in_private_network(test):
+    """Runs a test in a network namespace of its own, where the ports that a fixture names are free."""
+
+    @functools.wraps(test)
+    def wrapper(self):
+        if os.environ.get("ORDEAL_PRIVATE_NETWORK") == test.__name__:
+            set_interface_flags, up = 0x8914, 1
+            with socket.socket() as handle:
+                fcntl.ioctl(handle, set_interface_flags, struct.pack("16sH22x", b"lo", up))
+            test(self)
+        else:
+            command = ["unshare", "--user", "--map-root-user", "--net", sys.executable, __file__]
+            env = {**os.environ, "ORDEAL_PRIVATE_NETWORK": test.__name__}
+            done = subprocess.run([*command, f"Released.{test.__name__}"], env=env, capture_output=True, text=True)
+            self.assertEqual(done.returncode, 0, done.stderr)
+
+    return wrapper
+
+
 class Released(unittest.TestCase):
     maxDiff = None
 
     def setUp(self):
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.nodes = {}
 
     def unpack(self, name):
         """Makes a copy of a fixture the test's folder, and returns what it must hold."""
@@ -85,17 +112,22 @@ class Released(unittest.TestCase):
         return ",".join(members), dict(zip(names, ports[::2], strict=True))
 
     def start(self, cluster, ports, *flags):
-        """Starts the nodes from their directories in the test's folder, and waits until each is ready."""
-        nodes = {}
-        for name in ports:
+        self.launch(cluster, ports, *flags)
+        self.await_ready(ports)
+
+    def launch(self, cluster, names, *flags):
+        """Starts the nodes from their directories in the test's folder."""
+        for name in names:
             log = self.enterContext(open(self.folder / f"{name}.log", "w"))
             command = ["kvnode", "--node", name, "--data-dir", self.folder / name, "--cluster", cluster, *flags]
-            nodes[name] = self.enterContext(subprocess.Popen(command, stdout=log, stderr=log))
-            self.addCleanup(nodes[name].kill)
+            self.nodes[name] = self.enterContext(subprocess.Popen(command, stdout=log, stderr=log))
+            self.addCleanup(self.nodes[name].kill)
+
+    def await_ready(self, ports):
         deadline = time.monotonic() + TIMEOUT
         for name, port in ports.items():
             while not self.is_ready(port):
-                if nodes[name].poll() is not None or time.monotonic() > deadline:
+                if self.nodes[name].poll() is not None or time.monotonic() > deadline:
                     self.fail(f"{name} does not become ready:\n{(self.folder / f'{name}.log').read_text()[-2000:]}")
                 time.sleep(0.05)
 
@@ -171,16 +203,47 @@ class Released(unittest.TestCase):
     def test_a_cluster_opens_whole(self):
         self.open_data_directories("kvnode-cluster")
 
+    def kvnode(self, *arguments):
+        done = run("kvnode", *arguments)
+        self.assertEqual(done.returncode, 0, done.stderr)
+
+    def restore(self, backup, cluster, *flags):
+        """Restores a backup into the directory of the cluster's first node."""
+        node = cluster.split("=")[0]
+        place = ["--node", node, "--data-dir", self.folder / node, "--cluster", cluster]
+        self.kvnode("restore", "--from", backup, *place, *RENAMED, *flags)
+
     def test_a_backup_restores_whole(self):
         expected = self.unpack("kvnode-backup")
         cluster, ports = self.cluster(["n1"])
-        backups, renamed = (self.folder / "backups").as_uri(), ["--cluster-id", "restored"]
-        restore = ["restore", "--from", backups, "--node", "n1", "--data-dir", self.folder / "n1", "--cluster", cluster]
-        for arguments in (["backup", "verify", backups], [*restore, *renamed]):
-            done = run("kvnode", *arguments)
-            self.assertEqual(done.returncode, 0, done.stderr)
-        self.start(cluster, ports, *renamed)
+        backups = (self.folder / "backups").as_uri()
+        self.kvnode("backup", "verify", backups)
+        self.restore(backups, cluster)
+        self.start(cluster, ports, *RENAMED)
         self.assert_holds(ports, expected)
+
+    def open_groups(self, expected, *flags):
+        """Starts the groups at the addresses that their slot table holds."""
+        ports = {}
+        for cluster in expected["groups"].values():
+            members = {name: int(port) for name, port in re.findall(r"(\w+)=[^:]+:(\d+)", cluster)}
+            self.launch(cluster, members, *flags)
+            ports |= members
+        self.await_ready(ports)
+        self.assert_holds(ports, expected)
+
+    @in_private_network
+    def test_a_sharded_cluster_opens_whole(self):
+        self.open_groups(self.unpack("kvnode-sharded"))
+
+    @in_private_network
+    def test_a_sharded_backup_restores_whole(self):
+        expected = self.unpack("kvnode-sharded-backup")
+        (backup,) = (each.as_uri() for each in (self.folder / "backups").iterdir())
+        self.kvnode("backup", "verify", backup)
+        for group, cluster in expected["groups"].items():
+            self.restore(backup, cluster, "--group", group)
+        self.open_groups(expected, *RENAMED)
 
     def check_run_again(self, fixture):
         expected = self.unpack(fixture)
@@ -207,6 +270,43 @@ class Released(unittest.TestCase):
 
     def test_an_invalid_run_stays_invalid(self):
         self.check_run_again("run-illegal")
+
+    def test_a_run_with_triggered_faults_stays_valid(self):
+        self.check_run_again("run-triggered")
+
+    def test_a_hunt_opens_and_resumes(self):
+        expected = self.unpack("hunt")
+        folder, fresh, count = self.folder / "hunt", self.folder / "fresh", expected["runs"]
+        journal, summary = folder / "trials.jsonl", folder / "hunt.json"
+        stored = json.loads(summary.read_text())
+        edition, *trials = journal.read_text().splitlines(keepends=True)
+
+        def hunt(out, runs):
+            arguments = [*expected["arguments"].split(), "--out", out, "--runs", str(runs)]
+            done = run("workloads", *arguments, timeout=10 * TIMEOUT)
+            return done.returncode, done.stdout + done.stderr
+
+        # A journal's first line names the programs that wrote it. Other programs must not add to it.
+        hunt(fresh, 1)
+        own = (fresh / "trials.jsonl").read_text().splitlines(keepends=True)[0]
+        if own != edition:
+            code, output = hunt(folder, count + 1)
+            self.assertEqual((code, journal.read_text()), (255, "".join([edition, *trials])), output)
+            self.assertIn("--fresh", output)
+
+        journal.write_text("".join([own, *trials]))
+        code, output = hunt(folder, count)
+        self.assertEqual(code, expected["exit_code"], output)
+        found = json.loads(summary.read_text())
+        self.assertEqual(sorted(fields(stored) - fields(found)), [], "hunt.json has lost these fields")
+        for name in ("verdict", "runs", "operations", "workloads", "scenarios", "nodes", "faults"):
+            self.assertEqual(found[name], stored[name], name)
+
+        code, output = hunt(folder, count + 1)
+        self.assertEqual(code, expected["exit_code"], output)
+        self.assertEqual(journal.read_text().splitlines(keepends=True)[1:-1], trials, output)
+        analyzed = run("workloads", "analyze", folder / expected["unknown_run"])
+        self.assertEqual(analyzed.returncode, 2, analyzed.stdout + analyzed.stderr)
 
 
 if __name__ == "__main__":
