@@ -39,7 +39,7 @@ class Mismatch(Fail):
 class Client:
     """One client of one node. Connect lazily: it must start while the node is down.
 
-    A write may return its revision. Only the `watch` workload requires that.
+    A write may return its revision. Revisions are checked, and the `watch` workload requires them.
     """
 
     request: str | None = None
@@ -56,6 +56,10 @@ class Client:
     def leader(self) -> bool | str:
         """Whether this node is the leader, or the leader's name or address."""
         raise Fail("the client does not implement `leader`")
+
+    def replica(self) -> tuple[int, Any]:
+        """This node's position in the log, and its state or a digest of its state at that position."""
+        raise Fail("the client does not implement `replica`")
 
     def get(self, key: str) -> Value:
         raise Fail("the client does not implement `get`")
@@ -106,6 +110,9 @@ def _perform(client: Client, request: Message) -> Message:
         return {"value": client.watch(request["value"]["prefix"], request["value"]["from"])}
     if f == "leader":
         return {"value": client.leader()}
+    if f == "replica":
+        position, state = client.replica()
+        return {"rev": position, "value": state}
     if f == "setup":
         client.setup(request["value"])
         return {}
