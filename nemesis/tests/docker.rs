@@ -1,4 +1,4 @@
-//! Five real containers, cut by iptables and killed by the engine.
+//! Tests the Docker backend on five real containers.
 
 #[path = "lab/node.rs"]
 #[allow(
@@ -24,12 +24,12 @@ use rand::{RngExt, SeedableRng};
 use node::ask;
 
 const PORT: u16 = 7000;
-/// Set in the copy of this program that the test starts and kills: the project and the journal.
+/// Holds the project and the journal path in the child process that the test starts and kills.
 const OWNER: &str = "NEMESIS_TEST_OWNER";
-/// Longer than anything here takes, even on a busy machine.
+/// A timeout that is generous even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Everything that the test makes in the engine, named after this process.
+/// The Docker objects that the test creates, named after its pid.
 struct Cluster {
     project: String,
     subnet: u32,
@@ -81,7 +81,7 @@ impl Cluster {
         cluster
     }
 
-    /// Makes a node's container as compose does.
+    /// Creates a node's container as Compose would.
     fn run(&self, n: usize) {
         let name = &self.project;
         let (container, service) = (format!("{name}-n{n}"), format!("com.docker.compose.service=n{n}"));
@@ -121,7 +121,7 @@ impl Cluster {
         format!("172.30.{}.{}", self.subnet, 10 + n)
     }
 
-    /// Asks a node as a client does: at its published port.
+    /// Sends a request to a node's published port, as a client would.
     fn ask(&self, n: usize, what: &str) -> std::io::Result<String> {
         let port = self.docker(&["port", &format!("{}-n{n}", self.project), &PORT.to_string()]);
         let address: SocketAddr = port.lines().next().expect("a port").parse().expect("an address");
@@ -143,7 +143,7 @@ impl Cluster {
         }
     }
 
-    /// Whether there is a rule of ours, a dead or a paused process anywhere.
+    /// Whether any container has one of our rules, or is dead or paused.
     fn is_broken(&self) -> bool {
         let format = "{{.State.Pid}}";
         let names: Vec<String> = (1..=5).map(|n| format!("{}-n{n}", self.project)).collect();
@@ -214,25 +214,25 @@ fn inject_until_killed(order: &str) -> ! {
     }
 }
 
-/// Whether a journal holds something that was begun and has not ended.
+/// Whether the journal has a fault that began and has not ended.
 fn is_in_force(journal: &Path) -> bool {
     let text = std::fs::read_to_string(journal).unwrap_or_default();
     text.matches(r#""do":"begin""#).count() > text.matches(r#""do":"end""#).count()
 }
 
-/// SIGKILL of the tool at moments that a seed picks, and a watchdog that mends.
+/// Kills the nemesis with SIGKILL at random moments, and checks that the watchdog heals the cluster.
 fn killed_at_any_moment(cluster: &Cluster, folder: &Path) {
     let seed = u64::from(std::process::id());
     println!("seed {seed}");
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    // NEMESIS_ROUNDS=1000 for a long night.
+    // Set NEMESIS_ROUNDS=1000 for a soak test.
     let rounds = std::env::var("NEMESIS_ROUNDS").ok();
     let rounds = rounds.and_then(|rounds| rounds.parse().ok()).unwrap_or(100);
     let journal = folder.join("killed.journal");
     let site = serde_json::json!({"project": {"project": cluster.project, "described": null}});
     let order = serde_json::json!({"site": site, "journal": journal});
     let mut struck = 0;
-    // A machine that is slow to break anything gets more time for it.
+    // The delay grows on a machine that is slow to inject the first fault.
     let mut latest = Duration::from_millis(500);
     for round in 0..rounds {
         let mut watchdog = Command::new(env!("CARGO_BIN_EXE_nemesis"))
@@ -300,7 +300,7 @@ fn containers_are_cut_killed_paused_and_healed() {
     assert!(backend.can(Ability::Disk).is_err());
     let mut nemesis = Nemesis::new(Box::new(backend), &journal, 1).expect("a nemesis");
 
-    // A partition: seen by probes, by the nodes, and in the tables; clients pass.
+    // A partition is visible to probes, to the nodes and in the iptables rules. Clients are unaffected.
     let cut = Fault::Partition {
         shape: "n1,n2/n3,n4,n5".parse().expect("a shape"),
         direction: Direction::Both,
@@ -314,7 +314,7 @@ fn containers_are_cut_killed_paused_and_healed() {
     assert!(cluster.reach(4, 2).starts_with("error"));
     assert_eq!(cluster.table(1).matches("-A ORDEAL -s").count(), 3);
 
-    // Applied again to a container that comes back with a new namespace.
+    // The partition is reapplied to a container that restarts with a new namespace.
     let killed = nemesis
         .apply(&fault(r#"{"fault":"kill","target":"n1"}"#))
         .expect("kills");
@@ -336,7 +336,7 @@ fn containers_are_cut_killed_paused_and_healed() {
         "no rule is left"
     );
 
-    // One way.
+    // A one-way partition.
     let out = Fault::Partition {
         shape: "one n5".parse().expect("a shape"),
         direction: Direction::Out,
@@ -350,7 +350,7 @@ fn containers_are_cut_killed_paused_and_healed() {
     );
     nemesis.undo(applied.id).expect("undoes");
 
-    // What only some kernels can: done and seen, or refused with what would mend it.
+    // Faults that depend on the kernel either take effect or are refused with a suggested fix.
     for link in [
         r#"{"loss":0.6}"#,
         r#"{"bandwidth":1000000}"#,
@@ -377,7 +377,7 @@ fn containers_are_cut_killed_paused_and_healed() {
         .expect("pauses");
     assert!(paused.bit, "{paused:?}");
     assert!(cluster.ask(2, "id").is_err(), "a paused node answers nobody");
-    // The engine comes to look after its health, say.
+    // The engine starts another process in the paused container, as for a health check.
     cluster.docker(&[
         "exec",
         "--detach",
@@ -388,7 +388,7 @@ fn containers_are_cut_killed_paused_and_healed() {
     assert!(nemesis.undo(paused.id).expect("resumes").healed);
     assert_eq!(cluster.ask(2, "id").expect("answers"), "n2");
 
-    // Somebody takes a container away, and makes it anew: said, then dealt with.
+    // A container is removed externally: healing reports that, and succeeds once it is recreated.
     nemesis.apply(&cut).expect("applies");
     cluster.docker(&["rm", "-f", &format!("{}-n4", cluster.project)]);
     let gone = nemesis.heal().expect_err("there is no n4").to_string();
@@ -407,7 +407,7 @@ fn containers_are_cut_killed_paused_and_healed() {
     assert!(healed.healed && nemesis.in_force().is_empty(), "{healed:?}");
     assert!(!cluster.table(4).contains("ORDEAL"));
 
-    // A tool that crashed: the next one finds the journal and heals.
+    // After a nemesis crashes, the next one finds the journal and heals.
     nemesis.apply(&cut).expect("applies");
     nemesis
         .apply(&fault(r#"{"fault":"kill","target":"n4"}"#))
@@ -425,7 +425,7 @@ fn containers_are_cut_killed_paused_and_healed() {
     );
     drop(nemesis);
 
-    // A node that dies by itself is no doing of ours.
+    // A node that exits by itself is reported as crashed.
     let _ = cluster.ask(3, "exit 3");
     let mut backend = DockerBackend::find(Some(&cluster.project)).expect("it is there");
     let crashed = NodeState::Dead {
@@ -450,7 +450,7 @@ fn containers_are_cut_killed_paused_and_healed() {
     backend.set_links(&LinkMatrix::good(&n)).expect("removes rules");
     drop(backend);
 
-    // By hand, with nobody who owns the cluster: a warden does, until healed.
+    // Manual commands on a cluster without an owner: a warden process owns it until it is healed.
     let by_hand = |args: &[&str]| {
         let output = Command::new(env!("CARGO_BIN_EXE_nemesis"))
             .env("XDG_STATE_HOME", folder.path())
@@ -481,7 +481,7 @@ fn containers_are_cut_killed_paused_and_healed() {
     until_clean("the warden keeps the appointment");
     assert!(by_hand(&["status"]).contains("no active faults"));
 
-    // `docker compose down`, then `up`: the faults went with the old containers.
+    // `docker compose down`, then `up`: the faults disappear with the old containers.
     by_hand(&["partition", "one", "n5"]);
     by_hand(&["kill", "n2"]);
     for n in 1..=5 {
@@ -493,7 +493,7 @@ fn containers_are_cut_killed_paused_and_healed() {
     cluster.wait_until_ready();
     assert!((1..=5).all(|n| !cluster.table(n).contains("ORDEAL")));
 
-    // An owner that is gone without a goodbye: its watchdog heals.
+    // If the owner exits without cleaning up, its watchdog heals the cluster.
     let deadline = Instant::now() + PATIENCE;
     let backend = loop {
         match DockerBackend::find(Some(&cluster.project)) {

@@ -13,28 +13,28 @@ use crate::fault::MembershipChange;
 use crate::fault::node::NodeId;
 use crate::os::https::{self, Identity};
 
-/// The requests that a system understands. All are optional.
+/// The admin requests that a system supports. All are optional.
 ///
-/// In URLs and bodies `{url}` stands for the base URL of the node that is asked,
-/// `{node}` for the name of the node that it is about, `{node_url}` for that
-/// node's base URL and `{address}` for its address.
+/// In URLs and bodies, `{url}` stands for the base URL of the node that receives the request. `{node}`,
+/// `{node_url}` and `{address}` stand for the name, base URL and address of the node that the request is
+/// about.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Requests {
-    /// Who leads?
+    /// Queries the current leader.
     pub leader: Option<LeaderQuery>,
-    /// Make a node a member.
+    /// Adds a node to the cluster.
     pub add: Option<Request>,
-    /// Make a node a member no longer.
+    /// Removes a node from the cluster.
     pub remove: Option<Request>,
-    /// Hand leadership to a node.
+    /// Transfers leadership to a node.
     pub transfer: Option<Request>,
-    /// Who belongs? It shows whether a change of membership came about.
+    /// Lists the members. Used to verify that a membership change took effect.
     pub members: Option<MembersQuery>,
 }
 
 impl Requests {
-    /// The requests of our own kvnode.
+    /// The requests for kvnode.
     pub fn of_kvnode() -> Requests {
         let member = r#"{"id":"{node}","http":"{address}:8000","raft":"{address}:9000"}"#;
         let requests = serde_json::json!({
@@ -51,39 +51,39 @@ impl Requests {
     }
 }
 
-/// How a node is asked who leads.
+/// A request for the current leader, and how to read its response.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaderQuery {
     /// The request; by default `GET {url}/status`.
     #[serde(flatten)]
     pub request: Request,
-    /// JSON pointer (RFC 6901) to the answer, for example `/leader`.
+    /// JSON pointer (RFC 6901) to the leader in the response, for example `/leader`.
     pub pointer: String,
-    /// If given, the node leads itself if the value found equals this one; else
-    /// the value found is the leader's name or address.
+    /// If set, the responding node is the leader when the value at `pointer` equals this. Otherwise the value
+    /// at `pointer` is the leader's name or address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub equals: Option<Value>,
-    /// JSON pointer to the term or epoch: of differing answers the highest counts.
+    /// JSON pointer to the term or epoch. If responses differ, the highest term wins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub term_pointer: Option<String>,
-    /// How a node says that it stands for election. Without it, one that is the
-    /// first to know a newer term is taken for the candidate.
+    /// The condition under which a node is a candidate. If unset, the first node to report a newer term is
+    /// assumed to be the candidate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub candidate: Option<Standing>,
 }
 
-/// A place in an answer, and what is found there if something is so.
+/// A condition on a response: the value at `pointer` equals `equals`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Standing {
     /// JSON pointer, for example `/role`.
     pub pointer: String,
-    /// For example `candidate`.
+    /// The expected value, for example `candidate`.
     pub equals: Value,
 }
 
-/// How a node is asked who belongs to the cluster.
+/// A request for the cluster's members, and how to read its response.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MembersQuery {
@@ -92,7 +92,7 @@ pub struct MembersQuery {
     pub request: Request,
     /// JSON pointer to the list of members, for example `/members`.
     pub pointer: String,
-    /// JSON pointer to the name within each of them; without it each is a name.
+    /// JSON pointer to the name within each list element. If unset, each element is a name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
 }
@@ -100,12 +100,12 @@ pub struct MembersQuery {
 /// One HTTP request with placeholders.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Request {
-    /// `GET`, `POST`, ...
+    /// The HTTP method. Default: `GET`.
     #[serde(default = "get")]
     pub method: String,
-    /// For example `{url}/cluster/members/{node}`.
+    /// The URL template, for example `{url}/cluster/members/{node}`.
     pub url: String,
-    /// Sent as `application/json` if there is one.
+    /// The request body, sent as `application/json`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body: Option<String>,
 }
@@ -114,29 +114,29 @@ fn get() -> String {
     "GET".to_owned()
 }
 
-/// A node, as requests reach it.
+/// The base URL and address of a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoint {
-    /// Base URL without a slash at its end: `http://10.99.0.1:8000`.
+    /// Base URL without a trailing slash, for example `http://10.99.0.1:8000`.
     pub url: String,
-    /// Address under which the other nodes know it.
+    /// The address that the other nodes use for this node.
     pub address: String,
 }
 
-/// What one node says of who leads.
+/// One node's view of the leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View {
-    /// Who says so.
+    /// The node that responded.
     pub node: NodeId,
-    /// Its term or epoch, where terms are told; else 0.
+    /// Its term or epoch, or 0 if the system reports none.
     pub term: u64,
-    /// Who leads, as it knows.
+    /// The leader according to this node.
     pub leader: Option<NodeId>,
-    /// It stands for election; none if it cannot say so.
+    /// Whether the node is a candidate; `None` if the query has no `candidate` condition.
     pub candidate: Option<bool>,
 }
 
-/// Asks the system under test. It never retries.
+/// Sends admin requests to the system under test. It never retries.
 pub struct AdminClient {
     requests: Requests,
     endpoints: BTreeMap<NodeId, Endpoint>,
@@ -144,22 +144,22 @@ pub struct AdminClient {
     other: Option<AskOtherwise>,
 }
 
-/// Asks all nodes who leads, within so long, by other means than HTTP: each
-/// answer is a leader and the term in which it leads, 0 where terms are not told.
+/// Queries all nodes for the leader by other means than HTTP, within a timeout. Each result is a term (0 if
+/// the system reports none) and the leader in that term.
 pub type AskOtherwise = Box<dyn Fn(Duration) -> Vec<(u64, NodeId)> + Send + Sync>;
 
 impl AdminClient {
-    /// An asker for these nodes, who shows them this certificate.
+    /// Creates a client for these nodes. It presents `identity` as its TLS certificate.
     ///
     /// # Errors
-    /// If no HTTP client can be made, or the certificate cannot be read.
+    /// If the HTTP client cannot be built, or the certificate cannot be read.
     pub fn new(
         requests: Requests,
         endpoints: BTreeMap<NodeId, Endpoint>,
         identity: Option<&Identity>,
     ) -> io::Result<AdminClient> {
         https::ready();
-        // Environment proxies and redirects would ask someone else than meant.
+        // A proxy from the environment or a redirect would send the request to the wrong node.
         let mut http = reqwest::blocking::Client::builder()
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
@@ -177,16 +177,16 @@ impl AdminClient {
         })
     }
 
-    /// Has `ask` find out who leads, for systems that speak no HTTP or say it in
-    /// a way that a [`LeaderQuery`] cannot read.
+    /// Uses `ask` to find the leader, for systems that have no HTTP API or whose response a [`LeaderQuery`]
+    /// cannot read.
     #[must_use]
     pub fn asking(mut self, ask: AskOtherwise) -> AdminClient {
         self.other = Some(ask);
         self
     }
 
-    /// Who leads, as most of the nodes that answer within `patience` (and, where
-    /// terms are told, know the newest term) have it. All are asked at once.
+    /// Queries all nodes concurrently and returns the leader that most of them report. Only responses that
+    /// arrive within `patience` and have the newest term count.
     pub fn leader(&self, patience: Duration) -> Option<NodeId> {
         if let Some(ask) = &self.other {
             return elect(ask(patience));
@@ -195,7 +195,7 @@ impl AdminClient {
         elect(views.filter_map(|view| Some((view.term, view.leader?))).collect())
     }
 
-    /// What each node that answers within `patience` says. All are asked at once.
+    /// Queries all nodes concurrently and returns the views of those that respond within `patience`.
     pub fn views(&self, patience: Duration) -> Vec<View> {
         let Some(query) = self.requests.leader.as_ref() else {
             return Vec::new();
@@ -240,21 +240,21 @@ impl AdminClient {
         Some(node.clone())
     }
 
-    /// True if the system can be asked who leads.
+    /// Whether a leader query is configured.
     pub fn knows_leader(&self) -> bool {
         self.requests.leader.is_some()
     }
 
-    /// True if the system can be asked who belongs to it.
+    /// Whether a members query is configured.
     pub fn knows_members(&self) -> bool {
         self.requests.members.is_some()
     }
 
-    /// Who belongs to the cluster: as the leader has it where one is known and
-    /// answers, else whoever answers first.
+    /// Returns the cluster's members according to the leader or, failing that, the first other node that
+    /// responds.
     ///
     /// # Errors
-    /// What the last one asked said.
+    /// The error from the last node that was tried.
     pub fn members(&self, patience: Duration) -> Result<Vec<NodeId>, String> {
         let query = self
             .requests
@@ -266,7 +266,7 @@ impl AdminClient {
         })
     }
 
-    /// True if the system can be asked for such a change.
+    /// Whether the requests for this membership change are configured.
     pub fn knows(&self, change: MembershipChange) -> bool {
         match change {
             MembershipChange::Replace => {
@@ -281,16 +281,16 @@ impl AdminClient {
             MembershipChange::Add => self.requests.add.as_ref(),
             MembershipChange::Remove => self.requests.remove.as_ref(),
             MembershipChange::Transfer => self.requests.transfer.as_ref(),
-            // Done by the other two.
+            // A replacement is a removal followed by an addition.
             MembershipChange::Replace => None,
         }
     }
 
-    /// Asks for a membership change about `node`: the leader if one is known,
-    /// else the nodes one after the other until one agrees.
+    /// Requests a membership change for `node`. Tries the leader first, then the other nodes until one
+    /// accepts.
     ///
     /// # Errors
-    /// What the last one asked said.
+    /// The error from the last node that was tried.
     pub fn change(
         &self,
         change: MembershipChange,
@@ -306,7 +306,7 @@ impl AdminClient {
         })
     }
 
-    /// Asks the leader, then each other node but `skipped`, until one answers.
+    /// Calls `ask` on the leader, then on each other node except `skipped`, until one call succeeds.
     fn ask_in_turn<T>(
         &self,
         skipped: Option<&NodeId>,
@@ -387,7 +387,7 @@ pub fn refers_to(name: &str, node: &NodeId, address: &str) -> bool {
     node.as_str() == name || !host.is_empty() && address == host
 }
 
-/// The most named leader of the newest term; of equals the first by name.
+/// Returns the leader reported most often in the newest term. Ties go to the first by name.
 fn elect(answers: Vec<(u64, NodeId)>) -> Option<NodeId> {
     let newest = answers.iter().map(|(term, _)| *term).max()?;
     let mut votes: BTreeMap<NodeId, usize> = BTreeMap::new();

@@ -9,24 +9,23 @@ use crate::backend::Unsupported;
 use crate::backend::linux::netfilter::Means;
 use crate::fault::Ability;
 
-/// Where the doctor looks: this machine, or one that a test makes up.
+/// The machine under examination: the real one, or a mock in tests.
 trait Surroundings {
-    /// What a file says.
+    /// The contents of a file.
     fn read(&self, path: &str) -> Option<String>;
     /// Whether there is such a file.
     fn exists(&self, path: &str) -> bool;
-    /// Opens the device of a driver and sees that it is one.
+    /// Opens a driver's device file and checks that it is the expected kind of device.
     fn open(&self, path: &str) -> std::io::Result<()>;
-    /// Runs a command: whether it succeeded, and what it said if not. None if there
-    /// is no such command.
+    /// Runs a command, and returns its standard error if it fails. `None` if there is no such command.
     fn run(&self, command: &[&str]) -> Option<Result<(), String>>;
-    /// What the kernel can do to links.
+    /// Whether the kernel supports this kind of link fault.
     fn links(&self, ability: Ability) -> Result<(), Unsupported>;
     /// Whether the kernel accepts a duplicating netem beside another netem.
     fn mixes_duplication(&self) -> Result<(), Unsupported>;
 }
 
-/// The machine that we are on.
+/// The local machine.
 struct ThisMachine {
     means: Means,
 }
@@ -52,7 +51,7 @@ impl Surroundings for ThisMachine {
         use std::os::unix::fs::{FileTypeExt, MetadataExt};
         let opened = std::fs::OpenOptions::new().read(true).write(true).open(path)?;
         let meta = opened.metadata()?;
-        // All the drivers have the major number of miscellaneous devices.
+        // Both drivers are miscellaneous devices, which have major number 10.
         if meta.file_type().is_char_device() && nix::sys::stat::major(meta.rdev()) == 10 {
             Ok(())
         } else {
@@ -87,8 +86,7 @@ impl Surroundings for ThisMachine {
 const CAP_NET_ADMIN: u32 = 12;
 const CAP_SYS_ADMIN: u32 = 21;
 
-/// True if this process may make namespaces and devices as it is, without a
-/// user namespace of its own.
+/// Whether this process may create namespaces and devices without entering a user namespace.
 pub fn can_administer() -> bool {
     administers(&ThisMachine::new())
 }
@@ -104,7 +102,7 @@ fn administers(here: &impl Surroundings) -> bool {
         .all(|capability| held & (1 << capability) != 0)
 }
 
-/// A setting of this machine that is known to keep users from namespaces.
+/// A setting of this machine that is known to keep unprivileged users from creating namespaces.
 pub fn known_restriction() -> Option<Unsupported> {
     restriction(&ThisMachine::new())
 }
@@ -131,7 +129,7 @@ fn restriction(here: &impl Surroundings) -> Option<Unsupported> {
     ))
 }
 
-/// Why namespaces could not be made, given what the kernel answered.
+/// Explains why creating namespaces failed with `errno`.
 pub fn why_no_namespaces(errno: Errno) -> Unsupported {
     no_namespaces(&ThisMachine::new(), errno)
 }
@@ -198,10 +196,10 @@ fn why_no_driver(module: &str, device: &str, path: &Path, error: &std::io::Error
     }
 }
 
-/// Whether containers' network namespaces can be entered and have rules laid.
+/// Checks that this process can enter containers' network namespaces and install rules there.
 ///
 /// # Errors
-/// Why not.
+/// If it lacks the privileges, or iptables is not installed.
 pub fn can_cut_containers() -> Result<(), Unsupported> {
     cuts_containers(&ThisMachine::new())
 }
@@ -224,14 +222,14 @@ fn cuts_containers(here: &impl Surroundings) -> Result<(), Unsupported> {
     ))
 }
 
-/// One thing that may work here or not.
+/// The result of checking one prerequisite.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Finding {
     /// What was examined.
     pub what: &'static str,
     /// What it is needed for.
     pub gives: &'static str,
-    /// Why it does not work, and what would mend it.
+    /// Why it does not work and how to fix it; `None` if it works.
     pub why_not: Option<Unsupported>,
 }
 
@@ -292,7 +290,7 @@ fn examined(here: &impl Surroundings) -> Vec<Finding> {
     ]
 }
 
-/// Makes the namespaces of a lab in a child, which ends at once.
+/// Tries to create the lab's namespaces in a child process that exits immediately.
 fn makes_namespaces(here: &impl Surroundings) -> Result<(), Unsupported> {
     const PLAIN: [&str; 5] = ["unshare", "--net", "--mount", "--pid", "--fork"];
     let unshare = |more: &[&str]| here.run(&[&PLAIN[..], more, &["true"]].concat());
@@ -310,7 +308,7 @@ fn makes_namespaces(here: &impl Surroundings) -> Result<(), Unsupported> {
     }
 }
 
-/// Where libfaketime is.
+/// Returns the path of libfaketime.
 ///
 /// # Errors
 /// If it is not installed.
@@ -372,12 +370,12 @@ mod tests {
 
     use super::*;
 
-    /// A machine that a test makes up: one where everything works, for a start.
+    /// A mock machine. Initially everything works.
     struct Pretended {
         files: BTreeMap<String, String>,
         /// Devices that cannot be opened, and why.
         closed: BTreeMap<String, ErrorKind>,
-        /// Commands that are missing, or fail with these words.
+        /// Commands that are not installed. Those in `failing` fail with the given message.
         missing: BTreeSet<&'static str>,
         failing: BTreeMap<&'static str, &'static str>,
     }
@@ -403,7 +401,7 @@ mod tests {
             self.files.insert(path.to_owned(), text.to_owned());
         }
 
-        /// What does not work here: what, why, and what mends it.
+        /// The failed checks, each with its reason and fix.
         fn lacks(&self) -> Vec<(&'static str, String)> {
             let findings = examined(self).into_iter();
             findings
@@ -429,7 +427,7 @@ mod tests {
             if self.missing.contains(command[0]) {
                 return None;
             }
-            // Without a user namespace of its own only root may make others.
+            // Only root may create namespaces without a user namespace.
             if command[0] == "unshare" && !command.contains(&"--user") && !administers(self) {
                 return Some(Err("unshare failed: Operation not permitted".to_owned()));
             }
@@ -465,7 +463,7 @@ mod tests {
         );
     }
 
-    /// What is said of `namespaces` on a machine that forbids them.
+    /// The message of the `namespaces` check on a machine that forbids them.
     fn without_namespaces(mut machine: Pretended) -> String {
         machine
             .failing
@@ -499,7 +497,7 @@ mod tests {
             let said = without_namespaces(machine);
             assert!(said.ends_with(mend), "{path}: {said}");
         }
-        // The same settings, set so that they forbid nothing.
+        // The same settings with permissive values.
         let mut machine = Pretended::new(USER);
         machine.file("/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "0\n");
         machine.file("/proc/sys/kernel/unprivileged_userns_clone", "1\n");

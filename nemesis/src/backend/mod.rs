@@ -16,78 +16,77 @@ use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::{LinkProbe, Probe};
 use crate::fault::{Ability, ClockFault, Damage, DiskFault, FilePattern, LostFile, Trigger};
 
-/// How long an engine or another machine may take to do as it is told.
+/// How long a container engine or a remote machine may take to change a node's state.
 const PATIENCE: Duration = Duration::from_secs(15);
 
-/// A cluster that faults can be done to.
+/// A cluster into which faults can be injected.
 ///
-/// Every method that changes something is idempotent: asking for what is already
-/// so is no error and changes nothing. None of them remembers what is desired;
-/// that is [`Nemesis`](crate::Nemesis)'s part.
+/// Every method that changes something is idempotent: requesting the current state succeeds and changes
+/// nothing. A backend does not track the desired state; [`Nemesis`](crate::Nemesis) does.
 pub trait Backend: Send {
-    /// `lab`, `docker`, ...
+    /// The backend's name, such as `lab` or `docker`.
     fn name(&self) -> &'static str;
 
     /// The nodes, in the order of the cluster's configuration. It never changes.
     fn nodes(&self) -> &[NodeId];
 
-    /// Whether it can do such faults here.
+    /// Checks that the backend supports this kind of fault in this environment.
     ///
     /// # Errors
-    /// [`Unsupported`] says why not, and what would mend it.
+    /// [`Unsupported`] gives the reason and a fix.
     fn can(&self, ability: Ability) -> Result<(), Unsupported>;
 
-    /// Makes every link be as the matrix says, at once and as a whole.
+    /// Sets all links to the settings in the matrix, at once.
     ///
     /// # Errors
     /// If the links could not be changed; they may then be in any state.
     fn set_links(&mut self, links: &LinkMatrix) -> Result<(), BackendError>;
 
-    /// Sends packets from node to node over these links and reports what
-    /// arrived. `wanted` says how each is meant to be, and so how long to wait.
+    /// Sends packets over these links and reports what arrived. `wanted` has the intended settings of each
+    /// link, which determine how long to wait.
     ///
     /// # Errors
-    /// If nothing could be sent at all. A packet that does not arrive is a result.
+    /// If nothing could be sent at all. A lost packet is a result, not an error.
     fn probe_links(
         &mut self,
         wanted: &LinkMatrix,
         links: &[(NodeId, NodeId)],
     ) -> Result<Vec<LinkProbe>, BackendError>;
 
-    /// What the node's process is doing now.
+    /// The node's current state.
     ///
     /// # Errors
-    /// If that cannot be found out.
+    /// If the state cannot be determined.
     fn state(&mut self, node: &NodeId) -> Result<NodeState, BackendError>;
 
-    /// SIGKILL to all of the node's processes; returns when they are gone.
+    /// Sends SIGKILL to all of the node's processes, and waits until they have exited.
     ///
     /// # Errors
     /// If they could not be killed.
     fn kill(&mut self, node: &NodeId) -> Result<(), BackendError>;
 
-    /// Starts a dead node. Returns when its process runs, not when it is ready.
+    /// Starts a dead node. Returns once its process is running, which may be before it is ready.
     ///
     /// # Errors
     /// If it did not start.
     fn start(&mut self, node: &NodeId) -> Result<(), BackendError>;
 
-    /// SIGSTOP to all of the node's processes; returns when they have stopped.
+    /// Sends SIGSTOP to all of the node's processes, and waits until they have stopped.
     ///
     /// # Errors
     /// If they could not be stopped.
     fn pause(&mut self, node: &NodeId) -> Result<(), BackendError>;
 
-    /// SIGCONT to all of the node's processes; returns when they run.
+    /// Sends SIGCONT to all of the node's processes, and waits until they are running.
     ///
     /// # Errors
-    /// If they could not be continued.
+    /// If they could not be resumed.
     fn resume(&mut self, node: &NodeId) -> Result<(), BackendError>;
 
-    /// Kills a node and takes away what it had not synced to its disk.
+    /// Kills a node and discards the data that it had not synced to disk.
     ///
     /// # Errors
-    /// If the backend has no such disk.
+    /// If the backend has no simulated disk.
     fn power_off(&mut self, node: &NodeId, torn: bool) -> Result<Probe, BackendError> {
         let _ = torn;
         Err(BackendError::unsupported(
@@ -103,20 +102,20 @@ pub trait Backend: Send {
         None
     }
 
-    /// Makes the node's disk misbehave in exactly these ways; none mends it.
+    /// Replaces the faults of the node's disk. An empty list heals it.
     ///
     /// # Errors
-    /// If the backend has no such disk.
+    /// If the backend has no simulated disk.
     fn set_disk(&mut self, node: &NodeId, faults: &[DiskFault]) -> Result<Probe, BackendError> {
         let _ = faults;
         Err(BackendError::unsupported(self.name(), Ability::Disk, node))
     }
 
-    /// Like [`Backend::set_disk`], and makes every fsync wait until the next call of that. By default, fsyncs are delayed
-    /// by a day.
+    /// Like [`Backend::set_disk`], but also blocks every fsync until `set_disk` is next called. The default
+    /// implementation delays fsyncs by a day.
     ///
     /// # Errors
-    /// If the backend has no such disk.
+    /// If the backend has no simulated disk.
     fn hold_fsyncs(&mut self, node: &NodeId, faults: &[DiskFault]) -> Result<Probe, BackendError> {
         self.set_disk(node, &[faults, &[crate::fault::effect::HELD_FSYNC]].concat())
     }
@@ -124,7 +123,7 @@ pub trait Backend: Send {
     /// Sets a trap for the fsync or rename that `trigger` waits for. When the node makes that call, `on_call` runs.
     ///
     /// # Errors
-    /// If the backend has no such disk.
+    /// If the backend has no simulated disk.
     fn trap_disk_call(
         &mut self,
         node: &NodeId,
@@ -135,10 +134,10 @@ pub trait Backend: Send {
         Err(BackendError::unsupported(self.name(), Ability::Disk, node))
     }
 
-    /// Makes the node's clock wrong in this way; `None` sets it right.
+    /// Sets the node's clock fault. `None` clears it.
     ///
     /// # Errors
-    /// If the backend has no hold on the node's clock.
+    /// If the backend cannot control the node's clock.
     fn set_clock(&mut self, node: &NodeId, clock: Option<ClockFault>) -> Result<Probe, BackendError> {
         let _ = clock;
         Err(BackendError::unsupported(self.name(), Ability::Clock, node))
@@ -173,7 +172,7 @@ pub trait Backend: Send {
         Err(BackendError::unsupported(self.name(), Ability::Damage, node))
     }
 
-    /// Throws a dead node's data away: it will start as a new machine.
+    /// Deletes a dead node's data, so that it starts like a new machine.
     ///
     /// # Errors
     /// If the backend cannot reach it.
@@ -181,9 +180,8 @@ pub trait Backend: Send {
         Err(BackendError::unsupported(self.name(), Ability::Damage, node))
     }
 
-    /// True if links have changed without being told to since this was last
-    /// asked, as when a container came back with a new network namespace, so
-    /// that they must be laid again. Cheap enough to be asked ten times a second.
+    /// Whether the link rules were lost since the last call and must be reinstalled, for example because a
+    /// container restarted with a new network namespace. Must be cheap enough to call ten times a second.
     fn forgot_links(&mut self) -> bool {
         false
     }
@@ -202,12 +200,12 @@ pub trait Backend: Send {
 /// dropped. It runs with the disk locked, so it must not block.
 pub type OnDiskCall = Box<dyn FnOnce(String) -> bool + Send>;
 
-/// A trap on a node's disk. Dropping it removes the trap, and lets a call that it caught go on.
+/// A trap on a node's disk. Dropping it removes the trap and releases any call that it caught.
 #[must_use]
 pub struct DiskTrap(Option<Box<dyn FnOnce() + Send + Sync>>);
 
 impl DiskTrap {
-    /// A trap that `remove` removes.
+    /// Creates a trap that calls `remove` when it is dropped.
     pub fn new(remove: impl FnOnce() + Send + Sync + 'static) -> DiskTrap {
         DiskTrap(Some(Box::new(remove)))
     }
@@ -221,10 +219,10 @@ impl Drop for DiskTrap {
     }
 }
 
-/// Waits until a node's state is `done`; looks again after each `every`.
+/// Polls a node's state at the interval `every` until it satisfies `done`.
 ///
 /// # Errors
-/// If it cannot be looked at, or patience runs out: with `what` was waited for.
+/// If the state cannot be read, or on a timeout. The timeout error names `what`.
 pub(crate) fn await_state(
     backend: &mut impl Backend,
     node: &NodeId,
@@ -238,7 +236,7 @@ pub(crate) fn await_state(
     })
 }
 
-/// The same; between two looks `meanwhile` is done.
+/// Like [`await_state`], but calls `meanwhile` between polls.
 pub(crate) fn await_state_by<B: Backend>(
     backend: &mut B,
     node: &NodeId,
@@ -259,18 +257,18 @@ pub(crate) fn await_state_by<B: Backend>(
     Ok(())
 }
 
-/// Why a backend cannot do a kind of fault here.
+/// Why a backend cannot inject a kind of fault in this environment.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
 #[error("{reason}; {mend}")]
 pub struct Unsupported {
-    /// Why not.
+    /// The cause.
     pub reason: String,
-    /// What to do about it, a command where there is one.
+    /// How to fix it, as a command if possible.
     pub mend: String,
 }
 
 impl Unsupported {
-    /// Both halves of the sentence.
+    /// Creates the error from its cause and its fix.
     pub fn new(reason: impl Into<String>, mend: impl Into<String>) -> Unsupported {
         Unsupported {
             reason: reason.into(),
@@ -279,58 +277,58 @@ impl Unsupported {
     }
 }
 
-/// A backend could not do what was asked.
+/// A backend operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BackendError {
     /// There is no such node.
     #[error("unknown node {0}")]
     UnknownNode(NodeId),
-    /// It cannot do this kind of fault.
+    /// The backend does not support this kind of fault.
     #[error("{ability} faults are not supported here: {why}")]
     Unsupported {
-        /// What was asked.
+        /// The requested kind of fault.
         ability: Ability,
-        /// Why not.
+        /// The reason and a fix.
         why: Unsupported,
     },
     /// A node did not start.
     #[error("node {node} did not start: {why}{log}")]
     Start {
-        /// Which.
+        /// The node.
         node: NodeId,
-        /// What happened.
+        /// The cause.
         why: String,
-        /// The last lines of its log, each on a line of its own, or nothing.
+        /// The last lines of its log, each preceded by a newline. May be empty.
         log: String,
     },
-    /// The operating system refused.
+    /// The operating system returned an error.
     #[error("{what}: {source}")]
     System {
-        /// What was tried.
+        /// The operation that failed.
         what: String,
-        /// What it said.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// A command or service that does the work refused.
+    /// An external command or service failed.
     #[error("{what}: {message}")]
     Refused {
-        /// What was tried.
+        /// The operation that failed.
         what: String,
-        /// What it said.
+        /// The error message.
         message: String,
     },
-    /// What was asked for did not come about in time.
+    /// An operation timed out.
     #[error("timed out after {waited:?} waiting for {what}")]
     Late {
-        /// What was waited for.
+        /// The event that was awaited.
         what: String,
-        /// How long.
+        /// The timeout.
         waited: Duration,
     },
 }
 
 impl BackendError {
-    /// The answer of a backend that cannot do such faults at all.
+    /// The error for a kind of fault that the backend never supports.
     pub fn unsupported(backend: &str, ability: Ability, node: &NodeId) -> BackendError {
         let reason = format!("the {backend} backend cannot inject {ability} faults on {node}");
         BackendError::Unsupported {
@@ -339,7 +337,7 @@ impl BackendError {
         }
     }
 
-    /// Wraps what the operating system said.
+    /// Returns a function that wraps an I/O error with the operation `what`.
     pub fn system(what: impl Into<String>) -> impl FnOnce(std::io::Error) -> BackendError {
         let what = what.into();
         move |source| BackendError::System { what, source }

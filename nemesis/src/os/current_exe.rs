@@ -4,12 +4,14 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// Starts another process of this very program, also where its file was replaced or removed since, as by a build.
+/// Returns a command that runs this executable, even if its file has since been replaced or removed, for
+/// example by a build.
 ///
 /// # Errors
-/// If the system does not say where it is.
+/// If the executable's path cannot be determined.
 pub fn this_program() -> io::Result<Command> {
-    // What the kernel runs, whatever has its name now. In the new process, which is still a copy of this one, it is the same.
+    // This link refers to the running image, whatever its path holds now. In the forked child it refers to
+    // the same image.
     let mut command = Command::new("/proc/self/exe");
     command.arg0(std::env::current_exe()?);
     Ok(command)

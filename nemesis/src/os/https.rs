@@ -1,30 +1,30 @@
 //! TLS setup and client certificates for nodes that serve HTTPS.
 //!
-//! Clients here take whatever certificate a node shows: it is the store that is tested, in clusters whose addresses no
-//! certificate knows.
+//! Clients accept any server certificate: the store is under test, not TLS, and no certificate lists the
+//! addresses of a test cluster.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-/// Lets reqwest make clients; to be called before it does. The first call counts.
+/// Installs the TLS provider. Call it before building a reqwest client. Later calls have no effect.
 pub fn ready() {
-    // Whoever came first has chosen as well.
+    // An error means that a provider is already installed.
     let _ = rustls::crypto::ring::default_provider().install_default();
 }
 
-/// The certificate that clients show, with its key: PEM files.
+/// The PEM files of a client certificate and its key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// The certificate, and those between it and its authority.
+    /// The certificate, with any intermediate certificates.
     pub certificate: PathBuf,
     /// Its private key.
     pub key: PathBuf,
 }
 
 impl Identity {
-    /// The same with paths that are not absolute begun at `folder`.
+    /// Resolves relative paths against `folder`.
     #[must_use]
     pub fn from_folder(&self, folder: &Path) -> Identity {
         Identity {
@@ -33,10 +33,10 @@ impl Identity {
         }
     }
 
-    /// Reads both, as clients take them.
+    /// Reads both files into an identity for reqwest.
     ///
     /// # Errors
-    /// When a file cannot be read, or they are no certificate and key; says which.
+    /// If a file cannot be read, or they do not hold a certificate and a key. The error names the files.
     pub fn read(&self) -> io::Result<reqwest::Identity> {
         let part = |path: &Path| {
             std::fs::read(path)

@@ -13,7 +13,7 @@ pub(crate) struct Namespace {
 }
 
 impl Namespace {
-    /// Makes a namespace and runs `furnish` in it, on a thread that ends there.
+    /// Creates a namespace and runs `furnish` in it, on a temporary thread.
     pub(crate) fn new<T: Send>(
         furnish: impl FnOnce() -> std::io::Result<T> + Send,
     ) -> std::io::Result<(Namespace, T)> {
@@ -24,13 +24,13 @@ impl Namespace {
         })
     }
 
-    /// That of a running process.
+    /// Opens the network namespace of a running process.
     pub(crate) fn of_process(pid: i32) -> std::io::Result<Namespace> {
         File::open(format!("/proc/{pid}/ns/net")).map(|file| Namespace { file })
     }
 
-    /// Runs `work` inside, on a thread that ends there. Sockets that it makes
-    /// belong to this namespace wherever they are used, and so do processes.
+    /// Runs `work` in the namespace, on a temporary thread. Sockets and processes that it creates stay in the
+    /// namespace, wherever they are used later.
     pub(crate) fn inside<T: Send>(
         &self,
         work: impl FnOnce() -> std::io::Result<T> + Send,
@@ -58,7 +58,7 @@ fn on_a_thread<T: Send>(work: impl FnOnce() -> std::io::Result<T> + Send) -> std
     })
 }
 
-/// A socket of the current namespace for probing packets.
+/// Opens a non-blocking UDP socket for probes in the current namespace.
 pub(crate) fn probe_socket(address: Ipv4Addr) -> std::io::Result<UdpSocket> {
     let socket = UdpSocket::bind((address, 0))?;
     socket.set_nonblocking(true)?;

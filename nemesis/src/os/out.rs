@@ -1,8 +1,8 @@
 //! Printing to standard output and standard error that tolerates a closed pipe and escapes untrusted text.
 //!
-//! `println!` panics when its reader has gone, as in `workloads run | head -1`. That is no failure of ours: a run
-//! goes on to its verdict, a cluster is healed, and the exit code says what came of it. So whoever has stopped
-//! reading is noticed and told nothing more; [`is_read`] ends what has nothing else to do than to talk.
+//! `println!` panics when the reader has exited, as in `workloads run | head -1`. That must not be fatal: a
+//! run still has to reach its verdict, heal the cluster and set its exit code. So after a failed write,
+//! further output is discarded. Commands that do nothing but print can check [`is_read`] to stop early.
 //!
 //! Messages quote a store's responses and logs, so [`say!`](crate::say) and [`complain!`](crate::complain) print them
 //! [`inert`].
@@ -13,43 +13,43 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 static GONE: AtomicBool = AtomicBool::new(false);
 
-/// Says a line, as `println!`; whether anybody reads it does not matter.
+/// Prints a line like `println!`, but tolerates a closed pipe.
 #[macro_export]
 macro_rules! say {
     () => { $crate::os::out::text("\n") };
     ($($said:tt)*) => { $crate::os::out::line(::std::format_args!($($said)*)) };
 }
 
-/// Says on standard error what is wrong, as `eprintln!`.
+/// Prints a line to standard error like `eprintln!`, but tolerates a closed pipe.
 #[macro_export]
 macro_rules! complain {
     ($($said:tt)*) => { $crate::os::out::complaint(::std::format_args!($($said)*)) };
 }
 
-/// Says a line.
+/// Prints an escaped line to standard output.
 pub fn line(said: Arguments<'_>) {
     text(format_args!("{}\n", inert(&said.to_string())));
 }
 
-/// Prints text that has its own line ends, unescaped. It must hold nothing from a store that is not [`inert`].
+/// Prints text unescaped and without adding a newline. Anything from a store must already be [`inert`].
 pub fn text(said: impl Display) {
     if GONE.load(Ordering::Relaxed) {
         return;
     }
-    // In one piece: another process may write to the same terminal.
+    // Write it in one piece, because another process may share the terminal.
     let said = said.to_string();
     heard(write(io::stdout().lock(), &said), &GONE);
 }
 
-/// Says a line on standard error. Nothing is left to do when nobody hears that.
+/// Prints an escaped line to standard error, ignoring write errors.
 pub fn complaint(said: Arguments<'_>) {
     let _ = write(io::stderr().lock(), &format!("{}\n", inert(&said.to_string())));
 }
 
-/// `text` with nothing that a terminal or a CI system would obey.
+/// Escapes everything in `text` that a terminal or a CI system would interpret.
 ///
-/// Control characters other than newline and tab, marks that turn the writing direction, and the beginnings of GitHub's
-/// and Azure's log commands are written as `\uXXXX`. Inside a JSON string that stands for the same character.
+/// Control characters other than newline and tab, bidirectional text marks, and the prefixes of GitHub's and
+/// Azure's log commands are written as `\uXXXX`. Inside a JSON string, that denotes the same character.
 #[must_use]
 pub fn inert(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
@@ -71,18 +71,18 @@ pub fn inert(text: &str) -> String {
     safe
 }
 
-/// `text` [`inert`] and on one line, so that it cannot pass for a line of ours.
+/// Makes `text` [`inert`] and escapes its newlines, so that it cannot imitate a line of our own output.
 #[must_use]
 pub fn one_line(text: &str) -> String {
     inert(&text.replace('\n', "\\n"))
 }
 
-/// Whether anybody reads standard output still, as far as is known.
+/// Whether standard output still has a reader, as far as is known.
 pub fn is_read() -> bool {
     !GONE.load(Ordering::Relaxed)
 }
 
-/// An error and what caused it in one line, each said once: many say their cause themselves.
+/// Formats an error and its causes on one line, skipping any cause that an earlier message already includes.
 #[must_use]
 pub fn chain(error: &anyhow::Error) -> String {
     let mut line = String::new();
@@ -103,7 +103,8 @@ fn write(mut to: impl Write, said: &str) -> io::Result<()> {
     to.flush()
 }
 
-/// What cannot be written is not written again; where that is no reader who has gone but a full disk, it is said.
+/// Disables further output after a failed write. Reports the error unless it is a broken pipe, for example if
+/// the disk is full.
 fn heard(outcome: io::Result<()>, gone: &AtomicBool) {
     let Err(error) = outcome else { return };
     if !gone.swap(true, Ordering::Relaxed) && error.kind() != io::ErrorKind::BrokenPipe {

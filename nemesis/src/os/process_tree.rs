@@ -69,7 +69,7 @@ impl ProcessTree {
     /// # Errors
     /// If the leader's group may not be signalled.
     pub fn kill(&self, leader: Option<i32>) -> io::Result<bool> {
-        // Listed first: the leader's death hands its children to another parent.
+        // List the members first, because the leader's death reparents its children.
         let members = self.members(leader);
         if let Some(leader) = leader {
             signal_group(leader, Signal::SIGKILL)?;
@@ -230,8 +230,8 @@ pub(crate) fn with_descendants(is_root: impl Fn(&Process) -> bool) -> Vec<Member
     family.iter().filter_map(Process::member).collect()
 }
 
-/// What a process that `/proc` has under this name is called in the pid namespace of `/proc`, and in each further in that
-/// it is in; nothing where it has ended.
+/// The pids of the `/proc` entry `shown`, from the pid namespace of `/proc` down to its innermost one. Empty
+/// if the process has exited.
 fn numbers(shown: &str) -> Vec<Pid> {
     let status = fs::read_to_string(format!("/proc/{shown}/status")).unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
@@ -241,7 +241,7 @@ fn numbers(shown: &str) -> Vec<Pid> {
         .collect()
 }
 
-/// What the kernel says of a process or a thread, as far as it matters here (proc_pid_stat(5)).
+/// The relevant fields of a process's or thread's `stat` file (proc_pid_stat(5)).
 #[derive(Debug, PartialEq, Eq)]
 struct Stat {
     state: char,
@@ -255,13 +255,13 @@ impl Stat {
         !matches!(self.state, 'Z' | 'X') || self.threads > 1
     }
 
-    /// None where there is no such process any more.
+    /// `None` if the process no longer exists.
     fn of(path: &str) -> Option<Stat> {
         Stat::parse(&fs::read_to_string(path).ok()?)
     }
 
     fn parse(text: &str) -> Option<Stat> {
-        // A program's name may hold spaces and parentheses: what counts comes after the last of them.
+        // The program name may contain spaces and parentheses, so parse from the last `)`.
         let mut fields = text.rsplit_once(')')?.1.split_whitespace();
         Some(Stat {
             state: fields.next()?.chars().next()?,

@@ -1,38 +1,36 @@
 //! Scheduler hints for latency-sensitive threads that share processors with the nodes.
 
-/// Has the kernel run this thread as soon as there is something to do. It takes no privilege, and where
-/// the kernel refuses all stays as it was.
+/// Asks the kernel to run this thread as soon as it wakes up. Needs no privileges, and has no effect if the
+/// kernel refuses.
 pub fn be_punctual() {
-    // The default lets the kernel be 50 us late with every wake-up.
+    // By default the kernel may delay each wake-up by 50 us.
     // SAFETY: it only changes how timers of this thread are rounded.
     unsafe { nix::libc::prctl(nix::libc::PR_SET_TIMERSLACK, 1, 0, 0, 0) };
-    // Many short turns rather than a few long ones: among busy nodes, who asks for
-    // the shortest comes next (EEVDF; older kernels take no notice). It gets no
-    // more of the processor by that.
+    // Request short time slices: among busy threads, EEVDF runs the one with the shortest slice first (older
+    // kernels ignore this). The thread's CPU share does not change.
     ask_for(nix::libc::SCHED_OTHER, 100_000);
 }
 
-/// Has this thread, when there is something to do and no processor is free, let whoever runs finish the turn; until
-/// [`be_punctual`]. It then finds more to do at once, and its share of the processors stays the same. It takes no
-/// privilege, and where the kernel refuses all stays as it was.
+/// Keeps this thread from preempting others when it wakes up, until [`be_punctual`] is called. It then
+/// handles its work in larger batches, and its CPU share stays the same. Needs no privileges, and has no
+/// effect if the kernel refuses.
 pub fn be_patient() {
     ask_for(nix::libc::SCHED_BATCH, 0);
 }
 
-/// Asks for a policy of sched(7) and for turns of this length; 0 leaves that to the kernel.
+/// Requests a sched(7) policy and a time slice in nanoseconds. 0 selects the kernel's default slice.
 fn ask_for(policy: nix::libc::c_int, turn_ns: u64) {
     let attributes = nix::libc::sched_attr {
         size: size_of::<nix::libc::sched_attr>() as u32,
         sched_policy: policy as u32,
         sched_flags: 0,
-        // SAFETY: it reads what this thread has.
+        // SAFETY: this only reads the thread's nice value.
         sched_nice: unsafe { nix::libc::getpriority(nix::libc::PRIO_PROCESS, 0) },
         sched_priority: 0,
         sched_runtime: turn_ns,
         sched_deadline: 0,
         sched_period: 0,
     };
-    // SAFETY: the kernel reads as many bytes as the first member says; a refusal
-    // leaves all as it was.
+    // SAFETY: the kernel reads `size` bytes, which is the size of the struct. A failed call changes nothing.
     unsafe { nix::libc::syscall(nix::libc::SYS_sched_setattr, 0, &raw const attributes, 0) };
 }

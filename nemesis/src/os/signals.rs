@@ -2,8 +2,8 @@
 
 use nix::sys::signal::Signal;
 
-/// Whether this process was started with the signal ignored, as `nohup` does with SIGHUP; false where the system does
-/// not say. Ask before the signal is caught.
+/// Whether this process was started with the signal ignored, as `nohup` does for SIGHUP. False if that cannot
+/// be determined. Call it before installing a handler.
 pub fn is_ignored(signal: Signal) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

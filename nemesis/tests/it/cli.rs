@@ -1,5 +1,5 @@
-//! The command line on a running lab, as a person uses it: `nemesis lab` in one
-//! process, verbs in others.
+//! Tests the command line on a running lab: `nemesis lab` runs in one process, and each subcommand in
+//! another.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -17,7 +17,7 @@ struct Playground {
 }
 
 impl Playground {
-    /// Three nodes that only wait.
+    /// Starts a lab with three idle nodes.
     fn new() -> Playground {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let mut lab = Command::new(env!("CARGO_BIN_EXE_nemesis"))
@@ -40,7 +40,7 @@ impl Playground {
         panic!("no lab on this machine ({status}); `nemesis doctor` reports why");
     }
 
-    /// Runs a verb somewhere below the project's folder.
+    /// Runs a subcommand in a subdirectory of the project.
     fn run(&self, args: &[&str]) -> Output {
         let below = self.folder.path().join("store/current");
         run_in(&below, args)
@@ -107,7 +107,7 @@ fn faults_by_hand() {
     at(&["heal"], "healed: all links work and all nodes are running");
     at(&["status"], "no active faults");
 
-    // One that undoes itself, though the tool that asked for it is long gone.
+    // A timed fault is undone even though the command that injected it has exited.
     at(
         &["kill", "n1", "--for", "200ms"],
         "undone automatically after 200ms",
@@ -129,7 +129,7 @@ fn faults_by_hand() {
     playground.refuses(&["nonsense"], "unrecognized subcommand");
     playground.refuses(&["plan", "--preset", "nonsense"], "gentle, standard, hostile");
 
-    // Plans: played for real, or refused as a whole before anything is started.
+    // A plan is either executed, or rejected as a whole before any step starts.
     let plan = |steps: &str| {
         let path = playground.folder.path().join("plan.json");
         let text = format!(r#"{{"seed":1,"length":"2s","steps":[{steps}]}}"#);
@@ -165,7 +165,7 @@ fn faults_by_hand() {
     }
     at(&["status"], "no active faults");
 
-    // A second nemesis on the same cluster, and a cluster that went away.
+    // Start a second nemesis on the same cluster, then kill the lab.
     let again = run_in(
         playground.folder.path(),
         &["lab", "--nodes", "1", "--", "sleep", "1000"],
@@ -186,7 +186,7 @@ fn faults_by_hand() {
     playground.refuses(&["status"], "is no longer running");
 }
 
-/// Every verb says with `--dry-run` what it would do, and does nothing.
+/// With `--dry-run`, every subcommand prints what it would do and changes nothing.
 fn without_doing_it(playground: &Playground) {
     let journal = playground.folder.path().join("store/current/nemesis.journal");
     let before = std::fs::read(&journal).expect("a journal");
@@ -215,7 +215,7 @@ fn without_doing_it(playground: &Playground) {
         let args: Vec<&str> = typed.split(' ').chain(["--dry-run"]).collect();
         playground.says(&args, says);
     }
-    // What cannot be done cannot be tried either, and says the same.
+    // A dry run of an impossible fault fails with the same error as a real one.
     playground.refuses(&["kill-election", "--dry-run"], "no node reports a leader");
     playground.refuses(&["clock", "n1", "rate", "2", "--dry-run"], "nemesis lab --clocks");
     playground.refuses(&["member", "add", "n1", "--dry-run"], "membership");
@@ -236,7 +236,7 @@ fn without_doing_it(playground: &Playground) {
     playground.says(&["undo", &number], "undone");
 }
 
-/// `watch` looks again and again, and ends with the cluster's state as it was last seen.
+/// `watch` keeps printing the cluster's state as it changes.
 fn watched(playground: &Playground) {
     let mut watch = Command::new(env!("CARGO_BIN_EXE_nemesis"))
         .current_dir(playground.folder.path())
@@ -311,10 +311,10 @@ fn somebody_else_may_not_break_the_cluster() {
     let folder = playground.folder.path();
     let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
     std::fs::set_permissions(folder, open).expect("ours");
-    // Somebody else's home may keep nobody out.
+    // Copy the binary, because the other user may be unable to read our home directory.
     let program = folder.join("program");
-    // By another process: a child that another test starts meanwhile would inherit our
-    // own open file, and what somebody may still write to cannot be executed.
+    // Copy in a separate process. Otherwise a child started by another test could inherit our open file, and
+    // a file that is open for writing cannot be executed.
     let mut copying = Command::new("cp");
     let copied = copying.arg(env!("CARGO_BIN_EXE_nemesis")).arg(&program).status();
     assert!(copied.expect("cp runs").success());

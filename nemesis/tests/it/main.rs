@@ -1,4 +1,4 @@
-//! The integration tests of the nemesis that do not start their own program again, as `docker` and `lab` do.
+//! Integration tests of the nemesis, except `docker` and `lab`, which re-execute their own binary.
 
 mod cli;
 mod paper;

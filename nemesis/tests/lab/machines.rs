@@ -1,5 +1,5 @@
-//! The ssh backend against real sshd, one for each node: each in a network namespace
-//! that the lab makes, as machines of their own would be.
+//! Tests the ssh backend against a real sshd for each node. Lab network namespaces stand in for separate
+//! machines.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -20,17 +20,17 @@ use nix::unistd::Pid;
 use crate::node::ask;
 
 const PORT: u16 = 7000;
-/// Longer than anything here takes, even on a busy machine.
+/// A timeout that is generous even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 pub(crate) const NODES: usize = 3;
 const SSHD: &str = "/usr/sbin/sshd";
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
-/// File in a node's folder by which it refuses to start, once.
+/// If this file exists in a node's directory, the node's next start fails.
 const REFUSES: &str = "refuses";
-/// File that stands for [`BOOT_ID`] on all machines.
+/// The file that is mounted over [`BOOT_ID`] on all machines.
 const BOOT: &str = "boot_id";
 
-/// Why the scenario cannot be played here.
+/// Why the scenario cannot run on this machine.
 pub(crate) fn lacking() -> Option<&'static str> {
     if !nix::unistd::geteuid().is_root() {
         return Some("sshd lets others in only as root");
@@ -45,9 +45,9 @@ pub(crate) fn lacking() -> Option<&'static str> {
         .map(|_| "it takes openssh-server, openssh-client, iputils-ping and iptables")
 }
 
-/// An sshd for each node, with keys of this scenario alone.
+/// An sshd for each node, with keys generated for this scenario.
 pub(crate) fn specs(folder: &Path) -> Vec<NodeSpec> {
-    // Debian's sshd wants this folder; a /run of our own keeps the host's clean.
+    // Debian's sshd needs /run/sshd. A private /run keeps the host's clean.
     mount(
         Some("tmpfs"),
         "/run",
@@ -57,7 +57,7 @@ pub(crate) fn specs(folder: &Path) -> Vec<NodeSpec> {
     )
     .expect("the lab's mounts are its own");
     std::fs::create_dir("/run/sshd").expect("a fresh folder");
-    // Machines that can be booted anew: by another name for this boot.
+    // Make the boot id writable, so that the test can simulate a reboot.
     let boot = folder.join(BOOT);
     std::fs::copy(BOOT_ID, &boot).expect("a name for this boot");
     mount(Some(&boot), BOOT_ID, None::<&str>, MsFlags::MS_BIND, None::<&str>)
@@ -163,13 +163,13 @@ fn fault(json: &str) -> Fault {
     serde_json::from_str(json).expect("a fault")
 }
 
-/// What iptables and tc have on a machine, by an ssh of the test's own, which stays
-/// connected: it is asked often.
+/// A machine's iptables rules and qdiscs. Uses the test's own ssh connection, which persists because this is
+/// called often.
 fn tables(file: &ClusterFile, node: usize) -> String {
     tables_by(file, node, "true")
 }
 
-/// The same, after a command of the test's own.
+/// Like `tables`, but runs the command `first` beforehand.
 fn tables_by(file: &ClusterFile, node: usize, first: &str) -> String {
     let BackendKind::Ssh(cluster) = &file.backend else {
         unreachable!("this is about ssh");
@@ -240,7 +240,7 @@ pub(crate) fn play(lab: &Lab, folder: &Path) {
     booted_and_restored(&mut nemesis, &file, folder);
     processes(&mut nemesis, folder);
 
-    // A tool that crashed: whoever comes next finds its journal.
+    // After a nemesis crashes, the next one finds its journal.
     nemesis
         .apply(&fault(r#"{"fault":"partition","shape":"n1/n2,n3"}"#))
         .expect("applies");
@@ -261,8 +261,8 @@ pub(crate) fn play(lab: &Lab, folder: &Path) {
     drop(nemesis);
     assert_clean(&file);
 
-    // By hand: a warden owns the cluster, and when it is killed its watchdog heals, also
-    // what cannot be undone at first.
+    // Manual commands: a warden owns the cluster. When it is killed, its watchdog heals the cluster, and
+    // retries what fails at first.
     let said = by_hand(&path, &["partition", "one", "n1"]);
     assert!(said.contains("observed: n1 -/-> n2"), "{said}");
     assert!(tables(&file, 2).contains("-j DROP"));
@@ -283,7 +283,7 @@ pub(crate) fn play(lab: &Lab, folder: &Path) {
     assert!(by_hand(&path, &["status"]).contains("no active faults"));
 }
 
-/// Cuts, loss and narrow links: seen by probes, by the nodes, and in the tables.
+/// Cuts, loss and bandwidth limits are visible to probes, to the nodes and in the rules.
 fn links(nemesis: &mut Nemesis, file: &ClusterFile) {
     let applied = nemesis
         .apply(&fault(r#"{"fault":"partition","shape":"n1/n2,n3"}"#))
@@ -294,7 +294,7 @@ fn links(nemesis: &mut Nemesis, file: &ClusterFile) {
     let table = tables(file, 1);
     assert_eq!(table.matches("-j DROP").count(), 2, "{table}");
     assert_eq!(table.matches("-A INPUT -j ORDEAL").count(), 1, "{table}");
-    // Another fault on top: the chain is replaced, not added to.
+    // A second fault replaces the chain instead of appending to it.
     let more = nemesis
         .apply(&fault(
             r#"{"fault":"partition","shape":"one n2","direction":"out"}"#,
@@ -329,8 +329,7 @@ fn links(nemesis: &mut Nemesis, file: &ClusterFile) {
     }
 }
 
-/// A machine that was booted anew has none of our rules and none of our connections:
-/// it is reached again, and gets its rules again.
+/// A reboot removes our rules and breaks our connections. The backend reconnects and reinstalls the rules.
 fn booted(nemesis: &mut Nemesis, file: &ClusterFile) {
     let applied = nemesis
         .apply(&fault(r#"{"fault":"partition","shape":"n1/n2,n3"}"#))
@@ -352,8 +351,8 @@ fn booted(nemesis: &mut Nemesis, file: &ClusterFile) {
     assert_clean(file);
 }
 
-/// One that was booted anew, and has our rules from a saved table: it is known by its
-/// boot, and gets them again all the same, with what belongs to them.
+/// A rebooted machine may have restored our rules from a saved table. The backend detects the new boot id and
+/// reinstalls all rules anyway.
 fn booted_and_restored(nemesis: &mut Nemesis, file: &ClusterFile, folder: &Path) {
     let applied = nemesis
         .apply(&fault(r#"{"fault":"partition","shape":"n1/n2,n3"}"#))
@@ -367,7 +366,7 @@ fn booted_and_restored(nemesis: &mut Nemesis, file: &ClusterFile, folder: &Path)
         rules.iter().all(|rule| rule.starts_with("[0:0]"))
     };
     assert!(!untouched(), "the probes were stopped");
-    // The same boot, looked at again and again, is no reason to touch anything.
+    // While the boot id is unchanged, repeated checks do not touch the rules.
     let looked = Instant::now();
     while looked.elapsed() < Duration::from_millis(1500) {
         nemesis.tick();
@@ -431,12 +430,12 @@ fn by_hand(cluster: &Path, args: &[&str]) -> String {
     said
 }
 
-/// Processes of `nemesis` whose command line or environment has this word.
+/// The `nemesis` processes whose command line or environment contains `word`.
 fn processes_named(word: &str) -> Vec<Pid> {
     processes_of("nemesis", word)
 }
 
-/// Processes in this lab of this program, whose command line or environment has this word.
+/// The lab's processes of the program `name` whose command line or environment contains `word`.
 fn processes_of(name: &str, word: &str) -> Vec<Pid> {
     let all = std::fs::read_dir("/proc").expect("a /proc").flatten();
     let pids = all.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());

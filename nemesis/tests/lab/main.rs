@@ -1,6 +1,5 @@
-//! The lab, for real: namespaces, processes, packets. Each scenario enters a lab
-//! of its own in a process of its own, started by the main process here, which
-//! stays on the host and looks at what is left.
+//! Tests the lab with real namespaces, processes and packets. Each scenario runs in its own process and lab.
+//! The main process stays on the host and checks what each one leaves behind.
 
 mod machines;
 mod node;
@@ -15,7 +14,7 @@ fn main() -> ExitCode {
     match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["node", id, port] => node::serve(id, port.parse().expect("a port")),
         ["scenario", name, folder] => scenarios::run(name, folder.as_ref()),
-        // What cargo and people pass to a test binary: an optional filter.
+        // The usual arguments of a test binary: an optional filter.
         _ => outside::run_all(args.iter().find(|arg| !arg.starts_with('-')).map(String::as_str)),
     }
 }

@@ -1,11 +1,11 @@
-//! A node for tests: answers one line a connection.
+//! A node for tests, which serves one request line per connection.
 //!
-//! `id` gets its name; `reach HOST:PORT` gets the answer of the node there to
-//! `id`, or `error ...`; `pid` its process id; `clock` its wall clock in seconds;
-//! `exit N` ends it; `spawn PORT` starts another there, in a process group of its own;
-//! `sandbox PORT` starts an orphan that serves there from other namespaces.
-//! `append TEXT` (and `append-unsynced`), `rename-unsynced`, `remove TEXT`, `read` and
-//! `list` work on the folder `data`.
+//! `id` returns its name, `pid` its process id, and `clock` its wall-clock time in seconds.
+//! `reach HOST:PORT` returns that node's response to `id`, or `error ...`. `exit N` exits with that code.
+//! `spawn PORT` starts another node on that port, in its own process group.
+//! `sandbox PORT` starts an orphan that serves that port from other namespaces.
+//! `append TEXT`, `append-unsynced TEXT`, `rename-unsynced`, `remove NAME`, `read` and `list` operate on the
+//! directory `data`.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -74,7 +74,7 @@ pub(crate) fn serve(id: &str, port: u16) -> ExitCode {
 fn spawn(port: &str) -> std::io::Result<()> {
     let program = std::env::current_exe()?;
     let mut command = Command::new(program);
-    // It ends with the lab; nobody waits for it.
+    // The child is not waited for. It exits with the lab.
     command
         .args(["node", "second", port])
         .process_group(0)
@@ -107,7 +107,7 @@ fn said(done: std::io::Result<()>) -> String {
     done.map_or_else(|error| format!("error {error}"), |()| "ok".to_owned())
 }
 
-/// Asks a node one thing.
+/// Sends one request to a node and returns the response.
 pub(crate) fn ask(whom: SocketAddr, what: &str, patience: Duration) -> std::io::Result<String> {
     let mut stream = TcpStream::connect_timeout(&whom, patience)?;
     stream.set_read_timeout(Some(patience))?;

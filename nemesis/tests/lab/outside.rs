@@ -1,4 +1,4 @@
-//! The host's side: starts scenarios and looks at what they leave behind.
+//! The host side of the lab tests: starts scenarios and checks what they leave behind.
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
@@ -13,10 +13,10 @@ use rand::{RngExt, SeedableRng};
 
 use crate::node::ask;
 
-/// Longer than anything here takes, even on a busy machine.
+/// A timeout that is generous even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(180);
-/// Every process of a scenario carries this variable, so that what is left of
-/// it is found whoever its parent is by then.
+/// Every process of a scenario has this environment variable, so that leftovers are found even after they
+/// were reparented.
 const MARK: &str = "NEMESIS_TEST_MARK";
 
 type Test = (&'static str, fn(&Scene));
@@ -131,7 +131,7 @@ pub(crate) fn run_all(filter: Option<&str>) -> ExitCode {
     ExitCode::from(u8::from(failed > 0))
 }
 
-/// Thrown through a test that cannot be run here.
+/// The panic payload of a test that cannot run on this machine.
 struct Skipped;
 
 /// A folder and a mark for the processes of one test.
@@ -151,7 +151,7 @@ impl Scene {
 
     fn start(&self, scenario: &str) -> Child {
         let (key, value) = self.mark.split_once('=').expect("a variable");
-        // Whoever starts the tests in the background may have Ctrl-C ignored, and children inherit that.
+        // If the tests run in the background, SIGINT may be ignored, and children would inherit that.
         let mut command = Command::new("env");
         command
             .arg("--default-signal=INT")
@@ -182,14 +182,14 @@ impl Scene {
         assert_eq!(status.code(), Some(code), "{scenario}: {said}");
     }
 
-    /// Starts a lab that holds, and returns where its nodes are reached.
+    /// Starts a lab that runs until it is killed, and returns its nodes' forwarded addresses.
     fn hold(&self) -> (Child, Vec<SocketAddr>) {
         let held = self.ready("hold");
         held.unwrap_or_else(|| std::panic::resume_unwind(Box::new(Skipped)))
     }
 
-    /// Starts a scenario that goes on until it is ended, and waits until it is ready;
-    /// none if it cannot be played here.
+    /// Starts a scenario that runs until it is killed, and waits until it is ready. `None` if it cannot run
+    /// on this machine.
     fn ready(&self, scenario: &str) -> Option<(Child, Vec<SocketAddr>)> {
         let mut child = self.start(scenario);
         let mut reader = BufReader::new(child.stdout.take().expect("piped"));
@@ -272,7 +272,7 @@ fn ended_by(scene: &Scene, signal: Signal) {
     scene.wait_until_gone();
 }
 
-/// SIGKILL of each process but the nodes in turn: they are the first three.
+/// Kills the outer process, init and the runner in turn. They have the three lowest pids.
 fn killed_within(scene: &Scene) {
     for victim in 0..3 {
         let (mut child, _) = scene.hold();
@@ -284,15 +284,15 @@ fn killed_within(scene: &Scene) {
     }
 }
 
-/// SIGKILL of a process of a lab that is going up, that is just up, or that breaks and
-/// mends its cluster, at moments that a seed picks.
+/// Kills a lab process with SIGKILL at a random moment: during startup, just after it, or while faults are
+/// being injected and healed.
 fn killed_at_any_moment(scene: &Scene) {
     let seed = u64::from(std::process::id());
     println!("  seed {seed}");
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut scenarios = Vec::new();
     let mut latest = Duration::from_millis(500);
-    // With everything that could be left behind, as far as there is that here.
+    // Cover every kind of state that could be left behind, as far as this machine supports it.
     for scenario in ["hold", "break-all", "break-iptables"] {
         let begun = Instant::now();
         let Some((mut child, _)) = scene.ready(scenario) else {
@@ -309,7 +309,7 @@ fn killed_at_any_moment(scene: &Scene) {
         std::panic::resume_unwind(Box::new(Skipped));
     }
     let mut struck = 0;
-    // NEMESIS_ROUNDS=1000 for a long night.
+    // Set NEMESIS_ROUNDS=1000 for a soak test.
     let rounds = std::env::var("NEMESIS_ROUNDS")
         .ok()
         .and_then(|rounds| rounds.parse().ok())
@@ -324,7 +324,7 @@ fn killed_at_any_moment(scene: &Scene) {
         let victim = pids.get(rng.random_range(0..3.min(pids.len().max(1)))).copied();
         let victim = victim.unwrap_or(Pid::from_raw(child.id() as i32));
         let _ = kill(victim, Signal::SIGKILL);
-        // A node that is killed is no reason for a lab to end.
+        // The victim may have been a node, whose death does not end the lab.
         let _ = kill(Pid::from_raw(child.id() as i32), Signal::SIGKILL);
         wait(&mut child);
         scene.wait_until_gone();
@@ -346,8 +346,8 @@ fn killed_at_any_moment(scene: &Scene) {
     assert!(struck > 0 || scenarios == ["hold"], "none was killed in the act");
 }
 
-/// Mounts of ours that the host can see: there must never be any. (A namespace is there
-/// by a process that is in it, by an open file or by a mount: by nothing else.)
+/// Our mounts that are visible on the host. There must never be any. (Only a process, an open file or a mount
+/// can keep a namespace alive.)
 fn mounts(folder: &tempfile::TempDir) -> Vec<String> {
     let all = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let ours = folder.path().to_string_lossy().into_owned();
@@ -357,14 +357,14 @@ fn mounts(folder: &tempfile::TempDir) -> Vec<String> {
         .collect()
 }
 
-/// The same lab, run by somebody without any power.
+/// Runs the lab as an unprivileged user.
 fn plain_user(scene: &Scene) {
     if !nix::unistd::geteuid().is_root() {
-        // Then every test here is that test.
+        // Without root, every other test already covers this.
         return;
     }
     let nobody = 65534;
-    // Somebody else's home may keep nobody out.
+    // Copy the binary, because the other user may be unable to read our home directory.
     let program = scene.folder.path().join("program");
     std::fs::copy(std::env::current_exe().expect("this program"), &program).expect("copies");
     let store = scene.folder.path().join("store");

@@ -1,4 +1,4 @@
-//! What happens inside a lab. Each scenario panics if it is not as it should be.
+//! The scenarios that run inside a lab. Each panics on failure.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -153,7 +153,7 @@ fn taken_port(folder: &Path) -> u16 {
     port.trim().parse().expect("a port")
 }
 
-/// What is said when a lab cannot be started, and what would mend it.
+/// Checks the error of a lab that cannot start.
 fn refused(name: &str, error: &str, folder: &Path) -> ExitCode {
     match name {
         "missing" => assert!(
@@ -178,7 +178,7 @@ fn refused(name: &str, error: &str, folder: &Path) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// As on a machine without the TUN driver.
+/// Options that simulate a machine without the TUN driver.
 fn without_tun(name: &str, folder: &Path) -> LabOptions {
     LabOptions {
         net: if name == "no-tun" { Net::Auto } else { Net::Switch },
@@ -192,7 +192,7 @@ fn ask_at(lab: &Lab, node: &NodeId, what: &str) -> std::io::Result<String> {
     ask(SocketAddr::from((address, PORT)), what, Duration::from_secs(1))
 }
 
-/// What `from` gets when it asks the node in place `to` for its name.
+/// The response that node `from` gets when it asks node `to` for its name. Both are indices.
 fn reach(lab: &Lab, from: usize, to: usize) -> String {
     let what = format!("reach {}:{PORT}", address_of(to));
     ask_at(lab, &NodeId::numbered(from + 1), &what).expect("the runner reaches every node")
@@ -273,7 +273,7 @@ fn everything(lab: &Lab, folder: &Path) {
     );
     assert!(nemesis.in_force().is_empty());
 
-    // Overlapping faults, undone in another order than they were applied.
+    // Overlapping faults, not undone in reverse order.
     let kill = nemesis
         .apply(&Fault::Kill { target: Target::All })
         .expect("kills");
@@ -289,8 +289,7 @@ fn everything(lab: &Lab, folder: &Path) {
     assert!(healed.healed && healed.undone.is_empty(), "{healed:?}");
 }
 
-/// More than half of the nodes are killed at once; then all are restarted, one
-/// after the other; then one dies over and over.
+/// Kills a majority at once, then does a rolling restart, then puts one node into a crash loop.
 fn many(lab: &Lab, folder: &Path) {
     let mut nemesis = Nemesis::new(Box::new(lab.backend()), &folder.join("journal"), 1).expect("a nemesis");
     let all: Vec<NodeId> = lab.nodes().to_vec();
@@ -396,7 +395,7 @@ fn copy_ourselves(to: &Path) {
     std::fs::copy(std::env::current_exe().expect("this program"), to).expect("copied");
 }
 
-/// A build puts another program in the place of the one that runs.
+/// A rebuild replaces the binary of a running node.
 fn replaced(lab: &Lab, folder: &Path) {
     let n = NodeId::numbered;
     let mut nemesis = Nemesis::new(Box::new(lab.backend()), &folder.join("journal"), 1).expect("a nemesis");
@@ -417,7 +416,7 @@ fn replaced(lab: &Lab, folder: &Path) {
     assert!(ask_at(lab, &n(2), "id").is_err(), "nobody is started");
 }
 
-/// Says where its nodes are reached from the host, and waits to be ended.
+/// Prints the nodes' forwarded addresses, and waits to be killed.
 fn hold(lab: &Lab) {
     for node in lab.nodes() {
         println!("{}", lab.forwarded(node, PORT).expect("forwarded"));
@@ -428,8 +427,7 @@ fn hold(lab: &Lab) {
     }
 }
 
-/// Breaks and mends the cluster in every way that leaves something, as fast as it can,
-/// until it is killed.
+/// Injects and undoes every fault that leaves state behind, as fast as possible, until it is killed.
 fn break_and_mend(lab: &Lab, folder: &Path) {
     let mut nemesis = Nemesis::new(Box::new(lab.backend()), &folder.join("journal"), 1).expect("a nemesis");
     let faults: Vec<Fault> = [
@@ -479,7 +477,7 @@ fn disk(lab: &Lab, folder: &Path) {
     ));
     let full = full.expect("fills it");
     assert!(full.bit, "{full:?}");
-    // Room within a page that is there already is still room.
+    // A write within an allocated page would still succeed, so write more than a page.
     assert!(ask1(&format!("append {}", "x".repeat(5000))).contains("os error 28"));
     assert!(nemesis.undo(full.id).expect("makes room").healed);
     assert_eq!(ask1("append more"), "ok");
@@ -510,7 +508,7 @@ fn disk(lab: &Lab, folder: &Path) {
         "an fsync cannot be faster than that"
     );
 
-    // The power fails while somebody waits for a sync: it never came about.
+    // The power fails during an fsync, so the write is never acknowledged and is lost.
     let slower = parse_fault(r#"{"fault":"disk","target":"n1","disk":{"kind":"slow","fsync":"5s"}}"#);
     assert!(nemesis.apply(&slower).expect("slows it more").bit);
     let in_sync = format!("{} ", nix::libc::SYS_fdatasync);
@@ -607,7 +605,7 @@ fn clock(lab: &Lab, folder: &Path) {
     assert!(clock_file.exists(), "the lab sees it");
 }
 
-/// Everything that can befall a link.
+/// Every kind of link fault.
 const LINKS: [&str; 7] = [
     r#"{"delay":{"mean":"30ms","jitter":"10ms"}}"#,
     r#"{"loss":0.6}"#,
@@ -618,7 +616,7 @@ const LINKS: [&str; 7] = [
     r#"{"bandwidth":1000000}"#,
 ];
 
-/// Files of a dead node on the ordinary disk are damaged, and it starts with them.
+/// Damages a dead node's files on the real file system, and restarts it with them.
 fn damage(lab: &Lab, folder: &Path) {
     let n1 = NodeId::numbered(1);
     let mut nemesis = Nemesis::new(Box::new(lab.backend()), &folder.join("journal"), 1).expect("a nemesis");
@@ -683,7 +681,7 @@ fn links(lab: &Lab, folder: &Path, all: &[&str]) {
         let undone = nemesis.undo(applied.id).expect("undoes");
         assert!(undone.healed, "{link}: {undone:?}");
     }
-    // A flapping link turns by the keeper's hand.
+    // A flapping link toggles as the nemesis ticks.
     let flap = parse_fault(r#"{"fault":"flap","shape":"n1/n2","down":"50ms","up":"50ms"}"#);
     let flapping = nemesis.apply(&flap).expect("applies");
     assert!(flapping.bit, "{flapping:?}");

@@ -15,24 +15,24 @@ use crate::backend::docker::DockerError;
 pub(crate) struct Container {
     /// Its full id.
     pub(crate) id: String,
-    /// Whether its image says that it is kvnode.
+    /// Whether its image is labelled as kvnode.
     pub(crate) is_kvnode: bool,
-    /// Name of the compose service, and which of its containers.
+    /// The name of the Compose service. `number` is the replica number within it.
     pub(crate) service: String,
     pub(crate) number: u32,
-    /// Process id of its first process on the host; none if it is not running.
+    /// The host pid of its first process; `None` if it is not running.
     pub(crate) pid: Option<i32>,
     /// `running`, `exited`, ...
     pub(crate) status: String,
-    /// How it exited last.
+    /// Its most recent exit code.
     pub(crate) exit_code: i32,
-    /// Its addresses, one a network.
+    /// Its addresses, one per network.
     pub(crate) addresses: Vec<Ipv4Addr>,
-    /// Whether it can be reached over IPv6, too.
+    /// Whether it also has an IPv6 address.
     pub(crate) has_ipv6: bool,
-    /// Whether its network is the host's or another container's: its rules would be theirs.
+    /// Whether it uses the host's or another container's network, which its rules would then affect too.
     pub(crate) shares_network: bool,
-    /// Its published TCP ports, as they are inside, in order.
+    /// The container-side numbers of its published TCP ports, sorted.
     pub(crate) ports: Vec<u16>,
     /// The volumes that it may write to.
     pub(crate) volumes: Vec<Volume>,
@@ -42,7 +42,7 @@ pub(crate) struct Container {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Volume {
     pub(crate) name: String,
-    /// Where it is on the host.
+    /// Its path on the host.
     pub(crate) path: PathBuf,
 }
 
@@ -99,7 +99,7 @@ struct InspectedHost {
 struct InspectedNetworks {
     #[serde(default)]
     networks: BTreeMap<String, InspectedNetwork>,
-    /// `8000/tcp` to where it is published, or to null.
+    /// Maps a port such as `8000/tcp` to its host bindings, or to null.
     #[serde(default)]
     ports: Option<BTreeMap<String, Option<serde_json::Value>>>,
 }
@@ -110,7 +110,7 @@ struct InspectedNetwork {
     address: String,
     #[serde(default, rename = "GlobalIPv6Address")]
     address_v6: String,
-    /// Where the compose file fixes the address, it is known of a dead container too.
+    /// A static address from the Compose file, which is known even while the container is stopped.
     #[serde(default, rename = "IPAMConfig")]
     fixed: Option<InspectedFixed>,
 }
@@ -121,9 +121,9 @@ struct InspectedFixed {
     address: String,
 }
 
-/// What an image is called (opencontainers.org, image-spec, annotations).
+/// The label that holds an image's title (opencontainers.org, image-spec, annotations).
 const TITLE: &str = "org.opencontainers.image.title";
-/// Labels that Compose puts on what it makes.
+/// Labels that Compose sets on the objects it creates.
 pub(crate) const PROJECT: &str = "com.docker.compose.project";
 const SERVICE: &str = "com.docker.compose.service";
 const NUMBER: &str = "com.docker.compose.container-number";
@@ -153,8 +153,8 @@ pub(crate) fn docker(args: &[&str]) -> Result<String, DockerError> {
     Err(classify(args, message, is_up))
 }
 
-/// What the error message of a docker command means. Clients word a failed connection differently from version to version,
-/// so for a message that is not known here `is_up` decides whether the engine responds.
+/// Classifies the error message of a docker command. The wording of a failed connection varies between client
+/// versions, so for an unknown message `is_up` checks whether the engine responds.
 fn classify(args: &[&str], message: String, is_up: impl FnOnce() -> bool) -> DockerError {
     const UNREACHABLE: [&str; 4] = [
         "permission denied while trying to connect",
@@ -181,8 +181,8 @@ fn classify(args: &[&str], message: String, is_up: impl FnOnce() -> bool) -> Doc
     }
 }
 
-/// The compose projects that have containers of kvnode, running or not. Whoever has another store names its project: what
-/// runs here beside may be anything, and somebody's.
+/// The Compose projects that have kvnode containers, running or not. Projects of other systems must be named
+/// explicitly, because unrelated containers on this machine must never be selected by accident.
 pub(crate) fn projects() -> Result<Vec<String>, DockerError> {
     let format = format!("{{{{.Label \"{PROJECT}\"}}}}");
     let (composed, ours) = (format!("label={PROJECT}"), format!("label={TITLE}=kvnode"));
@@ -199,7 +199,8 @@ pub(crate) fn projects() -> Result<Vec<String>, DockerError> {
     Ok(projects)
 }
 
-/// The name of the machine that the engine runs on, if that is another one: a virtual one, as Docker Desktop has it, too.
+/// The engine's host name, if it runs on another machine. That includes a virtual machine, as with Docker
+/// Desktop.
 pub(super) fn elsewhere() -> Result<Option<String>, DockerError> {
     let host = docker(&["info", "--format", "{{.Name}}"])?.trim().to_owned();
     let here = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
@@ -209,7 +210,7 @@ pub(super) fn elsewhere() -> Result<Option<String>, DockerError> {
 /// The containers of a compose project, running or not, by service.
 pub(crate) fn containers(project: &str) -> Result<Vec<Container>, DockerError> {
     let filter = format!("label={PROJECT}={project}");
-    // What `docker compose run` made beside a service is no node.
+    // One-off containers from `docker compose run` are not nodes.
     let format = format!("{{{{.ID}}}} {{{{.Label \"{ONE_OFF}\"}}}}");
     let listed = docker(&[
         "ps",
@@ -242,7 +243,7 @@ pub(crate) fn inspect(ids: &[&str]) -> Result<Vec<Container>, DockerError> {
 
 /// How many processes run in a container.
 pub(super) fn processes(id: &str) -> Result<usize, DockerError> {
-    // Below a line of titles.
+    // Skip the header line.
     Ok(docker(&["top", id])?.lines().count().saturating_sub(1))
 }
 
@@ -265,7 +266,7 @@ impl Inspected {
             .filter_map(|(port, _)| port.strip_suffix("/tcp")?.parse().ok())
             .collect();
         ports.sort_unstable();
-        // What is bound from elsewhere is somebody's files, not a node's alone.
+        // Bind mounts are excluded: their files may not belong to the node alone.
         let is_volume = |mount: &InspectedMount| mount.writable && mount.r#type == "volume";
         let volumes = self.mounts.into_iter().filter(is_volume);
         let networks = || self.network_settings.networks.values();
@@ -319,7 +320,7 @@ mod tests {
             DockerError::Gone(_) => "gone",
             _ => "failed",
         };
-        // Also if the engine is back by the time of the second request.
+        // These count as unreachable even if the engine is back by the second request.
         for message in [
             "failed to connect to the docker API at unix:///run/docker.sock; check if the path is correct and if the \
              daemon is running: dial unix /run/docker.sock: connect: no such file or directory",

@@ -1,9 +1,8 @@
 //! Backend for a cluster run by Docker Compose.
 //!
-//! Links are cut by iptables inside each container's network namespace, signals
-//! are sent by the engine. It needs to enter those namespaces, so it needs root.
-//! The published ports keep working through every partition: rules name the
-//! addresses of nodes, and clients have others.
+//! Links are cut with iptables inside each container's network namespace, and entering those namespaces
+//! requires root. Signals are sent through the engine. Published ports keep working during a partition,
+//! because the rules match only the nodes' addresses.
 
 mod engine;
 mod process_tree;
@@ -40,9 +39,9 @@ use project::node_of;
 
 pub use project::only_running_project;
 
-/// Time between two looks at a process that was sent a signal.
+/// The polling interval for a process that was sent a signal.
 const LOOK: Duration = Duration::from_millis(5);
-/// Time between two looks for containers that have come back anew.
+/// The interval between checks for restarted containers.
 const GLANCE: Duration = Duration::from_secs(1);
 
 /// Why a compose cluster cannot be used.
@@ -51,59 +50,59 @@ pub enum DockerError {
     /// There is no `docker` command.
     #[error("docker is not installed: install Docker, or run the cluster in the lab")]
     Missing,
-    /// The engine does not talk to us.
+    /// The Docker engine cannot be reached.
     #[error("cannot reach the Docker engine: {message} (start it, or run: sudo usermod -aG docker $USER)")]
     Unreachable {
-        /// What it said.
+        /// The error message.
         message: String,
     },
     /// No compose project has containers.
     #[error("no running cluster: no compose project has containers; start one with docker-compose up -d")]
     NoProject,
-    /// Not this compose project, or no telling which.
+    /// The Compose project is unusable or ambiguous.
     #[error("{0}")]
     Project(String),
-    /// Another nemesis works on the project.
+    /// Another nemesis controls the project.
     #[error(
         "another nemesis controls compose project {0}: stop it first, or send it commands with `nemesis --cluster`"
     )]
     Claimed(String),
-    /// A container that was there is no more.
+    /// A container no longer exists.
     #[error("{0}")]
     Gone(String),
     /// A command failed.
     #[error("{command}: {message}")]
     Command {
-        /// Which.
+        /// The command line.
         command: String,
-        /// What it said.
+        /// Its error message.
         message: String,
     },
 }
 
-/// Faults on a compose cluster.
+/// Injects faults into a Compose cluster.
 #[derive(Debug)]
 pub struct DockerBackend {
     project: String,
     nodes: Vec<NodeId>,
     /// The container of each node. Only [`Backend::instances`] changes it.
     ids: BTreeMap<NodeId, String>,
-    /// What the engine said of each last; nothing of one that was removed.
+    /// The engine's latest description of each container. Removed containers have no entry.
     known: BTreeMap<NodeId, Container>,
-    /// When it did.
+    /// When each entry of `known` was last refreshed.
     learned: BTreeMap<NodeId, Instant>,
-    /// Addresses outlive the containers that have them.
+    /// The addresses of each node, kept after its container stops.
     addresses: BTreeMap<NodeId, Vec<Ipv4Addr>>,
-    /// Nodes whose death was asked for.
+    /// Nodes that we killed.
     asked: BTreeSet<NodeId>,
-    /// Process ids when rules were last laid: another one is another namespace.
+    /// Each node's pid when the rules were last installed. A new pid means a new network namespace.
     laid_for: BTreeMap<NodeId, Option<i32>>,
     glanced: Instant,
     means: Means,
-    /// The machine of the engine and the containers, if it is not this one.
+    /// The engine's host name, if it runs on another machine.
     elsewhere: Option<String>,
-    /// Kept bound while we live: no two nemeses may work on one cluster. An
-    /// abstract address leaves no file behind, whatever ends us.
+    /// A lock that keeps a second nemesis off this cluster. The socket has an abstract address, so it leaves
+    /// no file behind however the process exits.
     _claim: UnixListener,
 }
 
@@ -111,16 +110,16 @@ impl DockerBackend {
     /// Whether a compose project has containers, running or not.
     ///
     /// # Errors
-    /// If the engine does not say.
+    /// If the engine cannot be queried.
     pub(crate) fn has_containers(project: &str) -> Result<bool, DockerError> {
         Ok(!engine::containers(project)?.is_empty())
     }
 
-    /// The containers of a compose project; of the only one if none is named.
-    /// Each service is a node of its name.
+    /// Finds the containers of a Compose project, or of the only project if `project` is `None`. Each service
+    /// becomes a node with the same name.
     ///
     /// # Errors
-    /// If there is no engine, no such project, or no telling which is meant.
+    /// If the engine is unreachable, or the project is missing or ambiguous.
     pub fn find(project: Option<&str>) -> Result<DockerBackend, DockerError> {
         let project = match project {
             Some(project) => project.to_owned(),
@@ -149,7 +148,7 @@ impl DockerBackend {
             means: Means::default(),
             elsewhere: engine::elsewhere()?,
         };
-        // An application beside the store, or its other database, is no node of it.
+        // If there are kvnode containers, other services (an application, another database) are not nodes.
         let has_kvnode = containers.iter().any(|container| container.is_kvnode);
         for container in containers {
             let node = node_of(&container)?;
@@ -162,7 +161,7 @@ impl DockerBackend {
         Ok(backend)
     }
 
-    /// Keeps these nodes only: a project may have services that are none.
+    /// Restricts the backend to these nodes, since a project may have other services too.
     ///
     /// # Errors
     /// If one of them has no container.
@@ -185,11 +184,11 @@ impl DockerBackend {
         self.addresses.get(node)?.first().copied()
     }
 
-    /// Whom to ask what, for a cluster that nobody has described: each node at
-    /// its first published port, in kvnode's words.
+    /// Creates an admin client for a cluster without a description. It sends kvnode's requests to each node's
+    /// first published port.
     ///
     /// # Errors
-    /// If no HTTP client can be made.
+    /// If the HTTP client cannot be built.
     pub fn asker(&self) -> io::Result<AdminClient> {
         let endpoint = |node: &NodeId| {
             let port = self.known.get(node)?.ports.first()?;
@@ -225,7 +224,7 @@ impl DockerBackend {
         self.nodes.iter().filter_map(|node| self.known.get(node))
     }
 
-    /// Asks the engine about all nodes.
+    /// Refreshes the state of all nodes from the engine.
     fn refresh(&mut self) -> Result<(), BackendError> {
         let asked: Vec<NodeId> = self.nodes.clone();
         let ids: Vec<&str> = asked.iter().map(|node| self.ids[node].as_str()).collect();
@@ -281,8 +280,8 @@ impl DockerBackend {
         Ok(())
     }
 
-    /// Asks the engine about all nodes, unless what it said is no older than a
-    /// glance and its processes still live: asking costs more than laying rules.
+    /// Refreshes all nodes, unless their state is recent and their processes still exist. Querying the engine
+    /// costs more than installing rules.
     fn refresh_if_stale(&mut self) -> Result<(), BackendError> {
         let is_fresh = |node: &NodeId| {
             let lately = self.learned.get(node).is_some_and(|when| when.elapsed() < GLANCE);
@@ -310,23 +309,23 @@ impl DockerBackend {
         }
     }
 
-    /// The number of its process on this machine; none if it is dead, or on another machine.
+    /// The node's pid on this machine; `None` if it is dead or runs on another machine.
     fn pid(&self, node: &NodeId) -> Option<i32> {
         let container = self.known.get(node).filter(|_| self.elsewhere.is_none());
         container.and_then(|container| container.pid)
     }
 
-    /// Where each node runs, as far as the engine has said.
+    /// The last known pid of each node.
     fn processes(&self) -> BTreeMap<NodeId, Option<i32>> {
         let nodes = self.nodes.iter();
         nodes.map(|node| (node.clone(), self.pid(node))).collect()
     }
 
-    /// Lays the rules of all nodes in the namespaces that are known.
+    /// Installs the rules of all nodes in their last known namespaces.
     fn lay(&self, links: &LinkMatrix) -> Result<(), BackendError> {
         let addresses = self.kept_addresses();
         let lay = |node: &NodeId| {
-            // A dead container has no namespace; when it comes back it is new.
+            // A stopped container has no namespace, and gets a new one when it restarts.
             let Some(pid) = self.pid(node) else { return Ok(()) };
             let namespace = Namespace::of_process(pid)?;
             netfilter::lay(&namespace, node, links, &addresses, Counting::Stopped)
@@ -340,7 +339,7 @@ impl DockerBackend {
         Ok(())
     }
 
-    /// Tells the engine to send a signal, and waits for what must come of it.
+    /// Sends a signal through the engine, and waits until the node's state satisfies `done`.
     fn signal(
         &mut self,
         node: &NodeId,
@@ -360,7 +359,7 @@ impl DockerBackend {
             .collect()
     }
 
-    /// Where on the host a node's data is: in the volumes that the project created for it.
+    /// The host paths of a node's data: the volumes that the project created for it.
     ///
     /// # Errors
     /// If it has no volume.
@@ -391,12 +390,12 @@ impl DockerBackend {
     }
 }
 
-/// Does something to all containers where they are known to run, until that is where
-/// they ran; returns where. One that ended meanwhile has no namespace, and its next one
-/// has no rules: then `ask` says where they run now. No two rounds fail for one end.
+/// Runs `act` on the containers at their last known pids, and returns the pids for which it succeeded. If a
+/// container exited in the meantime, its namespace is gone and its next one has no rules. So after a failure,
+/// `ask` refreshes the pids and `act` is retried. One exit causes at most one retry.
 ///
 /// # Errors
-/// What `act` or `ask` said, if no container is anywhere else than was known.
+/// The error of `ask`, or that of `act` if no pid has changed.
 fn done_where_they_are<W, P: PartialEq, E>(
     world: &mut W,
     known: impl Fn(&W) -> P,
@@ -522,7 +521,7 @@ impl Backend for DockerBackend {
                         "opening a probe socket on node {node}"
                     )))?)
                 }
-                // Between dead machines there is nothing to see.
+                // A node that is dead or not on a probed link gets no socket.
                 _ => None,
             };
             sockets.push(socket);
@@ -537,18 +536,17 @@ impl Backend for DockerBackend {
     }
 
     fn state(&mut self, node: &NodeId) -> Result<NodeState, BackendError> {
-        // The host tells what the process that we know is doing, without asking
-        // the engine; only its end the engine must know of, or it would not
-        // start it again.
+        // Read the state of a known process from the host, without querying the engine. An exit must be
+        // confirmed by the engine, though, or it would not start the container again.
         if let Some(seen) = self.pid(node).and_then(seen_by_host) {
-            // A shell or an init may be stopped while the store goes on.
+            // The first process may be a shell or an init that is stopped while the store still runs.
             return Ok(match seen {
                 NodeState::Paused if !self.are_others_still(node) => NodeState::Running,
                 seen => seen,
             });
         }
-        // One that the engine knows to be dead stays so unless somebody starts it
-        // behind our back; that need not be noticed at every look.
+        // A stopped container stays stopped unless it is started externally, so it is enough to check for
+        // that occasionally.
         let known_dead = self
             .known
             .get(node)
@@ -565,14 +563,14 @@ impl Backend for DockerBackend {
             let seen = self.pid(node).and(seen_by_host(pid));
             return Ok(seen.unwrap_or(NodeState::Running));
         }
-        // The engine has seen its end: 128 and a signal, or its exit code.
+        // The engine reports 128 plus the signal number, or the program's exit code.
         let status = match container.exit_code {
-            // Signals end at 64: what is above is an exit code of the program's own.
+            // The highest signal is 64, so anything above 192 is the program's own exit code.
             code @ 129..=192 => EndStatus::Signaled(code - 128),
             code => EndStatus::Exited(code),
         };
         let never = container.status == "created";
-        // One that ended otherwise did so just before it was killed.
+        // Any status other than SIGKILL means that the node exited by itself just before the kill.
         let asked = never || (self.asked.contains(node) && status == EndStatus::Signaled(9));
         Ok(NodeState::Dead {
             asked,
@@ -586,7 +584,7 @@ impl Backend for DockerBackend {
         }
         self.asked.insert(node.clone());
         match self.signal(node, "KILL", |state| !state.is_alive()) {
-            // The engine kills nobody who has just ended.
+            // The engine refuses to kill a container that has just exited.
             Err(_) if !self.state(node)?.is_alive() => Ok(()),
             killed => killed,
         }
@@ -594,7 +592,7 @@ impl Backend for DockerBackend {
 
     fn start(&mut self, node: &NodeId) -> Result<(), BackendError> {
         if self.state(node)?.is_alive() {
-            // Somebody was faster. Its next death is its own.
+            // It was started externally, so its next exit counts as a crash.
             self.asked.remove(node);
             return Ok(());
         }
@@ -644,7 +642,7 @@ impl Backend for DockerBackend {
     }
 
     fn forgot_links(&mut self) -> bool {
-        // Only a container that lives can have lost rules.
+        // Only a running container can have lost its rules.
         let came_back = |docker: &DockerBackend| {
             let mut laid_for = docker.laid_for.iter();
             laid_for.any(|(node, pid)| docker.pid(node).is_some() && docker.pid(node) != *pid)
@@ -667,11 +665,11 @@ mod tests {
 
     use super::*;
 
-    /// Containers by process id: where they run, and where they are known to.
+    /// The actual and the last known pids of two containers.
     struct World {
         run: [Option<i32>; 2],
         known: [Option<i32>; 2],
-        /// What becomes of the first one while rules are laid.
+        /// The pids that the first container takes on while rules are being installed.
         to_come: Vec<Option<i32>>,
         laid: Cell<usize>,
     }
@@ -709,7 +707,7 @@ mod tests {
         let mut world = two_containers();
         assert_eq!(laid(&mut world), Ok([Some(1), Some(2)]));
         assert_eq!(world.laid.get(), 1);
-        // It ends, is back, and while it is asked about ends once more.
+        // It restarts, then restarts and exits again while its pid is being queried.
         world.run[0] = Some(3);
         world.to_come = vec![None, Some(4)];
         assert_eq!(laid(&mut world), Ok([None, Some(2)]));

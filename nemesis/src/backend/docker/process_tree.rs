@@ -9,7 +9,7 @@ use crate::backend::{Backend, BackendError};
 use crate::fault::node::{NodeId, NodeState};
 use crate::os::process_tree::{Member, NamespaceId, with_descendants};
 
-/// How long it may take until all of them have stopped.
+/// How long all processes may take to stop.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 impl DockerBackend {
@@ -33,7 +33,7 @@ impl DockerBackend {
         }
         engine::docker(&["kill", "--signal", "STOP", &id]).map_err(refused(&what))?;
         let begun = Instant::now();
-        // Until there is none that another had started meanwhile.
+        // Repeat, because a process may have forked just before it was stopped.
         while self.state(node)? != NodeState::Paused {
             if begun.elapsed() > PATIENCE {
                 return Err(BackendError::Late {
@@ -47,15 +47,16 @@ impl DockerBackend {
         Ok(())
     }
 
-    /// Whether every process that the first has started, or one of those, has stopped, as far as we may look. The engine
-    /// starts others in a container, paused or not: health checks, and what people type after `docker exec`.
+    /// Whether the first process and all its visible descendants are stopped. Health checks and `docker exec`
+    /// commands are ignored, because the engine starts them even in a paused container.
     pub(super) fn are_others_still(&self, node: &NodeId) -> bool {
         let Some(first) = self.pid(node) else { return true };
         let family = with_descendants(|process| process.shown.as_raw() == first && process.is_addressable());
         family.iter().all(Member::is_stopped)
     }
 
-    /// The processes of a node's container but the first, also those in nested pid namespaces; none where we may not look.
+    /// All processes of a node's container except the first, including those in nested pid namespaces. `None`
+    /// if we may not inspect them.
     fn others(&self, node: &NodeId) -> Option<Vec<Member>> {
         let first = self.pid(node)?;
         let namespace = NamespaceId::of_process(first, "pid")?;
@@ -77,10 +78,10 @@ impl DockerBackend {
     }
 }
 
-/// What the host sees a process doing; none if it has ended.
+/// The state of a process in the host's `/proc`; `None` if it has exited.
 pub(super) fn seen_by_host(pid: i32) -> Option<NodeState> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // After the name, which is in brackets and may hold anything.
+    // The state follows the name, which is in parentheses and may contain any character.
     match stat.rsplit_once(')')?.1.trim_start().chars().next()? {
         'T' | 't' => Some(NodeState::Paused),
         'Z' | 'X' => None,

@@ -4,7 +4,8 @@ use super::DockerError;
 use super::engine::{self, Container};
 use crate::fault::node::NodeId;
 
-/// The node that a container is: its service, and of several all but the first with a number.
+/// The node name for a container: its service name, with the replica number appended from the second replica
+/// on.
 pub(super) fn node_of(container: &Container) -> Result<NodeId, DockerError> {
     let name = if container.number > 1 {
         format!("{}-{}", container.service, container.number)
@@ -15,10 +16,10 @@ pub(super) fn node_of(container: &Container) -> Result<NodeId, DockerError> {
         .map_err(|error| DockerError::Project(format!("{error}")))
 }
 
-/// The compose project that has containers of kvnode here, if there is just one.
+/// The only Compose project that has kvnode containers.
 ///
 /// # Errors
-/// If there is no engine, none, or several.
+/// If the engine is unreachable, or there is not exactly one such project.
 pub fn only_running_project() -> Result<String, DockerError> {
     only_project(engine::projects()?)
 }

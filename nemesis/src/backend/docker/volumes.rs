@@ -1,4 +1,4 @@
-//! Tells the volumes that a project created, which faults may damage, from those that lead to other data.
+//! Selects the volumes that a project created. Faults may damage only those.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde::Deserialize;
 use super::DockerError;
 use super::engine::{PROJECT, Volume, docker};
 
-/// The engine makes up a name of so many hexadecimal digits for an anonymous volume.
+/// The length of an anonymous volume's generated name, in hexadecimal digits.
 const ANONYMOUS_NAME: usize = 64;
 
 /// The output of `docker volume inspect`.
@@ -52,7 +52,7 @@ impl Inspected {
         project: &str,
         users: impl FnOnce() -> Result<Vec<String>, DockerError>,
     ) -> Result<bool, DockerError> {
-        // A device is a folder of the host, a disk or a network share.
+        // The `device` option refers to a host directory, a disk or a network share.
         let has_device = self
             .options
             .as_ref()

@@ -11,7 +11,7 @@ use super::protocol::Role;
 
 /// The label of our own pods, which no selection includes.
 pub(super) const OWN_LABEL: &str = "ordeal-runner";
-/// The limit for one request.
+/// The timeout for one request.
 pub(super) const REQUEST: Duration = Duration::from_secs(30);
 
 /// A pod without privileges or credentials that runs one command of the runner's image.
@@ -83,7 +83,7 @@ impl OwnPod {
     /// Creates it, and waits until its command has started. The caller deletes it, also after an error.
     ///
     /// # Errors
-    /// With the cause, if it cannot start or has not after [`PENDING_LIMIT`].
+    /// If it cannot start, or has not started within [`PENDING_LIMIT`]. The error names the cause.
     pub fn start(&self) -> Result<(), PodsError> {
         let deadline = Instant::now() + PENDING_LIMIT;
         let mut pod = self.kubectl.create(&self.manifest)?;
@@ -167,7 +167,7 @@ pub(super) fn add_ephemeral(kubectl: &Kubectl, pod: &Pod, container: &Value) -> 
     }
 }
 
-/// Deletes this very pod, and never a later one of its name.
+/// Deletes this pod by its uid, so that a later pod of the same name is never deleted.
 pub(super) fn delete(kubectl: &Kubectl, pod: &Pod) -> Result<(), KubectlError> {
     let options = json!({"apiVersion": "v1", "kind": "DeleteOptions", "preconditions": {"uid": pod.uid()}});
     let url = format!("--raw={}", url(kubectl, pod));

@@ -18,16 +18,17 @@ use super::selection::Selection;
 use super::stream::Stream;
 use crate::fault::link::LinkMatrix;
 
-/// How often threads look at the shared state.
+/// The polling interval for the shared state.
 pub(super) const POLL: Duration = Duration::from_millis(20);
 /// How long an agent may take to respond.
 const RESPONSE: Duration = Duration::from_secs(30);
 /// How long an agent may take to start. The image is known to work, but the pod's machine may have to pull it.
 const START_LIMIT: Duration = Duration::from_secs(180);
-/// The pause after an agent failed to start. Each attempt adds a container to the pod for good.
+/// The delay before retrying an agent that failed to start. Each attempt permanently adds a container to the
+/// pod.
 const RETRY: Duration = Duration::from_secs(30);
 
-/// Nodes are identified by their index.
+/// The state shared by the backend's threads. Nodes are identified by their index.
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) selection: Selection,
@@ -38,7 +39,7 @@ pub(super) struct Shared {
     pub(super) is_closed: AtomicBool,
 }
 
-/// The place of one agent.
+/// The state of one agent, whether or not it is running.
 #[derive(Debug, Default)]
 struct Slot {
     is_wanted: AtomicBool,
@@ -57,7 +58,8 @@ struct Agent {
 }
 
 impl Agent {
-    /// Its refusals have the kind `Other`. Any other error ends the agent, which undoes its faults.
+    /// Sends a request. Errors that the agent returns have the kind `Other`. Any other error ends the agent,
+    /// which undoes its faults.
     fn call<T: DeserializeOwned>(&self, request: &Request) -> io::Result<T> {
         let sent = self
             .stream
@@ -99,7 +101,7 @@ impl Shared {
         &self.slots[index][role as usize]
     }
 
-    /// What an agent must belong to: the node's pod, or the instance of its container.
+    /// The id of what the agent is tied to: the node's pod, or the instance of its container.
     fn target(&self, index: usize, role: Role) -> Option<String> {
         let node = &self.nodes.lock()[index];
         let target = match role {
@@ -235,7 +237,7 @@ impl Shared {
         self.host(index, role, target).is_none()
     }
 
-    /// `None` if `target` has ended meanwhile.
+    /// Starts an agent and attaches to it. `None` if `target` has ended in the meantime.
     fn start_agent(&self, index: usize, role: Role, target: &str) -> Result<Option<Agent>, PodsError> {
         let Selection { kubectl, image, .. } = &self.selection;
         let mut deadline = Instant::now() + START_LIMIT;

@@ -42,12 +42,12 @@ pub enum KubectlError {
     /// An object of that name exists.
     #[error("{0}")]
     AlreadyExists(String),
-    /// Any other failure, in kubectl's words.
+    /// Any other failure, with kubectl's message.
     #[error("kubectl {verb}: {message}")]
     Failed {
         /// kubectl's subcommand.
         verb: String,
-        /// What it reported.
+        /// Its error message.
         message: String,
     },
 }
@@ -137,7 +137,7 @@ impl Kubectl {
             while !reader.is_finished() && !is_over() {
                 std::thread::sleep(Duration::from_millis(50));
             }
-            // Its group, in case kubectl is a wrapper script.
+            // Kill the whole process group, in case kubectl is a wrapper script.
             let _ = killpg(Pid::from_raw(child.id() as i32), Signal::SIGKILL);
             let _ = child.wait();
         });

@@ -24,10 +24,11 @@ pub(super) struct Node {
     /// Its latest pod, which may be gone.
     latest: Pod,
     exists: bool,
-    /// From a kill or deletion until the store is known to run again. No exit in that time is a crash.
+    /// True from a kill or deletion until the store is known to run again. No exit in that time counts as a
+    /// crash.
     pub(super) is_held: bool,
     pub(super) is_fenced: bool,
-    /// The container instance that we ended. The API server reports it as running for a moment longer.
+    /// The container instance that we killed. The API server reports it as running for a moment longer.
     pub(super) killed: Option<String>,
     /// The container instance that we stopped.
     pub(super) paused: Option<String>,
@@ -70,7 +71,8 @@ impl Node {
         }
     }
 
-    /// Takes in a newer version of its pod. Returns a warning if the container exited for a reason that is not a crash.
+    /// Applies a newer version of the pod. Returns a warning if the container exited for a reason other than
+    /// a crash.
     fn update(&mut self, pod: Pod) -> Option<String> {
         let known = self.latest.last_exit().map(|exit| exit.instance);
         let exit = pod

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-/// How long a pod may stay pending for a cause that could pass, such as a full cluster.
+/// How long a pod may stay pending for a possibly transient cause, such as a full cluster.
 pub const PENDING_LIMIT: Duration = Duration::from_secs(40);
 
 /// Reasons of a failed pull that the kubelet retries: the registry may be busy or unreachable for a moment.
@@ -28,7 +28,7 @@ const START_FAILURES: [&str; 3] = [
 pub struct Stall {
     /// One line that names the pod and the cause.
     pub message: String,
-    /// Waiting will not help. Otherwise report it after [`PENDING_LIMIT`].
+    /// Whether waiting cannot help. A stall that is not permanent is reported after [`PENDING_LIMIT`].
     pub permanent: bool,
     /// Whether a pull of the image has failed.
     pub(super) is_failed_pull: bool,
@@ -88,7 +88,7 @@ impl Stall {
     }
 }
 
-/// What faults depend on, of a pod and the store's container in it.
+/// A pod, and the name of the store's container in it.
 #[derive(Clone, Debug)]
 pub(super) struct Pod {
     pub(super) json: Arc<Value>,
@@ -135,7 +135,7 @@ impl Pod {
         !self.json["metadata"]["deletionTimestamp"].is_null()
     }
 
-    /// Whether it has finished for good. Its address may then belong to another pod.
+    /// Whether it has terminated permanently. Its address may then belong to another pod.
     pub(super) fn is_finished(&self) -> bool {
         matches!(
             self.json["status"]["phase"].as_str(),

@@ -14,7 +14,7 @@ use crate::fault::link::{Link, LinkMatrix};
 use crate::fault::node::NodeId;
 use crate::fault::probe::LinkProbe;
 
-/// How long probes may travel, in each attempt.
+/// How long each attempt waits for its probes to arrive.
 const FLIGHTS: [Duration; 3] = [
     Duration::from_millis(30),
     Duration::from_millis(200),
@@ -41,7 +41,7 @@ pub(super) fn probe(
     let mut probes = Vec::new();
     for flight in FLIGHTS {
         probes = attempt(shared, wanted, &ends, flight)?;
-        // Probes may be late, but one that crossed a cut is final.
+        // Retry because probes may be late, but not if one crossed a cut link.
         if probes.iter().all(|it| it.as_wanted) || probes.iter().any(|it| it.wanted.cut && it.arrived > 0) {
             break;
         }

@@ -39,7 +39,7 @@ pub(super) enum Request {
     Hello,
     /// Replaces the pod's rules.
     Rules(Rules),
-    /// Sends so many probes to each address.
+    /// Sends the given number of probes to each address.
     Send {
         round: u32,
         targets: Vec<(Ipv4Addr, u32)>,

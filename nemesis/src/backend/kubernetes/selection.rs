@@ -124,7 +124,7 @@ impl Selection {
         self.pods.clear();
         for json in items(&list["items"]) {
             let mut pod = Pod::new(Arc::new(json.clone()), "");
-            // Such as the pod of a chart's finished setup job.
+            // Skip finished pods, such as that of a Helm chart's setup job.
             if !pod.is_finished() {
                 pod = Pod::new(pod.json.clone(), self.container_of(&pod)?);
                 self.pods.push(pod);
@@ -176,7 +176,7 @@ impl Selection {
     /// Waits until the store's container runs in every pod.
     ///
     /// # Errors
-    /// With the cause, if one cannot start or has not after [`PENDING_LIMIT`].
+    /// If one cannot start, or has not started within [`PENDING_LIMIT`]. The error names the cause.
     pub fn await_running(&mut self) -> Result<(), PodsError> {
         let deadline = Instant::now() + PENDING_LIMIT;
         while let Some(pod) = self
@@ -289,7 +289,7 @@ impl Selection {
     /// Whether these pods allow such faults.
     ///
     /// # Errors
-    /// Why not.
+    /// If the fault is unsupported, or a pod's configuration rules it out.
     pub fn can(&self, ability: Ability) -> Result<(), Unsupported> {
         let (cuts, signals) = match ability {
             Ability::Partition | Ability::Loss => (true, false),

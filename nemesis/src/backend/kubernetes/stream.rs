@@ -20,7 +20,7 @@ use super::kubectl::Kubectl;
 const HEARTBEAT: Duration = Duration::from_secs(2);
 /// The longest silence that a container tolerates.
 const LEASE: Duration = Duration::from_secs(20);
-/// The same before its first line.
+/// The longest silence before the first line arrives.
 const FIRST_LEASE: Duration = Duration::from_secs(60);
 /// How long a container may take to exit after its input is closed.
 const CLOSING: Duration = Duration::from_secs(10);
@@ -143,7 +143,7 @@ fn lines_of(pipe: impl io::Read) -> impl Iterator<Item = String> {
 /// The lines of standard input, until it is closed or the lease expires.
 #[derive(Debug)]
 pub struct LeasedInput {
-    /// `None` is the end.
+    /// `None` marks the end of the input.
     lines: Receiver<Option<String>>,
     sender: Sender<Option<String>>,
     lease: Duration,

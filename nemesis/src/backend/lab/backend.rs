@@ -15,13 +15,13 @@ use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::{LinkProbe, Probe};
 use crate::fault::{Ability, ClockFault, Damage, DiskFault, FilePattern, LostFile, Trigger};
 
-/// How long a sync is waited for that a failure of power can tear.
+/// How long a torn power failure waits for an fsync to interrupt.
 const BUSY: Duration = Duration::from_millis(100);
-/// What is seen of a fault of a disk that its node does not use.
+/// The probe message for a disk fault on a node that does not use its disk.
 const UNUSED: &str =
     "its simulated disk is empty; make sure that the node's command stores its data in {data}";
 
-/// Faults in a lab.
+/// Injects faults into a lab.
 #[derive(Debug)]
 pub struct LabBackend {
     lab: Lab,
@@ -115,7 +115,7 @@ impl Backend for LabBackend {
                 "start one with them: nemesis lab --disks, or workloads run --nemesis power-failure",
             )),
             Ability::Clock => self.lab.can_fake_clocks(),
-            // It asks the system itself, not us.
+            // Membership changes go through the system's admin API, not the backend.
             Ability::Membership => Ok(()),
         }
     }
@@ -159,19 +159,19 @@ impl Backend for LabBackend {
     fn power_off(&mut self, node: &NodeId, torn: bool) -> Result<Probe, BackendError> {
         let machine = self.lab.machine(node)?;
         let unused = machine.with_disk(Disk::is_empty) == Some(true);
-        // What the disk was just about to sync when the power failed. The node is still heard: cut off, it
-        // would have little to write.
+        // Wait for an fsync that the power failure can tear. The network stays up meanwhile, because an
+        // isolated node would have little to write.
         if torn {
             machine.with_disk(|disk| disk.be_busy(BUSY));
         }
-        // With the power goes the network: a killed process's connections are
-        // closed by its kernel, a dead machine's are not.
+        // Cut the network too: the kernel closes the connections of a killed process, but a machine without
+        // power leaves them open.
         let laid = match self.network() {
             Network::Switch { switch, .. } => switch.board().matrix(self.lab.nodes()),
             Network::Bridge(bridge) => bridge.laid(),
         };
         self.lay(&without(&laid, node))?;
-        // A process that waits for a sync ends only when that fails.
+        // A process that is blocked in fsync exits only once the fsync fails.
         let killed = machine.kill_and(|| {
             machine.with_disk(Disk::power_off);
         });
@@ -250,7 +250,7 @@ impl Backend for LabBackend {
     }
 }
 
-/// The same links, and nothing gets to or from `node`.
+/// Returns `links` with every link to and from `node` cut.
 fn without(links: &LinkMatrix, node: &NodeId) -> LinkMatrix {
     let mut links = links.clone();
     for other in links.nodes().to_vec() {

@@ -1,8 +1,8 @@
 //! The lab's kernel network: a bridge with a veth pair to each node.
 //!
-//! Packets go where the kernel takes them, and what befalls them is iptables' and
-//! tc's doing ([`crate::backend::linux::netfilter`]), as with containers or real hosts. So a test can
-//! be run over both networks of the lab and the two compared.
+//! The kernel routes the packets, and iptables and tc inject the faults
+//! ([`crate::backend::linux::netfilter`]), as with containers or real hosts. A test can therefore run on both
+//! lab networks, and the results can be compared.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, UdpSocket};
@@ -30,7 +30,7 @@ const BRIDGE: &str = "star0";
 nix::ioctl_write_ptr_bad!(add_bridge_ioctl, 0x89a0, libc::ifreq);
 nix::ioctl_write_ptr_bad!(add_to_bridge_ioctl, 0x89a2, libc::ifreq);
 
-/// Makes the bridge, with the runner's address, in the current namespace.
+/// Creates the bridge in the current namespace, with the runner's address.
 pub(crate) fn create(address: Ipv4Addr) -> Result<(), Errno> {
     let control = net::control_socket()?;
     let request = net::request(BRIDGE);
@@ -39,7 +39,7 @@ pub(crate) fn create(address: Ipv4Addr) -> Result<(), Errno> {
     net::configure(BRIDGE, address, 0)
 }
 
-/// Leads a cable from the bridge into `namespace`, where its end gets `address`.
+/// Connects `namespace` to the bridge with a veth pair, and assigns `address` to the inner end.
 pub(crate) fn cable(namespace: &Namespace, place: usize, address: Ipv4Addr) -> std::io::Result<()> {
     let ours = format!("cable{place}");
     veth(&ours, net::DEVICE, namespace)?;
@@ -61,7 +61,7 @@ fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Makes a pair of devices, one here and one in `namespace` (rtnetlink(7)).
+/// Creates a veth pair with one end here and one in `namespace` (rtnetlink(7)).
 fn veth(ours: &str, theirs: &str, namespace: &Namespace) -> Result<(), Errno> {
     const VETH_INFO_PEER: u16 = 1;
     let name = |name: &str| attribute(libc::IFLA_IFNAME, &[name.as_bytes(), &[0]].concat());
@@ -130,7 +130,7 @@ impl Bridge {
         })
     }
 
-    /// Makes every link be as the matrix says: in each node's namespace, all at once.
+    /// Installs the rules for `links` in all nodes' namespaces concurrently.
     pub(crate) fn lay(&self, machines: &[Arc<Machine>], links: &LinkMatrix) -> std::io::Result<()> {
         let lay = |machine: &Arc<Machine>| {
             let node = &machine.spec.id;
@@ -149,7 +149,7 @@ impl Bridge {
         Ok(())
     }
 
-    /// The links as they were last laid.
+    /// The link matrix that was last installed.
     pub(crate) fn laid(&self) -> LinkMatrix {
         self.laid.lock().clone()
     }

@@ -1,9 +1,9 @@
 //! Clock faults through libfaketime, a preloaded library.
 //!
-//! It reads a file at every look at the clock: `+60.0 x1` is a minute ahead,
-//! `+0 x1.5` half as fast again. Its rate counts from the start of the process,
-//! so a rate that sets in later takes an offset that takes back what would have
-//! run up until then. Monotonic clocks are left alone: no machine's run backwards.
+//! libfaketime reads a file on every clock access: `+60.0 x1` is a minute ahead, and `+0 x1.5` runs 50%
+//! faster. It applies the rate from the start of the process, so a rate that is set later needs an offset
+//! that cancels the drift up to that point. Monotonic clocks are not faked, because they never run backwards
+//! on a real machine.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -21,11 +21,11 @@ use parking_lot::Mutex;
 use crate::backend::Unsupported;
 use crate::fault::ClockFault;
 
-/// True time over which a rate is measured.
+/// The real time over which a clock's rate is measured.
 const STRETCH: Duration = Duration::from_millis(300);
-/// The longest period of a strobe for which a probe waits until the clock is right again.
+/// The longest strobe period for which a probe waits until the clock is correct again.
 const LONGEST_WATCHED_PERIOD: Duration = Duration::from_secs(2);
-/// How often it is, at most.
+/// The maximum number of attempts to measure a rate.
 const TRIES: u32 = 5;
 
 /// A node's clock.
@@ -43,7 +43,7 @@ struct State {
     strobe: Option<Strobe>,
 }
 
-/// A thread that turns the clock forth and back until dropped.
+/// A thread that toggles the clock's offset until it is dropped.
 #[derive(Debug)]
 struct Strobe {
     stop: Option<Sender<()>>,
@@ -51,8 +51,8 @@ struct Strobe {
 }
 
 impl Clock {
-    /// A clock, still right, whose file lies in `folder/clock`: in memory that only
-    /// the lab sees, so that it goes with the lab whatever ends it.
+    /// Creates a clock without a fault. Its file is on a tmpfs at `folder/clock` that only the lab sees, so
+    /// the file disappears however the lab exits.
     pub(crate) fn new(library: &Path, folder: &Path) -> std::io::Result<Clock> {
         let folder = folder.join("clock");
         std::fs::create_dir_all(&folder)?;
@@ -82,7 +82,7 @@ impl Clock {
         })
     }
 
-    /// What the node's environment needs.
+    /// The environment variables that make a process use this clock.
     pub(crate) fn env(&self) -> Vec<(OsString, OsString)> {
         vec![
             ("LD_PRELOAD".into(), self.library.clone().into()),
@@ -92,7 +92,7 @@ impl Clock {
         ]
     }
 
-    /// The node is about to be started: its rates count from now.
+    /// Records that the node is about to start, which is when libfaketime starts applying the rate.
     pub(crate) fn starting(&self) -> std::io::Result<()> {
         let mut state = self.state.lock();
         state.started = SystemTime::now();
@@ -103,7 +103,7 @@ impl Clock {
         Ok(())
     }
 
-    /// Makes the clock wrong in this way, or right.
+    /// Sets the clock fault, or clears it if `fault` is `None`.
     pub(crate) fn set(&self, fault: Option<ClockFault>) -> std::io::Result<()> {
         let mut state = self.state.lock();
         state.strobe = None;
@@ -127,9 +127,8 @@ impl Clock {
         }
     }
 
-    /// Starts programs under this clock and compares what they see with the truth.
-    /// A rate is measured over [`STRETCH`], a strobe watched until both of its
-    /// times were seen.
+    /// Verifies the fault by running `date` under this clock and comparing its output with the real time. A
+    /// rate is measured over [`STRETCH`]. A strobe is sampled until both of its offsets have been seen.
     pub(crate) fn trial(&self) -> (bool, String) {
         let fault = self.state.lock().fault.map(|(fault, _)| fault);
         match fault {
@@ -158,7 +157,7 @@ impl Clock {
 
     fn trial_of_rate(&self, wanted: f64) -> (bool, String) {
         let mut seen = "could not run `date` under libfaketime to verify the clock".to_owned();
-        // On a busy machine a look may come late, so look more than once.
+        // On a busy machine a sample may be late, so try several times.
         for _ in 0..TRIES {
             let Some([first, last]) = self
                 .offsets(&[Duration::ZERO, STRETCH])
@@ -183,7 +182,7 @@ impl Clock {
         let wanted = offset_ms as f64 / 1e3;
         let near = |off: f64, what: f64| (off - what).abs() < (wanted.abs() / 3.0).max(0.001);
         let (mut wrong, mut right) = (0, 0);
-        // Of a slow strobe only the first period is watched, in which the clock is wrong.
+        // For a slow strobe, sample only the first period, in which the offset is applied.
         let sees_both = period <= LONGEST_WATCHED_PERIOD;
         let is_shown = |wrong, right| wrong > 0 && (right > 0 || !sees_both);
         let deadline = Instant::now() + period.min(LONGEST_WATCHED_PERIOD) * 4 + Duration::from_secs(2);
@@ -203,8 +202,8 @@ impl Clock {
         )
     }
 
-    /// How far off, in seconds, one program under this clock is after each of these
-    /// stretches of true time. It is one process: a rate counts from its start.
+    /// Samples the clock's offset in seconds after each of these real-time delays. All samples come from one
+    /// process, because a rate applies from the start of the process.
     fn offsets(&self, after: &[Duration]) -> Option<Vec<f64>> {
         let mut date = Command::new("date")
             .args(["-f", "-", "+%s.%N"])
@@ -219,7 +218,7 @@ impl Clock {
             for wait in after {
                 std::thread::sleep(*wait);
                 asked.push(SystemTime::now().duration_since(UNIX_EPOCH).ok()?.as_secs_f64());
-                // It looks at the clock when it has read a whole line.
+                // `date` reads the clock after each complete line.
                 let _ = stdin.write_all(b"now\n");
             }
         }
@@ -240,7 +239,7 @@ impl Drop for Clock {
     }
 }
 
-/// Replaces the file as a whole: a node may look at any moment.
+/// Replaces the file atomically, because a node may read it at any moment.
 fn write(file: &Path, offset_s: f64, rate: f64) -> std::io::Result<()> {
     let aside = file.with_extension("new");
     std::fs::write(&aside, format!("{offset_s:+.6} x{rate}\n"))?;
@@ -278,11 +277,10 @@ impl Drop for Strobe {
     }
 }
 
-/// Whether a library can be put before what a program looks at the clock with: not if it is static, nor if it is
-/// written in Go.
+/// Checks that libfaketime can intercept the program's clock reads.
 ///
 /// # Errors
-/// Why not.
+/// If the program is statically linked or written in Go.
 pub fn can_be_fooled(program: &Path) -> Result<(), Unsupported> {
     let found = std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
         .map(|folder| folder.join(program))
@@ -309,8 +307,8 @@ pub fn can_be_fooled(program: &Path) -> Result<(), Unsupported> {
     Ok(())
 }
 
-/// Whether the Go linker had a hand in an ELF file; none if it is no ELF file. Also one that is linked with the C
-/// library, for the sake of names and users, reads the time where the kernel keeps it for all programs.
+/// Whether an ELF file was produced by the Go linker; `None` if it is not an ELF file. Go programs read the
+/// time from the vDSO even when they link libc for name and user lookups.
 fn is_of_go(path: &Path) -> Option<bool> {
     const MARKS: [&[u8]; 2] = [b".go.buildinfo", b".note.go.buildid"];
     let file = File::open(path).ok()?;
@@ -324,14 +322,13 @@ fn is_of_go(path: &Path) -> Option<bool> {
     if bytes(0, 6)? != b"\x7fELF\x02\x01" {
         return None;
     }
-    // The section that holds the names of all sections, by its place in their table.
+    // Find the header of the section name table by its index in the section table.
     let names = long(40)?.checked_add(half(58)? * half(62)?)?;
     let names = bytes(long(names + 24)?, long(names + 32)?)?;
     Some(names.split(|byte| *byte == 0).any(|name| MARKS.contains(&name)))
 }
 
-/// Whether an ELF file asks for a dynamic linker; none if it is no ELF file
-/// (a script, whose interpreter is the program).
+/// Whether an ELF file requests a dynamic linker; `None` if it is not an ELF file, such as a script.
 fn has_interpreter(path: &Path) -> Option<bool> {
     const PT_INTERP: u32 = 3;
     let mut head = Vec::new();
@@ -382,7 +379,8 @@ mod tests {
         ] {
             let mut elf = vec![0u8; 64 + 2 * 64];
             elf[..6].copy_from_slice(b"\x7fELF\x02\x01");
-            // The table of sections begins behind the header, has entries of 64 bytes, and its second has the names.
+            // The section table follows the header and has 64-byte entries. The second entry is the name
+            // table.
             (elf[40], elf[58], elf[60], elf[62]) = (64, 64, 2, 1);
             (elf[128 + 24], elf[128 + 32]) = (192, names.len() as u8);
             elf.extend(names);

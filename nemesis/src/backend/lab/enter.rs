@@ -8,14 +8,13 @@
 //!          +- node, node, node ...
 //! ```
 //!
-//! SIGKILL of any of them takes everything below with it: init and runner ask
-//! for SIGKILL when their parent dies (`PR_SET_PDEATHSIG`), and the kernel kills
-//! a whole pid namespace when its pid 1 ends. Mounts and network devices go with
-//! the namespaces when the last process has gone.
+//! SIGKILL of any of them kills everything below it: init and the runner request SIGKILL on their parent's
+//! death (`PR_SET_PDEATHSIG`), and the kernel kills a whole pid namespace when its pid 1 exits. Mounts and
+//! network devices disappear with the namespaces after the last process exits.
 //!
-//! init and the runner form a process group of their own, so a Ctrl-C at the
-//! terminal reaches outer only, which passes it on once. Nodes have groups of
-//! their own and never see it: what happens to them is the runner's decision.
+//! init and the runner form their own process group, so Ctrl-C at the terminal reaches only the outer
+//! process, which forwards it once. Nodes have their own groups and never receive it: the runner decides what
+//! happens to them.
 
 use std::io::{IoSlice, IoSliceMut, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -40,50 +39,48 @@ use crate::backend::doctor;
 use crate::backend::lab::net;
 use crate::os::signals::is_ignored;
 
-/// Why the lab could not be entered. The calling process is as it was.
+/// Why the lab could not be entered. The calling process is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum EnterError {
-    /// Namespaces must be made before any thread is.
+    /// Namespaces must be created before any thread is started.
     #[error(
         "the lab must be entered before any thread is started, but {0} are running: call `enter` at the start of `main`"
     )]
     Threads(usize),
-    /// This machine does not let us make namespaces.
+    /// This machine does not allow creating namespaces.
     #[error("cannot start the lab: {0}")]
     Refused(#[from] Unsupported),
-    /// Something inside the new namespaces did not work.
+    /// A setup step inside the new namespaces failed.
     #[error("cannot start the lab: {step}: {errno}")]
     Failed {
-        /// What was tried.
+        /// The step that failed.
         step: String,
-        /// What the system said.
+        /// The system's error number.
         errno: Errno,
     },
 }
 
-/// A place inside the lab: the proof that this process has entered it, and its
-/// line to the outer process.
+/// Proof that this process has entered the lab. It also holds the connection to the outer process.
 #[derive(Debug)]
 pub struct LabHandle {
     line: OwnedFd,
     unprivileged: bool,
 }
 
-/// Enters the lab. Call it first thing in `main`: there must be no other thread.
+/// Enters the lab. Call it at the start of `main`, before any other thread exists.
 ///
-/// The calling process stays outside for good, as a supervisor, and exits with
-/// the exit code of the runner (128 + number if a signal ended that). `enter`
-/// returns `Ok` only in the runner, a new process inside. `HTTP_PROXY` and the
-/// other proxy variables are removed from the runner's environment.
+/// The calling process stays outside as a supervisor, and exits with the runner's exit code (128 plus the
+/// signal number if a signal killed the runner). `enter` returns `Ok` only in the runner, a new process
+/// inside the lab. `HTTP_PROXY` and the other proxy variables are removed from the runner's environment.
 ///
 /// # Errors
-/// An [`EnterError`], returned in the calling process, that says what would mend it.
+/// An [`EnterError`], returned in the calling process, that explains how to fix the problem.
 pub fn enter() -> Result<LabHandle, EnterError> {
     let threads = std::fs::read_dir("/proc/self/task").map_or(1, Iterator::count);
     if threads != 1 {
         return Err(EnterError::Threads(threads));
     }
-    // What is buffered now would be written by both processes.
+    // Otherwise both processes would write the buffered output.
     let _ = std::io::stdout().flush();
     let pair = socketpair(
         AddressFamily::Unix,
@@ -93,7 +90,7 @@ pub fn enter() -> Result<LabHandle, EnterError> {
     );
     let (outer_line, inner_line) = pair.map_err(failed("socketpair"))?;
     let plain = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWPID;
-    // Inside a new user namespace nobody knows their own ids until they are mapped.
+    // Read the ids now: inside a new user namespace they are unavailable until mapped.
     let ids = (geteuid().as_raw(), getegid().as_raw());
     let mut unprivileged = !doctor::can_administer();
     let clone = |unprivileged: bool| {
@@ -122,8 +119,8 @@ pub fn enter() -> Result<LabHandle, EnterError> {
                 Some(Word::Failed { step, errno }) => {
                     let _ = waitpid(init, None);
                     let errno = Errno::from_raw(errno);
-                    // AppArmor lets a user namespace be made and then takes away
-                    // what it is for, so the error comes late.
+                    // AppArmor allows creating a user namespace but then denies its capabilities, so the
+                    // error appears only here.
                     match doctor::known_restriction() {
                         Some(why) if matches!(errno, Errno::EPERM | Errno::EACCES) => Err(why.into()),
                         _ => Err(EnterError::Failed { step, errno }),
@@ -146,14 +143,13 @@ fn failed(step: &str) -> impl FnOnce(Errno) -> EnterError {
     move |errno| EnterError::Failed { step, errno }
 }
 
-/// `fork` into new namespaces; `None` in the child.
+/// Forks into new namespaces. Returns `None` in the child.
 fn clone_process(flags: CloneFlags) -> Result<Option<Pid>, Errno> {
     let flags = libc_long(flags.bits()) | libc_long(nix::libc::SIGCHLD);
-    // SAFETY: without CLONE_VM and with no stack given this is fork: the child
-    // goes on here with a copy of everything. There is one thread (checked by
-    // the caller), so no lock is held by a thread that the child lacks. glibc's
-    // cached thread id is stale in the child, which only init uses: it forks the
-    // runner by glibc's own fork, which sets it right there.
+    // SAFETY: without CLONE_VM and without a stack this is a fork: the child continues here with a copy of
+    // everything. The caller has checked that there is one thread, so no lock is held by a thread that the
+    // child lacks. glibc's cached thread id is stale in the child, but that is only init: it starts the
+    // runner with glibc's own fork, which corrects the id there.
     let pid = unsafe { nix::libc::syscall(nix::libc::SYS_clone, flags, 0, 0, 0, 0) };
     match Errno::result(pid)? {
         0 => Ok(None),
@@ -167,18 +163,18 @@ fn libc_long(bits: i32) -> nix::libc::c_long {
     nix::libc::c_long::from(bits)
 }
 
-/// What is said on the line between outer and the lab.
+/// A message between the outer process and the lab.
 #[derive(Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 enum Word {
-    /// The lab stands; the runner is about to return from `enter`.
+    /// The lab is set up, and the runner is about to return from `enter`.
     Ready,
-    /// It could not be set up.
+    /// The lab could not be set up.
     Failed { step: String, errno: i32 },
-    /// Please listen on this port of the host's loopback (0: any).
+    /// A request to listen on this port of the host's loopback (0 for any free port).
     Listen { port: u16 },
-    /// Here is the listening socket.
+    /// The reply to `Listen`, with the listening socket attached.
     Listening,
-    /// It could not be opened.
+    /// The port could not be opened.
     Refused { errno: i32 },
 }
 
@@ -240,12 +236,12 @@ const PASSED_ON: [Signal; 6] = [
     Signal::SIGUSR2,
 ];
 
-/// Stays outside until the lab ends, and exits with its code.
+/// Supervises the lab from outside, and exits with its exit code.
 fn supervise(init: Pid, line: BorrowedFd<'_>) -> ! {
     let mut set = SigSet::empty();
     set.add(Signal::SIGCHLD);
-    // Caught like this, one that is ignored would come all the same. That is meant of SIGHUP, by `nohup`; shells have
-    // Ctrl-C ignored by whatever they start in the background, and nobody means that.
+    // A signalfd receives even ignored signals. Respect an ignored SIGHUP, which `nohup` sets on purpose. Do
+    // not respect an ignored SIGINT, which shells set for every background job.
     let is_heeded = |signal: &Signal| *signal != Signal::SIGHUP || !is_ignored(*signal);
     let heeded = PASSED_ON.into_iter().filter(is_heeded);
     heeded.for_each(|signal| set.add(signal));
@@ -254,7 +250,7 @@ fn supervise(init: Pid, line: BorrowedFd<'_>) -> ! {
         .expect("a signalfd needs no permission");
     let mut line_open = true;
     loop {
-        // Signals first: init may have ended before they were blocked.
+        // Check before polling: init may have exited before the signals were blocked.
         pass_signals_on(&signals, init);
         if let Some(code) = ended(init) {
             std::process::exit(code);
@@ -277,8 +273,8 @@ fn supervise(init: Pid, line: BorrowedFd<'_>) -> ! {
     }
 }
 
-/// Passes on what has come, each signal once even if it came to the process and
-/// to its group (as `timeout` sends it).
+/// Forwards the pending signals, each only once even if it was sent to both the process and its group (as
+/// `timeout` does).
 fn pass_signals_on(signals: &SignalFd, init: Pid) {
     let mut seen = SigSet::empty();
     while let Ok(Some(info)) = signals.read_signal() {
@@ -309,9 +305,8 @@ fn exit_code(status: WaitStatus) -> Option<i32> {
     }
 }
 
-/// Opens a port of the host and passes the listening socket into the lab. What
-/// it accepts there still comes from the host: a socket belongs to the network
-/// namespace in which it was made.
+/// Opens a port on the host and passes the listening socket into the lab. It still accepts connections from
+/// the host there, because a socket belongs to the network namespace in which it was created.
 fn listen(line: BorrowedFd<'_>, port: u16) {
     let answer = match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
         Ok(listener) => say(line, &Word::Listening, Some(listener.as_raw_fd())),
@@ -330,8 +325,8 @@ fn listen(line: BorrowedFd<'_>, port: u16) {
 
 // ---- pid 1 of the lab ----
 
-/// Sets the namespaces up, forks the runner, and reaps until it ends. Returns
-/// only in the runner.
+/// Sets up the namespaces, forks the runner, and reaps processes until the runner exits. Returns only in the
+/// runner.
 fn init(line: OwnedFd, map: Option<(u32, u32)>) -> LabHandle {
     let give_up = |step: &str, errno: Errno| -> ! {
         let _ = say(
@@ -354,12 +349,12 @@ fn init(line: OwnedFd, map: Option<(u32, u32)>) -> LabHandle {
         let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
         mount(None::<&str>, "/", None::<&str>, private, None::<&str>)
             .map_err(|errno| ("making mounts private", errno))?;
-        // Programs that look themselves up by pid want a /proc of this pid
-        // namespace. Containers forbid it; the host's does for nearly everything.
+        // Programs that look themselves up by pid need a /proc for this pid namespace. Containers forbid
+        // mounting one, but the host's /proc works for almost everything.
         let quiet = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
         let _ = mount(Some("proc"), "/proc", Some("proc"), quiet, None::<&str>);
-        // Libraries name what they share by pid, and pids of one lab are those of another: what a
-        // killed program left there would be met by the next. It goes with the lab.
+        // Libraries name shared memory by pid, and pids repeat across labs, so a program could find the
+        // leftovers of a killed one. A private /dev/shm disappears with the lab.
         let shared = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
         let _ = mount(Some("tmpfs"), "/dev/shm", Some("tmpfs"), shared, None::<&str>);
         net::loopback_up().map_err(|errno| ("bringing up the loopback device", errno))
@@ -367,7 +362,7 @@ fn init(line: OwnedFd, map: Option<(u32, u32)>) -> LabHandle {
     if let Err((step, errno)) = set_up() {
         give_up(step, errno);
     }
-    // The outer process may have died before it could take us with it.
+    // The outer process may have died before the parent-death signal was set.
     if has_hung_up(line.as_fd()) {
         quit(255);
     }
@@ -385,7 +380,7 @@ fn init(line: OwnedFd, map: Option<(u32, u32)>) -> LabHandle {
             if getppid() != Pid::from_raw(1) {
                 quit(255);
             }
-            // In the background of its terminal, writing must not stop it.
+            // The runner is in a background process group, and writing to the terminal must not stop it.
             // SAFETY: ignoring a signal installs no handler.
             let ignored = unsafe { signal(Signal::SIGTTOU, SigHandler::SigIgn) };
             if let Err(errno) = ignored.and(say(line.as_fd(), &Word::Ready, None)) {
@@ -421,8 +416,8 @@ unsafe fn remove_proxy_variables() {
     }
 }
 
-/// Maps the user to itself: files keep their owner, and nodes run as who started
-/// them, without the power over the namespaces that the runner keeps.
+/// Maps the user to itself. Files keep their owner, and nodes run as the invoking user, without the
+/// capabilities that the runner holds in the namespaces.
 fn map_user(uid: u32, gid: u32) -> Result<(), Errno> {
     let write = |path: &str, text: String| {
         std::fs::write(path, text).map_err(|error| Errno::from_raw(error.raw_os_error().unwrap_or(0)))
@@ -440,7 +435,7 @@ fn has_hung_up(line: BorrowedFd<'_>) -> bool {
         .is_some_and(|events| events.contains(PollFlags::POLLHUP))
 }
 
-/// pid 1: waits for everything that ends in the lab, and ends with the runner.
+/// The main loop of pid 1: reaps every process in the lab, and exits when the runner does.
 fn reap(runner: Pid) -> ! {
     loop {
         match waitpid(None, None) {
@@ -455,8 +450,8 @@ fn reap(runner: Pid) -> ! {
     }
 }
 
-/// Ends this copy of the caller's process without running what the caller
-/// registered to be run at its end: that is for the original to do.
+/// Exits this forked process without running the caller's exit handlers, which belong to the original
+/// process.
 fn quit(code: i32) -> ! {
     // SAFETY: _exit only ends the process.
     unsafe { nix::libc::_exit(code) }
@@ -465,13 +460,13 @@ fn quit(code: i32) -> ! {
 // ---- the runner ----
 
 impl LabHandle {
-    /// True if the lab stands on a user namespace: nodes then run without any
-    /// power over the machine, and only this user's files can be reached.
+    /// Whether the lab runs in a user namespace. Nodes then have no privileges on the machine, and can access
+    /// only what this user can.
     pub fn is_unprivileged(&self) -> bool {
         self.unprivileged
     }
 
-    /// Listens on a port of the host's loopback; 0 takes any free one.
+    /// Listens on a port of the host's loopback. Port 0 selects any free port.
     ///
     /// # Errors
     /// If the port is in use or may not be opened, or the outer process is gone.

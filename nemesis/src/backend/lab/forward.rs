@@ -9,22 +9,21 @@ use std::time::Duration;
 
 /// How long a node may take to accept a connection.
 const CONNECT: Duration = Duration::from_secs(5);
-/// Enough for two sockets and a copy between them.
+/// The stack size of a forwarding thread in bytes: enough to copy between two sockets.
 const STACK: usize = 128 * 1024;
 
-/// A port being forwarded. It ends when dropped; connections end with their ends.
+/// A forwarded port. Dropping it stops the listener; open connections last until a peer closes them.
 #[derive(Debug)]
 pub(crate) struct Forward {
     host: SocketAddr,
-    /// Our own handle on the listener, to end the thread that waits on it.
+    /// A second handle to the listener, used to wake the accepting thread.
     listener: TcpListener,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Forward {
-    /// Passes what `listener` (of the host's namespace) accepts on to `node` (of
-    /// ours).
+    /// Forwards the connections that `listener` accepts in the host's namespace to `node` in the lab's.
     pub(crate) fn start(
         listener: TcpListener,
         host: SocketAddr,
@@ -44,7 +43,7 @@ impl Forward {
         })
     }
 
-    /// Where on the host it listens.
+    /// The listening address on the host.
     pub(crate) fn host(&self) -> SocketAddr {
         self.host
     }
@@ -66,7 +65,7 @@ fn accept(listener: &TcpListener, node: SocketAddr, stop: &AtomicBool) {
     while !stop.load(Ordering::Acquire) {
         match listener.accept() {
             Ok((client, _)) => {
-                // One that cannot be served is closed by being dropped.
+                // If the thread cannot start, the connection is dropped, which closes it.
                 let served = std::thread::Builder::new()
                     .name("lab-forward".into())
                     .stack_size(STACK)
@@ -103,11 +102,11 @@ fn serve(client: &TcpStream, node: SocketAddr) {
     });
 }
 
-/// Copies one way until the end, which it passes on.
+/// Copies in one direction until EOF, and then forwards the EOF.
 fn pump(mut from: &TcpStream, mut to: &TcpStream) {
     match copy(&mut from, &mut to) {
         Ok(_) => drop(to.shutdown(Shutdown::Write)),
-        // One end broke: the other must learn of it, both ways.
+        // One side failed: shut down both directions so that the other side notices.
         Err(_) => {
             let _ = from.shutdown(Shutdown::Both);
             let _ = to.shutdown(Shutdown::Both);
@@ -115,7 +114,7 @@ fn pump(mut from: &TcpStream, mut to: &TcpStream) {
     }
 }
 
-/// Refuses as the dead node does, with a reset instead of an orderly end.
+/// Makes the connection close with a reset instead of a FIN, as a dead node would refuse it.
 fn reset(client: &TcpStream) {
     let now = nix::libc::linger {
         l_onoff: 1,

@@ -32,7 +32,7 @@ impl fmt::Display for Launch {
     }
 }
 
-/// The further processes of a node, and the commands that initialise it.
+/// The additional processes of a node, and the commands that initialise it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeExtras {

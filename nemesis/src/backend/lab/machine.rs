@@ -29,9 +29,9 @@ use crate::fault::node::{EndStatus, NodeId, NodeState};
 use crate::os::namespace::Namespace;
 use crate::os::process_tree::ProcessTree;
 
-/// How long a signal may take to do its work.
+/// How long a signal may take to have its effect.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Lines of a log shown when a node does not start.
+/// The number of log lines shown when a node does not start.
 const LOG_LINES: usize = 20;
 
 /// A node to be run in the lab.
@@ -41,39 +41,39 @@ pub struct NodeSpec {
     pub id: NodeId,
     /// The program.
     pub program: PathBuf,
-    /// Its arguments. Addresses are known beforehand: see
+    /// Its arguments. Node addresses are known in advance: see
     /// [`address_of`](crate::backend::lab::address_of).
     pub args: Vec<OsString>,
     /// Environment variables besides the inherited ones. Proxy variables are not inherited.
     pub env: Vec<(OsString, OsString)>,
-    /// Its working directory, made if missing.
+    /// Its working directory, created if missing.
     pub dir: PathBuf,
-    /// The folder of its data: what is in it may be damaged, or thrown away when the
-    /// node is replaced. With a simulated disk, the folder that is mounted.
+    /// Its data directory. Faults may damage the contents, and replacing the node deletes them. A simulated
+    /// disk is mounted here.
     pub data: PathBuf,
-    /// File that its output and its errors are appended to.
+    /// The file that its standard output and standard error are appended to.
     pub log: PathBuf,
-    /// Ports of it to be reached on the host's loopback.
+    /// The ports to forward from the host's loopback.
     pub forward: Vec<Forwarding>,
 }
 
-/// A port of a node, and where on the host's loopback to reach it.
+/// A mapping from a port on the host's loopback to a port of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Forwarding {
     /// The node's port.
     pub port: u16,
-    /// The host's; 0 takes any free one.
+    /// The host's port; 0 selects any free port.
     pub host_port: u16,
 }
 
-/// What is known of a node's process.
+/// The state of a node's process.
 #[derive(Debug)]
 enum Process {
     Alive(Pid),
     Dead { asked: bool, status: Option<EndStatus> },
 }
 
-/// One machine.
+/// One lab node.
 #[derive(Debug)]
 pub(crate) struct Machine {
     pub(crate) spec: NodeSpec,
@@ -87,27 +87,27 @@ pub(crate) struct Machine {
     tree: ProcessTree,
     process: Mutex<Process>,
     ended: Condvar,
-    /// Whether the next end is asked for. Set before the signal is sent, so
-    /// that no end is ever taken for a crash that we caused.
+    /// Whether the next exit was requested. Set before the signal is sent, so that an exit we caused is never
+    /// mistaken for a crash.
     asked: Mutex<bool>,
     disk: Mutex<Option<Disk>>,
     clock: Option<Clock>,
-    /// The file of its program when it was first started.
+    /// The identity of the program's file at the first start.
     program: OnceLock<FileIdentity>,
 }
 
-/// What changes when a file is written or another is put in its place.
+/// File metadata that changes when the file is written or replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct FileIdentity {
     device: u64,
     inode: u64,
     length: u64,
-    /// In seconds and nanoseconds since 1970.
+    /// The modification time in seconds and nanoseconds since the Unix epoch.
     modified: (i64, i64),
 }
 
 impl FileIdentity {
-    /// Of the file at a path; none where it is looked for on `PATH`, or not there.
+    /// The identity of the file at `path`; `None` if it is missing or would be looked up on `PATH`.
     fn of(path: &Path) -> Option<Self> {
         let meta = std::fs::metadata(path)
             .ok()
@@ -150,8 +150,8 @@ impl Machine {
         })
     }
 
-    /// Starts the processes if the node is dead. Refuses to start another program than the first time: what a run finds
-    /// out about one must not be said of the other.
+    /// Starts the processes if the node is dead. Fails if the binary has changed since the first start,
+    /// because a run's results must describe a single build.
     pub(crate) fn start(self: &Arc<Machine>, spawner: &Spawner) -> Result<(), BackendError> {
         let mut process = self.process.lock();
         if matches!(*process, Process::Alive(_)) {
@@ -185,12 +185,12 @@ impl Machine {
             .map_err(BackendError::system(format!("watching node {}", self.spec.id)))
     }
 
-    /// Has the next start initialise the node, as the first one did.
+    /// Makes the next start run the initialisation commands again.
     pub(crate) fn prepare_again(&self) {
         self.prepared.store(false, Ordering::Relaxed);
     }
 
-    /// Runs the commands that precede the first start, unless that is done.
+    /// Runs the initialisation commands, unless they have already run.
     fn initialise(&self, spawner: &Spawner) -> Result<(), BackendError> {
         if self.prepare.is_empty() || self.prepared.load(Ordering::Relaxed) {
             return Ok(());
@@ -301,7 +301,7 @@ impl Machine {
         self.ended.notify_all();
     }
 
-    /// Takes the node's other processes down with one that exited by itself, and names that one in the log.
+    /// If a process exited by itself, kills the node's other processes and logs which one exited.
     fn first_exit(&self, leader: Pid, launch: &Launch, status: Option<EndStatus>) -> Process {
         let asked = *self.asked.lock();
         if !asked && self.launches.len() > 1 {
@@ -321,12 +321,12 @@ impl Machine {
         OpenOptions::new().create(true).append(true).open(&self.spec.log)
     }
 
-    /// Its network.
+    /// Its network namespace.
     pub(crate) fn namespace(&self) -> &Namespace {
         &self.namespace
     }
 
-    /// What the process is doing.
+    /// The node's current state.
     pub(crate) fn state(&self) -> Result<NodeState, BackendError> {
         let process = self.process.lock();
         match *process {
@@ -336,13 +336,13 @@ impl Machine {
         }
     }
 
-    /// SIGKILL to the process and all that it started.
+    /// Sends SIGKILL to the process and all its descendants.
     pub(crate) fn kill(&self) -> Result<(), BackendError> {
         self.kill_and(|| ())
     }
 
-    /// SIGKILL, and `and` at once: the process runs no more, but what it last asked of the
-    /// kernel is not over, and it does not end before that is.
+    /// Sends SIGKILL and calls `and` before waiting for the exit. At that point the process runs no more
+    /// code, but it cannot exit until its pending system call returns.
     pub(crate) fn kill_and(&self, and: impl FnOnce()) -> Result<(), BackendError> {
         let killed = self.kill_and_wait(|| {
             and();
@@ -355,7 +355,7 @@ impl Machine {
     fn kill_and_wait(&self, and: impl FnOnce()) -> Result<(), BackendError> {
         let mut process = self.process.lock();
         let Process::Alive(pid) = *process else {
-            // It ended by itself; what it started may not have.
+            // The process exited by itself, but its descendants may still be running.
             self.kill_tree(None)?;
             and();
             drop(process);
@@ -373,20 +373,20 @@ impl Machine {
             return Err(self.late("the exit"));
         }
         drop(process);
-        // The others end without anybody waiting for them here.
+        // No thread here waits for the other processes, so poll until they are gone.
         self.until("the exit of the child processes", || {
             let gone = killpg(pid, None) == Err(Errno::ESRCH);
             Ok(self.kill_tree(None)? && gone)
         })
     }
 
-    /// SIGKILL to all of its processes; true if none was left.
+    /// Sends SIGKILL to all of the node's processes. Returns true if none was left.
     fn kill_tree(&self, leader: Option<Pid>) -> Result<bool, BackendError> {
         let killed = self.tree.kill(leader.map(Pid::as_raw));
         killed.map_err(self.refused(Signal::SIGKILL))
     }
 
-    /// SIGSTOP to all of its processes.
+    /// Sends SIGSTOP to all of the node's processes.
     pub(crate) fn pause(&self) -> Result<(), BackendError> {
         let paused = self.until("the pause", || {
             let Process::Alive(pid) = *self.process.lock() else {
@@ -401,7 +401,7 @@ impl Machine {
         paused
     }
 
-    /// SIGCONT to all of its processes.
+    /// Sends SIGCONT to all of the node's processes.
     pub(crate) fn resume(&self) -> Result<(), BackendError> {
         let process = self.process.lock();
         let Process::Alive(pid) = *process else {
@@ -415,12 +415,12 @@ impl Machine {
         })
     }
 
-    /// Does something with the node's simulated disk; `None` if it has none.
+    /// Calls `work` with the node's simulated disk; `None` if it has none.
     pub(crate) fn with_disk<T>(&self, work: impl FnOnce(&Disk) -> T) -> Option<T> {
         self.disk.lock().as_ref().map(work)
     }
 
-    /// The node's clock, if it can be made wrong.
+    /// The node's clock, if clock faults are enabled.
     pub(crate) fn clock(&self) -> Option<&Clock> {
         self.clock.as_ref()
     }
@@ -466,7 +466,7 @@ impl Machine {
         Ok(())
     }
 
-    /// Waits until `ready` says so.
+    /// Polls until `ready` returns true.
     pub(crate) fn wait_until(
         &self,
         mut ready: impl FnMut() -> bool,
@@ -510,15 +510,15 @@ impl Machine {
     }
 }
 
-/// In the child, between fork and exec.
+/// Sets up the child process between fork and exec.
 fn prepare(namespace: &File, runner: Pid) -> std::io::Result<()> {
     setns(namespace.as_fd(), CloneFlags::CLONE_NEWNET)?;
     set_pdeathsig(Signal::SIGKILL)?;
-    // The runner may have died before that.
+    // The runner may have died before the parent-death signal was set.
     if getppid() != runner {
         return Err(Errno::ESRCH.into());
     }
-    // SAFETY: it restores what the runner ignores for itself only.
+    // SAFETY: this only restores the default action of a signal that the runner ignores.
     unsafe { signal(Signal::SIGTTOU, SigHandler::SigDfl) }?;
     Ok(())
 }
@@ -534,8 +534,8 @@ fn end_status(status: ExitStatus) -> Option<EndStatus> {
         .or(status.signal().map(EndStatus::Signaled))
 }
 
-/// Whether a child of ours has ended that nobody has waited for yet: it died a
-/// moment before it would have been killed.
+/// Whether a child has exited but has not been reaped yet, that is, it died just before we would have killed
+/// it.
 fn has_ended(pid: Pid) -> bool {
     let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
     matches!(
@@ -562,9 +562,8 @@ pub(crate) fn tail(path: &Path, lines: usize) -> Vec<String> {
         .collect()
 }
 
-/// The thread that starts processes. A process asks to be killed when its
-/// parent dies, and to the kernel the parent is the *thread* that forked it:
-/// so all are forked by one that lives as long as the lab.
+/// The thread that starts all processes. Each process requests SIGKILL on its parent's death, and the kernel
+/// treats the forking *thread* as the parent. So that thread must live as long as the lab.
 #[derive(Debug)]
 pub(crate) struct Spawner {
     requests: Mutex<Option<Sender<Request>>>,
@@ -597,7 +596,7 @@ impl Spawner {
         answered.recv().map_err(|_| gone())?
     }
 
-    /// Ends the thread, and with it every process that still lives.
+    /// Stops the thread, which kills every remaining process.
     pub(crate) fn stop(&self) {
         drop(self.requests.lock().take());
         if let Some(thread) = self.thread.lock().take() {

@@ -1,12 +1,10 @@
 //! The lab: a rootless cluster of local processes, each in its own network namespace.
 //!
-//! Every node gets a network namespace with one device, whose packets go through
-//! a switch of ours in the runner: that is where links are cut, delayed, lossy.
-//! (Asked to, or without a TUN driver, it has the kernel's own network instead,
-//! and iptables cut it: see [`Net`].)
-//! The node in place `i` (from 0) of the list has the address 10.99.0.(i+1). The
-//! runner sits at 10.99.0.254 with a way to every node that no partition touches:
-//! faults hit what is between nodes, never what is between node and client.
+//! Every node gets a network namespace with one device. Its packets pass through a user-space switch in the
+//! runner, which injects link faults. On request, or without a TUN driver, the lab uses a kernel bridge and
+//! iptables instead: see [`Net`]. The node at index `i` (from 0) has the address 10.99.0.(i+1). The runner is
+//! at 10.99.0.254 and can always reach every node: faults affect only the links between nodes, never those
+//! between a node and a client.
 //!
 //! ```no_run
 //! use nemesis::backend::lab::{self, Lab, LabOptions, NodeSpec};
@@ -64,31 +62,30 @@ pub use enter::{EnterError, LabHandle, enter};
 pub use launch::{Launch, NodeExtras};
 pub use machine::{Forwarding, NodeSpec};
 
-/// Most nodes that fit into the lab's network.
+/// The maximum number of nodes in the lab's network.
 pub const MAX_NODES: usize = 250;
 /// The runner's own address.
 pub const RUNNER: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 254);
 
-/// Address of the node in this place of the list, counted from 0.
+/// The address of the node at this index, counted from 0.
 ///
 /// # Panics
-/// If there is no room for so many: see [`MAX_NODES`].
+/// If `place` is not less than [`MAX_NODES`].
 pub fn address_of(place: usize) -> Ipv4Addr {
     assert!(place < MAX_NODES, "the lab has room for {MAX_NODES} nodes");
     Ipv4Addr::new(10, 99, 0, place as u8 + 1)
 }
 
-/// What carries packets between the nodes.
+/// The kind of network between the nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Net {
-    /// The switch; where there is no TUN driver, iptables.
+    /// The switch, or iptables if there is no TUN driver.
     #[default]
     Auto,
-    /// Our own switch in user space: exact, and able to do everything to a packet.
+    /// Our own user-space switch, which is exact and supports every link fault.
     Switch,
-    /// The kernel's bridge, with iptables and tc in each node's namespace: what
-    /// containers and real hosts have.
+    /// A kernel bridge with iptables and tc in each node's namespace, as with containers and real hosts.
     Iptables,
 }
 
@@ -117,21 +114,19 @@ impl std::str::FromStr for Net {
     }
 }
 
-/// How a lab is made.
+/// Options for starting a lab.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LabOptions {
-    /// Decides which packets are lost, delayed, duplicated, corrupted.
+    /// The seed that decides which packets are lost, delayed, duplicated or corrupted.
     pub seed: u64,
-    /// What carries packets between the nodes.
+    /// The kind of network between the nodes.
     pub net: Net,
     /// The device file of the TUN driver.
     pub tun: PathBuf,
-    /// Each node's data folder is a simulated disk, for power failures and the other
-    /// disk faults, instead of the ordinary one. At the end what is on it stays in
-    /// the folder.
+    /// Mount a simulated disk on each node's data directory, for power failures and other disk faults. When
+    /// the lab stops, the disk's contents are copied to the directory.
     pub simulated_disks: bool,
-    /// Nodes look at clocks that can be made wrong, by libfaketime. Each look
-    /// then costs them some microseconds.
+    /// Run the nodes under libfaketime, for clock faults. Each clock read then costs a few microseconds.
     pub fake_clocks: bool,
 }
 
@@ -147,13 +142,13 @@ impl Default for LabOptions {
     }
 }
 
-/// Why a lab could not be made.
+/// Why a lab could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum LabError {
-    /// No nodes, too many, or two of one name.
+    /// There are no nodes, too many, or two with the same name.
     #[error("{0}")]
     Nodes(String),
-    /// This machine lacks something.
+    /// This machine lacks a prerequisite.
     #[error("cannot start the lab: {0}")]
     Unsupported(#[from] Unsupported),
     /// A port of the host could not be opened.
@@ -161,19 +156,19 @@ pub enum LabError {
         "cannot listen on port {port} of 127.0.0.1 for node {node}: {source}; choose another port, or 0 for any free one"
     )]
     Port {
-        /// Whose.
+        /// The node that the port forwards to.
         node: NodeId,
-        /// Which.
+        /// The host port.
         port: u16,
-        /// What the system said.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// Namespaces, devices or threads could not be made.
+    /// Namespaces, devices or threads could not be created.
     #[error("{what}: {source}")]
     System {
-        /// What was tried.
+        /// The operation that failed.
         what: String,
-        /// What the system said.
+        /// The underlying error.
         source: std::io::Error,
     },
     /// A node could not be started.
@@ -181,17 +176,17 @@ pub enum LabError {
     Start(#[from] BackendError),
 }
 
-/// How a switch has done so far.
+/// Statistics of the lab's switch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Switched {
-    /// Packets passed on between all ports.
+    /// The number of packets forwarded between all ports.
     pub packets: u64,
-    /// Processor time that it took, all told.
+    /// The total CPU time of the switch's thread.
     pub busy: Duration,
 }
 
-/// A running lab. Clones are the same lab; it is taken down by [`Lab::stop`], or
-/// with the last clone.
+/// A running lab. Clones refer to the same lab. It shuts down on [`Lab::stop`], or when the last clone is
+/// dropped.
 #[derive(Clone, Debug)]
 pub struct Lab {
     inner: Arc<Inner>,
@@ -207,7 +202,7 @@ struct Inner {
     _handle: LabHandle,
 }
 
-/// What carries the packets, and shows how they fare.
+/// The lab's network, with the prober that verifies its link faults.
 #[derive(Debug)]
 enum Network {
     Switch {
@@ -218,8 +213,8 @@ enum Network {
 }
 
 impl Lab {
-    /// Makes the network and starts the nodes. Returns when their processes run,
-    /// not when they are ready: see [`Lab::wait_until`].
+    /// Creates the network and starts the nodes. Returns once their processes are running, which may be
+    /// before they are ready: see [`Lab::wait_until`].
     ///
     /// # Errors
     /// A [`LabError`]; nothing is then left running.
@@ -260,7 +255,7 @@ impl Lab {
                 if net == Net::Iptables {
                     return Ok(None);
                 }
-                // The driver makes devices in the namespace that opened it.
+                // The driver creates the device in the namespace in which it was opened.
                 let device = open_tun(&options.tun)?;
                 net::tun(&device, address)?;
                 Ok(Some(device))
@@ -351,7 +346,7 @@ impl Lab {
             .map(address_of)
     }
 
-    /// Where on the host's loopback this port of the node is reached.
+    /// The address on the host's loopback that forwards to this port of the node.
     pub fn forwarded(&self, node: &NodeId, port: u16) -> Option<SocketAddr> {
         self.inner
             .forwards
@@ -360,7 +355,7 @@ impl Lab {
             .map(forward::Forward::host)
     }
 
-    /// What the node's process is doing.
+    /// The node's current state.
     ///
     /// # Errors
     /// If there is no such node.
@@ -380,11 +375,10 @@ impl Lab {
             .unwrap_or_default()
     }
 
-    /// Waits until `ready` (asked again and again) says so.
+    /// Polls until `ready` returns true.
     ///
     /// # Errors
-    /// If the node dies before, or `patience` runs out: with the last lines of
-    /// its log.
+    /// If the node dies first, or `patience` expires. The error includes the last lines of its log.
     pub fn wait_until(
         &self,
         node: &NodeId,
@@ -402,10 +396,10 @@ impl Lab {
             .all(|machine| machine.with_disk(|_| ()).is_some())
     }
 
-    /// Whether the nodes' clocks can be made wrong.
+    /// Checks that clock faults can be injected.
     ///
     /// # Errors
-    /// Why not.
+    /// If libfaketime is missing, was not enabled for this lab, or cannot intercept a node's program.
     pub fn can_fake_clocks(&self) -> Result<(), Unsupported> {
         doctor::find_faketime()?;
         for machine in &self.inner.machines {
@@ -420,7 +414,7 @@ impl Lab {
         Ok(())
     }
 
-    /// What carries packets between the nodes: never [`Net::Auto`].
+    /// The network in use. Never [`Net::Auto`].
     pub fn net(&self) -> Net {
         match &self.inner.network {
             Network::Switch { .. } => Net::Switch,
@@ -428,7 +422,7 @@ impl Lab {
         }
     }
 
-    /// How the switch has done so far; none where the kernel carries the packets.
+    /// The switch's statistics; `None` if the lab uses the kernel bridge.
     pub fn switched(&self) -> Option<Switched> {
         match &self.inner.network {
             Network::Switch { switch, .. } => Some(Switched {
@@ -444,7 +438,7 @@ impl Lab {
         LabBackend::new(self.clone())
     }
 
-    /// Kills all nodes and closes their forwarded ports. Harmless when repeated.
+    /// Kills all nodes and closes their forwarded ports. Idempotent.
     pub fn stop(&self) {
         self.inner.stop();
     }
@@ -462,7 +456,7 @@ impl Lab {
 impl Inner {
     fn stop(&self) {
         self.forwards.lock().clear();
-        // All at once: each takes as long as its process takes to die.
+        // Kill concurrently, because each kill waits for its process to exit.
         std::thread::scope(|scope| {
             for machine in &self.machines {
                 scope.spawn(|| {
@@ -504,7 +498,7 @@ fn open_tun(path: &Path) -> std::io::Result<File> {
         .open(path)
 }
 
-/// Which network it is to be.
+/// Resolves the requested network to one that works on this machine.
 fn choose_net(options: &LabOptions) -> Result<Net, LabError> {
     let why_no_switch = match (options.net, open_tun(&options.tun)) {
         (Net::Iptables, _) => return can_iptables().map(|()| Net::Iptables).map_err(Into::into),

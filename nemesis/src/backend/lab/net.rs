@@ -12,7 +12,7 @@ use nix::sys::socket::{AddressFamily, SockFlag, SockType, socket};
 pub(crate) const NETMASK: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 0);
 /// The device through which a namespace reaches the switch.
 pub(crate) const DEVICE: &str = "eth0";
-/// Largest packet on it, as on an ordinary Ethernet.
+/// The device's MTU in bytes, as on ordinary Ethernet.
 pub(crate) const MTU: libc::c_int = 1500;
 
 nix::ioctl_write_ptr_bad!(get_flags_ioctl, libc::SIOCGIFFLAGS, libc::ifreq);
@@ -22,7 +22,7 @@ nix::ioctl_write_ptr_bad!(set_netmask_ioctl, libc::SIOCSIFNETMASK, libc::ifreq);
 nix::ioctl_write_ptr_bad!(set_mtu_ioctl, libc::SIOCSIFMTU, libc::ifreq);
 nix::ioctl_write_int!(tun_set_iff_ioctl, b'T', 202);
 
-/// An `ifreq` that names `device` and says nothing else.
+/// A zeroed `ifreq` with the name `device`.
 pub(crate) fn request(device: &str) -> libc::ifreq {
     // SAFETY: an ifreq is plain bytes, for which zeroes are valid.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
@@ -53,12 +53,12 @@ pub(crate) fn control_socket() -> Result<OwnedFd, Errno> {
     )
 }
 
-/// Raises the loopback device of the current network namespace.
+/// Brings up the loopback device of the current network namespace.
 pub(crate) fn loopback_up() -> Result<(), Errno> {
     raise(&control_socket()?, "lo", 0)
 }
 
-/// Raises a device, with more flags if wanted.
+/// Brings up a device, and also sets the flags in `more`.
 pub(crate) fn raise(control: &OwnedFd, device: &str, more: libc::c_int) -> Result<(), Errno> {
     let mut request = request(device);
     // SAFETY: the request outlives the calls, which read or fill in its flags.
@@ -71,7 +71,7 @@ pub(crate) fn raise(control: &OwnedFd, device: &str, more: libc::c_int) -> Resul
     Ok(())
 }
 
-/// Gives a device of the current namespace its address, and raises it.
+/// Assigns an address to a device of the current namespace, and brings it up.
 pub(crate) fn configure(device: &str, address: Ipv4Addr, more: libc::c_int) -> Result<(), Errno> {
     let control = control_socket()?;
     let mut request = request(device);
@@ -88,9 +88,8 @@ pub(crate) fn configure(device: &str, address: Ipv4Addr, more: libc::c_int) -> R
     raise(&control, device, more)
 }
 
-/// Makes a TUN device in the current namespace. What the namespace sends to
-/// others is read from the file, a packet at a time, without blocking; what is
-/// written to it arrives in the namespace.
+/// Creates a TUN device in the current namespace. Each non-blocking read of the file returns one packet that
+/// the namespace sent, and each write delivers one packet to it.
 pub(crate) fn tun(tun_device: &File, address: Ipv4Addr) -> Result<(), Errno> {
     let mut request = request(DEVICE);
     let flags = libc::IFF_TUN | libc::IFF_NO_PI;

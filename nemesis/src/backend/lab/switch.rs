@@ -21,22 +21,22 @@ use crate::fault::duration::Span;
 use crate::fault::link::{Delay, Distribution, Link, Probability};
 use crate::os::scheduling::be_punctual;
 
-/// Packets taken from one port before the next one's turn.
+/// The maximum number of packets read from one port before moving to the next.
 const BURST: usize = 64;
-/// How long it looks for the next packet before it sleeps: most come as answers, and
-/// where a core would fall asleep meanwhile, waking it costs as much again.
+/// How long the switch busy-polls for the next packet before it sleeps. Most packets are responses that
+/// follow quickly, and waking a sleeping core takes about as long again.
 const WAKEFUL: Duration = Duration::from_micros(20);
-/// How much a narrow link queues before it drops.
+/// The longest queueing delay on a bandwidth-limited link before it drops packets.
 const QUEUE: Duration = Duration::from_millis(200);
-/// How long packets wait on a link that reorders and has no delay of its own; netem wants as much.
+/// The delay on a link that reorders but has no delay of its own. netem needs the same.
 const MOMENT: Delay = Delay {
     mean: Span(Duration::from_millis(1)),
     jitter: Span(Duration::ZERO),
     distribution: Distribution::Uniform,
 };
 
-/// Where packets come from and go to: a device whose every read and write is one
-/// IPv4 packet, and the last byte of the address at the other end.
+/// A switch port: a device that transfers one IPv4 packet per read or write, and the last byte of the address
+/// behind it.
 #[derive(Debug)]
 pub(crate) struct Port {
     pub(crate) device: File,
@@ -68,7 +68,7 @@ impl Switch {
         })
     }
 
-    /// Processor time that it took so far.
+    /// The CPU time that the switch has used so far.
     pub(crate) fn busy(&self) -> Duration {
         let thread = self.thread.as_ref().map(JoinHandleExt::as_pthread_t);
         thread.map_or(Duration::ZERO, processor_time)
@@ -92,7 +92,7 @@ impl Drop for Switch {
     }
 }
 
-/// What a thread that has not been joined has used of the processors.
+/// The CPU time of a thread that has not been joined.
 fn processor_time(thread: nix::libc::pthread_t) -> Duration {
     let mut clock = 0;
     let mut time = nix::libc::timespec {
@@ -111,7 +111,7 @@ fn processor_time(thread: nix::libc::pthread_t) -> Duration {
     Duration::from(TimeSpec::from(time))
 }
 
-/// A packet on its way.
+/// A delayed packet.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Late {
     at: Instant,
@@ -121,12 +121,12 @@ struct Late {
     packet: Vec<u8>,
 }
 
-/// What a link remembers of the packets before.
+/// The state that a link keeps between packets.
 #[derive(Clone, Copy)]
 struct Path {
-    /// Until when the narrow link is busy sending what it has queued.
+    /// When the bandwidth-limited link will have sent everything it has queued.
     busy: Instant,
-    /// When the last packet arrives that may not be overtaken.
+    /// The arrival time of the last in-order packet.
     last: Instant,
 }
 
@@ -205,8 +205,8 @@ impl Works {
                 return;
             };
             let packet = &mut buffer[..length];
-            // Only IPv4 is spoken here; other packets (IPv6 looking for its
-            // routers) and those to nobody vanish as on a real wire.
+            // Only IPv4 is supported. Other packets (such as IPv6 router solicitations) and packets to
+            // unknown addresses are dropped.
             if length < 20 || packet[0] >> 4 != 4 {
                 continue;
             }
@@ -225,7 +225,7 @@ impl Works {
     }
 
     fn write(&mut self, from: usize, to: usize, packet: &[u8]) {
-        // A device that takes no more drops the packet, as a real one would.
+        // A full device drops the packet, as a real one would.
         let written = (&self.ports[to].device).write(packet);
         let count = self.board.count(from, to);
         Count::add(if written.is_ok() {
@@ -276,7 +276,7 @@ impl Works {
         probability > 0.0 && self.rng.random_bool(probability)
     }
 
-    /// When a packet of this many bytes arrives over a bad link.
+    /// Computes when a packet of this size arrives over a degraded link.
     fn arrival(&mut self, from: usize, to: usize, link: &Link, bytes: usize) -> Arrival {
         let now = Instant::now();
         let path = from * self.ports.len() + to;
@@ -289,7 +289,7 @@ impl Works {
             at = busy + Duration::from_secs_f64(bytes as f64 * 8.0 / bits as f64);
             self.paths[path].busy = at;
         }
-        // Only what waits can be overtaken.
+        // Only a delayed packet can be overtaken.
         let reorders = link.reorder != Probability::NEVER;
         let delay = link.delay.or(reorders.then_some(MOMENT));
         if self.happens(link.reorder.get()) {
@@ -297,18 +297,18 @@ impl Works {
                 Count::add(&self.board.count(from, to).overtook);
             }
         } else if let Some(delay) = &delay {
-            // A path keeps its order: what would overtake waits.
+            // Preserve order: a packet never arrives before the previous one.
             at = (at + draw(delay, &mut self.rng)).max(self.paths[path].last);
             self.paths[path].last = at;
         }
         if at <= now { Arrival::Now } else { Arrival::At(at) }
     }
 
-    /// Delivers what is due, and says when the next one is.
+    /// Delivers the packets that are due, and returns when the next one is due.
     fn deliver_late(&mut self, now: Instant) -> Option<Instant> {
         while self.late.peek().is_some_and(|Reverse(late)| late.at <= now) {
             let Reverse(late) = self.late.pop()?;
-            // A cut stops what is on its way, too.
+            // A cut also drops the packets in flight.
             if self.rules.link(late.from, late.to).is_some_and(|link| link.cut) {
                 Count::add(&self.board.count(late.from, late.to).cut);
             } else {
@@ -325,7 +325,7 @@ enum Arrival {
     Never,
 }
 
-/// One delay of the distribution.
+/// Samples one delay from the distribution.
 fn draw(delay: &Delay, rng: &mut ChaCha8Rng) -> Duration {
     let (mean, jitter) = (delay.mean.0.as_secs_f64(), delay.jitter.0.as_secs_f64());
     if jitter == 0.0 {
@@ -338,8 +338,7 @@ fn draw(delay: &Delay, rng: &mut ChaCha8Rng) -> Duration {
             let (u, v): (f64, f64) = (1.0 - rng.random::<f64>(), rng.random());
             (-2.0 * u.ln()).sqrt() * (std::f64::consts::TAU * v).cos()
         }
-        // Shape 3, moved so that its mean is zero: from -0.5 up, one in a
-        // thousand above 8.5.
+        // Shape 3, shifted to a mean of zero. The minimum is -0.5, and one sample in a thousand exceeds 8.5.
         Distribution::Pareto => (1.0 - rng.random::<f64>()).powf(-1.0 / 3.0) - 1.5,
     };
     Duration::from_secs_f64((mean + jitter * deviation).max(0.0))

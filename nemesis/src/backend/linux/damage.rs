@@ -1,6 +1,6 @@
 //! Truncates or corrupts the files of a dead node.
 //!
-//! There is no undo: the node must notice.
+//! Damage is never undone: the node must detect it.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -18,21 +18,21 @@ pub(crate) const NOTHING: &str = "it has no data to damage";
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Found {
     pub(crate) path: PathBuf,
-    /// Its length in bytes, without the zeros at its end: those are room that was taken and not used yet.
+    /// Its length in bytes without trailing zeros, which are unused preallocated space.
     pub(crate) length: u64,
 }
 
-/// What is done to one file.
+/// One change to one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Wound {
-    /// It ends here now.
+    /// Truncates the file from `was` to `length` bytes.
     Cut { path: PathBuf, length: u64, was: u64 },
-    /// This bit (0 is the lowest) of the byte at this offset is another.
+    /// Flips bit `bit` (0 is the lowest) of the byte at `offset`.
     Flip { path: PathBuf, offset: u64, bit: u8 },
 }
 
 impl Wound {
-    /// The file that it is in.
+    /// The affected file.
     pub(crate) fn path(&self) -> &Path {
         match self {
             Wound::Cut { path, .. } | Wound::Flip { path, .. } => path,
@@ -53,11 +53,11 @@ impl std::fmt::Display for Wound {
     }
 }
 
-/// Where damage strikes: a pure choice among the files that hold something. Each
-/// byte is as likely as every other to be hit by a flip, each file by a cut.
+/// Chooses what to damage among the non-empty files, without any I/O. A bit flip picks a byte uniformly, and
+/// a truncation picks a file uniformly.
 pub(crate) fn choose(damage: Damage, found: &[Found], rng: &mut ChaCha8Rng) -> Option<Vec<Wound>> {
     let mut files: Vec<&Found> = found.iter().filter(|file| file.length > 0).collect();
-    // However the file system lists them.
+    // Make the choice independent of the order in which the file system lists them.
     files.sort();
     if files.is_empty() {
         return None;
@@ -118,7 +118,7 @@ pub(crate) fn files_below(folders: &[PathBuf]) -> std::io::Result<Vec<Found>> {
     Ok(found)
 }
 
-/// The length of a file without the zeros at its end.
+/// The length of a file without trailing zeros.
 fn used(file: &File) -> std::io::Result<u64> {
     let mut end = file.metadata()?.len();
     let mut block = [0; 64 << 10];
@@ -134,7 +134,7 @@ fn used(file: &File) -> std::io::Result<u64> {
     Ok(0)
 }
 
-/// Strikes, and reads back that it did. On disk when it returns.
+/// Applies and syncs the damage. Returns whether reading the file back confirms it.
 pub(crate) fn strike(wound: &Wound) -> std::io::Result<bool> {
     let open = |path: &Path| OpenOptions::new().read(true).write(true).open(path);
     match wound {
@@ -157,8 +157,7 @@ pub(crate) fn strike(wound: &Wound) -> std::io::Result<bool> {
     }
 }
 
-/// Damages files below these folders of this machine, and says what was done and
-/// whether it was seen to be.
+/// Damages files below these local directories. Returns whether the damage was confirmed, and a description.
 pub(crate) fn damage_folders(
     damage: Damage,
     folders: &[PathBuf],
@@ -200,13 +199,13 @@ pub(crate) fn damage_among(
     Ok((seen, told(&wounds)))
 }
 
-/// The wounds as a sentence.
+/// Describes the damage in one line.
 pub(crate) fn told(wounds: &[Wound]) -> String {
     let all: Vec<String> = wounds.iter().map(Wound::to_string).collect();
     all.join("; ")
 }
 
-/// Removes everything in these folders, which stay.
+/// Removes the contents of these directories, but not the directories themselves.
 pub(crate) fn empty(folders: &[PathBuf]) -> std::io::Result<()> {
     for folder in folders {
         let entries = match std::fs::read_dir(folder) {

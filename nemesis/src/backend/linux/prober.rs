@@ -1,7 +1,7 @@
 //! Verifies link faults by sending UDP packets between network namespaces.
 //!
-//! Used wherever we can have a socket in each node's network: in the lab over
-//! either of its networks, and in containers.
+//! Used wherever we can open a socket in each node's network namespace: in the lab, with either of its
+//! networks, and in containers.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -18,26 +18,25 @@ use crate::fault::link::{Link, LinkMatrix, Probability};
 use crate::fault::node::NodeId;
 use crate::fault::probe::LinkProbe;
 
-/// Packets sent over a link that is good or cut: one shows it, more only if the
-/// first found a full queue.
+/// The maximum number of probes on a good or cut link. One is enough unless it meets a full queue.
 const TRIES: u32 = 5;
-/// Packets sent over a link that is bad in between.
+/// The number of probes on a degraded link.
 const SAMPLE: u32 = 20;
 /// The longest that a probe waits for a delayed packet.
 const LONGEST_FLIGHT: Duration = Duration::from_secs(5);
 /// How long a packet may take over a link without delay, on a busy machine.
 const PATIENCE: Duration = Duration::from_millis(200);
-/// How long a cut is given to let something through where no switch counts. The
-/// kernel delivers within its own call or never: by then it lies in our socket.
+/// How long to wait for a packet to cross a cut link when there are no switch counters. The kernel delivers
+/// within the send call or never, so by then the packet would be in our socket.
 const SILENCE: Duration = Duration::from_millis(30);
-/// How long packets should take through a narrow link for its width to show. The
-/// queues before it hold more.
+/// How long probes should occupy a bandwidth-limited link to measure its rate, in seconds. Its queue holds
+/// more than that.
 const SQUEEZE: f64 = 0.08;
-/// Largest probe: it must fit into one packet of an ordinary Ethernet.
+/// The largest probe size in bytes. It must fit into one Ethernet frame.
 const LARGEST: usize = 1400;
-/// Most packets sent through a narrow link.
+/// The maximum number of probes on a bandwidth-limited link.
 const BURST: u32 = 60;
-/// Bytes of the headers before a probe, IPv4 and UDP.
+/// The size of the IPv4 and UDP headers in bytes.
 const HEADERS: usize = 28;
 /// First byte of a probe.
 const MAGIC: u8 = 0xA7;
@@ -55,27 +54,27 @@ struct Trial {
     from: usize,
     to: usize,
     wanted: Link,
-    /// Bytes of each packet, and how many are sent at most.
+    /// The size of each packet in bytes. At most `most` packets are sent.
     size: usize,
     most: u32,
     sent: Vec<Instant>,
     arrived: BTreeMap<u32, Duration>,
-    /// When the last that was new arrived.
+    /// When the last non-duplicate packet arrived.
     last: Option<Instant>,
-    /// Packets that came a second time, and that came after a later one.
+    /// The number of duplicates. `overtaken` counts the packets that arrived out of order.
     twice: u64,
     overtaken: u64,
-    /// What a switch has counted before, if there is one.
+    /// The switch's counters before the probe, if there is a switch.
     stopped_before: u64,
     marked_before: [u64; 2],
-    /// When the next packet may be sent, or the last is given up.
+    /// When to send the next packet, or to stop waiting for the last one.
     due: Instant,
     over: bool,
 }
 
 impl Prober {
-    /// A prober with a socket for each node, in order; none for nodes that have no
-    /// network now. Links to and from those are not probed.
+    /// Creates a prober from each node's socket, in node order. A node that currently has no network has
+    /// `None`, and its links are not probed.
     pub(crate) fn new(sockets: Vec<Option<UdpSocket>>) -> std::io::Result<Prober> {
         let addresses = sockets
             .iter()
@@ -88,7 +87,7 @@ impl Prober {
         })
     }
 
-    /// Probes these links, all at once.
+    /// Probes these links concurrently.
     pub(crate) fn probe(
         &mut self,
         wanted: &LinkMatrix,
@@ -117,7 +116,7 @@ impl Prober {
             .collect())
     }
 
-    /// Sends what is to be sent now, and ends the trial when it has its answer.
+    /// Sends the next packet if it is due, and ends the trial once its result is known.
     fn advance(&self, number: u32, trial: &mut Trial, board: Option<&Board>) -> std::io::Result<()> {
         let now = Instant::now();
         let seen = trial.sent.len() as u32;
@@ -125,8 +124,8 @@ impl Prober {
         if trial.wanted.is_good() && !trial.arrived.is_empty() {
             trial.over = true;
         } else if trial.wanted.cut && seen > 0 && trial.has_been_stopped(board) {
-            // The switch takes packets in order: by the time that it counts one
-            // as cut, ours before it are cut as well.
+            // The switch handles packets in order, so once it counts one as cut, our earlier packets were cut
+            // as well.
             trial.over = true;
         } else if !trial.over && now >= trial.due {
             if seen == most {
@@ -141,26 +140,26 @@ impl Prober {
                 let socket = self.sockets[trial.from].as_ref().expect("only such are probed");
                 let address = self.addresses[trial.to].expect("only such are probed");
                 match socket.send_to(&probe, address) {
-                    // A full queue is a packet lost, not a probe that failed.
+                    // A full queue counts as a lost packet, not as an error.
                     Err(error) if error.kind() != ErrorKind::WouldBlock => return Err(error),
                     _ => {}
                 }
                 trial.due = now + trial.patience(seen + 1 == most, board.is_some());
             }
         }
-        // Only what comes late or never shows duplicates where nobody counts them.
+        // Without switch counters, duplicates can be detected only by waiting until the timeout.
         let waits = trial.wanted.duplicate != Probability::NEVER && board.is_none();
         trial.over |= trial.arrived.len() == most as usize && !waits;
         Ok(())
     }
 
-    /// Takes in what arrives until something is due.
+    /// Receives packets until the next trial is due.
     fn receive(&self, trials: &mut [Trial]) -> std::io::Result<()> {
         let open: Vec<&Trial> = trials.iter().filter(|trial| !trial.over).collect();
         let Some(due) = open.iter().map(|trial| trial.due).min() else {
             return Ok(());
         };
-        // A cut shows in a counter, which nothing signals: look often.
+        // A cut shows only in a counter, which does not wake us, so poll often.
         let longest = if open.iter().any(|trial| trial.wanted.cut) {
             Duration::from_micros(200)
         } else {
@@ -188,7 +187,7 @@ impl Prober {
                 let Some(trial) = trials.get_mut(number as usize) else {
                     continue;
                 };
-                // A packet of an earlier round that was long on its way.
+                // Ignore a late packet from an earlier round.
                 if round != self.round || trial.to != to || Some(sender) != self.addresses[trial.from] {
                     continue;
                 }
@@ -258,7 +257,7 @@ impl Trial {
             (false, true) => PATIENCE + flight,
             (false, false) if self.wanted.cut && !counted => Duration::from_millis(5),
             (false, false) if self.wanted.cut => Duration::from_millis(20),
-            // All at once, for the narrow link to squeeze.
+            // Send in one burst, to saturate the link.
             (false, false) if self.wanted.bandwidth.is_some() => Duration::ZERO,
             (false, false) => Duration::from_millis(1),
         }
@@ -268,8 +267,7 @@ impl Trial {
         board.is_some_and(|board| board.count(self.from, self.to).stopped() > self.stopped_before)
     }
 
-    /// Bits a second at which what arrived came through, from the first sent to
-    /// the last there.
+    /// The measured throughput in bits per second, from the first send to the last arrival.
     fn rate(&self) -> Option<u64> {
         self.wanted.bandwidth?;
         let took = self.last?.duration_since(*self.sent.first()?).as_secs_f64();
@@ -308,8 +306,7 @@ impl Trial {
     }
 }
 
-/// Size and number of the packets that show how narrow a link of so many bits a
-/// second is: enough to keep it busy for [`SQUEEZE`], if it is that narrow.
+/// The size and number of probes that keep a link of `bits` per second busy for [`SQUEEZE`].
 fn sample_of(bits: u64) -> (usize, u32) {
     let bytes = bits as f64 * SQUEEZE / 8.0;
     let size = (bytes / f64::from(SAMPLE)) as usize;
@@ -318,8 +315,8 @@ fn sample_of(bits: u64) -> (usize, u32) {
     (size, most.clamp(4, BURST))
 }
 
-/// Whether packets came through no faster than the link is wide. The buckets of
-/// real shapers let a few packets pass at once.
+/// Whether the measured rate respects the bandwidth limit. There is a margin, because the token buckets of
+/// real shapers let a short burst pass.
 pub(crate) fn is_narrow(wanted: &Link, rate: Option<u64>) -> bool {
     match (wanted.bandwidth, rate) {
         (Some(bits), Some(rate)) => rate as f64 <= bits as f64 * 1.5,
@@ -331,8 +328,8 @@ fn marked(count: &Count) -> [u64; 2] {
     [&count.duplicated, &count.overtook].map(|count| count.load(Ordering::Acquire))
 }
 
-/// False if something of this probability happened to none of so many packets,
-/// where that is a less than one in a million accident.
+/// False if an event of this probability affected none of the `sent` packets, and the chance of that is less
+/// than one in a million.
 pub(crate) fn is_shown(probability: Probability, sent: u32, happened: u64) -> bool {
     happened > 0 || (1.0 - probability.get()).powi(i32::try_from(sent).unwrap_or(i32::MAX)) > 1e-6
 }
@@ -343,7 +340,7 @@ pub(crate) fn flight(link: &Link) -> Duration {
     longest.min(LONGEST_FLIGHT)
 }
 
-/// Whether packets fared as the link is meant to let them fare.
+/// Whether the probe results are consistent with the link's settings.
 pub(crate) fn behaves(
     wanted: &Link,
     sent: u32,
@@ -352,7 +349,7 @@ pub(crate) fn behaves(
     stopped: Option<u64>,
 ) -> bool {
     if wanted.cut {
-        // Where nobody has counted yet, the backend's own counters come after.
+        // If there is no drop count yet, the backend checks its own counters afterwards.
         return arrived == 0 && stopped != Some(0);
     }
     if wanted.is_good() {
@@ -372,8 +369,8 @@ pub(crate) fn behaves(
         && (arrived > 0 || lost_share > 0.3 || may_be_underway)
 }
 
-/// False if losing `lost` of `sent` is a less than one in a million accident at
-/// this probability. A narrow link may lose more; it is never wanted to lose less.
+/// False if the chance of losing at most `lost` of `sent` packets at this probability is less than one in a
+/// million. The test is one-sided, because a bandwidth-limited link may lose more.
 fn is_plausible(lost: u32, sent: u32, probability: f64) -> bool {
     if probability >= 1.0 {
         return lost == sent;

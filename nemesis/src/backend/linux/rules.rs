@@ -10,7 +10,7 @@ use parking_lot::{Condvar, Mutex};
 use crate::fault::link::{Link, LinkMatrix};
 use crate::fault::node::NodeId;
 
-/// The links by place: `links[from * n + to]` of the `n` nodes.
+/// The links between `n` nodes, indexed as `links[from * n + to]`.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Rules {
     n: usize,
@@ -30,14 +30,14 @@ impl Rules {
         Rules { n, links }
     }
 
-    /// The link between two ports. Ports from `n` on (the runner's) are never
-    /// touched: faults hit links between nodes.
+    /// The link between two ports. `None` for ports from `n` on (the runner's), because faults affect only
+    /// links between nodes.
     pub(crate) fn link(&self, from: usize, to: usize) -> Option<&Link> {
         (from < self.n && to < self.n).then(|| &self.links[from * self.n + to])
     }
 }
 
-/// What became of the packets of one link. Written by the switch only.
+/// The packet counters of one link. Only the switch writes them.
 #[derive(Debug, Default)]
 pub(crate) struct Count {
     pub(crate) passed: AtomicU64,
@@ -51,7 +51,7 @@ pub(crate) struct Count {
 
 impl Count {
     pub(crate) fn add(counter: &AtomicU64) {
-        // One writer, and readers that want a figure, not an order.
+        // There is a single writer, and readers need no ordering.
         counter.store(counter.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
 
@@ -64,7 +64,7 @@ impl Count {
     }
 }
 
-/// Rules on one side, the switch on the other.
+/// The rules and counters that the switch shares with the rest of the lab.
 #[derive(Debug)]
 pub(crate) struct Board {
     rules: Mutex<Arc<Rules>>,
@@ -76,7 +76,7 @@ pub(crate) struct Board {
     pub(crate) wake: EventFd,
 }
 
-/// How long the switch may take to obey before it is taken for dead.
+/// How long the switch may take to apply new rules before it is presumed dead.
 const OBEDIENCE: Duration = Duration::from_secs(5);
 
 impl Board {
@@ -95,12 +95,12 @@ impl Board {
         })
     }
 
-    /// What was counted of a link.
+    /// The counters of a link.
     pub(crate) fn count(&self, from: usize, to: usize) -> &Count {
         &self.counts[from * self.ports + to]
     }
 
-    /// Packets passed on over all links.
+    /// The number of packets forwarded over all links.
     pub(crate) fn passed(&self) -> u64 {
         self.counts
             .iter()
@@ -108,8 +108,8 @@ impl Board {
             .sum()
     }
 
-    /// Lays rules, and returns once the switch obeys them: no packet that it
-    /// reads from now on fares by the old ones.
+    /// Installs rules, and waits until the switch has applied them. The old rules affect no packet that it
+    /// reads after that.
     pub(crate) fn lay(&self, rules: Rules) -> std::io::Result<()> {
         let mut current = self.rules.lock();
         *current = Arc::new(rules);
@@ -141,18 +141,18 @@ impl Board {
         matrix
     }
 
-    /// Newest version of the rules; cheap, for the switch to ask at every turn.
+    /// The latest version of the rules. Cheap enough for the switch to call on every iteration.
     pub(crate) fn version(&self) -> u64 {
         self.wanted.load(Ordering::Acquire)
     }
 
-    /// The rules, and the version that they are at least of.
+    /// A version number, and rules that are at least that recent.
     pub(crate) fn current(&self) -> (u64, Arc<Rules>) {
         let rules = self.rules.lock();
         (self.wanted.load(Ordering::Acquire), Arc::clone(&rules))
     }
 
-    /// The switch says which version it obeys.
+    /// Called by the switch to acknowledge that it has applied `version`.
     pub(crate) fn obey(&self, version: u64) {
         *self.obeyed.lock() = version;
         self.obeying.notify_all();

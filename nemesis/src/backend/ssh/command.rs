@@ -42,7 +42,7 @@ impl SshCommand {
             options.extend(["-o".to_owned(), format!("ServerAliveInterval={DEFAULT_SECONDS}")]);
         }
         let shell = if cluster.sudo {
-            // sudo forgets by which port we came, which rules must leave open.
+            // sudo drops SSH_CONNECTION, which we need to find the port that the rules must leave open.
             "exec sudo -n sh -c 'export SSH_CONNECTION=\"$1\"; exec sh' sh \"$SSH_CONNECTION\""
         } else {
             "exec sh"
@@ -59,8 +59,8 @@ impl SshCommand {
     }
 }
 
-/// The settings that ssh would use for this host, one a line; it does not connect. Empty if ssh fails, which the real
-/// connection then reports.
+/// The settings that ssh would use for this host, one per line, without connecting. Empty if ssh fails; the
+/// real connection then reports the error.
 fn configuration(options: &[String], host: &str) -> String {
     let mut ssh = Command::new("ssh");
     // In batch mode Debian's ssh shows a keep-alive interval that the user did not set.

@@ -1,9 +1,8 @@
 //! A persistent ssh connection to a shell on one machine.
 //!
-//! One `ssh` runs for each node as long as the backend lives, with a shell behind
-//! it that is handed one script after the other. No control socket, no helper and
-//! no file is left anywhere, whatever ends us: with our end of the pipe gone the
-//! shell over there ends as well.
+//! For the lifetime of the backend, one `ssh` process per node runs a shell that executes scripts one at a
+//! time. However we exit, no control socket, helper or file is left behind: the remote shell exits when our
+//! end of the pipe closes.
 
 use std::io::{BufRead, BufReader, Error, ErrorKind, Write};
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -17,18 +16,18 @@ use crate::backend::linux::netfilter::Shell;
 
 /// How long a script may take.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// How long a machine that was not reached is taken to be away still: connecting may take seconds, in which nothing is
-/// done to the others.
+/// How long to wait before reconnecting to an unreachable machine. An attempt can take seconds, and delays
+/// work on the other machines.
 const AWAY: Duration = Duration::from_secs(3);
-/// Lines of what ssh itself said that are kept for an error.
+/// The number of lines of ssh's standard error to include in an error.
 const SAID: usize = 5;
 
-/// A line to one machine. It is opened when first used, and again after it broke.
+/// A connection to one machine. It is opened on first use, and reopened after a failure.
 #[derive(Debug)]
 pub(super) struct Line {
     pub(super) command: SshCommand,
     open: Mutex<Option<Open>>,
-    /// When it was last not reached, and why.
+    /// The time and cause of the last failed connection attempt.
     away: Mutex<Option<(Instant, String)>>,
 }
 
@@ -41,7 +40,7 @@ struct Open {
 }
 
 impl Line {
-    /// A line by this command, which ends in a shell that reads scripts.
+    /// Creates a connection that uses `command`, which must start a shell that reads scripts.
     pub(super) fn new(command: SshCommand) -> Line {
         Line {
             command,
@@ -50,10 +49,10 @@ impl Line {
         }
     }
 
-    /// Runs a script to its end and returns what it printed, errors among it.
+    /// Runs a script to completion and returns its standard output and standard error together.
     ///
     /// # Errors
-    /// If the machine is not reached, the script fails, or takes too long.
+    /// If the machine is unreachable, or the script fails or times out.
     pub(super) fn script(&self, script: &str) -> std::io::Result<String> {
         let mut slot = self.open.lock();
         let mut open = match slot.take() {
@@ -92,7 +91,7 @@ impl Open {
             .args(&command.words[1..])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            // What ssh says (a host key, a refusal) must not mix with a terminal.
+            // Keep ssh's own messages (host keys, refusals) off the terminal.
             .stderr(Stdio::piped())
             .spawn()?;
         let (lines, from) = channel();
@@ -121,11 +120,11 @@ impl Open {
         Ok(open)
     }
 
-    /// The exit status, and everything before it.
+    /// Runs a script and returns its exit status and output.
     fn script(&mut self, script: &str, timeout: Duration) -> std::io::Result<(String, String)> {
         self.scripts += 1;
         let mark = format!("ordeal-{}-{}:", std::process::id(), self.scripts);
-        // In braces and not in a subshell: what the first one sets must stay.
+        // Use braces rather than a subshell, so that the variables set by the first script persist.
         let framed = format!("{{ {script}\n}} </dev/null 2>&1; printf '\\n%s%d\\n' '{mark}' $?\n");
         if self.to.write_all(framed.as_bytes()).is_err() {
             return Err(self.broken());
@@ -139,7 +138,7 @@ impl Open {
             {
                 Ok(line) => match line.strip_prefix(&mark) {
                     Some(status) => {
-                        // The line break before the mark is ours.
+                        // Remove the newline that we printed before the marker.
                         printed.truncate(printed.len().saturating_sub(1));
                         return Ok((status.trim().to_owned(), printed));
                     }
@@ -156,7 +155,7 @@ impl Open {
         }
     }
 
-    /// Why ssh ended, in its own words.
+    /// Kills ssh and builds an error from its last messages.
     fn broken(&mut self) -> Error {
         let _ = self.ssh.kill();
         let stderr = self.ssh.stderr.take();
@@ -196,13 +195,13 @@ impl Shell for Line {
     }
 
     fn entrance(&self) -> Option<u16> {
-        // Its last word is the port of the server.
+        // The last word of SSH_CONNECTION is the server's port.
         let told = self.script("echo \"${SSH_CONNECTION##* }\"").ok()?;
         told.trim().parse().ok()
     }
 }
 
-/// The same machine, in a network of its own that ends with each command.
+/// Runs each command on the machine in a new, temporary network namespace.
 pub(super) struct Spare<'a>(pub(super) &'a Line);
 
 impl Shell for Spare<'_> {
@@ -211,7 +210,7 @@ impl Shell for Spare<'_> {
     }
 }
 
-/// A word as a shell reads it back.
+/// Quotes a word for the shell.
 pub(super) fn quoted(word: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,+@%".contains(c);
     if !word.is_empty() && word.chars().all(plain) {
@@ -224,7 +223,7 @@ pub(super) fn quoted(word: &str) -> String {
 mod tests {
     use super::*;
 
-    /// What ssh would lead to, without ssh.
+    /// A connection to a local command instead of ssh.
     fn line(words: &[&str]) -> Line {
         Line::new(SshCommand {
             words: words.iter().map(ToString::to_string).collect(),

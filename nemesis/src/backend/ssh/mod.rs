@@ -1,10 +1,8 @@
 //! Backend for a cluster on other machines, reached by ssh. Experimental.
 //!
-//! Links are worsened by iptables and tc over there, with the very same chain as
-//! in containers; processes are found, signalled and started by the commands that
-//! the cluster file gives. Nothing is installed, and nothing of ours runs there
-//! but a shell. Rules name addresses of nodes, so whoever works from another
-//! machine is never cut off.
+//! Link faults use iptables and tc on the remote machines, with the same chain as in containers. Processes
+//! are found, signalled and started with the commands from the cluster file. Nothing is installed, and only a
+//! shell runs remotely. The rules match the nodes' addresses, so a user on another machine is never cut off.
 
 mod command;
 mod connection;
@@ -31,66 +29,66 @@ use crate::fault::{Ability, Damage};
 use command::SshCommand;
 use connection::{Line, Spare, quoted};
 
-/// Time between two looks whether a machine has lost its rules.
+/// The interval between checks for machines that have lost their rules.
 const GLANCE: Duration = Duration::from_secs(1);
-/// Prints a machine's addresses, a word each.
+/// A script that prints a machine's addresses, separated by whitespace.
 const ADDRESSES: &str =
     "ip -o addr show scope global 2>/dev/null | awk '{ sub(\"/.*\", \"\", $4); print $4 }'; true";
-/// Prints the length of each file without the zeros at its end, which are room that was taken and not used yet, and its
-/// path. To awk a zero is the end of a line, and a byte that ends one is any other.
+/// A script that prints each file's length and path. The length excludes trailing zeros, which are unused
+/// preallocated space. For awk, `tr` turns zero bytes into newlines, and newlines into an ordinary character.
 const USED: &str = r#"for f; do printf "%s %s\n" "$(tr "\0\n" "\nx" <"$f" | LC_ALL=C awk "{ at += length + 1; if (length) end = at - 1 } END { print end + 0 }")" "$f"; done"#;
-/// Time between two looks at a process over there.
+/// The polling interval for a remote process.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// How the machines of a cluster are reached, and what runs on them. In the
-/// commands `{node}` and `{address}` are filled in.
+/// How to reach the machines of a cluster and control its nodes. In the commands, `{node}` and `{address}`
+/// are substituted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SshCluster {
-    /// Further arguments of ssh: `["-i", "key", "-p", "2222"]`.
+    /// Additional ssh arguments, for example `["-i", "key", "-p", "2222"]`.
     #[serde(default)]
     pub options: Vec<String>,
-    /// As whom; by default as ssh's own configuration says.
+    /// The login user. Default: the one in ssh's configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// Where ssh goes for a node, if that is not its address.
+    /// The ssh host of each node for which it differs from the node's address.
     #[serde(default)]
     pub hosts: BTreeMap<NodeId, String>,
-    /// The user is not root over there, and may `sudo` without a password.
+    /// Run commands through `sudo`, for a user who is not root. It must not ask for a password.
     #[serde(default)]
     pub sudo: bool,
-    /// Prints the process ids of the node, or nothing: `pgrep -x etcd`.
+    /// A command that prints the node's pids, if any, for example `pgrep -x etcd`.
     pub pids: String,
-    /// Starts the node, and returns: `systemctl start etcd`.
+    /// A command that starts the node and returns, for example `systemctl start etcd`.
     pub start: String,
-    /// The folder of its data, if it may be damaged or thrown away.
+    /// The node's data directory. Set it to allow faults that damage or delete the data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<String>,
 }
 
-/// Faults on machines reached by ssh.
+/// Injects faults into machines over ssh.
 #[derive(Debug)]
 pub struct SshBackend {
     cluster: SshCluster,
     nodes: Vec<NodeId>,
     addresses: Addresses,
     lines: BTreeMap<NodeId, Line>,
-    /// Nodes that can be reached over IPv6, of which no rule knows.
+    /// Nodes with an IPv6 address, which the rules do not cover.
     with_ipv6: BTreeSet<NodeId>,
-    /// Nodes whose death was asked for.
+    /// Nodes that we killed.
     asked: BTreeSet<NodeId>,
-    /// What each machine had of us when rules were last laid.
+    /// Each machine's fingerprint when the rules were last installed.
     marks: BTreeMap<NodeId, Mark>,
     glanced: Instant,
     means: BTreeMap<Ability, OnceLock<Result<(), Unsupported>>>,
 }
 
-/// By what a machine is known again, and what of ours it has.
+/// A fingerprint of a machine, for detecting reboots and changes to our rules.
 #[derive(Debug, PartialEq, Eq)]
 struct Mark {
-    /// Another one with every boot.
+    /// The boot id, which changes on every boot.
     boot: String,
-    /// Lines of ours in the filter table, and queues of ours.
+    /// The numbers of our iptables lines and of our qdiscs.
     ours: String,
 }
 
@@ -112,33 +110,34 @@ impl Mark {
 /// Why a cluster cannot be reached by ssh.
 #[derive(Debug, thiserror::Error)]
 pub enum SshError {
-    /// A node's address is none that rules could name.
+    /// A node's address is not an IPv4 address, which the rules require.
     #[error(
         "node {node}: {address:?} is not an IPv4 address, which the iptables rules on the other machines require"
     )]
     Address {
-        /// Which node.
+        /// The node.
         node: NodeId,
-        /// What the cluster file has.
+        /// The address in the cluster file.
         address: String,
     },
-    /// A machine does not answer, or refuses.
+    /// A machine does not respond, or refuses the connection.
     #[error("cannot reach node {node} with `{command}`: {source}")]
     Unreachable {
-        /// Which node.
+        /// The node.
         node: NodeId,
-        /// How it was tried.
+        /// The ssh command line.
         command: String,
-        /// What ssh said.
+        /// The error that ssh reported.
         source: std::io::Error,
     },
 }
 
 impl SshBackend {
-    /// Connects to every machine. Of one that is not reached it warns, and goes on: the others may be waiting to be healed.
+    /// Connects to every machine. An unreachable one causes only a warning, because the others may need
+    /// healing.
     ///
     /// # Errors
-    /// If none is reached, or one has no proper address.
+    /// If no machine is reachable, or a node has no IPv4 address.
     pub fn connect(cluster: &SshCluster, nodes: &[ClusterNode]) -> Result<SshBackend, SshError> {
         let mut addresses = Addresses::new();
         let mut lines = BTreeMap::new();
@@ -184,8 +183,8 @@ impl SshBackend {
         Ok(backend)
     }
 
-    /// Nodes may talk to each other by any address that a machine has for itself; one that several have, as those of
-    /// bridges are, leads from none to another.
+    /// Records each machine's unique addresses, since nodes may communicate over any of them. An address that
+    /// several machines share, such as a bridge's, cannot connect them and is ignored.
     fn learn_addresses(&mut self, told: &[(NodeId, String)]) {
         let words = |text: &str| -> Vec<String> { text.split_whitespace().map(str::to_owned).collect() };
         let told: Vec<(&NodeId, Vec<String>)> = told.iter().map(|(node, text)| (node, words(text))).collect();
@@ -202,12 +201,12 @@ impl SshBackend {
         }
     }
 
-    /// Does something at all machines at once.
+    /// Runs `work` for all machines concurrently.
     fn everywhere<T: Send>(&self, work: impl Fn(&NodeId, &Line) -> T + Sync) -> Vec<T> {
         netfilter::everywhere(&self.nodes, |node| work(node, &self.lines[node]))
     }
 
-    /// The same for work that may fail. The error is that of the first such node: "`what` node n1".
+    /// Like `everywhere`, for fallible work. Returns the first failing node's error, as "`what` node n1".
     fn gather<T: Send>(
         &self,
         what: &str,
@@ -240,7 +239,7 @@ impl SshBackend {
         signal: &str,
         done: impl Fn(NodeState) -> bool,
     ) -> Result<(), BackendError> {
-        // One that ends meanwhile is no error; what came of it is looked at below.
+        // A process may have exited already, which is not an error. The resulting state is checked below.
         let script = self.for_each_process(node, &format!("kill -{signal} \"$p\" 2>/dev/null"));
         let what = format!("SIG{signal} to node {node}");
         let send = |ssh: &mut SshBackend| {
@@ -248,15 +247,15 @@ impl SshBackend {
             sent.map(drop).map_err(BackendError::system(&what))
         };
         send(self)?;
-        // Again to all of them: one that was signalled may have started another just before.
+        // Signal again on each poll: a process may have forked just before it was signalled.
         await_state_by(self, node, &what, done, |ssh| {
             std::thread::sleep(LOOK);
             send(ssh)
         })
     }
 
-    /// A script that does this to each of the node's processes, `$p`. It fails where the command that finds them does,
-    /// and not where it finds none: then `pgrep` ends with 1.
+    /// A script that runs `what` for each of the node's pids, `$p`. It fails if the pids command fails,
+    /// except with exit code 1, which `pgrep` returns when it finds nothing.
     fn for_each_process(&self, node: &NodeId, what: &str) -> String {
         let pids = self.filled(&self.cluster.pids, node);
         format!(
@@ -325,8 +324,8 @@ impl Backend for SshBackend {
     }
 
     fn set_links(&mut self, links: &LinkMatrix) -> Result<(), BackendError> {
-        // While anything is worse than good, everything is counted everywhere: we
-        // have no socket over there to see by.
+        // While any link is faulty, count all packets on every machine, because we have no remote socket to
+        // receive probes.
         let counting = if links.is_good() {
             Counting::Stopped
         } else {
@@ -394,7 +393,7 @@ impl Backend for SshBackend {
         let marks = self.everywhere(|_, line| Mark::of(line));
         let mut forgot = false;
         for (node, mark) in self.nodes.iter().zip(marks) {
-            // One that is not reached now may be on its way up again.
+            // Skip an unreachable machine, which may be rebooting.
             if let (Ok(mark), Some(laid)) = (mark, self.marks.get(node))
                 && mark != *laid
             {
@@ -442,12 +441,12 @@ impl Backend for SshBackend {
 
     fn start(&mut self, node: &NodeId) -> Result<(), BackendError> {
         if self.state(node)?.is_alive() {
-            // Something that looks after it was faster. Its next death is its own.
+            // A supervisor has restarted it already, so its next exit counts as a crash.
             self.asked.remove(node);
             return Ok(());
         }
         let start = self.filled(&self.cluster.start, node);
-        // A subshell: an `exit` or a `cd` in it must not be ours.
+        // Use a subshell, so that an `exit` or `cd` in the command does not affect our shell.
         let started = self.line(node)?.script(&format!("( {start}\n)"));
         started.map_err(|error| BackendError::Start {
             node: node.clone(),
@@ -507,7 +506,7 @@ impl Backend for SshBackend {
     }
 }
 
-/// Damages one file over there, and reads back that it did.
+/// Damages one remote file. Returns whether reading it back confirms the damage.
 fn strike(line: &Line, wound: &Wound) -> std::io::Result<bool> {
     match wound {
         Wound::Cut { path, length, .. } => {
@@ -532,8 +531,8 @@ fn strike(line: &Line, wound: &Wound) -> std::io::Result<bool> {
     }
 }
 
-/// What is to be thought of a link, given what ping saw of the way there and back
-/// and what the receiver's chain counted of the way there.
+/// Builds a link's probe result from ping's round-trip statistics and the receiver's one-way iptables
+/// counters.
 fn judge(
     from: &NodeId,
     to: &NodeId,
@@ -543,10 +542,10 @@ fn judge(
     passed: Option<u64>,
 ) -> LinkProbe {
     let sent = pings.sent;
-    // Without a chain over there all is good, and answers are what shows it.
+    // If the receiver has no chain, all links are good, and ping's replies are the evidence.
     let came = passed.map_or(pings.answered, |passed| u32::try_from(passed).unwrap_or(u32::MAX));
     let arrived = if link.cut {
-        // All that was sent must be among what was stopped.
+        // Any sent packet that was not counted as dropped is assumed to have arrived.
         sent - u32::try_from(stopped.unwrap_or(0)).unwrap_or(u32::MAX).min(sent)
     } else {
         came.min(sent)

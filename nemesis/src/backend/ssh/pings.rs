@@ -7,10 +7,10 @@ use std::time::Duration;
 use super::connection::Line;
 use crate::fault::link::Link;
 
-/// Bytes of IPv4 and ICMP before what ping carries.
+/// The size of the IPv4 and ICMP headers in bytes.
 const HEADERS: u32 = 28;
 
-/// How a link is to be tried.
+/// The ping parameters for a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Trial {
     count: u32,
@@ -42,22 +42,22 @@ impl Trial {
     }
 }
 
-/// What ping saw.
+/// The statistics that ping reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Pings {
     pub(super) sent: u32,
-    /// Answers: packets that made it there and back.
+    /// The number of replies.
     pub(super) answered: u32,
     pub(super) doubled: u32,
     pub(super) mean: Option<Duration>,
-    /// Bits a second at which all came through, if all did.
+    /// The throughput in bits per second, if every packet was answered.
     pub(super) rate: Option<u64>,
 }
 
-/// Sends to all of these at once, from the machine at the end of the line.
+/// Pings all targets concurrently from the remote machine.
 ///
 /// # Errors
-/// If the machine is not reached, or has no ping.
+/// If the machine is unreachable, or ping is not installed.
 pub(super) fn ping(line: &Line, targets: &[(Ipv4Addr, Link)]) -> std::io::Result<BTreeMap<Ipv4Addr, Pings>> {
     let one = |(address, link): &(Ipv4Addr, Link)| {
         let Trial { count, size, gap_ms } = Trial::of(link);
@@ -67,7 +67,7 @@ pub(super) fn ping(line: &Line, targets: &[(Ipv4Addr, Link)]) -> std::io::Result
             .bandwidth
             .map_or(0.0, |bits| f64::from(count * (size + HEADERS) * 8) / bits as f64);
         let wait = 0.3 + upper + squeezed.min(10.0);
-        // All at once, for the narrow link to squeeze.
+        // Send in one burst, to saturate the link.
         let at_once = link
             .bandwidth
             .map_or_else(String::new, |_| format!(" -l {count}"));
@@ -114,7 +114,7 @@ fn parse(printed: &str, links: &BTreeMap<Ipv4Addr, Link>) -> BTreeMap<Ipv4Addr, 
                     part if part.ends_with("received") => pings.answered = number(part).unwrap_or(0),
                     part if part.ends_with("duplicates") => pings.doubled = number(part).unwrap_or(0),
                     part => {
-                        // From the first sent to the last.
+                        // The time from the first send to the last.
                         let ms = part
                             .strip_prefix("time ")
                             .and_then(|time| time.strip_suffix("ms"));

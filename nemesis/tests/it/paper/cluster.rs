@@ -1,5 +1,5 @@
-//! A cluster on paper: a backend that only writes down what is done to it, and can be
-//! slow or refuse; and a store that says who belongs to it.
+//! A mock cluster: a backend that records its calls and can be made slow or failing, and a store that serves
+//! the membership API.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -17,22 +17,22 @@ use nemesis::requests::{Asker, Endpoint, Requests};
 use nemesis::{Ability, Backend, Link, LinkMatrix, NodeId, NodeState};
 use parking_lot::Mutex;
 
-/// What has become of the cluster. Tests look at it, and meddle.
+/// The state of the mock cluster, which tests inspect and modify.
 #[derive(Debug, Default)]
 pub(crate) struct Sheet {
     pub(crate) states: BTreeMap<NodeId, NodeState>,
     pub(crate) links: Option<LinkMatrix>,
-    /// Everything that was done, in order: `kill n1`.
+    /// All actions so far, in order, such as `kill n1`.
     pub(crate) done: Vec<String>,
-    /// Of these (`start n1`) so many more fail.
+    /// How many more times each action, such as `start n1`, fails.
     pub(crate) failing: BTreeMap<String, u32>,
     /// How long a kill takes.
     pub(crate) slow: Duration,
-    /// Where the journal is: then what is done must be in it.
+    /// The journal's path. If set, the journal must have an entry before any action is performed.
     pub(crate) journal: Option<PathBuf>,
-    /// Who seems to run though he is paused: a visitor does.
+    /// Paused nodes that appear to be running, as if another process had been started in their container.
     pub(crate) visited: BTreeSet<NodeId>,
-    /// The container of each node, where a test gives them any.
+    /// The container id of each node, if the test assigns any.
     pub(crate) instances: BTreeMap<NodeId, String>,
 }
 
@@ -45,7 +45,7 @@ impl Sheet {
         self.states[node].is_alive()
     }
 
-    /// The node ends by itself.
+    /// Makes the node exit by itself.
     pub(crate) fn crash(&mut self, node: &NodeId) {
         let dead = NodeState::Dead {
             asked: false,
@@ -54,7 +54,7 @@ impl Sheet {
         self.states.insert(node.clone(), dead);
     }
 
-    /// The node runs in a new container.
+    /// Moves the node to a new container.
     pub(crate) fn recreate(&mut self, node: &NodeId, id: &str) {
         self.instances.insert(node.clone(), id.to_owned());
         self.states.insert(node.clone(), NodeState::Running);
@@ -81,14 +81,14 @@ impl Sheet {
     }
 }
 
-/// The backend.
+/// The mock backend.
 pub(crate) struct Paper {
     nodes: Vec<NodeId>,
     sheet: Arc<Mutex<Sheet>>,
 }
 
 impl Paper {
-    /// So many nodes that all run.
+    /// Creates a cluster of running nodes.
     pub(crate) fn new(nodes: usize) -> (Paper, Arc<Mutex<Sheet>>) {
         let nodes: Vec<NodeId> = (1..=nodes).map(NodeId::numbered).collect();
         let mut sheet = Sheet::default();
@@ -99,7 +99,7 @@ impl Paper {
         (Paper::over(&nodes, &sheet), sheet)
     }
 
-    /// The same cluster again, for the next nemesis.
+    /// Creates another backend for the same cluster, for the next nemesis.
     pub(crate) fn over(nodes: &[NodeId], sheet: &Arc<Mutex<Sheet>>) -> Paper {
         Paper {
             nodes: nodes.to_vec(),
@@ -228,16 +228,16 @@ impl Backend for Paper {
     }
 }
 
-/// What a store thinks of who wants to be its member.
+/// How the store responds to requests to add a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Taking {
-    /// In at once.
+    /// It accepts them immediately.
     In,
-    /// Never.
+    /// It rejects them all.
     Nobody,
 }
 
-/// A store that speaks as kvnode does, at one address for all nodes. n1 leads.
+/// A store with kvnode's admin API, at one address for all nodes. n1 is the leader.
 pub(crate) struct Store {
     address: SocketAddr,
     pub(crate) members: Arc<Mutex<BTreeSet<String>>>,

@@ -1,6 +1,6 @@
-//! A nemesis and a cluster of paper: whom faults hit, and what is left to be undone when
-//! something goes wrong half-way (the cluster does not agree, a start fails, the tool
-//! dies), at exactly the moment that a test picks.
+//! Tests the nemesis on a mock cluster: which nodes a fault targets, and what remains to be undone when
+//! something fails halfway (the cluster rejects a change, a start fails, or the nemesis dies) at a moment
+//! that the test chooses.
 
 mod cluster;
 mod recreated;
@@ -20,7 +20,7 @@ use rand::rngs::ChaCha8Rng;
 
 use cluster::{Paper, Sheet, Store, Taking};
 
-/// Longer than anything here takes, even on a busy machine.
+/// A timeout that is generous even on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 struct Scene {
@@ -48,7 +48,7 @@ impl Scene {
         self.folder.path().join("journal")
     }
 
-    /// A nemesis for the cluster as it is: the first, or one that comes after a crash.
+    /// Creates a nemesis for the cluster in its current state, initially or after a crash.
     fn nemesis(&self) -> Nemesis {
         self.nemesis_with(Requests::of_kvnode())
     }
@@ -57,14 +57,15 @@ impl Scene {
         let backend = Paper::over(&self.nodes, &self.sheet);
         let mut nemesis = Nemesis::new(Box::new(backend), &self.journal(), 1).expect("a nemesis");
         nemesis.set_asker(self.store.asker(&self.nodes, requests));
-        // Where nobody is taken in, the tests wait so long; where somebody is, a busy machine has it.
+        // Tests with a rejected member wait this long. It must still suffice for an accepted one on a busy
+        // machine.
         nemesis.set_member_patience(Duration::from_secs(2));
         let records = Arc::clone(&self.records);
         nemesis.observe(move |record| records.lock().push(record.clone()));
         nemesis
     }
 
-    /// What a tool leaves that was killed after it had written `json` down.
+    /// Simulates a nemesis that was killed right after journalling the fault `json`.
     fn begun(&self, json: &str) {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let fault = fault(json);
@@ -101,7 +102,7 @@ fn n(number: usize) -> NodeId {
     NodeId::numbered(number)
 }
 
-/// Whether a journal holds something that has not ended.
+/// Whether the journal has a fault that has not ended.
 fn holds(journal: &Path) -> bool {
     let text = std::fs::read_to_string(journal).expect("a journal");
     text.matches(r#""do":"begin""#).count() > text.matches(r#""do":"end""#).count()
@@ -120,7 +121,7 @@ fn who_was_replaced_and_not_taken_in_is_outside_until_he_is() {
     assert!(!scene.store.has(&n(3)) && scene.sheet.lock().count("wipe n3") == 1);
     assert!(holds(&scene.journal()), "whoever comes next must know of it");
 
-    // Nobody counts on it: its end is no evidence. That of another is.
+    // The exit of the removed node is not a crash, but that of another node is.
     scene.sheet.lock().crash(&n(3));
     scene.sheet.lock().crash(&n(4));
     nemesis.tick();
@@ -142,7 +143,7 @@ fn who_was_replaced_and_not_taken_in_is_outside_until_he_is() {
     assert!(scene.store.has(&n(3)) && scene.sheet.lock().is_alive(&n(3)));
     assert!(!holds(&scene.journal()));
 
-    // From now on its end is a crash like any other.
+    // From now on its exit counts as a crash again.
     scene.sheet.lock().crash(&n(3));
     nemesis.tick();
     assert_eq!(scene.crashes(), [n(4), n(3)]);
@@ -156,7 +157,7 @@ fn who_was_taken_in_late_keeps_his_data() {
     for json in [REPLACE, REMOVE] {
         nemesis.apply(&fault(json)).expect("it is out, at least");
     }
-    // Requests that nobody saw answered came about in the end.
+    // The unacknowledged requests take effect after all.
     for node in ["n2", "n3"] {
         scene.store.members.lock().insert(node.to_owned());
     }
@@ -172,7 +173,7 @@ fn who_was_taken_in_late_keeps_his_data() {
 
 #[test]
 fn a_replacement_that_nobody_lived_to_complete_is_completed() {
-    // Killed after the node was removed and ended, before it was started again.
+    // The nemesis was killed after it removed and killed the node, but before it restarted it.
     let scene = Scene::new(5);
     scene.begun(REPLACE);
     scene.store.members.lock().remove("n3");
@@ -185,13 +186,13 @@ fn a_replacement_that_nobody_lived_to_complete_is_completed() {
     assert_eq!(scene.sheet.lock().count("wipe n3"), 1);
     assert!(!holds(&scene.journal()));
 
-    // Killed before anything was done: then a member keeps its data.
+    // The nemesis was killed before it did anything, so the member keeps its data.
     let scene = Scene::new(5);
     scene.begun(REPLACE);
     assert!(scene.nemesis().heal().expect("heals").healed);
     assert_eq!(scene.sheet.lock().done, Vec::<String>::new());
 
-    // Where nobody can say who is a member, nothing is thrown away.
+    // Without a members query, no data is deleted.
     let scene = Scene::new(5);
     scene.begun(REPLACE);
     scene.sheet.lock().crash(&n(3));
@@ -224,7 +225,7 @@ fn a_restart_that_was_cut_short_is_ended_by_whoever_comes_next() {
 fn a_restart_whose_start_fails_is_tried_again() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
-    // When it is restarted, and when that is taken back.
+    // The start fails twice: in the restart, and in its rollback.
     scene.sheet.lock().failing.insert("start n2".to_owned(), 2);
     let refused = nemesis.apply(&fault(r#"{"fault":"restart","target":"n2"}"#));
     assert!(refused.is_err_and(|error| error.to_string().contains("not now")));
@@ -245,7 +246,7 @@ fn who_is_paused_and_seems_to_run_is_resumed() {
             .expect("pauses");
         assert!(paused.bit, "{paused:?}");
         scene.sheet.lock().visited.insert(n(2));
-        // The first time it is not resumed at once.
+        // In the first round, the resume fails at first.
         let resumed = scene.sheet.lock().count("resume n2");
         let fails = 2 * u32::from(resumed == 0);
         scene.sheet.lock().failing.insert("resume n2".to_owned(), fails);
@@ -269,7 +270,7 @@ fn who_dies_while_he_is_paused_has_crashed() {
     assert_eq!(scene.crashes(), [n(2)]);
     assert!(scene.sheet.lock().is_alive(&n(2)));
 
-    // Also where the next fault would have killed him.
+    // The crash is also reported if the next fault would have killed the node.
     for json in [
         r#"{"fault":"pause","target":"n3"}"#,
         r#"{"fault":"kill","target":"n3"}"#,
@@ -280,7 +281,7 @@ fn who_dies_while_he_is_paused_has_crashed() {
     assert_eq!(scene.crashes(), [n(2), n(3)]);
 }
 
-/// Whoever resumes a node strikes that off before it is done, and may not live to do it.
+/// The nemesis journals the end of a pause before it resumes the node, and may die in between.
 #[test]
 fn who_is_paused_and_in_no_journal_is_resumed_by_a_heal() {
     let scene = Scene::new(3);
@@ -323,14 +324,15 @@ fn who_ends_for_a_bad_disk_has_not_crashed_and_starts_on_a_good_one() {
     assert!(nemesis.undo(broken.id).expect("mends it").healed);
     assert_eq!(scene.sheet.lock().done, ["break n2", "mend n2", "start n2"]);
 
-    // It takes a moment to end of what it met before, and is started then although nothing is left to be undone.
+    // A node may exit from a disk error just after the fault has ended. It is restarted although nothing is
+    // left to undo.
     let broken = nemesis.apply(&errors).expect("breaks it");
     assert!(nemesis.undo(broken.id).expect("mends it").healed);
     scene.sheet.lock().crash(&n(2));
     nemesis.tick();
     assert!(scene.sheet.lock().is_alive(&n(2)));
 
-    // Who finds his files damaged when he starts need not go on either; a slow disk is no reason to end.
+    // A node may also exit if it finds damaged files at startup, but not because of a slow disk.
     let damaged = nemesis
         .apply(&fault(
             r#"{"fault":"damage","target":"n1","damage":{"kind":"bit-flip","bits":1}}"#,
@@ -342,7 +344,7 @@ fn who_ends_for_a_bad_disk_has_not_crashed_and_starts_on_a_good_one() {
         ))
         .expect("slows it");
     nemesis.undo(damaged.id).expect("starts it");
-    // Nor is a disk that was good again when its node began.
+    // A disk that was healed before its node started does not excuse an exit either.
     for node in 1..=3 {
         scene.sheet.lock().crash(&n(node));
     }
@@ -407,7 +409,7 @@ fn who_is_removed_may_end_and_is_back_when_that_is_undone() {
     let removed = nemesis.apply(&fault(REMOVE)).expect("removes");
     scene.sheet.lock().crash(&n(2));
     nemesis.tick();
-    // Whatever is enforced meanwhile leaves it as it is.
+    // Applying another fault does not restart the removed node.
     nemesis
         .apply(&fault(r#"{"fault":"pause","target":"n3"}"#))
         .expect("pauses");
@@ -415,7 +417,7 @@ fn who_is_removed_may_end_and_is_back_when_that_is_undone() {
     assert_eq!(scene.crashes(), []);
     nemesis.undo(removed.id).expect("takes it back");
     assert!(scene.sheet.lock().is_alive(&n(2)) && scene.store.has(&n(2)));
-    // To panic is not to leave.
+    // A panic counts as a crash, even on a removed node.
     let removed = nemesis.apply(&fault(REMOVE)).expect("removes");
     let panicked = NodeState::Dead {
         asked: false,
@@ -428,7 +430,7 @@ fn who_is_removed_may_end_and_is_back_when_that_is_undone() {
     assert!(!scene.sheet.lock().is_alive(&n(2)), "it is evidence");
 }
 
-/// He has to run to be taken back, and is ended again after that.
+/// The node must run to rejoin the cluster, and is killed again afterwards.
 #[test]
 fn who_is_taken_back_stays_dead_if_another_fault_wants_that() {
     let scene = Scene::new(3);
@@ -444,7 +446,7 @@ fn who_is_taken_back_stays_dead_if_another_fault_wants_that() {
     assert!(undone.healed && scene.sheet.lock().is_alive(&n(2)), "{undone:?}");
 }
 
-/// As systemd starts what has ended.
+/// For example, systemd restarts a service that has exited.
 #[test]
 fn who_is_started_while_he_is_to_be_dead_is_killed_again() {
     let scene = Scene::new(3);
@@ -458,14 +460,14 @@ fn who_is_started_while_he_is_to_be_dead_is_killed_again() {
     let undone = nemesis.undo(killed.id).expect("starts it");
     assert!(!undone.healed, "it was not dead all the time: {undone:?}");
 
-    // Nobody is to be dead whose restart was cut short, wherever it was.
+    // An interrupted restart does not require any node to be dead, however far it got.
     let scene = Scene::new(3);
     scene.begun(r#"{"fault":"restart","target":"all"}"#);
     assert!(scene.nemesis().heal().expect("heals").healed);
     assert_eq!(scene.sheet.lock().done, Vec::<String>::new());
 }
 
-/// The machine was booted anew, which left the journal as it was, and then the cluster was started.
+/// The machine was rebooted with the journal intact, and then the cluster was started again.
 #[test]
 fn who_runs_again_is_not_killed_by_whoever_comes_to_look() {
     let scene = Scene::new(3);
@@ -538,7 +540,7 @@ fn an_appointment_outlives_the_tool_that_made_it() {
 fn a_crash_loop_bites_on_a_machine_slower_than_its_beat() {
     let scene = Scene::new(5);
     let mut nemesis = scene.nemesis();
-    // Killing three takes far longer than they are to be dead.
+    // Killing three nodes takes much longer than their down time.
     scene.sheet.lock().slow = Duration::from_millis(20);
     let looping = nemesis
         .apply(&fault(
@@ -552,8 +554,8 @@ fn a_crash_loop_bites_on_a_machine_slower_than_its_beat() {
     });
     nemesis.heal().expect("heals");
 
-    // What another fault left behind is held against what was enforced, though the beat
-    // has turned since.
+    // Undoing another fault is verified against the state that was enforced, even if the crash loop has
+    // changed phase since.
     nemesis
         .apply(&fault(
             r#"{"fault":"crash-loop","target":"n1","up":"5ms","down":"5ms"}"#,

@@ -12,7 +12,7 @@ use crate::fault::node::NodeId;
 
 /// The chain that keeps a killed node unreachable after the kubelet has restarted it.
 const FENCE: &str = "ORDEAL-DOWN";
-/// The chain that keeps it from reaching others.
+/// The chain that blocks a killed node's outgoing traffic.
 const OUTBOUND_FENCE: &str = "ORDEAL-DOWN-OUT";
 const RESET: &str = "-j REJECT --reject-with tcp-reset";
 /// How long an earlier agent may take to exit.

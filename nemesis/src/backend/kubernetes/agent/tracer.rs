@@ -24,11 +24,11 @@ pub(super) struct Tracer {
     thread: JoinHandle<Traced>,
 }
 
-/// What the thread has done.
+/// The threads that the tracer has seized.
 #[derive(Default)]
 struct Traced {
     threads: BTreeSet<i32>,
-    /// The processes that die when it exits.
+    /// The processes that are killed when the tracer exits.
     doomed: BTreeSet<i32>,
 }
 

@@ -1,8 +1,7 @@
 //! FUSE file system that serves the disk image and injects disk faults.
 //!
-//! Attributes and names are never cached by the kernel (time to live zero), and
-//! pages not beyond a file's being closed: after a power failure the kernel must
-//! not remember what the disk has forgotten.
+//! The kernel never caches attributes or names (their TTL is zero), and caches pages only until the file is
+//! closed. After a power failure it must not serve data that the disk has lost.
 
 use std::collections::HashMap;
 use std::ffi::OsStr;
@@ -26,10 +25,10 @@ use super::{Shared, State};
 use crate::fault::link::Probability;
 
 const NEVER_CACHED: Duration = Duration::ZERO;
-/// Size that the disk claims to have: 64 GiB.
+/// The reported disk size in pages: 64 GiB.
 const BLOCKS: u64 = 16 << 20;
 
-/// The file system that the kernel talks to.
+/// The FUSE request handler.
 #[derive(Debug)]
 pub(super) struct Fs(pub(super) Arc<Shared>);
 
@@ -71,7 +70,7 @@ impl State {
         })
     }
 
-    /// EIO by this chance, and for certain without power.
+    /// Fails with EIO with this probability, and always while the power is off.
     fn may_fail(&mut self, chance: Probability) -> Result<(), Errno> {
         if self.off {
             return Err(Errno::EIO);
@@ -83,7 +82,7 @@ impl State {
         Ok(())
     }
 
-    /// ENOSPC if this takes room and there is none.
+    /// Fails with ENOSPC if the disk is full and `pages` is not zero.
     fn may_grow(&mut self, pages: u64) -> Result<(), Errno> {
         if self.faults.full && pages > 0 {
             self.refused += 1;
@@ -92,7 +91,7 @@ impl State {
         Ok(())
     }
 
-    /// What precedes every change of a name.
+    /// Injects write errors. Called before every change to a directory entry.
     fn may_change_names(&mut self) -> Result<(), Errno> {
         self.may_fail(self.faults.write)
     }
@@ -106,7 +105,7 @@ impl State {
         self.attr(inode)
     }
 
-    /// What precedes the move or removal of a name.
+    /// Injects write errors and records the change. Called before a name is renamed or removed.
     fn before_unlink(&mut self, folder: Inode, name: &OsStr) -> Result<(), Errno> {
         self.may_change_names()?;
         let inode = self.image.lookup(folder, name)?;
@@ -181,8 +180,8 @@ impl State {
     }
 }
 
-/// `fsync` of a file. Others go on while it is slow, and what they write
-/// meanwhile is synced with it, as on a real disk with a queue.
+/// Syncs a file. Other calls proceed while a slow fsync waits, and their writes are synced with it, as on a
+/// real disk with a queue.
 ///
 /// A slow disk delays it by at most `longest`, and only until the fault ends or the node is killed or paused.
 pub(super) fn sync(shared: &Shared, inode: Inode, longest: Duration) -> Result<(), Errno> {
@@ -203,7 +202,7 @@ pub(super) fn sync(shared: &Shared, inode: Inode, longest: Duration) -> Result<(
     let synced = state.may_fail(chance);
     match synced {
         Ok(()) => state.image.sync(inode),
-        // Of what a power failure caught on its way, some sectors may yet turn out to have arrived.
+        // Keep the pages dirty: in a torn power failure, some of their sectors may still survive.
         Err(_) if state.off => {}
         Err(_) => state.image.forget_dirty(inode),
     }
@@ -217,7 +216,7 @@ fn sync_folder(shared: &Shared, inode: Inode) -> Result<(), Errno> {
     state.may_fail(chance).map(|()| state.image.sync_folder(inode))
 }
 
-/// The path of what is synced, for traps.
+/// The path of the synced file or directory, for matching traps.
 fn synced_path(image: &Image, inode: Inode) -> Vec<PathBuf> {
     match inode {
         ROOT => vec![".".into()],
@@ -226,8 +225,8 @@ fn synced_path(image: &Image, inode: Inode) -> Vec<PathBuf> {
 }
 
 impl Fs {
-    /// Performs a call that the gate may make wait. It then waits on a thread of its own, so that the disk goes on
-    /// serving reads and writes however many calls wait.
+    /// Performs a call that the gate may block. It waits on its own thread, so that the disk keeps serving
+    /// reads and writes however many calls are blocked.
     fn gated(
         &self,
         call: Call,
@@ -279,7 +278,7 @@ fn permissions(mode: u32, umask: u32) -> u16 {
 
 impl Filesystem for Fs {
     fn init(&mut self, _request: &Request, config: &mut KernelConfig) -> std::io::Result<()> {
-        // As much in one write as the kernel lets us.
+        // Use the largest write size that the kernel allows.
         if let Err(most) = config.set_max_write(1 << 20) {
             let _ = config.set_max_write(most);
         }
@@ -583,8 +582,8 @@ impl Filesystem for Fs {
             Ok(names) => names,
             Err(error) => return reply.error(errno(error)),
         };
-        // Where a listing goes on must not depend on what has come or gone meanwhile, so a name's place follows from its
-        // inode; of several names of one, each has the next.
+        // A listing must resume at the right entry even if others were added or removed, so each entry's
+        // offset is derived from its inode. Hard links to one inode get consecutive offsets.
         let mut met: HashMap<u64, u64> = HashMap::new();
         let places = names.iter().map(|(name, inode)| {
             let nth = met.entry(*inode).or_default();

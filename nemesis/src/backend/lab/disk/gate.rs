@@ -1,4 +1,4 @@
-//! Where a node's fsyncs and renames wait: while fsyncs are held, and while a trap has caught a call.
+//! Blocks a node's fsyncs and renames while fsyncs are held or a trap has caught a call.
 //!
 //! A call that waits here never reports success without having been performed. A process cannot exit or stop while
 //! the disk owes it a reply, so killing or pausing a node also ends the wait, with an [`Interrupt`].
@@ -24,7 +24,7 @@ pub(super) enum Call {
     Rename,
 }
 
-/// What becomes of waiting calls while a signal is delivered to the node.
+/// What happens to blocked calls while a signal is delivered to the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Interrupt {
     /// They fail without being performed. Only for a node that was sent SIGKILL, and so never sees the error.
@@ -47,10 +47,10 @@ pub(super) struct Gate {
 struct Trap {
     id: u64,
     trigger: Trigger,
-    /// The matching calls so far.
+    /// The number of matching calls so far.
     count: u32,
     on_call: Option<OnDiskCall>,
-    /// Once it has caught a call, when that call goes on at the latest.
+    /// The deadline for releasing the call that this trap caught.
     caught_until: Option<Instant>,
 }
 
@@ -76,7 +76,7 @@ impl Gate {
         ends.max().filter(|end| *end > Instant::now())
     }
 
-    /// Counts a call in each trap that is set for it, and springs those whose turn it is.
+    /// Counts a call in each matching trap, and fires the traps that have reached their `nth` call.
     fn count(&mut self, call: Call, side: Side, paths: &[PathBuf]) {
         for trap in &mut self.traps {
             let (files, verb) = match (&trap.trigger.event, call) {
@@ -134,7 +134,8 @@ pub(super) fn pass(
     perform: impl FnOnce() -> Result<(), Errno>,
 ) -> Result<(), Errno> {
     let mut state = shared.state.lock();
-    // While one call is caught, the others wait uncounted: the fault is to find the disk as that call did.
+    // While one call is caught, the others wait uncounted, so that the fault sees the disk in the same state
+    // as that call.
     wait(shared, &mut state, false)?;
     let is_watched = !state.gate.traps.is_empty() && !state.off && state.gate.interrupt.is_none();
     let paths = is_watched.then(|| paths(&state.image));

@@ -30,14 +30,14 @@ pub(crate) use gate::Interrupt;
 use image::{Image, Inode, Kind, Node, ROOT};
 use pages::Pages;
 
-/// Threads that serve one disk: enough for a slow fsync not to hold up the rest.
+/// The number of threads per disk: enough that a slow fsync does not block other calls.
 const THREADS: usize = 4;
-/// How long a busy disk lets what is to be written gather, where less than [`ENOUGH`] comes: a log that waits for its
-/// sync gathers in memory, where nobody sees it.
+/// How long a busy disk waits for writes to accumulate if fewer than [`ENOUGH`] bytes arrive. A log that is
+/// waiting for an fsync buffers its writes in memory, where the disk cannot see them.
 const GATHERING: Duration = Duration::from_millis(50);
-/// So much is enough to be torn: of sixteen sectors hardly ever all or none survive.
+/// Enough bytes for a torn write: of sixteen sectors, it is rare that all or none survive.
 const ENOUGH: u64 = 16 * 512;
-/// How often it does, until there is more than a sector.
+/// The maximum number of fsyncs that a busy disk holds while waiting for more than one unsynced sector.
 const GATHERINGS: usize = 4;
 /// The device of the FUSE driver.
 pub(crate) const DEVICE: &str = "/dev/fuse";
@@ -45,7 +45,7 @@ pub(crate) const DEVICE: &str = "/dev/fuse";
 /// The longest that a probe waits for a slow fsync.
 const LONGEST_PROBE: Duration = Duration::from_secs(1);
 
-/// How the disk misbehaves now.
+/// The active disk faults.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Faults {
     full: bool,
@@ -55,34 +55,33 @@ struct Faults {
     slow: Duration,
 }
 
-/// What the file system works on.
+/// The mutable state of a disk.
 #[derive(Debug)]
 struct State {
     image: Image,
     faults: Faults,
     rng: ChaCha8Rng,
     syncs: u64,
-    /// Calls that were made to fail.
+    /// The number of injected failures.
     refused: u64,
-    /// Syncs that were asked for.
+    /// The number of file syncs requested.
     asked: u64,
-    /// Bytes that were written.
+    /// The number of bytes written.
     written: u64,
-    /// Syncs that are asked for from now on wait until this is another, as in the queue of
-    /// a disk that is busy.
+    /// While this is set, new syncs wait until its value changes, as in the queue of a busy disk.
     held: Option<u64>,
-    /// Without power: nothing is written or synced any more.
+    /// Whether the power is off. Writes and syncs then fail.
     off: bool,
     gate: Gate,
-    /// What the last power failure took.
+    /// The files that the last power failure changed.
     lost: Vec<LostFile>,
 }
 
-/// The state of a disk, and news of what is waited for in it.
+/// The state of a disk, with a condition variable for its changes.
 #[derive(Debug)]
 struct Shared {
     state: Mutex<State>,
-    /// A sync was asked for, or needs to wait no longer; or something was written while one is held.
+    /// Notified when a sync is requested or may proceed, and on each write while a sync is held.
     changed: Condvar,
 }
 
@@ -124,8 +123,8 @@ impl std::fmt::Debug for Disk {
 }
 
 impl Disk {
-    /// Mounts a disk at `path`, a folder that is made if missing. What is in it
-    /// already is on the disk, and safe.
+    /// Mounts a disk at `path`, creating the directory if needed. Its existing contents are copied to the
+    /// disk and are durable.
     pub(crate) fn mount(path: &Path, seed: u64) -> std::io::Result<Disk> {
         std::fs::create_dir_all(path)?;
         let owner = std::fs::metadata(path)?;
@@ -172,7 +171,7 @@ impl Disk {
         }
     }
 
-    /// Whether nothing is on it: then nothing that befalls it is felt.
+    /// Whether the disk is empty, in which case disk faults have no effect.
     pub(crate) fn is_empty(&self) -> bool {
         self.shared.state.lock().image.is_empty()
     }
@@ -188,8 +187,7 @@ impl Disk {
         }
     }
 
-    /// The node's power fails. From now on nothing gets to the disk, nor is anything
-    /// synced for whose sync somebody waits already.
+    /// Cuts the power. From now on writes and syncs fail, including syncs that are already waiting.
     pub(crate) fn power_off(&self) {
         let mut state = self.shared.state.lock();
         state.off = true;
@@ -208,15 +206,14 @@ impl Disk {
         gate::set_trap(&self.shared, trigger, on_call)
     }
 
-    /// Is as busy as a disk can be when the power fails: lets a sync wait while more is
-    /// written, or gathers where a log waits for it, then the next, with all that has
-    /// gathered, for ever. Where that is still no more than a sector, which survives or
-    /// does not but is never torn, it waits for the one after it, a few times. Each is
-    /// waited for at most so long.
+    /// Builds up unsynced writes before a torn power failure. Holds one fsync while more writes accumulate,
+    /// on the disk or in the node's memory. Then releases it and holds the next fsync indefinitely. A single
+    /// sector cannot tear, so if no more than that is unsynced, this repeats a few times. Waits up to
+    /// `at_most` for each fsync.
     pub(crate) fn be_busy(&self, at_most: Duration) {
         let mut state = self.shared.state.lock();
         for gathered in 0..GATHERINGS {
-            // No sync gets as far as this queue.
+            // The gate blocks every fsync before it reaches this queue.
             if state.gate.is_closed() {
                 return;
             }
@@ -233,8 +230,8 @@ impl Disk {
         }
     }
 
-    /// The power is back, and the processes from before are gone: what was not synced
-    /// is lost. Says what that was.
+    /// Restores the power once the node's processes have exited. Discards everything unsynced, and returns a
+    /// description of the loss.
     pub(crate) fn power_on(&self, torn: bool) -> String {
         let mut state = self.shared.state.lock();
         (state.off, state.held) = (false, None);
@@ -252,13 +249,13 @@ impl Disk {
         text
     }
 
-    /// What the last power failure took.
+    /// The files that the last power failure changed.
     pub(crate) fn lost_files(&self) -> Vec<LostFile> {
         self.shared.state.lock().lost.clone()
     }
 
-    /// Misbehaves in exactly these ways from now on. Bits are flipped at once,
-    /// change nothing else, and are told where they are.
+    /// Replaces the active faults. A bit flip is instead applied immediately, leaves the active faults
+    /// unchanged, and returns a description of the flipped locations.
     pub(crate) fn set_faults(
         &self,
         faults: &[DiskFault],
@@ -300,7 +297,7 @@ impl Disk {
         Ok(None)
     }
 
-    /// Has the kernel read these files anew.
+    /// Invalidates the kernel's cache of these files.
     fn drop_cached(&self, changed: &[(Inode, u64)]) {
         let Some(session) = &self.session else { return };
         for (inode, _) in changed {
@@ -309,10 +306,9 @@ impl Disk {
         }
     }
 
-    /// Tries the disk out with a file that has no name, through the code that
-    /// answers the node, and says what came of it. (Not through the kernel: a
-    /// process that is killed with a file open on a disk that it serves itself
-    /// would wait for itself for ever.)
+    /// Verifies the faults by writing, syncing and reading an unnamed file. Returns whether the disk behaved
+    /// as intended, and a description. The calls use the handlers that serve the node but bypass the kernel:
+    /// a process that is killed with a file open on its own FUSE mount would deadlock.
     pub(crate) fn trial(&self) -> (bool, String) {
         let mut state = self.shared.state.lock();
         if state.gate.holds_fsyncs {
@@ -333,7 +329,7 @@ impl Disk {
         let inode = state.image.anonymous();
         drop(state);
         let chance = faults.read.or(faults.write).or(faults.fsync).get();
-        // Where failures are a matter of chance, enough tries to see one.
+        // If failures are random, try often enough to see one.
         let tries = if chance > 0.0 {
             ((14.0 / chance) as usize).clamp(1, 100_000)
         } else {
@@ -379,8 +375,8 @@ impl Disk {
         }
     }
 
-    /// Damages files, what is seen of them and what is safe alike, and says what was done and whether it was. As
-    /// [`Disk::trial`] not through the kernel.
+    /// Damages the visible and the durable contents of files. Returns whether that succeeded, and a
+    /// description. Bypasses the kernel, like [`Disk::trial`].
     pub(crate) fn damage(
         &self,
         damage: Damage,
@@ -415,7 +411,7 @@ impl Disk {
         (struck.len() == wounds.len(), damage::told(&wounds))
     }
 
-    /// Removes everything, as [`Disk::trial`] not through the kernel.
+    /// Removes all files. Bypasses the kernel, like [`Disk::trial`].
     pub(crate) fn wipe(&self) {
         self.shared.state.lock().image.clear();
     }
@@ -435,7 +431,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Unmounts, and leaves on the ordinary disk below what was on this one.
+    /// Unmounts the disk and copies its contents to the underlying directory.
     pub(crate) fn unmount(&mut self) -> std::io::Result<()> {
         let Some(session) = self.session.take() else {
             return Ok(());
@@ -454,7 +450,7 @@ impl Drop for Disk {
     }
 }
 
-/// Reads what is in a folder of the ordinary disk.
+/// Loads a directory of the real file system into the image.
 fn load(image: &mut Image, path: &Path, folder: Inode) -> std::io::Result<()> {
     for entry in std::fs::read_dir(path)? {
         let entry = entry?;
@@ -485,17 +481,17 @@ fn load(image: &mut Image, path: &Path, folder: Inode) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Leaves in a folder of the ordinary disk what is on this one, and nothing else that could be.
+/// Makes a directory of the real file system mirror the image.
 fn save_all(path: &Path, image: &Image) -> std::io::Result<()> {
     let all: BTreeMap<PathBuf, &Node> = image.walk().into_iter().collect();
     clear(path, Path::new(""), &all)?;
-    // Folders come before what is in them.
+    // Directories sort before their contents.
     all.iter()
         .try_for_each(|(below, node)| save(&path.join(below), node))
 }
 
-/// Removes from the ordinary disk what was removed from this one since it was loaded, or has become something else.
-/// What no simulated disk holds, such as a socket, stays.
+/// Removes the real files that were deleted from the image or changed their type. Types that an image cannot
+/// hold, such as sockets, are kept.
 fn clear(path: &Path, below: &Path, kept: &BTreeMap<PathBuf, &Node>) -> std::io::Result<()> {
     for entry in std::fs::read_dir(path.join(below))? {
         let entry = entry?;
@@ -516,7 +512,7 @@ fn clear(path: &Path, below: &Path, kept: &BTreeMap<PathBuf, &Node>) -> std::io:
     Ok(())
 }
 
-/// Writes one node to the ordinary disk.
+/// Writes one node to the real file system.
 fn save(path: &Path, node: &Node) -> std::io::Result<()> {
     match &node.kind {
         Kind::Folder { .. } => std::fs::create_dir_all(path),
@@ -525,7 +521,7 @@ fn save(path: &Path, node: &Node) -> std::io::Result<()> {
             other => other,
         },
         Kind::File { live, .. } => {
-            // Sparse as it was: a preallocated log of 64 MB holds little.
+            // Keep the file sparse: a preallocated 64 MB log holds little data.
             let file = OpenOptions::new()
                 .create(true)
                 .write(true)
@@ -541,7 +537,7 @@ fn save(path: &Path, node: &Node) -> std::io::Result<()> {
     }
 }
 
-/// A seed of its own for each node's disk.
+/// Derives a separate seed for each node's disk.
 pub(crate) fn seed_of(seed: u64, place: usize) -> u64 {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     rng.set_stream(place as u64 + 1);

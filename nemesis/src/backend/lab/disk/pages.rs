@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Bytes of a page.
+/// The page size in bytes.
 pub(crate) const PAGE: usize = 4096;
-/// What a disk writes whole or not at all.
+/// The sector size in bytes. A disk writes a sector atomically.
 pub(crate) const SECTOR: usize = 512;
 
-/// A file's bytes. What no page holds is zero.
+/// A file's contents. Missing pages read as zeros.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Pages {
     length: u64,
@@ -20,7 +20,7 @@ impl Pages {
         self.length
     }
 
-    /// Its length without the zeros at its end.
+    /// The length without trailing zeros.
     pub(crate) fn used(&self) -> u64 {
         let last = |(number, page): (&u64, &Arc<[u8; PAGE]>)| {
             let last = page.iter().rposition(|byte| *byte != 0)?;
@@ -29,12 +29,12 @@ impl Pages {
         self.pages.iter().rev().find_map(last).unwrap_or(0)
     }
 
-    /// Bytes that take up room.
+    /// The number of allocated bytes.
     pub(crate) fn allocated(&self) -> u64 {
         self.pages.len() as u64 * PAGE as u64
     }
 
-    /// Numbers of the pages from `offset` on that a write of `length` touches.
+    /// The numbers of the pages that a write of `length` bytes at `offset` touches.
     pub(crate) fn touched(offset: u64, length: usize) -> std::ops::Range<u64> {
         if length == 0 {
             return 0..0;
@@ -43,12 +43,12 @@ impl Pages {
         offset / page..(offset + length as u64).div_ceil(page)
     }
 
-    /// Numbers of the pages that hold something, from this one on.
+    /// The numbers of the allocated pages, starting at `from`.
     pub(crate) fn page_numbers(&self, from: u64) -> impl Iterator<Item = u64> {
         self.pages.range(from..).map(|(number, _)| *number)
     }
 
-    /// Pages that a write there would have to allocate.
+    /// The number of pages that this write would have to allocate.
     pub(crate) fn missing(&self, offset: u64, length: usize) -> u64 {
         Pages::touched(offset, length)
             .filter(|number| !self.pages.contains_key(number))
@@ -82,7 +82,7 @@ impl Pages {
         self.length = self.length.max(end);
     }
 
-    /// Cuts off or adds zeroes.
+    /// Truncates the file, or extends it with zeros.
     pub(crate) fn resize(&mut self, length: u64) {
         if length < self.length {
             let keep = length.div_ceil(PAGE as u64);
@@ -97,7 +97,7 @@ impl Pages {
         self.length = length;
     }
 
-    /// Makes a range zero without changing the length.
+    /// Zeroes a range without changing the length.
     pub(crate) fn punch(&mut self, offset: u64, length: u64) {
         let end = offset.saturating_add(length).min(self.length);
         for number in Pages::touched(offset, end.saturating_sub(offset) as usize) {
@@ -111,7 +111,7 @@ impl Pages {
         }
     }
 
-    /// Takes one page over from another version of the file, or its absence.
+    /// Copies one page from another version of the file, or removes it if that version lacks it.
     pub(crate) fn adopt(&mut self, number: u64, from: &Pages) {
         match from.pages.get(&number) {
             Some(page) => self.pages.insert(number, Arc::clone(page)),
@@ -119,12 +119,12 @@ impl Pages {
         };
     }
 
-    /// Takes the length over, and zeroes what was beyond a shorter one.
+    /// Resizes to the length of another version of the file.
     pub(crate) fn adopt_length(&mut self, from: &Pages) {
         self.resize(from.length);
     }
 
-    /// The bytes of one sector of a page, whatever the length.
+    /// The bytes of one sector of a page, regardless of the file's length.
     pub(crate) fn sector(&self, number: u64, sector: usize) -> &[u8] {
         match self.pages.get(&number) {
             Some(page) => &page[sector * SECTOR..(sector + 1) * SECTOR],
@@ -132,13 +132,13 @@ impl Pages {
         }
     }
 
-    /// Takes one sector over.
+    /// Copies one sector from another version of the file.
     pub(crate) fn adopt_sector(&mut self, number: u64, sector: usize, from: &Pages) {
         let page = Arc::make_mut(self.pages.entry(number).or_insert_with(|| Arc::new([0; PAGE])));
         page[sector * SECTOR..(sector + 1) * SECTOR].copy_from_slice(from.sector(number, sector));
     }
 
-    /// Flips the bit of this number; false if the file is not that long.
+    /// Flips the bit at this index. Returns false if the file is too short.
     pub(crate) fn flip(&mut self, bit: u64) -> bool {
         let (byte, mask) = (bit / 8, 1u8 << (bit % 8));
         if byte >= self.length {

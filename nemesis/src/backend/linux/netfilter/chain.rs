@@ -1,9 +1,8 @@
 //! iptables rules that drop a node's incoming packets.
 //!
-//! Everything of ours is in one chain, which `iptables-restore --noflush`
-//! replaces as a whole: there is no moment with half of the rules. What a node
-//! does not hear is dropped at its own `INPUT`, by the sender's address: so a
-//! link is cut one way, and clients, who come from other addresses, pass.
+//! All our rules are in one chain, which `iptables-restore --noflush` replaces atomically. Packets are
+//! dropped in the receiver's `INPUT` chain by source address. So each rule cuts one direction of a link, and
+//! clients are unaffected because they have other addresses.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -15,28 +14,27 @@ use crate::fault::link::{Link, Probability};
 /// Our chain.
 pub(crate) const CHAIN: &str = "ORDEAL";
 
-/// Whom the rules of a chain count.
+/// Which packets the chain counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Counting {
-    /// What they drop.
+    /// Only dropped packets.
     Stopped,
-    /// What comes from every node, dropped or not: where nobody can listen, that
-    /// shows what arrives.
+    /// All packets from every node. This shows what arrives on a machine where we cannot open a socket.
     All,
 }
 
-/// What a chain has counted of one sender.
+/// The chain's packet counts for one sender.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Count {
     /// Packets dropped.
     pub(crate) stopped: u64,
-    /// Packets seen and let through, where that is counted.
+    /// Packets that passed. Counted only with `Counting::All`.
     pub(crate) passed: u64,
 }
 
-/// What `iptables-restore` is given so that exactly these links are cut or lossy.
-/// `hooks` says how often `INPUT` leads into our chain already: someone who saved
-/// and restored a table may have doubled it. What comes to the port `entrance` passes in any case.
+/// The input for `iptables-restore` that makes exactly these links cut or lossy. `hooks` is the number of
+/// existing jumps from `INPUT` to our chain: saving and restoring a table may have duplicated the jump.
+/// Traffic on the TCP port `entrance` always passes.
 pub(crate) fn restore_text(
     heard: &[(Ipv4Addr, Link)],
     counting: Counting,
@@ -51,7 +49,7 @@ pub(crate) fn restore_text(
             (true, _) => " -j DROP".to_owned(),
             (false, Probability::NEVER) if counting == Counting::Stopped => continue,
             (false, Probability::NEVER) => String::new(),
-            // The match compares with less-than, and so never is true of all.
+            // The statistic match compares with less-than, so it cannot match every packet.
             (false, Probability::ALWAYS) => " -j DROP".to_owned(),
             (false, loss) => {
                 format!(
@@ -67,7 +65,7 @@ pub(crate) fn restore_text(
         }
     }
     if let Some(port) = entrance.filter(|_| !empty) {
-        // And the answers to whoever works from one of the nodes.
+        // Match the source port too, for the responses when we run on one of the nodes.
         for end in ["sport", "dport"] {
             let spared = format!("-A {CHAIN} -p tcp -m tcp --{end} {port} -j RETURN\n");
             text.insert_str(begun, &spared);
@@ -82,7 +80,7 @@ pub(crate) fn restore_text(
     text + "COMMIT\n"
 }
 
-/// Makes a node drop what the matrix wants dropped, and nothing else of ours.
+/// Replaces our rules on a node with those for the incoming links `heard`.
 pub(super) fn lay(shell: &impl Shell, heard: &[(Ipv4Addr, Link)], counting: Counting) -> std::io::Result<()> {
     let saved = shell.run(&["iptables-save", "-t", "filter"], None)?;
     let hook = format!("-A INPUT -j {CHAIN}");
@@ -100,7 +98,7 @@ pub(super) fn lay(shell: &impl Shell, heard: &[(Ipv4Addr, Link)], counting: Coun
         .map(drop)
 }
 
-/// What the chain has counted of each sender since the rules were laid.
+/// The packet counts by sender since the rules were installed.
 pub(super) fn counts(shell: &impl Shell) -> std::io::Result<BTreeMap<Ipv4Addr, Count>> {
     let saved = shell.run(&["iptables-save", "-c", "-t", "filter"], None)?;
     Ok(parse_counts(&saved))
@@ -150,7 +148,7 @@ mod tests {
              -A ORDEAL -s 172.28.0.13/32 -m statistic --mode random --probability 0.12500000 -j DROP\n\
              -A ORDEAL -s 172.28.0.13/32 -j DROP\n-I INPUT 1 -j ORDEAL\nCOMMIT\n"
         );
-        // Laid again it is hooked already; and a good link needs no rule.
+        // On a second installation the jump already exists. A good link needs no rule.
         assert_eq!(
             restore_text(
                 &[(N2, Link::CUT), (N3, Link::default())],

@@ -1,10 +1,9 @@
 //! Link faults through the kernel: iptables cuts and drops; tc delays, duplicates, corrupts, reorders and throttles.
 //!
-//! The docker and ssh backends have nothing else, and the lab may be asked to use
-//! them instead of its switch. A node's rules are laid in its own network: what it
-//! does not hear at its `INPUT` ([`chain`]), what it sends badly at its device
-//! ([`queues`]). Both name addresses of nodes only, so clients pass untouched.
-//! Laying is idempotent, and leaves nothing of ours where nothing is worsened.
+//! The docker and ssh backends always use these, and the lab can use them instead of its switch. A node's
+//! rules are installed in its own network namespace: incoming packets are dropped at `INPUT` ([`chain`]), and
+//! outgoing packets are degraded at its device ([`queues`]). Both match only the nodes' addresses, so clients
+//! are unaffected. Installing is idempotent, and leaves no rules behind when all links are good.
 
 mod chain;
 mod queues;
@@ -26,16 +25,16 @@ use crate::os::namespace::Namespace;
 pub(crate) use chain::{CHAIN, Count, Counting};
 pub(crate) use queues::ROOT;
 
-/// Runs administrators' commands where a node's network is.
+/// Runs administrative commands in a node's network namespace.
 pub(crate) trait Shell {
-    /// Runs a command to its end and returns what it printed.
+    /// Runs a command to completion and returns its output.
     ///
     /// # Errors
-    /// If it could not be run, or failed: with what it said.
+    /// If it could not be run, or failed. The error includes its message.
     fn run(&self, command: &[&str], input: Option<&str>) -> std::io::Result<String>;
 
-    /// The TCP port over there by which we reach it, if we come through its network: whatever is cut, that stays open, or
-    /// nobody could take the rules away again.
+    /// The remote TCP port of our own connection, if we reach the node over its network. The rules never
+    /// block it, since we could not remove them otherwise.
     fn entrance(&self) -> Option<u16> {
         None
     }
@@ -44,7 +43,7 @@ pub(crate) trait Shell {
 /// The addresses of each node: a node may have one in each of several networks.
 pub(crate) type Addresses = BTreeMap<NodeId, Vec<Ipv4Addr>>;
 
-/// Makes the links of one node, to and from it, be as the matrix says.
+/// Installs the rules for all links to and from one node.
 pub(crate) fn lay(
     shell: &impl Shell,
     node: &NodeId,
@@ -65,8 +64,7 @@ pub(crate) fn lay(
     queues::lay(shell, &sent)
 }
 
-/// Does something at each of these places, at all of them at once; the outcomes
-/// are in their order.
+/// Runs `work` on all `places` concurrently, and returns the results in order.
 pub(crate) fn everywhere<P: Send, T: Send>(
     places: impl IntoIterator<Item = P>,
     work: impl Fn(P) -> T + Sync,
@@ -84,7 +82,8 @@ pub(crate) fn everywhere<P: Send, T: Send>(
     })
 }
 
-/// Adds to what a prober saw of cut links what the receivers' chains counted.
+/// Adds the receivers' drop counts to the probes of cut links. A cut is confirmed only if packets were
+/// dropped.
 pub(crate) fn count_in(
     probes: &mut [LinkProbe],
     addresses: &Addresses,
@@ -112,23 +111,22 @@ pub(crate) fn count_in(
     Ok(())
 }
 
-/// What became of the packets of each sender at a node since its rules were laid.
+/// A node's packet counts by sender since its rules were installed.
 pub(crate) fn counts(shell: &impl Shell) -> std::io::Result<BTreeMap<Ipv4Addr, Count>> {
     chain::counts(shell)
 }
 
-/// What the kernel of this machine can do to links, found out by trying it in a
-/// network namespace that nobody else uses.
+/// The link faults that the local kernel supports, detected by trying them in a temporary network namespace.
 #[derive(Debug, Default)]
 pub(crate) struct Means {
     tried: [OnceLock<Result<(), Unsupported>>; 4],
 }
 
 impl Means {
-    /// Whether links can be worsened in this way.
+    /// Checks that the kernel supports this kind of link fault.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason why it does not, with a fix.
     pub(crate) fn can(&self, ability: Ability) -> Result<(), Unsupported> {
         let place = match ability {
             Ability::Partition => 0,
@@ -165,7 +163,7 @@ fn in_spare_network(trial: impl FnOnce() -> Result<(), Unsupported> + Send) -> R
     }
 }
 
-/// Tries on the loopback device of a network that nobody else uses.
+/// Tries a kind of link fault on the loopback device of an otherwise unused network namespace.
 pub(crate) fn try_out(shell: &impl Shell, ability: Ability) -> Result<(), Unsupported> {
     let shape = |link: &Link| queues::try_on_loopback(shell, [*link; 2]);
     let cut = |link: Link| chain::lay(shell, &[(Ipv4Addr::new(192, 0, 2, 1), link)], Counting::Stopped);
@@ -207,7 +205,7 @@ fn no_iptables(error: &std::io::Error) -> Unsupported {
     )
 }
 
-/// The network that the calling thread is in.
+/// The network namespace of the calling thread.
 pub(crate) struct Here;
 
 impl Shell for Here {
@@ -223,7 +221,7 @@ impl Shell for Namespace {
 }
 
 fn spawn(command: &[&str], input: Option<&str>) -> std::io::Result<String> {
-    // Administrators' tools are often not on a user's PATH.
+    // Administrative tools are often not on a user's PATH.
     let path = std::env::var("PATH").unwrap_or_default() + ":/usr/sbin:/sbin";
     let mut child = Command::new(command[0]);
     child
@@ -241,7 +239,7 @@ fn spawn(command: &[&str], input: Option<&str>) -> std::io::Result<String> {
     unsafe { child.pre_exec(keep_power) };
     let mut child = child.spawn()?;
     if let (Some(input), Some(mut stdin)) = (input, child.stdin.take()) {
-        // One that ends without reading says why on its standard error.
+        // If the command exits without reading its input, its standard error explains why.
         let _ = stdin.write_all(input.as_bytes());
     }
     let output = child.wait_with_output()?;
@@ -252,9 +250,8 @@ fn spawn(command: &[&str], input: Option<&str>) -> std::io::Result<String> {
     Err(std::io::Error::other(format!("{}: {message}", command.join(" "))))
 }
 
-/// Lets the program that is about to be executed have the power over networks that
-/// this process has. In a user namespace a plain user has it, but would lose it
-/// with exec, since the user's id there is not root's.
+/// Lets the program that is about to be executed inherit this process's network capabilities. An unprivileged
+/// user has them in a user namespace, but would lose them on exec because its uid there is not 0.
 fn keep_power() -> std::io::Result<()> {
     use nix::libc;
     #[repr(C)]
@@ -272,14 +269,14 @@ fn keep_power() -> std::io::Result<()> {
     };
     // Effective, permitted, inheritable; the low words first, then the high ones.
     let mut sets = [[0u32; 3]; 2];
-    // SAFETY: both point to memory of the size that version 3 has.
+    // SAFETY: both pointers refer to memory of the size that version 3 requires.
     if unsafe { libc::syscall(libc::SYS_capget, &raw const header, sets.as_mut_ptr()) } != 0 {
         return Ok(());
     }
     let wanted = (1 << CAP_NET_ADMIN) | (1 << CAP_NET_RAW);
     sets[0][2] |= sets[0][1] & wanted;
-    // SAFETY: as above; the kernel reads. What it refuses the program will miss,
-    // and say so.
+    // SAFETY: as above, and the kernel only reads. If it refuses, the program fails with its own error
+    // message.
     unsafe {
         libc::syscall(libc::SYS_capset, &raw const header, sets.as_ptr());
         for capability in [CAP_NET_ADMIN, CAP_NET_RAW] {
@@ -295,8 +292,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// Writes down what is run, and answers as a machine would on which whatever
-    /// has the word `lacks` in it fails.
+    /// A mock shell that records its commands, and fails those that contain the word `lacks`.
     pub(crate) struct Scribe {
         pub(crate) lacks: &'static str,
         mixes_duplication: bool,
@@ -320,7 +316,7 @@ pub(crate) mod tests {
             }
         }
 
-        /// Every command that was run since last asked, with its input.
+        /// The commands run since the last call, with their input.
         pub(crate) fn ran(&self) -> String {
             std::mem::take(&mut *self.ran.lock()).concat()
         }
@@ -361,7 +357,7 @@ pub(crate) mod tests {
             ran.ends_with("$ tc qdisc del dev lo root\n"),
             "nothing is left of the trial: {ran}"
         );
-        // What it can do nevertheless, it can.
+        // The other faults are still supported.
         for ability in [Ability::Partition, Ability::Loss, Ability::Bandwidth] {
             assert_eq!(try_out(&shell, ability), Ok(()), "{ability}");
         }

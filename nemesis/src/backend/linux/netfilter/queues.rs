@@ -1,9 +1,9 @@
 //! tc qdiscs that degrade a node's outgoing packets.
 //!
-//! A root of ours (`htb`) has a class for each kind of bad link, to which `u32`
-//! sends packets by address; in the class a `netem` does what netem can, or a short
-//! queue waits for a narrow link. All other traffic goes straight through the root.
-//! Loss is not here: iptables can lose on more kernels than tc can.
+//! Our root qdisc (`htb`) has a class for each kind of degraded link, and `u32` filters assign packets to
+//! classes by address. Each class holds a `netem`, or a short queue if it only limits bandwidth. All other
+//! traffic passes straight through the root. Packet loss is left to iptables, which supports it on more
+//! kernels than tc does.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,14 +14,14 @@ use crate::backend::Unsupported;
 use crate::fault::Ability;
 use crate::fault::link::{Delay, Distribution, Link, Probability};
 
-/// Handle of our root: what has it is ours.
+/// The handle of our root qdisc, by which we recognise it.
 pub(crate) const ROOT: &str = "d1e:";
-/// How much a narrow link queues before it drops, in milliseconds. As the lab's switch.
+/// The longest queueing delay on a bandwidth-limited link in milliseconds, as in the lab's switch.
 const QUEUE_MS: u64 = 200;
-/// Packets that netem holds at most.
+/// The maximum number of packets that netem queues.
 const HELD: u32 = 100_000;
 
-/// The part of a link that is tc's.
+/// The settings of a link that tc implements.
 fn shaped(link: &Link) -> Link {
     if link.cut {
         return Link::default();
@@ -32,7 +32,7 @@ fn shaped(link: &Link) -> Link {
     }
 }
 
-/// A link that takes what `ability` names.
+/// A sample link that requires `ability`.
 pub(super) fn sample(ability: Ability) -> Link {
     let tenth = Probability::new(0.1).expect("a share");
     match ability {
@@ -68,8 +68,8 @@ pub(super) fn try_on_loopback(shell: &impl Shell, links: [Link; 2]) -> std::io::
     outcome
 }
 
-/// What `tc -batch` is given so that a device without a root of ours sends badly
-/// to these addresses.
+/// The input for `tc -batch` that degrades the links to these addresses. The device must not have our root
+/// qdisc yet.
 fn batch(device: &str, sent: &[(Ipv4Addr, Link)]) -> String {
     let mut text = format!("qdisc add dev {device} root handle {ROOT} htb default 0\n");
     for (class, (link, addresses)) in (1..).zip(classes(sent)) {
@@ -122,7 +122,7 @@ pub(super) fn no_mixed_duplication(error: &std::io::Error) -> Unsupported {
     )
 }
 
-/// What netem must do for a link; none if nothing.
+/// The netem arguments for a link; `None` if it needs no netem.
 fn netem(link: &Link) -> Option<String> {
     let mut text = format!("netem limit {HELD}");
     let before = text.len();
@@ -162,7 +162,7 @@ fn netem(link: &Link) -> Option<String> {
     (text.len() > before).then_some(text)
 }
 
-/// Makes a node send badly to these addresses, and well to all others.
+/// Degrades a node's outgoing links to these addresses, and restores all others.
 pub(super) fn lay(shell: &impl Shell, sent: &[(Ipv4Addr, Link)]) -> std::io::Result<()> {
     let bad: Vec<(Ipv4Addr, Link)> = sent
         .iter()
@@ -171,7 +171,7 @@ pub(super) fn lay(shell: &impl Shell, sent: &[(Ipv4Addr, Link)]) -> std::io::Res
         .collect();
     let before = match shell.run(&["tc", "qdisc", "show"], None) {
         Ok(shown) => roots(&shown),
-        // Without tc there can be no root of ours, and none is wanted.
+        // Without tc our qdisc cannot exist, and none is needed.
         Err(error) if bad.is_empty() && is_missing(&error) => return Ok(()),
         Err(error) => return Err(error),
     };
@@ -185,7 +185,7 @@ pub(super) fn lay(shell: &impl Shell, sent: &[(Ipv4Addr, Link)]) -> std::io::Res
     for (device, root) in &before {
         match root.as_str() {
             ROOT => drop(shell.run(&["tc", "qdisc", "del", "dev", device, "root"], None)?),
-            // The kernel's own choice has no number.
+            // The kernel's default qdisc has handle 0.
             "0:" => {}
             other if by_device.contains_key(device) => {
                 return Err(std::io::Error::other(format!(
@@ -198,7 +198,7 @@ pub(super) fn lay(shell: &impl Shell, sent: &[(Ipv4Addr, Link)]) -> std::io::Res
     for (device, sent) in &by_device {
         let text = batch(device, sent);
         if let Err(error) = shell.run(&["tc", "-batch", "-"], Some(&text)) {
-            // Half of it is none.
+            // Remove the partial configuration.
             let _ = shell.run(&["tc", "qdisc", "del", "dev", device, "root"], None);
             if error.to_string().contains("duplicating netems") {
                 return Err(std::io::Error::other(no_mixed_duplication(&error)));
@@ -209,7 +209,7 @@ pub(super) fn lay(shell: &impl Shell, sent: &[(Ipv4Addr, Link)]) -> std::io::Res
     Ok(())
 }
 
-/// Whether there is no tc there, or no queue that it could show; as a shell on another machine says it, too.
+/// Whether the error means that tc is missing or cannot list qdiscs, locally or in a remote shell.
 fn is_missing(error: &std::io::Error) -> bool {
     let said = error.to_string();
     let missing = ["not found", "not supported"];
@@ -343,11 +343,11 @@ filter add dev eth0 parent d1e: protocol ip prio 1 u32 match ip dst 10.0.0.3/32 
              qdisc add dev eth0 parent d1e:1 handle d1f: netem limit 100000 delay 50000us 20000us\n\
              filter add dev eth0 parent d1e: protocol ip prio 1 u32 match ip dst 10.0.0.2/32 flowid d1e:1\n"
         );
-        // A kernel that refuses half-way is left with nothing of ours.
+        // If the kernel fails halfway, the partial configuration is removed.
         let shell = Scribe::lacking("netem");
         lay(&shell, &[(N2, slow)]).expect_err("there is no netem");
         assert!(shell.ran().ends_with("$ tc qdisc del dev eth0 root\n"));
-        // Nothing bad to send, and nothing of ours there: nothing is changed.
+        // With no link to degrade and no qdisc of ours installed, nothing changes.
         lay(&shell, &[(N2, Link::CUT)]).expect("nothing to do");
         assert_eq!(shell.ran(), "$ tc qdisc show\n");
     }

@@ -9,20 +9,20 @@ use super::{Errno, Image, Inode, Kind, Node, ROOT};
 use crate::backend::lab::disk::pages::{PAGE, Pages, SECTOR};
 use crate::backend::linux::damage::Wound;
 
-/// What a power failure took.
+/// Counts of what a power failure discarded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lost {
     pub(crate) files: usize,
     pub(crate) pages: usize,
     pub(crate) names: usize,
-    /// Sectors that were written and not synced, of files that lost some.
+    /// The number of written but unsynced sectors. Counted only in a torn power failure.
     pub(crate) unsynced_sectors: usize,
     /// How many of them survived nevertheless.
     pub(crate) torn_sectors: usize,
 }
 
 impl Image {
-    /// Makes a file's bytes and its present names safe.
+    /// Makes a file's contents and current names durable.
     pub(crate) fn sync(&mut self, inode: Inode) {
         if let Some(Node {
             kind: Kind::File { live, safe, dirty },
@@ -39,8 +39,8 @@ impl Image {
         self.sync_names_of(inode);
     }
 
-    /// What a failed fsync leaves behind on Linux: the pages count as clean, so
-    /// that the next fsync succeeds without them (Rebello et al. 2020).
+    /// Models a failed fsync on Linux: the dirty pages are marked clean, so the next fsync succeeds without
+    /// writing them (Rebello et al. 2020).
     pub(crate) fn forget_dirty(&mut self, inode: Inode) {
         if let Some(Node {
             kind: Kind::File { dirty, .. },
@@ -53,7 +53,7 @@ impl Image {
         }
     }
 
-    /// The names of a node, and of the folders above it, where they are new.
+    /// Makes a node's new names durable, and those of the directories above it.
     fn sync_names_of(&mut self, inode: Inode) {
         let (mut above, mut renamed) = (BTreeSet::new(), false);
         for (folder, node) in &mut self.nodes {
@@ -72,7 +72,8 @@ impl Image {
         above.into_iter().for_each(|folder| self.sync_names_of(folder));
     }
 
-    /// File systems rename at once: where the new name is safe, the old one is not there any more.
+    /// Removes a node's old durable names. A rename is atomic, so once the new name is durable the old one is
+    /// gone.
     fn forget_old_names_of(&mut self, inode: Inode) {
         let folders = || {
             self.nodes.values().filter_map(|node| match &node.kind {
@@ -90,7 +91,7 @@ impl Image {
         }
     }
 
-    /// Makes the names in a folder safe, gone ones gone.
+    /// Makes a directory's entries durable, including removals.
     pub(crate) fn sync_folder(&mut self, folder: Inode) {
         let mut moved = BTreeSet::new();
         if let Some(Node {
@@ -108,7 +109,7 @@ impl Image {
             moved.extend(beyond(safe, live));
             safe.clone_from(live);
         }
-        // Of what was moved from folder to folder the other one knows as well.
+        // A rename between two directories becomes durable in both.
         for inode in moved {
             self.sync_names_of(inode);
             self.forget_old_names_of(inode);
@@ -117,7 +118,7 @@ impl Image {
         self.collect();
     }
 
-    /// Whether a write of more than a sector waits to be synced, so that the power can take a part of it.
+    /// Whether some file has more than one unsynced sector, so that a power failure can tear its writes.
     pub(crate) fn can_tear(&self) -> bool {
         self.nodes.values().any(|node| match &node.kind {
             Kind::File { live, safe, dirty } => unsynced(live, safe, dirty).len() > 1,
@@ -125,8 +126,8 @@ impl Image {
         })
     }
 
-    /// The power fails: what is not safe is gone. With `torn`, some of the sectors
-    /// that were not synced survive, and by an even chance a file's new length does too.
+    /// Simulates a power failure by discarding everything that is not durable. With `torn`, some unsynced
+    /// sectors survive, and a file's new length survives with probability 1/2.
     pub(crate) fn lose(&mut self, torn: Option<&mut impl RngExt>) -> Lost {
         let mut lost = Lost::default();
         let mut torn = torn;
@@ -161,7 +162,8 @@ impl Image {
         lost
     }
 
-    /// Flips random bits of random files, on disk and as seen. Returns where.
+    /// Flips random bits in both the visible and the durable contents of files. Returns the inode and byte
+    /// offset of each flip.
     pub(crate) fn flip(&mut self, bits: u32, rng: &mut impl RngExt) -> Vec<(Inode, u64)> {
         let files: Vec<(Inode, u64)> = self
             .nodes
@@ -175,7 +177,8 @@ impl Image {
         let total: u64 = files.iter().map(|(_, length)| length).sum();
         let mut flipped = Vec::new();
         for _ in 0..if total == 0 { 0 } else { bits } {
-            // Every byte that holds something has the same chance; the zeros at a file's end are room that was taken.
+            // Every byte is equally likely, except that trailing zeros are preallocated space and never
+            // chosen.
             let mut byte = rng.random_range(0..total);
             let (inode, _) = *files
                 .iter()
@@ -203,7 +206,7 @@ impl Image {
 }
 
 impl Image {
-    /// Damages a file, on disk as well.
+    /// Damages a file and makes the damage durable.
     pub(crate) fn wound(&mut self, inode: Inode, wound: &Wound) -> Result<(), Errno> {
         match wound {
             Wound::Cut { length, .. } => self.resize(inode, *length)?,
@@ -218,7 +221,7 @@ impl Image {
         Ok(())
     }
 
-    /// Removes everything, for good.
+    /// Durably removes all files.
     pub(crate) fn clear(&mut self) {
         if let Ok(names) = self.names_mut(ROOT) {
             names.clear();
@@ -227,7 +230,7 @@ impl Image {
     }
 }
 
-/// The sectors, by page and place in it, that a sync would change, in order.
+/// The sectors that a sync would change, in order, as page number and index within the page.
 fn unsynced(live: &Pages, safe: &Pages, dirty: &BTreeSet<u64>) -> Vec<(u64, usize)> {
     let sectors = dirty
         .iter()
@@ -237,9 +240,9 @@ fn unsynced(live: &Pages, safe: &Pages, dirty: &BTreeSet<u64>) -> Vec<(u64, usiz
         .collect()
 }
 
-/// Lets some of the unsynced sectors survive. A disk writes what it has in any order, mostly in that of the file: by
-/// an even chance those before some place survive, where there are several never all of them nor none; or else
-/// each for itself.
+/// Lets some of the unsynced sectors survive, and returns how many. A disk may write sectors in any order,
+/// but mostly follows the file's. So with probability 1/2 a proper, non-empty prefix of them survives (if
+/// there are several). Otherwise each survives independently.
 fn tear(live: &Pages, safe: &mut Pages, unsynced: &[(u64, usize)], rng: &mut impl RngExt) -> usize {
     let length_survives = rng.random_bool(0.5);
     let (old, new) = (safe.length(), live.length());
@@ -257,7 +260,7 @@ fn tear(live: &Pages, safe: &mut Pages, unsynced: &[(u64, usize)], rng: &mut imp
     if length_survives {
         safe.adopt_length(live);
     } else {
-        // Nothing may show beyond the end that it had.
+        // Discard anything beyond the old length.
         safe.resize(old);
     }
     survived
@@ -311,7 +314,8 @@ mod tests {
         assert_eq!((lost.files, lost.names), (1, 1));
     }
 
-    /// File systems rename at once: whatever makes the new name safe, the old one is gone then, in whichever folder.
+    /// A rename is atomic: whichever sync makes the new name durable also removes the old one, even in
+    /// another directory.
     #[test]
     fn no_file_has_its_old_name_beside_its_new_one() {
         let syncs: [fn(&mut Image, Inode, Inode, Inode); 3] = [
@@ -458,7 +462,7 @@ mod tests {
 
     #[test]
     fn a_sector_alone_is_never_torn_and_of_several_mostly_the_first_survives_without_the_last() {
-        // A log that took room ahead of what it writes, and has written this much behind what is synced.
+        // A preallocated log with `unsynced` bytes written after its synced part.
         let log = |unsynced: usize| {
             let mut image = image();
             let log = create(&mut image, ROOT, "log");
@@ -466,7 +470,7 @@ mod tests {
             write(&mut image, log, 0, &"o".repeat(300));
             image.sync(log);
             assert!(!image.can_tear(), "everything is synced");
-            // The same bytes again change nothing, so there is nothing to lose of them.
+            // Rewriting the same bytes changes nothing, so they do not count as unsynced.
             write(&mut image, log, 0, &"o".repeat(300));
             write(&mut image, log, 300, &"n".repeat(unsynced));
             image

@@ -1,4 +1,4 @@
-//! Lists what a power failure takes from the image, file by file.
+//! Lists what a power failure discards from the image, file by file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -11,12 +11,12 @@ use super::{Image, Inode, Kind, ROOT};
 use crate::backend::lab::disk::pages::Pages;
 use crate::fault::{Loss, LostFile};
 
-/// When a file was changed, as far as a power failure can undo it.
+/// The times of a file's changes that a power failure could undo.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Changes {
-    /// When it last got or lost a name.
+    /// When it was last created, renamed or deleted.
     named: Option<Instant>,
-    /// The first and the last write that are not durable.
+    /// The times of the first and last writes that are not durable.
     written: Option<(Instant, Instant)>,
     bytes: u64,
     was_synced: bool,
@@ -64,7 +64,7 @@ impl Image {
             .iter()
             .filter(|(path, (inode, _))| !live.contains_key(*path) && !live_inodes.contains(inode));
         let mut files = Vec::new();
-        // By their place in `files`, those that keep their name, with their visible and their durable contents.
+        // The files that keep their name: index in `files`, inode, visible contents and durable contents.
         let mut unsynced: Vec<(usize, Inode, Pages, Pages)> = Vec::new();
         for (path, (inode, named)) in live.iter().chain(deleted) {
             let Ok(node) = self.node(*inode) else { continue };
@@ -117,7 +117,8 @@ impl Image {
         (lost, files)
     }
 
-    /// The visible or the durable files and links by path, each with the last change of its name or of a folder's above it.
+    /// The visible or the durable files and links by path. Each comes with the time of the last change to its
+    /// name or to the name of a directory above it.
     fn files(&self, durable: bool) -> BTreeMap<PathBuf, (Inode, Option<Instant>)> {
         let (mut files, mut visited) = (BTreeMap::new(), BTreeSet::new());
         let mut open = vec![(PathBuf::new(), ROOT, None)];

@@ -1,9 +1,9 @@
 //! The disk image: its visible contents, and what would survive a power failure. No FUSE, clock or thread.
 //!
-//! What is durable follows POSIX, not a kind file system: a file's bytes are
-//! safe after `fsync` of the file; a name is safe after `fsync` of its folder.
-//! One kindness that every common Linux file system shows and programs rely on:
-//! `fsync` of a file also makes its present names safe.
+//! Durability follows POSIX rather than a more forgiving file system: a file's contents are durable after
+//! `fsync` of the file, and a name is durable after `fsync` of its directory. There is one exception, which
+//! all common Linux file systems provide and programs rely on: `fsync` of a file also makes its current names
+//! durable.
 
 mod durable;
 mod losses;
@@ -14,12 +14,12 @@ use std::path::{Path, PathBuf};
 
 use super::pages::{PAGE, Pages};
 
-/// Number of a file or folder.
+/// An inode number.
 pub(crate) type Inode = u64;
-/// The folder that everything is in.
+/// The root directory.
 pub(crate) const ROOT: Inode = 1;
 
-/// What the calls return that fail.
+/// The error of a failed call.
 pub(crate) type Errno = nix::errno::Errno;
 
 /// A file, folder or link.
@@ -29,23 +29,23 @@ pub(crate) struct Node {
     pub(crate) mode: u16,
     pub(crate) uid: u32,
     pub(crate) gid: u32,
-    /// Nanoseconds since 1970.
+    /// The modification time in nanoseconds since the Unix epoch.
     pub(crate) modified_ns: u64,
-    /// How often it is open now: what is open outlives its names.
+    /// The number of open handles. An open file outlives its names.
     opens: u32,
     changes: losses::Changes,
 }
 
-/// What a node is.
+/// The type and contents of a node.
 #[derive(Clone, Debug)]
 pub(crate) enum Kind {
-    /// A file, as seen, as safe, and the numbers of the pages that differ.
+    /// A file: its visible and durable contents, and the numbers of its dirty pages.
     File {
         live: Pages,
         safe: Pages,
         dirty: BTreeSet<u64>,
     },
-    /// A folder, as seen and as safe.
+    /// A directory: its visible and durable entries.
     Folder {
         live: BTreeMap<OsString, Inode>,
         safe: BTreeMap<OsString, Inode>,
@@ -90,7 +90,7 @@ impl Image {
         self.nodes.get_mut(&inode).ok_or(Errno::ENOENT)
     }
 
-    /// Names of a folder, as seen.
+    /// The visible entries of a directory.
     pub(crate) fn names(&self, folder: Inode) -> Result<&BTreeMap<OsString, Inode>, Errno> {
         match &self.node(folder)?.kind {
             Kind::Folder { live, .. } => Ok(live),
@@ -109,7 +109,7 @@ impl Image {
         self.names(folder)?.get(name).copied().ok_or(Errno::ENOENT)
     }
 
-    /// How many names it has, as seen.
+    /// The number of visible hard links to an inode.
     pub(crate) fn links(&self, inode: Inode) -> u32 {
         let all = self.nodes.values().filter_map(|node| match &node.kind {
             Kind::Folder { live, .. } => Some(live.values().filter(|found| **found == inode).count() as u32),
@@ -127,7 +127,7 @@ impl Image {
         all.sum()
     }
 
-    /// Makes a new node under a name.
+    /// Adds `node` to a directory under `name`.
     pub(crate) fn make(&mut self, folder: Inode, name: &OsStr, node: Node) -> Result<Inode, Errno> {
         if self.names(folder)?.contains_key(name) {
             return Err(Errno::EEXIST);
@@ -139,7 +139,7 @@ impl Image {
         Ok(inode)
     }
 
-    /// Makes an open file without a name; closing it removes it.
+    /// Creates an open file without a name. Closing it removes it.
     pub(crate) fn anonymous(&mut self) -> Inode {
         let inode = self.next;
         self.next += 1;
@@ -153,7 +153,7 @@ impl Image {
         inode
     }
 
-    /// Gives a file one more name.
+    /// Creates a hard link.
     pub(crate) fn link(&mut self, inode: Inode, folder: Inode, name: &OsStr) -> Result<(), Errno> {
         self.node(inode)?;
         let names = self.names_mut(folder)?;
@@ -184,7 +184,7 @@ impl Image {
         Ok(())
     }
 
-    /// Moves a name, over another if `replace`.
+    /// Renames an entry. An existing target is replaced only if `replace` is set.
     pub(crate) fn rename(
         &mut self,
         (folder, name): (Inode, &OsStr),
@@ -229,7 +229,7 @@ impl Image {
         self.collect();
     }
 
-    /// A file's bytes, as seen.
+    /// A file's visible contents.
     pub(crate) fn file(&self, inode: Inode) -> Result<&Pages, Errno> {
         match &self.node(inode)?.kind {
             Kind::File { live, .. } => Ok(live),
@@ -256,8 +256,7 @@ impl Image {
     pub(crate) fn resize(&mut self, inode: Inode, length: u64) -> Result<(), Errno> {
         let old = self.file(inode)?.length();
         let (from, to) = (old.min(length), old.max(length));
-        // Every page from the shorter end on may have changed; those that never
-        // existed cost nothing to sync.
+        // Any page from the shorter length on may have changed. Pages that never existed need no syncing.
         let page = PAGE as u64;
         let present = from / page..to.div_ceil(page).min(from / page + 1);
         let Kind::File { live, safe, dirty } = &mut self.node_mut(inode)?.kind else {
@@ -271,7 +270,7 @@ impl Image {
         Ok(())
     }
 
-    /// Removes what has no name, seen or safe, and is not open.
+    /// Removes the nodes that are not open and have neither a visible nor a durable name.
     fn collect(&mut self) {
         loop {
             let mut named = BTreeSet::from([ROOT]);
@@ -289,13 +288,13 @@ impl Image {
         }
     }
 
-    /// What lies at this path below the root.
+    /// Resolves a path relative to the root.
     pub(crate) fn find(&self, path: &Path) -> Result<Inode, Errno> {
         path.iter()
             .try_fold(ROOT, |folder, name| self.lookup(folder, name))
     }
 
-    /// A path of a file or folder below the root, as seen; none if it has no name.
+    /// A visible path of an inode, relative to the root; `None` if it has no name.
     pub(crate) fn path_of(&self, inode: Inode) -> Option<PathBuf> {
         if inode == ROOT {
             return Some(PathBuf::new());
@@ -310,12 +309,12 @@ impl Image {
         })
     }
 
-    /// True if it holds neither file nor folder.
+    /// Whether the root directory is empty.
     pub(crate) fn is_empty(&self) -> bool {
         self.names(ROOT).is_ok_and(BTreeMap::is_empty)
     }
 
-    /// Everything that is there, as seen: folders before what is in them.
+    /// All visible nodes with their paths. Directories come before their contents.
     pub(crate) fn walk(&self) -> Vec<(PathBuf, &Node)> {
         let mut found = Vec::new();
         let mut open = vec![(PathBuf::new(), ROOT)];
