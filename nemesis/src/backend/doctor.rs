@@ -10,7 +10,7 @@ use crate::backend::linux::netfilter::Means;
 use crate::fault::Ability;
 
 /// The machine under examination: the real one, or a mock in tests.
-trait Surroundings {
+trait Host {
     /// The contents of a file.
     fn read(&self, path: &str) -> Option<String>;
     /// Whether there is such a file.
@@ -38,7 +38,7 @@ impl ThisMachine {
     }
 }
 
-impl Surroundings for ThisMachine {
+impl Host for ThisMachine {
     fn read(&self, path: &str) -> Option<String> {
         std::fs::read_to_string(path).ok()
     }
@@ -91,7 +91,7 @@ pub fn can_administer() -> bool {
     administers(&ThisMachine::new())
 }
 
-fn administers(here: &impl Surroundings) -> bool {
+fn administers(here: &impl Host) -> bool {
     let status = here.read("/proc/self/status").unwrap_or_default();
     let held = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
     let held = held
@@ -107,7 +107,7 @@ pub fn known_restriction() -> Option<Unsupported> {
     restriction(&ThisMachine::new())
 }
 
-fn restriction(here: &impl Surroundings) -> Option<Unsupported> {
+fn restriction(here: &impl Host) -> Option<Unsupported> {
     let is = |path: &str, value: &str| here.read(path).is_some_and(|text| text.trim() == value);
     if is("/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "1") {
         return Some(Unsupported::new(
@@ -134,7 +134,7 @@ pub fn why_no_namespaces(errno: Errno) -> Unsupported {
     no_namespaces(&ThisMachine::new(), errno)
 }
 
-fn no_namespaces(here: &impl Surroundings, errno: Errno) -> Unsupported {
+fn no_namespaces(here: &impl Host, errno: Errno) -> Unsupported {
     if let Some(known) = restriction(here) {
         return known;
     }
@@ -161,7 +161,7 @@ fn no_namespaces(here: &impl Surroundings, errno: Errno) -> Unsupported {
     }
 }
 
-fn in_container(here: &impl Surroundings) -> bool {
+fn in_container(here: &impl Host) -> bool {
     let marked = ["/.dockerenv", "/run/.containerenv"]
         .iter()
         .any(|mark| here.exists(mark));
@@ -204,7 +204,7 @@ pub fn can_cut_containers() -> Result<(), Unsupported> {
     cuts_containers(&ThisMachine::new())
 }
 
-fn cuts_containers(here: &impl Surroundings) -> Result<(), Unsupported> {
+fn cuts_containers(here: &impl Host) -> Result<(), Unsupported> {
     if !administers(here) {
         return Err(Unsupported::new(
             "cutting links between containers requires root",
@@ -238,7 +238,7 @@ pub fn examine() -> Vec<Finding> {
     examined(&ThisMachine::new())
 }
 
-fn examined(here: &impl Surroundings) -> Vec<Finding> {
+fn examined(here: &impl Host) -> Vec<Finding> {
     let finding = |what, gives, outcome: Result<(), Unsupported>| Finding {
         what,
         gives,
@@ -291,7 +291,7 @@ fn examined(here: &impl Surroundings) -> Vec<Finding> {
 }
 
 /// Tries to create the lab's namespaces in a child process that exits immediately.
-fn makes_namespaces(here: &impl Surroundings) -> Result<(), Unsupported> {
+fn makes_namespaces(here: &impl Host) -> Result<(), Unsupported> {
     const PLAIN: [&str; 5] = ["unshare", "--net", "--mount", "--pid", "--fork"];
     let unshare = |more: &[&str]| here.run(&[&PLAIN[..], more, &["true"]].concat());
     let as_user = || unshare(&["--user", "--map-current-user"]);
@@ -316,7 +316,7 @@ pub fn find_faketime() -> Result<PathBuf, Unsupported> {
     faketime(&ThisMachine::new())
 }
 
-fn faketime(here: &impl Surroundings) -> Result<PathBuf, Unsupported> {
+fn faketime(here: &impl Host) -> Result<PathBuf, Unsupported> {
     let folders = [
         "/usr/lib/x86_64-linux-gnu/faketime",
         "/usr/lib/aarch64-linux-gnu/faketime",
@@ -336,7 +336,7 @@ fn faketime(here: &impl Surroundings) -> Result<PathBuf, Unsupported> {
     })
 }
 
-fn docker(here: &impl Surroundings) -> Result<(), Unsupported> {
+fn docker(here: &impl Host) -> Result<(), Unsupported> {
     match here.run(&["docker", "version", "--format", "{{.Server.Version}}"]) {
         Some(Ok(())) => Ok(()),
         Some(Err(message)) => Err(if message.contains("permission denied") {
@@ -354,7 +354,7 @@ fn docker(here: &impl Surroundings) -> Result<(), Unsupported> {
     }
 }
 
-fn ssh(here: &impl Surroundings) -> Result<(), Unsupported> {
+fn ssh(here: &impl Host) -> Result<(), Unsupported> {
     match here.run(&["ssh", "-V"]) {
         Some(Ok(())) => Ok(()),
         _ => Err(Unsupported::new(
@@ -371,7 +371,7 @@ mod tests {
     use super::*;
 
     /// A mock machine. Initially everything works.
-    struct Pretended {
+    struct MockMachine {
         files: BTreeMap<String, String>,
         /// Devices that cannot be opened, and why.
         closed: BTreeMap<String, ErrorKind>,
@@ -383,9 +383,9 @@ mod tests {
     const ROOT: &str = "Name:\tx\nCapEff:\t000001ffffffffff\n";
     const USER: &str = "Name:\tx\nCapEff:\t0000000000000000\n";
 
-    impl Pretended {
-        fn new(status: &str) -> Pretended {
-            let mut machine = Pretended {
+    impl MockMachine {
+        fn new(status: &str) -> MockMachine {
+            let mut machine = MockMachine {
                 files: BTreeMap::new(),
                 closed: BTreeMap::new(),
                 missing: BTreeSet::new(),
@@ -410,7 +410,7 @@ mod tests {
         }
     }
 
-    impl Surroundings for Pretended {
+    impl Host for MockMachine {
         fn read(&self, path: &str) -> Option<String> {
             self.files.get(path).cloned()
         }
@@ -446,12 +446,12 @@ mod tests {
 
     #[test]
     fn root_on_a_whole_machine_lacks_nothing() {
-        assert_eq!(Pretended::new(ROOT).lacks(), []);
+        assert_eq!(MockMachine::new(ROOT).lacks(), []);
     }
 
     #[test]
     fn a_plain_user_with_namespaces_has_all_of_the_lab() {
-        let lacks = Pretended::new(USER).lacks();
+        let lacks = MockMachine::new(USER).lacks();
         assert_eq!(lacks.len(), 1, "{lacks:?}");
         assert_eq!(
             lacks[0],
@@ -464,7 +464,7 @@ mod tests {
     }
 
     /// The message of the `namespaces` check on a machine that forbids them.
-    fn without_namespaces(mut machine: Pretended) -> String {
+    fn without_namespaces(mut machine: MockMachine) -> String {
         machine
             .failing
             .insert("unshare", "unshare failed: Operation not permitted");
@@ -492,13 +492,13 @@ mod tests {
                 "sudo sysctl -w user.max_net_namespaces=15000",
             ),
         ] {
-            let mut machine = Pretended::new(USER);
+            let mut machine = MockMachine::new(USER);
             machine.file(path, value);
             let said = without_namespaces(machine);
             assert!(said.ends_with(mend), "{path}: {said}");
         }
         // The same settings with permissive values.
-        let mut machine = Pretended::new(USER);
+        let mut machine = MockMachine::new(USER);
         machine.file("/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "0\n");
         machine.file("/proc/sys/kernel/unprivileged_userns_clone", "1\n");
         assert!(without_namespaces(machine).contains("run as root"));
@@ -507,7 +507,7 @@ mod tests {
     #[test]
     fn root_in_a_container_is_told_how_to_start_it() {
         for mark in ["/.dockerenv", "/run/.containerenv", "/proc/1/cgroup"] {
-            let mut machine = Pretended::new("CapEff:\t00000000a80425fb\n");
+            let mut machine = MockMachine::new("CapEff:\t00000000a80425fb\n");
             machine.file(mark, "0::/docker/0123\n");
             let said = without_namespaces(machine);
             assert!(said.contains("docker run --privileged"), "{mark}: {said}");
@@ -516,7 +516,7 @@ mod tests {
 
     #[test]
     fn what_kernels_lack_is_told_from_what_they_refuse() {
-        let machine = Pretended::new(USER);
+        let machine = MockMachine::new(USER);
         for (errno, expected) in [
             (Errno::ENOSPC, "namespace limit is reached"),
             (Errno::EINVAL, "CONFIG_USER_NS"),
@@ -538,7 +538,7 @@ mod tests {
                 (ErrorKind::PermissionDenied, closed),
                 (ErrorKind::Other, gone),
             ] {
-                let mut machine = Pretended::new(ROOT);
+                let mut machine = MockMachine::new(ROOT);
                 machine.closed.insert(path.to_owned(), kind);
                 let lacks = machine.lacks();
                 assert_eq!((lacks.len(), lacks[0].0), (1, path), "{lacks:?}");
@@ -549,7 +549,7 @@ mod tests {
 
     #[test]
     fn what_is_not_installed_comes_with_its_package() {
-        let mut machine = Pretended::new(ROOT);
+        let mut machine = MockMachine::new(ROOT);
         machine.files.retain(|path, _| path.starts_with("/proc"));
         machine.missing.extend(["docker", "ssh", "unshare"]);
         let said: Vec<String> = machine.lacks().into_iter().map(|(_, why)| why).collect();
@@ -577,7 +577,7 @@ mod tests {
                 "sudo usermod -aG docker",
             ),
         ] {
-            let mut machine = Pretended::new(ROOT);
+            let mut machine = MockMachine::new(ROOT);
             machine.failing.insert("docker", said);
             let lacks = machine.lacks();
             assert!(lacks[0].0 == "docker" && lacks[0].1.contains(mend), "{lacks:?}");

@@ -13,14 +13,14 @@ pub(crate) struct Namespace {
 }
 
 impl Namespace {
-    /// Creates a namespace and runs `furnish` in it, on a temporary thread.
+    /// Creates a namespace and runs `set_up` in it, on a temporary thread.
     pub(crate) fn new<T: Send>(
-        furnish: impl FnOnce() -> std::io::Result<T> + Send,
+        set_up: impl FnOnce() -> std::io::Result<T> + Send,
     ) -> std::io::Result<(Namespace, T)> {
         on_a_thread(|| {
             unshare(CloneFlags::CLONE_NEWNET)?;
             let file = File::open("/proc/thread-self/ns/net")?;
-            Ok((Namespace { file }, furnish()?))
+            Ok((Namespace { file }, set_up()?))
         })
     }
 

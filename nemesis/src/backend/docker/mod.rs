@@ -40,9 +40,9 @@ use project::node_of;
 pub use project::only_running_project;
 
 /// The polling interval for a process that was sent a signal.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The interval between checks for restarted containers.
-const GLANCE: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why a compose cluster cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -97,7 +97,7 @@ pub struct DockerBackend {
     asked: BTreeSet<NodeId>,
     /// Each node's pid when the rules were last installed. A new pid means a new network namespace.
     laid_for: BTreeMap<NodeId, Option<i32>>,
-    glanced: Instant,
+    last_check: Instant,
     means: Means,
     /// The engine's host name, if it runs on another machine.
     elsewhere: Option<String>,
@@ -144,7 +144,7 @@ impl DockerBackend {
             addresses: BTreeMap::new(),
             asked: BTreeSet::new(),
             laid_for: BTreeMap::new(),
-            glanced: Instant::now(),
+            last_check: Instant::now(),
             means: Means::default(),
             elsewhere: engine::elsewhere()?,
         };
@@ -237,7 +237,7 @@ impl DockerBackend {
             Err(DockerError::Gone(_)) => self.forget_removed()?,
             Err(error) => return Err(refused("querying the Docker engine")(error)),
         }
-        self.glanced = Instant::now();
+        self.last_check = Instant::now();
         Ok(())
     }
 
@@ -284,7 +284,10 @@ impl DockerBackend {
     /// costs more than installing rules.
     fn refresh_if_stale(&mut self) -> Result<(), BackendError> {
         let is_fresh = |node: &NodeId| {
-            let lately = self.learned.get(node).is_some_and(|when| when.elapsed() < GLANCE);
+            let lately = self
+                .learned
+                .get(node)
+                .is_some_and(|when| when.elapsed() < CHECK_INTERVAL);
             lately && self.pid(node).is_none_or(|pid| seen_by_host(pid).is_some())
         };
         if self.nodes.iter().all(is_fresh) {
@@ -349,7 +352,7 @@ impl DockerBackend {
         let id = self.id(node)?;
         let what = format!("SIG{signal} to node {node}");
         engine::docker(&["kill", "--signal", signal, &id]).map_err(refused(&what))?;
-        await_state(self, node, &what, done, LOOK)
+        await_state(self, node, &what, done, POLL_INTERVAL)
     }
 
     /// The addresses of the nodes.
@@ -396,7 +399,7 @@ impl DockerBackend {
 ///
 /// # Errors
 /// The error of `ask`, or that of `act` if no pid has changed.
-fn done_where_they_are<W, P: PartialEq, E>(
+fn retry_while_moved<W, P: PartialEq, E>(
     world: &mut W,
     known: impl Fn(&W) -> P,
     act: impl Fn(&W) -> Result<(), E>,
@@ -495,7 +498,7 @@ impl Backend for DockerBackend {
     fn set_links(&mut self, links: &LinkMatrix) -> Result<(), BackendError> {
         let refreshed = self.refresh_if_stale();
         let lay = |docker: &DockerBackend| docker.lay(links);
-        self.laid_for = done_where_they_are(self, DockerBackend::processes, lay, DockerBackend::refresh)?;
+        self.laid_for = retry_while_moved(self, DockerBackend::processes, lay, DockerBackend::refresh)?;
         refreshed
     }
 
@@ -541,7 +544,7 @@ impl Backend for DockerBackend {
         if let Some(seen) = self.pid(node).and_then(seen_by_host) {
             // The first process may be a shell or an init that is stopped while the store still runs.
             return Ok(match seen {
-                NodeState::Paused if !self.are_others_still(node) => NodeState::Running,
+                NodeState::Paused if !self.are_descendants_stopped(node) => NodeState::Running,
                 seen => seen,
             });
         }
@@ -554,7 +557,7 @@ impl Backend for DockerBackend {
         let asked_lately = self
             .learned
             .get(node)
-            .is_some_and(|when| when.elapsed() < GLANCE / 2);
+            .is_some_and(|when| when.elapsed() < CHECK_INTERVAL / 2);
         if !(known_dead && asked_lately) {
             self.refresh_one(node)?;
         }
@@ -615,7 +618,7 @@ impl Backend for DockerBackend {
     }
 
     fn resume(&mut self, node: &NodeId) -> Result<(), BackendError> {
-        self.tell_others(node, Signal::SIGCONT);
+        self.signal_others(node, Signal::SIGCONT);
         self.signal(node, "CONT", |state| state != NodeState::Paused)
     }
 
@@ -647,10 +650,10 @@ impl Backend for DockerBackend {
             let mut laid_for = docker.laid_for.iter();
             laid_for.any(|(node, pid)| docker.pid(node).is_some() && docker.pid(node) != *pid)
         };
-        if self.glanced.elapsed() < GLANCE && !came_back(self) {
+        if self.last_check.elapsed() < CHECK_INTERVAL && !came_back(self) {
             return false;
         }
-        self.glanced = Instant::now();
+        self.last_check = Instant::now();
         if let Err(error) = self.refresh() {
             tracing::warn!(%error, "could not check for restarted containers");
             return false;
@@ -699,7 +702,7 @@ mod tests {
             }
             Ok(())
         };
-        done_where_they_are(world, |world| world.known, lay, ask)
+        retry_while_moved(world, |world| world.known, lay, ask)
     }
 
     #[test]
@@ -731,7 +734,7 @@ mod tests {
             world.laid.set(world.laid.get() + 1);
             Err("iptables refused")
         };
-        let refused = done_where_they_are(&mut world, |world| world.known, lay, |_| Ok(()));
+        let refused = retry_while_moved(&mut world, |world| world.known, lay, |_| Ok(()));
         assert_eq!((refused, world.laid.get()), (Err("iptables refused"), 1));
     }
 }

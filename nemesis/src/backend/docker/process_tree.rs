@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 
-use super::{DockerBackend, LOOK, engine, refused};
+use super::{DockerBackend, POLL_INTERVAL, engine, refused};
 use crate::backend::{Backend, BackendError};
 use crate::fault::node::{NodeId, NodeState};
 use crate::os::process_tree::{Member, NamespaceId, with_descendants};
@@ -41,15 +41,15 @@ impl DockerBackend {
                     waited: PATIENCE,
                 });
             }
-            self.tell_others(node, Signal::SIGSTOP);
-            std::thread::sleep(LOOK);
+            self.signal_others(node, Signal::SIGSTOP);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
 
     /// Whether the first process and all its visible descendants are stopped. Health checks and `docker exec`
     /// commands are ignored, because the engine starts them even in a paused container.
-    pub(super) fn are_others_still(&self, node: &NodeId) -> bool {
+    pub(super) fn are_descendants_stopped(&self, node: &NodeId) -> bool {
         let Some(first) = self.pid(node) else { return true };
         let family = with_descendants(|process| process.shown.as_raw() == first && process.is_addressable());
         family.iter().all(Member::is_stopped)
@@ -71,7 +71,7 @@ impl DockerBackend {
     }
 
     /// Signals every process but the first.
-    pub(super) fn tell_others(&self, node: &NodeId, signal: Signal) {
+    pub(super) fn signal_others(&self, node: &NodeId, signal: Signal) {
         for member in self.others(node).into_iter().flatten() {
             member.signal(signal);
         }

@@ -295,7 +295,7 @@ pub fn can_be_fooled(program: &Path) -> Result<(), Unsupported> {
             "link it dynamically",
         ));
     }
-    if is_of_go(&found) == Some(true) {
+    if is_go_binary(&found) == Some(true) {
         return Err(Unsupported::new(
             format!(
                 "{} is written in Go, which reads the time without libc, so libfaketime cannot intercept it",
@@ -309,7 +309,7 @@ pub fn can_be_fooled(program: &Path) -> Result<(), Unsupported> {
 
 /// Whether an ELF file was produced by the Go linker; `None` if it is not an ELF file. Go programs read the
 /// time from the vDSO even when they link libc for name and user lookups.
-fn is_of_go(path: &Path) -> Option<bool> {
+fn is_go_binary(path: &Path) -> Option<bool> {
     const MARKS: [&[u8]; 2] = [b".go.buildinfo", b".note.go.buildid"];
     let file = File::open(path).ok()?;
     let bytes = |at: u64, length: u64| {
@@ -369,7 +369,7 @@ mod tests {
     #[test]
     fn programs_of_go_are_told_by_the_names_of_their_sections() {
         let this = std::env::current_exe().expect("this program");
-        assert_eq!(is_of_go(&this), Some(false));
+        assert_eq!(is_go_binary(&this), Some(false));
         let dir = tempfile::tempdir().expect("a temporary folder");
         let program = dir.path().join("program");
         for (names, of_go) in [
@@ -385,10 +385,10 @@ mod tests {
             (elf[128 + 24], elf[128 + 32]) = (192, names.len() as u8);
             elf.extend(names);
             std::fs::write(&program, elf).expect("writable");
-            assert_eq!(is_of_go(&program), Some(of_go), "{names:?}");
+            assert_eq!(is_go_binary(&program), Some(of_go), "{names:?}");
         }
         std::fs::write(&program, "#!/bin/sh\n").expect("writable");
-        assert_eq!(is_of_go(&program), None);
+        assert_eq!(is_go_binary(&program), None);
     }
 
     #[test]

@@ -114,9 +114,9 @@ pub fn enter() -> Result<LabHandle, EnterError> {
         }
         Ok(Some(init)) => {
             drop(inner_line);
-            match hear(outer_line.as_fd()) {
-                Some(Word::Ready) => supervise(init, outer_line.as_fd()),
-                Some(Word::Failed { step, errno }) => {
+            match receive(outer_line.as_fd()) {
+                Some(Message::Ready) => supervise(init, outer_line.as_fd()),
+                Some(Message::Failed { step, errno }) => {
                     let _ = waitpid(init, None);
                     let errno = Errno::from_raw(errno);
                     // AppArmor allows creating a user namespace but then denies its capabilities, so the
@@ -165,7 +165,7 @@ fn libc_long(bits: i32) -> nix::libc::c_long {
 
 /// A message between the outer process and the lab.
 #[derive(Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-enum Word {
+enum Message {
     /// The lab is set up, and the runner is about to return from `enter`.
     Ready,
     /// The lab could not be set up.
@@ -178,7 +178,7 @@ enum Word {
     Refused { errno: i32 },
 }
 
-fn say(line: BorrowedFd<'_>, word: &Word, fd: Option<RawFd>) -> Result<(), Errno> {
+fn say(line: BorrowedFd<'_>, word: &Message, fd: Option<RawFd>) -> Result<(), Errno> {
     let text = serde_json::to_vec(word).expect("words are plain data");
     let fds: Vec<RawFd> = fd.into_iter().collect();
     let control = [ControlMessage::ScmRights(&fds)];
@@ -193,11 +193,11 @@ fn say(line: BorrowedFd<'_>, word: &Word, fd: Option<RawFd>) -> Result<(), Errno
     .map(drop)
 }
 
-fn hear(line: BorrowedFd<'_>) -> Option<Word> {
-    hear_with_fd(line).map(|(word, _)| word)
+fn receive(line: BorrowedFd<'_>) -> Option<Message> {
+    receive_with_fd(line).map(|(word, _)| word)
 }
 
-fn hear_with_fd(line: BorrowedFd<'_>) -> Option<(Word, Option<OwnedFd>)> {
+fn receive_with_fd(line: BorrowedFd<'_>) -> Option<(Message, Option<OwnedFd>)> {
     let mut text = [0u8; 4096];
     let mut control = nix::cmsg_space!([RawFd; 1]);
     let (length, fd) = loop {
@@ -242,9 +242,9 @@ fn supervise(init: Pid, line: BorrowedFd<'_>) -> ! {
     set.add(Signal::SIGCHLD);
     // A signalfd receives even ignored signals. Respect an ignored SIGHUP, which `nohup` sets on purpose. Do
     // not respect an ignored SIGINT, which shells set for every background job.
-    let is_heeded = |signal: &Signal| *signal != Signal::SIGHUP || !is_ignored(*signal);
-    let heeded = PASSED_ON.into_iter().filter(is_heeded);
-    heeded.for_each(|signal| set.add(signal));
+    let is_forwarded = |signal: &Signal| *signal != Signal::SIGHUP || !is_ignored(*signal);
+    let forwarded = PASSED_ON.into_iter().filter(is_forwarded);
+    forwarded.for_each(|signal| set.add(signal));
     set.thread_block().expect("blocking signals needs no permission");
     let signals = SignalFd::with_flags(&set, SfdFlags::SFD_CLOEXEC | SfdFlags::SFD_NONBLOCK)
         .expect("a signalfd needs no permission");
@@ -265,8 +265,8 @@ fn supervise(init: Pid, line: BorrowedFd<'_>) -> ! {
             .and_then(PollFd::revents)
             .is_some_and(|events| !events.is_empty());
         if line_ready {
-            match hear(line) {
-                Some(Word::Listen { port }) => listen(line, port),
+            match receive(line) {
+                Some(Message::Listen { port }) => listen(line, port),
                 _ => line_open = false,
             }
         }
@@ -309,10 +309,10 @@ fn exit_code(status: WaitStatus) -> Option<i32> {
 /// the host there, because a socket belongs to the network namespace in which it was created.
 fn listen(line: BorrowedFd<'_>, port: u16) {
     let answer = match TcpListener::bind((Ipv4Addr::LOCALHOST, port)) {
-        Ok(listener) => say(line, &Word::Listening, Some(listener.as_raw_fd())),
+        Ok(listener) => say(line, &Message::Listening, Some(listener.as_raw_fd())),
         Err(error) => say(
             line,
-            &Word::Refused {
+            &Message::Refused {
                 errno: error.raw_os_error().unwrap_or(0),
             },
             None,
@@ -331,7 +331,7 @@ fn init(line: OwnedFd, map: Option<(u32, u32)>) -> LabHandle {
     let give_up = |step: &str, errno: Errno| -> ! {
         let _ = say(
             line.as_fd(),
-            &Word::Failed {
+            &Message::Failed {
                 step: step.to_owned(),
                 errno: errno as i32,
             },
@@ -383,7 +383,7 @@ fn init(line: OwnedFd, map: Option<(u32, u32)>) -> LabHandle {
             // The runner is in a background process group, and writing to the terminal must not stop it.
             // SAFETY: ignoring a signal installs no handler.
             let ignored = unsafe { signal(Signal::SIGTTOU, SigHandler::SigIgn) };
-            if let Err(errno) = ignored.and(say(line.as_fd(), &Word::Ready, None)) {
+            if let Err(errno) = ignored.and(say(line.as_fd(), &Message::Ready, None)) {
                 give_up("reporting to the lab's supervisor process", errno);
             }
             // SAFETY: this process has one thread.
@@ -471,14 +471,14 @@ impl LabHandle {
     /// # Errors
     /// If the port is in use or may not be opened, or the outer process is gone.
     pub(crate) fn listen_on_host(&self, port: u16) -> std::io::Result<(TcpListener, SocketAddr)> {
-        say(self.line.as_fd(), &Word::Listen { port }, None)?;
-        match hear_with_fd(self.line.as_fd()) {
-            Some((Word::Listening, Some(fd))) => {
+        say(self.line.as_fd(), &Message::Listen { port }, None)?;
+        match receive_with_fd(self.line.as_fd()) {
+            Some((Message::Listening, Some(fd))) => {
                 let listener = TcpListener::from(fd);
                 let address = listener.local_addr()?;
                 Ok((listener, address))
             }
-            Some((Word::Refused { errno }, _)) => Err(std::io::Error::from_raw_os_error(errno)),
+            Some((Message::Refused { errno }, _)) => Err(std::io::Error::from_raw_os_error(errno)),
             _ => Err(std::io::Error::other(
                 "the lab's supervisor process does not respond",
             )),

@@ -25,11 +25,11 @@ use crate::os::scheduling::be_punctual;
 const BURST: usize = 64;
 /// How long the switch busy-polls for the next packet before it sleeps. Most packets are responses that
 /// follow quickly, and waking a sleeping core takes about as long again.
-const WAKEFUL: Duration = Duration::from_micros(20);
+const BUSY_POLL: Duration = Duration::from_micros(20);
 /// The longest queueing delay on a bandwidth-limited link before it drops packets.
 const QUEUE: Duration = Duration::from_millis(200);
 /// The delay on a link that reorders but has no delay of its own. netem needs the same.
-const MOMENT: Delay = Delay {
+const REORDER_DELAY: Delay = Delay {
     mean: Span(Duration::from_millis(1)),
     jitter: Span(Duration::ZERO),
     distribution: Distribution::Uniform,
@@ -195,7 +195,7 @@ impl Works {
                     let _ = board.wake.read();
                 }
             }
-            awake_until = Instant::now() + WAKEFUL;
+            awake_until = Instant::now() + BUSY_POLL;
         }
     }
 
@@ -291,7 +291,7 @@ impl Works {
         }
         // Only a delayed packet can be overtaken.
         let reorders = link.reorder != Probability::NEVER;
-        let delay = link.delay.or(reorders.then_some(MOMENT));
+        let delay = link.delay.or(reorders.then_some(REORDER_DELAY));
         if self.happens(link.reorder.get()) {
             if self.paths[path].last > at {
                 Count::add(&self.board.count(from, to).overtook);

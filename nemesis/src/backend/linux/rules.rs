@@ -77,7 +77,7 @@ pub(crate) struct Board {
 }
 
 /// How long the switch may take to apply new rules before it is presumed dead.
-const OBEDIENCE: Duration = Duration::from_secs(5);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Board {
     /// A board for a switch of `ports` ports of which the first `n` are nodes.
@@ -119,7 +119,7 @@ impl Board {
         let mut obeyed = self.obeyed.lock();
         let waited = self
             .obeying
-            .wait_while_for(&mut obeyed, |obeyed| *obeyed < version, OBEDIENCE);
+            .wait_while_for(&mut obeyed, |obeyed| *obeyed < version, APPLY_TIMEOUT);
         if waited.timed_out() {
             return Err(std::io::Error::new(
                 std::io::ErrorKind::TimedOut,

@@ -30,7 +30,7 @@ use command::SshCommand;
 use connection::{Line, Spare, quoted};
 
 /// The interval between checks for machines that have lost their rules.
-const GLANCE: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A script that prints a machine's addresses, separated by whitespace.
 const ADDRESSES: &str =
     "ip -o addr show scope global 2>/dev/null | awk '{ sub(\"/.*\", \"\", $4); print $4 }'; true";
@@ -38,7 +38,7 @@ const ADDRESSES: &str =
 /// preallocated space. For awk, `tr` turns zero bytes into newlines, and newlines into an ordinary character.
 const USED: &str = r#"for f; do printf "%s %s\n" "$(tr "\0\n" "\nx" <"$f" | LC_ALL=C awk "{ at += length + 1; if (length) end = at - 1 } END { print end + 0 }")" "$f"; done"#;
 /// The polling interval for a remote process.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How to reach the machines of a cluster and control its nodes. In the commands, `{node}` and `{address}`
 /// are substituted.
@@ -79,7 +79,7 @@ pub struct SshBackend {
     asked: BTreeSet<NodeId>,
     /// Each machine's fingerprint when the rules were last installed.
     marks: BTreeMap<NodeId, Mark>,
-    glanced: Instant,
+    last_check: Instant,
     means: BTreeMap<Ability, OnceLock<Result<(), Unsupported>>>,
 }
 
@@ -157,14 +157,14 @@ impl SshBackend {
             with_ipv6: BTreeSet::new(),
             asked: BTreeSet::new(),
             marks: BTreeMap::new(),
-            glanced: Instant::now(),
+            last_check: Instant::now(),
             means: Ability::ALL.map(|ability| (ability, OnceLock::new())).into(),
         };
         let greeted = backend.everywhere(|_, line| line.script(ADDRESSES));
-        let (mut told, mut away) = (Vec::new(), Vec::new());
+        let (mut reported, mut away) = (Vec::new(), Vec::new());
         for (node, greeted) in nodes.iter().zip(greeted) {
             match greeted {
-                Ok(addresses) => told.push((node.id.clone(), addresses)),
+                Ok(addresses) => reported.push((node.id.clone(), addresses)),
                 Err(source) => away.push(SshError::Unreachable {
                     node: node.id.clone(),
                     command: backend.lines[&node.id].command.words.join(" "),
@@ -172,24 +172,25 @@ impl SshBackend {
                 }),
             }
         }
-        if told.is_empty()
+        if reported.is_empty()
             && let Some(error) = away.pop()
         {
             return Err(error);
         }
         away.iter()
             .for_each(|error| crate::complain!("{error}; continuing without this node"));
-        backend.learn_addresses(&told);
+        backend.learn_addresses(&reported);
         Ok(backend)
     }
 
     /// Records each machine's unique addresses, since nodes may communicate over any of them. An address that
     /// several machines share, such as a bridge's, cannot connect them and is ignored.
-    fn learn_addresses(&mut self, told: &[(NodeId, String)]) {
+    fn learn_addresses(&mut self, reported: &[(NodeId, String)]) {
         let words = |text: &str| -> Vec<String> { text.split_whitespace().map(str::to_owned).collect() };
-        let told: Vec<(&NodeId, Vec<String>)> = told.iter().map(|(node, text)| (node, words(text))).collect();
-        for (node, words) in &told {
-            let is_own = |word: &&String| told.iter().filter(|(_, all)| all.contains(word)).count() == 1;
+        let reported: Vec<(&NodeId, Vec<String>)> =
+            reported.iter().map(|(node, text)| (node, words(text))).collect();
+        for (node, words) in &reported {
+            let is_own = |word: &&String| reported.iter().filter(|(_, all)| all.contains(word)).count() == 1;
             let known = self.addresses.entry((*node).clone()).or_default();
             for word in words.iter().filter(is_own) {
                 match word.parse::<IpAddr>() {
@@ -249,7 +250,7 @@ impl SshBackend {
         send(self)?;
         // Signal again on each poll: a process may have forked just before it was signalled.
         await_state_by(self, node, &what, done, |ssh| {
-            std::thread::sleep(LOOK);
+            std::thread::sleep(POLL_INTERVAL);
             send(ssh)
         })
     }
@@ -342,7 +343,7 @@ impl Backend for SshBackend {
                 .filter_map(|(node, mark)| Some((node, mark.ok()?)))
                 .collect();
         }
-        self.glanced = Instant::now();
+        self.last_check = Instant::now();
         Ok(())
     }
 
@@ -386,10 +387,10 @@ impl Backend for SshBackend {
     }
 
     fn forgot_links(&mut self) -> bool {
-        if self.marks.is_empty() || self.glanced.elapsed() < GLANCE {
+        if self.marks.is_empty() || self.last_check.elapsed() < CHECK_INTERVAL {
             return false;
         }
-        self.glanced = Instant::now();
+        self.last_check = Instant::now();
         let marks = self.everywhere(|_, line| Mark::of(line));
         let mut forgot = false;
         for (node, mark) in self.nodes.iter().zip(marks) {
@@ -455,7 +456,7 @@ impl Backend for SshBackend {
         })?;
         self.asked.remove(node);
         let what = format!("the start of node {node}");
-        await_state(self, node, &what, NodeState::is_alive, LOOK)
+        await_state(self, node, &what, NodeState::is_alive, POLL_INTERVAL)
     }
 
     fn pause(&mut self, node: &NodeId) -> Result<(), BackendError> {

@@ -236,7 +236,7 @@ fn spawn(command: &[&str], input: Option<&str>) -> std::io::Result<String> {
         .stderr(Stdio::piped());
     // SAFETY: between fork and exec only system calls are made, no memory is
     // allocated and no lock is taken.
-    unsafe { child.pre_exec(keep_power) };
+    unsafe { child.pre_exec(keep_capabilities) };
     let mut child = child.spawn()?;
     if let (Some(input), Some(mut stdin)) = (input, child.stdin.take()) {
         // If the command exits without reading its input, its standard error explains why.
@@ -252,7 +252,7 @@ fn spawn(command: &[&str], input: Option<&str>) -> std::io::Result<String> {
 
 /// Lets the program that is about to be executed inherit this process's network capabilities. An unprivileged
 /// user has them in a user namespace, but would lose them on exec because its uid there is not 0.
-fn keep_power() -> std::io::Result<()> {
+fn keep_capabilities() -> std::io::Result<()> {
     use nix::libc;
     #[repr(C)]
     struct Header {
@@ -293,15 +293,15 @@ pub(crate) mod tests {
     use super::*;
 
     /// A mock shell that records its commands, and fails those that contain the word `lacks`.
-    pub(crate) struct Scribe {
+    pub(crate) struct MockShell {
         pub(crate) lacks: &'static str,
         mixes_duplication: bool,
         ran: Mutex<Vec<String>>,
     }
 
-    impl Scribe {
-        pub(crate) fn lacking(lacks: &'static str) -> Scribe {
-            Scribe {
+    impl MockShell {
+        pub(crate) fn lacking(lacks: &'static str) -> MockShell {
+            MockShell {
                 lacks,
                 mixes_duplication: true,
                 ran: Mutex::default(),
@@ -309,10 +309,10 @@ pub(crate) mod tests {
         }
 
         /// A machine whose kernel refuses a duplicating netem beside another netem.
-        pub(crate) fn refusing_mixed_duplication() -> Scribe {
-            Scribe {
+        pub(crate) fn refusing_mixed_duplication() -> MockShell {
+            MockShell {
                 mixes_duplication: false,
-                ..Scribe::lacking("no such word")
+                ..MockShell::lacking("no such word")
             }
         }
 
@@ -322,7 +322,7 @@ pub(crate) mod tests {
         }
     }
 
-    impl Shell for Scribe {
+    impl Shell for MockShell {
         fn run(&self, command: &[&str], input: Option<&str>) -> std::io::Result<String> {
             let line = format!("$ {}\n{}", command.join(" "), input.unwrap_or_default());
             self.ran.lock().push(line.clone());
@@ -343,7 +343,7 @@ pub(crate) mod tests {
 
     #[test]
     fn a_kernel_without_netem_is_found_out_and_told() {
-        let shell = Scribe::lacking("netem");
+        let shell = MockShell::lacking("netem");
         let why = try_out(&shell, Ability::Links).expect_err("there is no netem");
         assert_eq!(
             why.to_string(),
@@ -361,7 +361,7 @@ pub(crate) mod tests {
         for ability in [Ability::Partition, Ability::Loss, Ability::Bandwidth] {
             assert_eq!(try_out(&shell, ability), Ok(()), "{ability}");
         }
-        let shell = Scribe::lacking("statistic");
+        let shell = MockShell::lacking("statistic");
         let why = try_out(&shell, Ability::Loss).expect_err("there is no xt_statistic");
         assert!(why.mend.contains("modprobe xt_statistic"), "{why}");
         assert_eq!(try_out(&shell, Ability::Links), Ok(()));
@@ -369,14 +369,14 @@ pub(crate) mod tests {
 
     #[test]
     fn a_kernel_that_cannot_mix_duplicating_netems_is_detected_and_keeps_its_other_faults() {
-        let shell = Scribe::refusing_mixed_duplication();
+        let shell = MockShell::refusing_mixed_duplication();
         assert_eq!(try_out(&shell, Ability::Links), Ok(()));
         let why = try_mixed_duplication(&shell).expect_err("two netems");
         assert!(
             why.reason.starts_with("this kernel refuses a duplicating netem"),
             "{why}"
         );
-        assert_eq!(try_mixed_duplication(&Scribe::lacking("no such word")), Ok(()));
+        assert_eq!(try_mixed_duplication(&MockShell::lacking("no such word")), Ok(()));
     }
 
     #[test]

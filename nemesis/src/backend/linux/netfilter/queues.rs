@@ -236,7 +236,7 @@ fn device_of(route: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::Scribe;
+    use super::super::tests::MockShell;
     use super::*;
 
     const N2: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 2);
@@ -300,7 +300,7 @@ filter add dev eth0 parent d1e: protocol ip prio 1 u32 match ip dst 10.0.0.3/32 
 
     #[test]
     fn duplication_needs_one_netem_unless_links_differ() {
-        let shell = Scribe::refusing_mixed_duplication();
+        let shell = MockShell::refusing_mixed_duplication();
         let doubled = link(r#"{"duplicate":0.2}"#);
         lay(&shell, &[(N2, doubled), (N3, doubled)]).expect("one netem serves both");
         let ran = shell.ran();
@@ -331,7 +331,7 @@ filter add dev eth0 parent d1e: protocol ip prio 1 u32 match ip dst 10.0.0.3/32 
     #[test]
     fn a_delay_is_laid_in_three_commands_and_taken_away_whole() {
         let slow = link(r#"{"delay":{"mean":"50ms","jitter":"20ms"}}"#);
-        let shell = Scribe::lacking("no such word");
+        let shell = MockShell::lacking("no such word");
         lay(&shell, &[(N2, slow), (N3, Link::default())]).expect("lays");
         assert_eq!(
             shell.ran(),
@@ -344,7 +344,7 @@ filter add dev eth0 parent d1e: protocol ip prio 1 u32 match ip dst 10.0.0.3/32 
              filter add dev eth0 parent d1e: protocol ip prio 1 u32 match ip dst 10.0.0.2/32 flowid d1e:1\n"
         );
         // If the kernel fails halfway, the partial configuration is removed.
-        let shell = Scribe::lacking("netem");
+        let shell = MockShell::lacking("netem");
         lay(&shell, &[(N2, slow)]).expect_err("there is no netem");
         assert!(shell.ran().ends_with("$ tc qdisc del dev eth0 root\n"));
         // With no link to degrade and no qdisc of ours installed, nothing changes.
