@@ -7,24 +7,24 @@ use serde::Serialize;
 
 use crate::system::{ErrorCode, is_elsewhere};
 
-/// What nodes could reach over time.
+/// Which nodes were in a connected majority, over time.
 #[derive(Debug, Clone, Default)]
 pub struct Reach {
-    /// From when on, and for each node whether it stood in a connected majority.
+    /// The start of each span, and for each node whether it was in a connected majority during it.
     spans: Vec<(Nanos, Vec<bool>)>,
 }
 
-/// How many operations succeeded where success was owed.
+/// How many operations succeeded among those that were expected to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
 pub struct Availability {
-    /// Operations whose node stood in a connected majority from invocation to completion.
+    /// Operations whose node was in a connected majority from invocation to completion.
     pub owed: u64,
     /// Of those, the ones that were `ok` or a definite mismatch.
     pub kept: u64,
 }
 
 impl Availability {
-    /// The share that was kept, 0 to 1; none where nothing was owed.
+    /// `kept` as a fraction of `owed`; `None` if `owed` is 0.
     #[must_use]
     pub fn share(self) -> Option<f64> {
         (self.owed > 0).then(|| self.kept as f64 / self.owed as f64)
@@ -32,8 +32,8 @@ impl Availability {
 }
 
 impl Reach {
-    /// From `at` on, `sees(a, b)` tells whether packets pass from node `a` to node `b`, and `up(a)` whether
-    /// node `a` runs; times must not go backwards.
+    /// Records the state from `at` on: `sees(a, b)` is whether packets pass from node `a` to node `b`, and `up(a)`
+    /// whether node `a` is running. Times must not decrease between calls.
     pub fn change(
         &mut self,
         at: Nanos,
@@ -52,7 +52,7 @@ impl Reach {
         self.spans.push((at, in_majority));
     }
 
-    /// Whether the node stood in a connected majority all the time from `from` to `to`.
+    /// Whether the node was in a connected majority for the whole of `from..=to`.
     fn throughout(&self, node: usize, from: Nanos, to: Nanos) -> bool {
         let first = self
             .spans
@@ -62,7 +62,7 @@ impl Reach {
         spans.all(|(_, in_majority)| in_majority[node])
     }
 
-    /// The longest time, until `end`, for which others stood in a connected majority and this node did not.
+    /// The longest period before `end` in which a connected majority existed and excluded this node.
     #[must_use]
     pub fn longest_without(&self, node: usize, end: Nanos) -> Duration {
         let (mut longest, mut since) = (0, None);
@@ -76,7 +76,7 @@ impl Reach {
         Duration::from_nanos(longest)
     }
 
-    /// How many operations invoked before `end` were answered by nodes that could.
+    /// The availability of the operations invoked before `end`.
     #[must_use]
     pub fn availability(&self, history: &History, nodes: &[String], end: Nanos) -> Availability {
         let mut availability = Availability::default();
@@ -89,7 +89,7 @@ impl Reach {
                 .and_then(|name| nodes.iter().position(|n| n == name));
             let Some(node) = node else { continue };
             let to = operation.completed_at().unwrap_or(Nanos(u64::MAX));
-            // A node that sends its clients to another owes them nothing else.
+            // A redirect to another node counts neither for nor against availability.
             let sent_on = operation.error().is_some_and(is_elsewhere);
             if sent_on || !self.throughout(node, operation.invoked_at(), to) {
                 continue;
@@ -114,7 +114,7 @@ mod tests {
         reach.change(Nanos(0), 3, |_| true, |_, _| true);
         // Node 0 is cut off, one way only: it still counts as cut off.
         reach.change(Nanos(10), 3, |_| true, |a, _| a != 0);
-        // Then node 1 dies: nobody has a majority.
+        // Then node 1 dies, and there is no majority.
         reach.change(Nanos(20), 3, |n| n != 1, |a, _| a != 0);
         reach.change(Nanos(30), 3, |_| true, |_, _| true);
         let cases = [

@@ -1,4 +1,4 @@
-//! Explains the first wrong read of a bank or a counter, whose writes add up and cannot be told apart in a read.
+//! Explains the first wrong read of a bank or counter, where a read shows only the sum of the writes.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use checker::history::{History, Nanos, Operation, Outcome, Value};
 /// How many of the latest changes before a wrong read are tried as its explanation.
 const RECENT: usize = 64;
 
-/// What would make a wrong read right.
+/// The hypothesis that explains a wrong read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Discrepancy {
     AppliedTwice,
@@ -21,7 +21,7 @@ pub(super) enum Discrepancy {
 
 pub(super) struct WrongBalance<'a> {
     pub(super) read: Operation<'a>,
-    /// When the last read before it was invoked that was right.
+    /// The invocation time of the last correct read before it.
     pub(super) right_at: Nanos,
     pub(super) discrepancy: Discrepancy,
     /// The changes that explain it, by invocation.
@@ -34,7 +34,8 @@ struct Change<'a> {
     amounts: Vec<(String, i64)>,
 }
 
-/// By account, the least and the most by which a read is above what the changes lead to. A right read has 0 within each.
+/// For each account, the minimum and maximum by which a read exceeds the expected balance. A read is correct if
+/// every range includes 0.
 #[derive(Clone)]
 struct Excess(BTreeMap<String, (i64, i64)>);
 
@@ -63,7 +64,7 @@ impl Excess {
     }
 }
 
-/// Explains the first of these reads that the changes do not lead to. `None` for other workloads.
+/// Explains the first of `reads` that the recorded changes cannot produce. `None` for other workloads.
 pub(super) fn wrong_balance<'a>(history: &'a History, reads: &[Operation<'a>]) -> Option<WrongBalance<'a>> {
     let header = history.header();
     let initial = match header.model.as_deref()? {
@@ -109,7 +110,7 @@ pub(super) fn wrong_balance<'a>(history: &'a History, reads: &[Operation<'a>]) -
     };
     let missing = Discrepancy::Missing { for_good };
 
-    // Each hypothesis about a single change. The latest fits best: an earlier one would have shown in an earlier read.
+    // Try each change alone. The latest fits best: an earlier one would have shown in an earlier read.
     let explain = |change: &&Change<'a>| {
         let discrepancy = match change.operation.outcome() {
             Outcome::Fail if excess.is_right_with(change, 1) => Discrepancy::FailedButApplied,
@@ -120,7 +121,7 @@ pub(super) fn wrong_balance<'a>(history: &'a History, reads: &[Operation<'a>]) -
         };
         Some((discrepancy, vec![change.operation]))
     };
-    // The state of an earlier moment: all changes since then are absent.
+    // Or the read returned an earlier state, which lacks all changes since then.
     let rewind = || {
         let due = changes
             .iter()

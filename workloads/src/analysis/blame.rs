@@ -10,7 +10,7 @@ use super::faults::FaultRecord;
 use super::lost_file::{Clues, DecisiveFile, decisive_files, disk_losses};
 use super::timeline::{Harm, Injection, Timeline};
 
-/// How long after its end a fault can still be why something fails, in nanoseconds: elections and restarts take time.
+/// How long after its end a fault can still cause a failure, in nanoseconds: elections and restarts take time.
 pub(super) const AFTERMATH_NS: u64 = 3_000_000_000;
 /// A write that was acknowledged at most this long before a power failure may have been on its way to a file.
 const IN_FLIGHT_NS: u64 = 250_000_000;
@@ -21,7 +21,7 @@ pub(super) struct Blame {
     pub(super) cause: CauseKind,
     pub(super) fault: Option<FaultRecord>,
     pub(super) files: Vec<DecisiveFile>,
-    /// The evidence in words, or why it does not decide.
+    /// The evidence, or why it is inconclusive.
     pub(super) reason: Option<String>,
 }
 
@@ -59,13 +59,13 @@ impl Blame {
 pub(super) struct Disappearance<'a> {
     pub(super) first_write: Operation<'a>,
     pub(super) last_write: Operation<'a>,
-    /// The system had them, or was about to be sent the last of them.
+    /// When the system last had them, or when the last of them was invoked.
     pub(super) present_at: Nanos,
-    /// It no longer had them.
+    /// When a read showed that they were gone.
     pub(super) missed_at: Nanos,
 }
 
-/// Blames what happened between the writes and the first read that missed them. Later faults are innocent.
+/// Attributes the loss to the faults between the writes and the first read that missed them, never to later ones.
 pub(super) fn lost_writes(history: &History, timeline: &Timeline<'_>, loss: Disappearance<'_>) -> Blame {
     let (from, to) = (loss.present_at.min(loss.missed_at), loss.missed_at);
     let during: Vec<&Injection> = timeline
@@ -98,7 +98,7 @@ pub(super) fn lost_writes(history: &History, timeline: &Timeline<'_>, loss: Disa
         timeline.is_majority(nodes.len()) || faults.iter().any(leader_is_back)
     };
 
-    // A damaged file does its harm whenever its node is next relied on.
+    // A damaged file can cause a loss at any later time, whenever the system next relies on its node.
     let mut damages = timeline.faults.iter().filter(|fault| fault.harm == Harm::Damage);
     if let Some(damage) = damages.rfind(|fault| fault.overlaps(loss.first_write.invoked_at(), to)) {
         return Blame::on(CauseKind::DamagedFile, damage);
@@ -138,7 +138,7 @@ pub(super) fn lost_writes(history: &History, timeline: &Timeline<'_>, loss: Disa
     without_failover(timeline, from, to)
 }
 
-/// Writes were lost although the nodes that had them stayed up and in charge.
+/// Explains writes that were lost without a restart or failover of the nodes that had them.
 fn without_failover(timeline: &Timeline<'_>, from: Nanos, to: Nanos) -> Blame {
     let since = Nanos(from.0.saturating_sub(AFTERMATH_NS));
     let near: Vec<&Injection> = (timeline.faults.iter())
@@ -188,7 +188,8 @@ fn power_failure(history: &History, fault: &Injection, loss: Disappearance<'_>) 
     }
 }
 
-/// Blames the faults since `from` for a failure at `at`, such as a crash or an outage; if there were none, the last before.
+/// Attributes a failure at `at`, such as a crash or an outage, to the faults since `from`, or else to the last
+/// earlier fault.
 pub(super) fn failure(
     history: &History,
     timeline: &Timeline<'_>,
@@ -203,7 +204,7 @@ pub(super) fn failure(
     if near.is_empty() {
         near.extend(earlier().next_back());
     }
-    // A node that fails just after it was started fails on what it found.
+    // If a node fails just after a restart, the likely cause is the state that it found on disk.
     let own = near.iter().copied().rfind(|fault| {
         (fault.stops_nodes() || fault.harm == Harm::Damage)
             && clues.node.is_some_and(|node| fault.nodes.contains(node))
@@ -254,7 +255,7 @@ pub(super) fn failure(
     }
 }
 
-/// As in `kill and partition faults`.
+/// Lists the kinds of the faults, as in `kill and partition faults`.
 fn kinds(faults: &[&Injection]) -> String {
     let kinds: BTreeSet<&str> = faults.iter().map(|fault| &*fault.record.kind).collect();
     format!("{} faults", Vec::from_iter(kinds).join(" and "))

@@ -1,4 +1,4 @@
-//! The causes that a diagnosis can name. Their words are part of `results.json`, and never change their meaning.
+//! The causes that a diagnosis can report. Their names appear in `results.json`, so their meanings must not change.
 
 use serde::Serialize;
 
@@ -29,7 +29,7 @@ pub(crate) enum CauseKind {
 }
 
 impl CauseKind {
-    /// The bug, for a person. Only a system that `has_leader` gets a sentence about one.
+    /// A description of the bug. It mentions a leader only if `has_leader` is set.
     pub(super) fn sentence(self, has_leader: bool) -> &'static str {
         match self {
             Self::UnsyncedData => {

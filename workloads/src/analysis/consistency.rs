@@ -103,7 +103,7 @@ pub(crate) fn check(history: &History, options: &CheckOptions) -> Result<Analysi
             checker::durable(history, &options)?
         }
         Consistency::Linearizable | Consistency::Transactions(_) => {
-            // The explanation is to be about the key that the online checker has reported.
+            // Prefer a counterexample on the key that the online checker reported.
             let reported = Conduct::of(history).violated.and_then(|violated| violated.key());
             checker::check_key_first(history, &options, reported.as_ref())?
         }

@@ -10,11 +10,11 @@ use super::restarts::{pod_failovers, restarts};
 use super::{LOAD, Plan};
 use crate::system::{is_elsewhere, is_read};
 
-/// How a note in a history's header starts if it is about a fault that the run leaves out.
+/// The prefix of a header note about a fault that the run skips.
 pub(crate) const SKIPPED: &str = "skipped, not passed: ";
 /// The fewest operations of a kind that a run needs, however slow the system is.
 pub(crate) const FEWEST_OPERATIONS: u64 = 5;
-/// What a run needs beside one fault of full length, in seconds.
+/// The time that a run needs in addition to one full-length fault, in seconds.
 const AROUND_A_FAULT_S: u64 = 10;
 
 /// `coverage` in `results.json`; `docs/formats.md` describes the fields.
@@ -167,7 +167,7 @@ impl Coverage {
                 self.writes_during_faults += u64::from(ok && during_a_fault(operation));
                 self.writes_indeterminate += u64::from(info);
             }
-            // A node that sends its clients to another does none of the work.
+            // Redirects do not count toward the sustained rate.
             let redirected = operation.error().is_some_and(is_elsewhere);
             if !redirected && operation.completed_at().is_some_and(|at| Some(at) <= calm_until) {
                 calm += 1;
@@ -179,7 +179,7 @@ impl Coverage {
         self.sustained_rate = calm_until.map(|until| (calm as f64 / until.as_seconds()).round());
     }
 
-    /// The coverage for people, a line for each topic.
+    /// A human-readable summary, one line per topic.
     pub(crate) fn summary(&self) -> &[String] {
         &self.summary
     }
@@ -245,8 +245,8 @@ impl Coverage {
         ]
     }
 
-    /// What the run must do to count, given what it measured: a slow system owes fewer operations, and one that did not
-    /// fail over at the limit owes no takeover.
+    /// Adjusts the plan to the measurements: a slow system needs fewer operations, and no takeover is required of
+    /// one that did not fail over within the limit.
     pub(crate) fn adjust(&self, plan: &Plan) -> Plan {
         let mut plan = plan.clone();
         plan.takes_over &= !self.never_failed_over;

@@ -21,12 +21,12 @@ pub(crate) struct DiskLoss {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct FileLoss {
-    /// Below the node's data directory.
+    /// The path, relative to the node's data directory.
     pub(crate) path: String,
     pub(crate) lost: LossKind,
     /// The bytes written since the last successful sync.
     pub(crate) bytes: u64,
-    /// The path that a renamed file has again.
+    /// The path that the file reverted to, if a rename was lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) earlier_path: Option<String>,
     /// The first lost change, on the run's clock. That clock starts after the nodes, so this can be negative.

@@ -35,7 +35,7 @@ impl Entry {
     }
 }
 
-/// A violation as it is seen while the history is made: a sign, for the final check to prove.
+/// A violation reported by the online checker. The final check must confirm it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Violated {
     /// The key, in histories with keys.
@@ -76,30 +76,30 @@ impl fmt::Display for Violated {
     }
 }
 
-/// What a node says about who leads, from some moment on.
+/// A node's reported role and term.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Standing {
     /// The node.
     pub node: String,
-    /// What it is.
+    /// The role that it reports.
     pub role: Role,
-    /// The term or epoch that it is in, where it tells.
+    /// Its term or epoch, if it reports one.
     pub term: Option<u64>,
 }
 
-/// What a node is in its cluster.
+/// A node's role in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
-    /// It leads.
+    /// The node is the leader.
     Leader,
-    /// It follows, or seeks a leader.
+    /// The node is a follower or a candidate.
     Follower,
-    /// It does not answer.
+    /// The node does not respond.
     Silent,
 }
 
-/// What the runner writes down between the events of the nemesis.
+/// An event that the runner records alongside those of the nemesis.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub(crate) enum Note {
@@ -115,7 +115,7 @@ pub(crate) enum Note {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         no_leader: bool,
     },
-    /// A node says something else about who leads than before.
+    /// A node's reported role or term changed.
     Standing(Standing),
     /// Every node is ready again after a fault.
     Ready {},
@@ -123,19 +123,19 @@ pub(crate) enum Note {
     Isolation(Isolation),
     /// A node reached an assertion of its own for the first time, or failed it.
     Assertion(Assertion),
-    /// A node has lost power, and with it these files.
+    /// A node lost these files in a power failure.
     DiskLoss(DiskLoss),
     /// What the runner measured while the load was on.
     Measured(Measurements),
-    /// The machine has kept the runner waiting for much of the last `lasted_ms`.
+    /// The runner was starved of CPU time for much of the last `lasted_ms`.
     Starved { lasted_ms: u64 },
-    /// The load is over, and why if it was cut short.
+    /// The load ended. `cut_short` is the reason if it ended early.
     LoadOver { cut_short: Option<String> },
-    /// The judge found a violation while the history was made.
+    /// The online checker found a violation.
     Violated(Violated),
-    /// Somebody ended the run before it was over.
+    /// The run was interrupted.
     CutShort { by: String },
-    /// What is not well after the final heal.
+    /// The final heal is complete. `not_ready` lists what had not recovered.
     Healed { not_ready: Vec<String> },
     /// The run is over.
     Over {
@@ -157,7 +157,7 @@ pub(crate) struct Isolation {
     /// Whether the fault was aimed at the leader.
     pub(crate) aimed: bool,
     pub(crate) lasted_ms: u64,
-    /// When the others had taken over, from the start of the fault; none if they never did.
+    /// The time from the start of the fault until another node took over; `None` if none did.
     pub(crate) failover_ms: Option<u64>,
     /// The longest that this run waits for a failover.
     pub(crate) limit_ms: u64,
@@ -175,15 +175,15 @@ pub(crate) struct Assertion {
     pub(crate) details: Option<String>,
 }
 
-/// The pace of the system, as the runner measured it.
+/// Timings of the system, as measured by the runner.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Measurements {
     pub(crate) startup_ms: u64,
     /// The longest time from a heal to an acknowledged write.
     pub(crate) recovery_ms: Option<u64>,
-    /// How long after the last heal errors are a finding.
+    /// How long after the last heal errors may continue before they become a finding.
     pub(crate) recovery_limit_ms: u64,
-    /// The operations a second from which the minimums of the run's [`Plan`] were computed.
+    /// The rate, in operations per second, from which the minimums of the run's [`Plan`] were computed.
     pub(crate) planned_rate: u64,
     /// Whether the run had a fault from which the system file promises no recovery.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -1,6 +1,7 @@
 //! What became of each acknowledged write that a read missed: whether it was lost, or only hidden.
 //!
-//! A node that is cut off from the majority proves neither. It may miss a write that is safe, and show one that is doomed.
+//! Reads at a node that is cut off from the majority prove neither: it may miss a committed write, or show one that
+//! will be rolled back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +16,7 @@ pub(super) enum Fate {
     Lost,
     /// Some nodes have it and others went on without it.
     Diverged,
-    /// It was overwritten, or its key was not read again, before its fate showed.
+    /// It was overwritten, or its key was not read again, before its fate could be determined.
     Undecided,
     /// The system still had it after the miss.
     Hidden,
@@ -33,7 +34,7 @@ pub(super) struct MissedWrite<'a> {
     pub(super) present_at: Nanos,
     /// Whether a read showed later elements of its collection without it, which a node that merely lags never does.
     pub(super) left_gap: bool,
-    /// Whether a node that must have had it missed it, repeatedly or after a restart, although nothing shows that the system went on without it.
+    /// Whether it is probably lost, though unproven: a node that must have had it missed it repeatedly or after a restart.
     is_suspect: bool,
 }
 
@@ -60,7 +61,7 @@ pub(super) fn missed_writes<'a>(
     if !real_time {
         all.retain(|missed| missed.fate == Fate::Lost);
     }
-    // A register forgets a write when the next one comes. In a run in which no write ever came back, it was not just late.
+    // An overwrite hides the fate of a register write. If no missed write ever reappeared, count the suspects as lost.
     let came_back =
         |missed: &MissedWrite<'_>| missed.fate == Fate::Hidden && !timeline.is_isolated(missed.first_miss);
     if !all.iter().any(came_back) {
@@ -81,7 +82,7 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nan
     let shows = |read: &&Read<'_>| key.shows(read, place, first_miss.invoked_at());
     let sightings: Vec<&Read<'a>> = key.reads.iter().filter(shows).filter(is_connected).collect();
 
-    // The last word of each node among the final reads.
+    // Whether each node's last final read shows the write.
     let mut finals: Vec<(&Read<'_>, bool)> = misses.iter().map(|read| (*read, false)).collect();
     finals.extend(sightings.iter().map(|read| (*read, true)));
     finals.retain(|(read, _)| start(read) >= load_end);

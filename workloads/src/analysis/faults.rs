@@ -11,29 +11,29 @@ use serde::Serialize;
 
 use super::events::{Entry, Note};
 
-/// One fault as it went.
+/// The record of one fault in a run.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct FaultRecord {
-    /// What kind it is: `partition`, `kill`, ...
+    /// The kind of fault, such as `partition` or `kill`.
     pub kind: String,
-    /// The same by what it was asked for as: `loss`, `torn-write`.
+    /// The name under which it was requested, such as `loss` or `torn-write`.
     #[serde(skip)]
     pub family: String,
-    /// What was done, in words.
+    /// A description of what was done.
     pub description: String,
-    /// When it was begun, in nanoseconds on the run's clock.
+    /// When it started, in nanoseconds on the run's clock.
     pub from_ns: u64,
-    /// When it was undone; none where it never was.
+    /// When it was healed; `None` if it never was.
     pub to_ns: Option<u64>,
-    /// Whether it could be applied at all: while nobody leads there is no leader to kill, nor can the dead be.
+    /// Whether it could be applied. For example, a kill cannot be if its target is already dead or there is no leader.
     pub applied: bool,
-    /// Whether a probe saw it bite.
+    /// Whether a probe confirmed that it took effect.
     pub bit: bool,
-    /// What the probes saw when it was on.
+    /// What the probes observed while it was active.
     pub seen: String,
-    /// Whether a probe saw everything well again after the undo.
+    /// Whether a probe confirmed that it was healed.
     pub healed: bool,
-    /// What the probes saw after the undo.
+    /// What the probes observed after it was healed.
     pub seen_healed: String,
 }
 
@@ -50,7 +50,7 @@ impl FaultRecord {
 pub(crate) struct Interval {
     pub(crate) record: FaultRecord,
     pub(super) effect: Effect,
-    /// When the probes had looked at it.
+    /// When the probes had checked its effect.
     pub(super) confirmed: Nanos,
     /// Whether it left nothing to heal, like a restart.
     pub(super) instant: bool,
@@ -196,7 +196,7 @@ fn succeeded_on(probe: &Probe) -> Option<String> {
     }
 }
 
-/// What probes saw, those first that were not as wanted.
+/// Joins the probes' observations, unexpected ones first.
 fn said(probes: &[Probe]) -> String {
     let (good, bad): (Vec<&Probe>, Vec<&Probe>) = probes.iter().partition(|probe| probe.as_wanted());
     bad.into_iter()

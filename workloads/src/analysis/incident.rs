@@ -5,7 +5,7 @@ use checker::history::{History, Nanos, Operation, Outcome};
 use super::coverage::is_mutation;
 use crate::record::results::Finding;
 
-/// A finding with what a report shows of it.
+/// A finding, with the details that the report shows.
 pub(crate) struct Incident {
     pub(crate) finding: Finding,
     /// A few words that name it.

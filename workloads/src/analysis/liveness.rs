@@ -17,9 +17,9 @@ use crate::system::{ErrorCode, is_elsewhere, is_reply};
 
 /// Families of faults after which a correct system may refuse to serve until it is repaired.
 const NEEDS_REPAIR: [&str; 4] = ["damage", "bit-flip", "disk-full", "disk-error"];
-/// A shorter stall at the end of the load raises no doubt, in milliseconds.
+/// The shortest stall at the end of the load that makes a run inconclusive, in milliseconds.
 const SHORTEST_STALL_MS: u64 = 10_000;
-/// Nor does one that is shorter than this multiple of the slowest recovery.
+/// Such a stall must also last at least this multiple of the slowest recovery.
 const STALL_FACTOR: u64 = 3;
 
 /// What a run shows about recovery.
@@ -29,7 +29,7 @@ pub(crate) enum Liveness {
     /// The system was stalled at the end, but that does not make the run invalid.
     Doubtful {
         why: String,
-        /// Whether the system may stay so, and not merely have had too little time.
+        /// Whether the system is allowed to stay stalled, as opposed to having had too little time.
         is_excused: bool,
     },
     Violated(Incident),
@@ -47,7 +47,7 @@ struct Stall<'a> {
 /// A run whose faults were all healed.
 struct Healed<'a> {
     history: &'a History,
-    /// When the last one was.
+    /// When the last fault was healed.
     at: Nanos,
     measured: Measurements,
     /// The end and the length in milliseconds of each time in which the runner was starved.
@@ -119,7 +119,7 @@ impl<'a> Healed<'a> {
         })
     }
 
-    /// The stall of `operations`, if some failed after the last heal and the last that made `progress`.
+    /// The stall in `operations`, if some failed after both the last heal and the last one that made `progress`.
     fn stall(
         &self,
         operations: &[Operation<'a>],
@@ -166,7 +166,7 @@ impl<'a> Healed<'a> {
             by_node.entry(node_of(operation)).or_default().push(operation);
         }
         let is_final = |operation: &Operation<'_>| operation.invoked_at() > load_end.max(self.at);
-        // A redirect is all that a follower owes, as long as there is a node to redirect to.
+        // A redirect counts as progress, provided that some node serves requests.
         let has_server = self.history.operations().filter(is_final).any(is_served);
         let progress = |operation: Operation<'_>| {
             is_served(operation) || has_server && operation.error().is_some_and(is_elsewhere)

@@ -1,4 +1,4 @@
-//! Picks, among the files that power failures took, those that can explain a failure.
+//! Selects, among the files lost in power failures, those that can explain a failure.
 //!
 //! A correct system also loses files: the unacknowledged end of its log, a lock file, a text log. So a file is chosen only
 //! by a clue. Either an error message names it, or it was being written when the lost writes were acknowledged, or it is
@@ -15,7 +15,7 @@ use super::events::{Entry, Note};
 
 /// How much later than its acknowledgement a write may reach a file and still be matched with it, in nanoseconds.
 const WRITE_DELAY_NS: i64 = 250_000_000;
-/// Changes that are closer together than this count as one writing of a file, in nanoseconds.
+/// Changes within this many nanoseconds count as a single write of a file.
 const WRITTEN_ONCE_NS: i64 = 100_000_000;
 /// The most files that are named where the clues fit several equally.
 const MOST_NAMED: usize = 4;
@@ -37,7 +37,7 @@ pub(crate) struct Clues<'a> {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(crate) struct DecisiveFile {
     pub(crate) nodes: Vec<String>,
-    /// As the first of the nodes lost it.
+    /// The loss on the first of the nodes.
     #[serde(flatten)]
     pub(crate) file: FileLoss,
 }
@@ -73,7 +73,7 @@ pub(crate) fn decisive_files(history: &History, at: Nanos, clues: Clues<'_>) -> 
     {
         losses.retain(|loss| Some(&*loss.node) == clues.node);
     }
-    // A write is lost in the first power failure after it, and a node fails on what the last one left.
+    // For lost writes, use each node's first power failure after them. For a failed node, use its last.
     if clues.writes.is_some() {
         losses.reverse();
     }
@@ -117,7 +117,7 @@ fn rank_by_writes(file: &FileLoss, (first_acknowledged, last_invoked): (Nanos, N
     match file.lost {
         LossKind::FailedSync if late_by <= WRITE_DELAY_NS => Some(0),
         LossKind::Deletion => None,
-        // Whatever was synced to files that only the new name leads to is lost with it.
+        // Data synced to a file is lost too if the file is reachable only by the lost name.
         LossKind::Rename | LossKind::Name => (late_by <= WRITE_DELAY_NS).then_some(2),
         _ if was_being_written && late_by <= 0 => Some(1),
         _ if was_being_written && late_by <= WRITE_DELAY_NS => Some(3),

@@ -52,28 +52,28 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The phase in which faults strike.
+/// The phase in which faults are injected.
 pub const LOAD: &str = "load";
 /// The phase after the final heal.
 pub const FINAL: &str = "final";
 
-/// What a run has to do to count; in the header of its history as `plan`.
+/// What a run must do to be conclusive. It is stored as `plan` in the history's header.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Plan {
-    /// Families of faults, each of which must be seen to bite.
+    /// The fault families, each of which must take effect.
     pub faults: Vec<String>,
-    /// The least of each operation in each phase.
+    /// The minimum count of each operation in each phase.
     pub minimum: Vec<Minimum>,
-    /// Whether members must come or go: a load that is about that tests nothing while all stay.
+    /// Whether membership must change. A workload about membership tests nothing otherwise.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub churn: bool,
     /// Whether each node should have served clients.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub everywhere: bool,
-    /// Whether one node serves all clients, and another one in its place when it is gone.
+    /// Whether one node serves all clients, and another must take over when it fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub takes_over: bool,
-    /// How many replicas must have been compared at the end; 0 where the store does not tell what they hold.
+    /// How many replicas must be compared at the end; 0 if the system does not report replica state.
     #[serde(default, skip_serializing_if = "is_none")]
     pub replicas: usize,
 }
@@ -83,10 +83,10 @@ fn is_none(count: &usize) -> bool {
     *count == 0
 }
 
-/// The least that a phase must have done to count.
+/// The minimum number of successful operations of one kind in one phase.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Minimum {
-    /// The phase, as it is called in messages.
+    /// The name of the phase, as used in messages.
     pub phase: String,
     /// The operation.
     pub f: String,
@@ -94,12 +94,12 @@ pub struct Minimum {
     pub ok: u64,
 }
 
-/// Why the run is inconclusive, one line a reason, and a cause before its consequences; empty if it tested what it planned to.
+/// The reasons why the run is inconclusive, causes before their consequences. Empty if it tested what it planned to.
 #[must_use]
 pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
     let mut doubts = disruptions(conduct);
     for minimum in &plan.minimum {
-        // What a store did before anything befell it proves nothing of how it bears faults.
+        // Operations before the first fault show nothing about fault tolerance.
         let struck = minimum.phase == LOAD && !plan.faults.is_empty();
         let by_f = if struck {
             Some(&conduct.done_struck)
@@ -124,7 +124,7 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
         }
     }
     doubts.extend(unserved(conduct).filter(|_| plan.everywhere));
-    // Transactions may all have been reads: their number says nothing.
+    // The number of transactions is not enough, because they may all have been read-only.
     let changes = match plan.faults.is_empty() {
         true => conduct.changes,
         false => conduct.changes_struck,
@@ -133,7 +133,7 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
         doubts
             .push("no write succeeded during the load and its faults, so no read could be wrong".to_owned());
     }
-    // A run that was cut short may not have come to all of its faults; that it was cut short is said already.
+    // A run that was cut short may not have reached all of its faults, and is already reported as cut short.
     if conduct.cut_short.is_none() {
         if conduct.leaderless > 0 {
             doubts.push(format!(
@@ -160,7 +160,7 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
         }
     }
     for fault in &conduct.faults {
-        // One that found nobody to strike is missed only where no other of its family struck.
+        // A fault that found no target matters only if no other fault of its family took effect.
         let made_up_for = |other: &FaultRecord| other.family == fault.family && other.bit;
         if !fault.bit && (fault.applied || !conduct.faults.iter().any(made_up_for)) {
             doubts.push(format!("{} had no effect: {}", fault.description, fault.seen));
@@ -224,7 +224,7 @@ fn disruptions(conduct: &Conduct) -> Vec<String> {
     doubts
 }
 
-/// Nodes that served nobody while the load was on, where each should have.
+/// A reason to call the run inconclusive, if some node served no operation during the load.
 fn unserved(conduct: &Conduct) -> Option<String> {
     let silent = conduct.served.iter().filter(|(_, served)| **served == 0);
     let silent: Vec<&str> = silent.map(|(node, _)| node.as_str()).collect();
@@ -236,7 +236,7 @@ fn unserved(conduct: &Conduct) -> Option<String> {
     })
 }
 
-/// That every node said that it leads, whenever it was asked, in one and the same term.
+/// A reason to call the run inconclusive, if every node always claimed to be the leader in the same term.
 fn all_lead(conduct: &Conduct) -> Option<String> {
     let standings = || {
         let all = conduct.standings.iter().map(|(_, standing)| standing);
@@ -245,7 +245,7 @@ fn all_lead(conduct: &Conduct) -> Option<String> {
     let (first, mut nodes) = (standings().next()?, BTreeSet::new());
     nodes.extend(standings().map(|standing| standing.node.as_str()));
     let alike = standings().all(|standing| standing.role == Role::Leader && standing.term == first.term);
-    // One after the other they may: those who stand by need not answer.
+    // Successive leaders are fine, since standby nodes need not respond. Only simultaneous claims count.
     let (mut leading, mut at_once) = (BTreeSet::new(), false);
     for (_, standing) in &conduct.standings {
         match standing.role {
@@ -263,10 +263,10 @@ fn all_lead(conduct: &Conduct) -> Option<String> {
     })
 }
 
-/// So long a majority may be without the node that takes writes before another one does: elections take less in most stores.
+/// How long a majority may be without the writable node before another must take over. Most elections are faster.
 const TAKEN_OVER: Duration = Duration::from_secs(3);
 
-/// That nobody ever took over from the only node that took writes, where others had time to.
+/// A reason to call the run inconclusive, if no node took over from the only writable one despite having time to.
 fn never_replaced(conduct: &Conduct) -> Option<String> {
     let (node, gone) = conduct.alone.as_ref().filter(|(_, gone)| *gone >= TAKEN_OVER)?;
     Some(format!(
@@ -276,7 +276,7 @@ fn never_replaced(conduct: &Conduct) -> Option<String> {
     ))
 }
 
-/// Why replicas that should have been compared were not: they never stood at one place of their log, or did not answer.
+/// Why the replicas were not compared, if they should have been: their applied indexes differed, or some did not respond.
 fn uncompared(conduct: &Conduct, wanted: usize) -> Option<String> {
     let told = &conduct.replicas;
     let is_level = told.windows(2).all(|pair| pair[0].applied == pair[1].applied);

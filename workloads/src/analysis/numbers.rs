@@ -1,12 +1,12 @@
 //! Number formats shared by the analysis and the reports.
 
-/// A count with its thousands apart: `12 345`.
+/// Formats a count with thousands separators: `12 345`.
 pub(crate) fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
     for (at, digit) in digits.chars().enumerate() {
         if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            // A narrow space that no line breaks at.
+            // A narrow no-break space.
             text.push('\u{202f}');
         }
         text.push(digit);
@@ -14,7 +14,7 @@ pub(crate) fn count(number: u64) -> String {
     text
 }
 
-/// A share in per cent that never rounds up to all or down to none.
+/// Formats a percentage, never rounding up to 100% or down to 0%.
 pub(crate) fn percent(part: u64, whole: u64) -> String {
     match (part, whole) {
         (_, 0) => "–".to_owned(),

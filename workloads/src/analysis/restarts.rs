@@ -34,7 +34,7 @@ pub(super) fn restarts(
     if faults.iter().all(|fault| killed(fault).is_empty()) {
         return (0, 0);
     }
-    // By node, when requests started and ended that it served.
+    // The start and end times of the requests that each node served.
     let mut served: BTreeMap<&str, Vec<(Nanos, Nanos)>> = BTreeMap::new();
     for operation in history.operations() {
         let answered = |error: &str| error == "mismatch" || is_elsewhere(error);
@@ -82,7 +82,7 @@ pub(super) fn restarts(
     (all, starting)
 }
 
-/// For each deletion of the leader's pod after which another node led, how long that took, in milliseconds.
+/// The failover time, in milliseconds, of each deletion of the leader's pod that led to a new leader.
 pub(super) fn pod_failovers(faults: &[Interval], standings: &[(Nanos, Standing)]) -> Vec<u64> {
     let failover = |(place, fault): (usize, &Interval)| {
         let deleted = killed(fault);

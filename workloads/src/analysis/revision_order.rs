@@ -51,7 +51,7 @@ impl<'a> Sequence<'a> {
             .collect()
     }
 
-    /// The writes that got a lower revision than one that was acknowledged before they began, each after that one.
+    /// Pairs of writes in which the second began after the first was acknowledged, but got a lower revision.
     fn decreased(&self) -> Vec<[Write<'a>; 2]> {
         let mut by_completion = self.writes.clone();
         by_completion.sort_by_key(|write| write.completed);

@@ -1,18 +1,18 @@
 //! Revision numbers as evidence: of two diverging logs, or of a node that skipped a write.
 //!
-//! The checker judges one key at a time and knows no revisions. For a name to what it found they are worth more than
-//! the values: an old answer is only old where the node was behind with everything.
+//! The checker examines one key at a time and ignores revisions. Revisions classify a violation better than values
+//! do: an old value is merely stale only if the node was behind on every key.
 
 use std::collections::{BTreeMap, HashMap};
 
 use checker::history::{History, Nanos, Operation, Outcome, Value};
 
-/// Writes that are told one revision so long after each other were not racing for it: a store that answers before it
-/// is sure may tell what it expects, and find another write there the next moment.
+/// Writes this far apart, in nanoseconds, were not racing for a revision. A system that responds before it commits
+/// may return the revision that it expects, which a concurrent write then takes.
 const RACE_NS: u64 = 100_000_000;
 
-/// Two acknowledged writes that were told one revision at different times, although a revision grows with every write:
-/// of the store, or, where each key counts its own, of the key.
+/// Two acknowledged writes that got the same revision at different times. Every write should increase the
+/// revision, whether that is global or per key.
 pub(super) fn given_twice(history: &History) -> Option<(Operation<'_>, Operation<'_>)> {
     let of_the_store = count_the_store(history);
     let mut told: HashMap<(String, i64), Operation<'_>> = HashMap::new();
@@ -28,8 +28,8 @@ pub(super) fn given_twice(history: &History) -> Option<(Operation<'_>, Operation
     })
 }
 
-/// Whether revisions count the writes of the whole store, not those of each key: there is one for every write then,
-/// but for the few that two logs had in common.
+/// Whether revisions are global rather than per key. If so, nearly every write has its own, except for a few that
+/// diverging logs share.
 fn count_the_store(history: &History) -> bool {
     let revisions = || written(history).map(|(revision, _)| revision);
     let (Some(first), Some(last)) = (revisions().min(), revisions().max()) else {
@@ -39,21 +39,21 @@ fn count_the_store(history: &History) -> bool {
     there_are >= revisions().count() as u64 * 3 / 4
 }
 
-/// A read that shows a key as it was before a write, through a node that had shown later writes of other keys.
+/// A read that misses a write, at a node that had already returned later writes of other keys.
 #[derive(Debug)]
 pub(super) struct LeftOut<'a> {
     /// The read.
     pub(super) read: Operation<'a>,
-    /// What it does not show.
+    /// The write that it misses.
     pub(super) write: Operation<'a>,
-    /// What the node had shown, and the revision of that.
+    /// The earlier read at that node, and the revision that it returned.
     pub(super) shown: (Operation<'a>, i64),
 }
 
-/// The first read of which revisions tell that its node has left out a write that it must have come by, as far as it
-/// was `quiet` between the two: a node that is started again may be behind what it was.
+/// The first read whose revision shows that its node skipped a write. The interval between the write and the read
+/// must be `quiet`, because a restarted node may fall behind its earlier state.
 ///
-/// A store that tells two writes the same revision tells what it expects, and nothing follows from that.
+/// Returns `None` if two writes got the same revision: the system's revisions are then only predictions.
 pub(super) fn left_out(history: &History, quiet: impl Fn(Nanos, Nanos) -> bool) -> Option<LeftOut<'_>> {
     let mut made: HashMap<(String, String), i64> = HashMap::new();
     let mut by_key: HashMap<String, BTreeMap<i64, Operation<'_>>> = HashMap::new();
@@ -88,7 +88,7 @@ pub(super) fn left_out(history: &History, quiet: impl Fn(Nanos, Nanos) -> bool) 
         done.sort_by_key(|(read, ..)| read.completed_at());
         let mut done = done.into_iter().peekable();
         let mut shown: Option<(Operation<'_>, i64)> = None;
-        // By invocation, as the history has them.
+        // The reads are in invocation order, as in the history.
         reads.iter().find_map(|(read, key, revision)| {
             while let Some((earlier, _, at)) =
                 done.next_if(|(one, ..)| one.completed_at() < Some(read.invoked_at()))
@@ -117,7 +117,7 @@ pub(super) fn left_out(history: &History, quiet: impl Fn(Nanos, Nanos) -> bool) 
     found.min_by_key(|found| found.read.invoked_at())
 }
 
-/// The acknowledged writes that were told a revision, by invocation.
+/// The acknowledged writes that returned a revision, in invocation order.
 fn written(history: &History) -> impl Iterator<Item = (i64, Operation<'_>)> {
     let told = history
         .operations()
@@ -138,7 +138,7 @@ fn left_behind(write: Operation<'_>) -> Option<Value> {
     }
 }
 
-/// The piece that was appended to a text last, with its comma.
+/// The last element appended to a string, with its comma.
 fn last_piece(text: &str) -> Option<String> {
     let (before, _) = text.rsplit_once(',')?;
     let piece = before.rsplit(',').next()?;
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
     use checker::history::{Event, EventKind, Header, ProcessId};
 
-    /// When, through which node, what, on which key, with what value, and which revision was told.
+    /// Interval, node, function, key, value and returned revision.
     type Did = (
         (u64, u64),
         &'static str,
@@ -210,14 +210,14 @@ mod tests {
         is_left_out(&apart("n2", later()), Some((2, 3)));
         // Another node may be behind.
         is_left_out(&apart("n3", later()), None);
-        // What it had shown before was no later than what it lacks.
+        // The node's earlier read was no newer than the missing write.
         is_left_out(&apart("n2", get(10, "n2", "k", Value::Int(4))), None);
-        // What it showed at the same time says nothing.
+        // A concurrent read proves nothing.
         is_left_out(&apart("n2", get(20, "n2", "other", Value::Int(1))), None);
-        // It may have been started again in between.
+        // The node may have restarted in between.
         let history = history(&apart("n2", later()));
         assert!(left_out(&history, |from, to| (from.0, to.0) != (2_000_000, 21_000_000)).is_none());
-        // Revisions that are told twice are guesses.
+        // Revisions that are returned twice are only predictions.
         is_left_out(
             &[apart("n2", later()), vec![set(30, "more", 1, 3)]].concat(),
             None,
@@ -259,7 +259,7 @@ mod tests {
         let then = |last: Did| twice(&[&begun[..], &[last]].concat());
         assert_eq!(then(set(500, "k", 4, 4)), None);
         assert_eq!(then(set(500, "other", 4, 1)), Some((0, 500_000_000)));
-        // Two that race may be told what was expected of one of them.
+        // Two racing writes may both get the revision that was predicted for one of them.
         assert_eq!(then(set(90, "other", 4, 1)), None);
     }
 

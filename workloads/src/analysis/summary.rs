@@ -24,7 +24,7 @@ const NO_LEADER: [&str; 2] = [
     "no leader is known right now: try again, or name a node",
     "no node reports a leader: try again, or name a node",
 ];
-/// How a node exited, where that was not recorded.
+/// The placeholder for an exit status that was not recorded.
 const NO_STATUS: &str = "exit status unknown";
 
 /// What a run did.
@@ -32,60 +32,60 @@ const NO_STATUS: &str = "exit status unknown";
 pub struct Conduct {
     /// `ok` and mismatch counts by phase and operation.
     pub done: BTreeMap<String, BTreeMap<String, u64>>,
-    /// How many operations that were done while the load was on put something there.
+    /// The number of successful writes during the load.
     #[serde(skip)]
     pub changes: u64,
-    /// And how many of those were begun after the first fault had bitten; all where none did.
+    /// How many of `changes` started after the first fault took effect; all of them if none did.
     #[serde(skip)]
     pub changes_struck: u64,
-    /// By operation, how many of those of the load were begun after the first fault had bitten; all where none did.
+    /// The load's counts by operation, from when the first fault took effect; the whole load's if none did.
     #[serde(skip)]
     pub done_struck: BTreeMap<String, u64>,
-    /// The same of kinds of operations that share a name, such as reads of one key and of several: while the load was on, and
-    /// of those the ones begun after the first fault had bitten.
+    /// Counts for kinds of operation that share a name, such as single-key and multi-key reads: during the whole
+    /// load, and after the first fault took effect.
     #[serde(skip)]
     pub parts: BTreeMap<String, (u64, u64)>,
     /// By node, how many operations were `ok` or a definite mismatch while the load was on.
     #[serde(skip)]
     pub served: BTreeMap<String, u64>,
-    /// The only node at which anything was written, and how long the others, while the load was on, were a majority without
-    /// it at a stretch.
+    /// If only one node accepted writes: its name, and the longest period of the load in which the others formed a
+    /// majority without it.
     #[serde(skip)]
     pub alone: Option<(String, Duration)>,
-    /// The faults as they went.
+    /// The faults of the run.
     pub faults: Vec<FaultRecord>,
-    /// How many faults wanted a leader and found none, where nobody was ever said to lead.
+    /// How many leader faults were skipped, in a run in which no node ever reported a leader.
     #[serde(skip)]
     pub leaderless: usize,
-    /// What the judge found that looked on while the history was made.
+    /// The violation that the online checker found.
     #[serde(skip)]
     pub violated: Option<Violated>,
-    /// How often a member was seen to come or go; a leader that hands over stays one.
+    /// The number of observed membership changes. A leadership transfer is not one.
     pub member_changes: u64,
-    /// Nodes that died without being told to, and how.
+    /// The nodes that exited unexpectedly, with their exit statuses.
     pub crashes: Vec<(String, String)>,
     /// Other things that went wrong with the nemesis.
     pub troubles: Vec<String>,
-    /// Why the run ended before its time limit: a person, or an error.
+    /// Why the run ended before its time limit: an interruption or an error.
     pub cut_short: Option<String>,
-    /// What was not well after the final heal.
+    /// What had not recovered after the final heal.
     pub not_ready: Vec<String>,
     /// Final reads that never got an answer.
     pub unread: u64,
-    /// What the replicas said of their states at the end.
+    /// The state that each replica reported at the end.
     pub replicas: Vec<ReplicaState>,
-    /// By operation, the reason that most of those gave that came to nothing, and how many gave it.
+    /// The most frequent error of each operation, and its count.
     pub excuses: BTreeMap<String, (String, u64)>,
-    /// The same of the final phase.
+    /// Like `excuses`, for the final phase.
     #[serde(skip)]
     pub final_excuses: BTreeMap<String, (String, u64)>,
-    /// Nodes that ended while something was wrong with them that may be why, and may not.
+    /// Nodes that exited under a fault that may or may not have caused the exit.
     #[serde(skip)]
     pub suspect: Vec<String>,
     /// Events of the nemesis that this version does not know.
     #[serde(skip)]
     pub unknown_events: usize,
-    /// What each node said about who leads, each time it said something new, by the nanosecond of the run's clock.
+    /// Each change in a node's reported role or term, with its time in nanoseconds on the run's clock.
     pub standings: Vec<(u64, Standing)>,
     /// How operations fared on nodes of a connected majority while the load was on.
     pub available: Availability,
@@ -96,7 +96,7 @@ pub struct Conduct {
 }
 
 impl Conduct {
-    /// Reads a run's conduct from its history.
+    /// Summarizes a run from its history.
     #[must_use]
     pub fn of(history: &History) -> Self {
         let mut reader = Reader::new(history);
@@ -106,29 +106,29 @@ impl Conduct {
         reader.finish(history)
     }
 
-    /// Nodes that were killed, and not by us, with the signal. No store does that to itself: somebody else did, most
-    /// often the kernel when memory ran out, which says nothing of the store.
+    /// Nodes that got a SIGKILL that Ordeal did not send. That is usually the kernel's OOM killer, and is no evidence
+    /// against the system.
     pub(crate) fn killed_by_others(&self) -> impl Iterator<Item = &(String, String)> {
         self.crashes.iter().filter(|(_, how)| is_kill(how))
     }
 
-    /// Nodes that died by themselves, and how.
+    /// Nodes that crashed, with their exit statuses.
     pub(crate) fn died_by_themselves(&self) -> impl Iterator<Item = &(String, String)> {
         self.crashes.iter().filter(|(_, how)| !is_kill(how))
     }
 }
 
-/// As the system says it, or as shells and containers do of what they ran.
+/// Whether an exit status means SIGKILL, as the OS reports it or as shells and containers do.
 fn is_kill(how: &str) -> bool {
     how.contains("SIGKILL") || how == "exit code 137"
 }
 
-/// Whether an operation that was done put something there.
+/// Whether an operation writes a value.
 fn is_change(operation: Operation<'_>) -> bool {
     is_write(operation.f()) && is_mutation(operation.f(), &operation.input())
 }
 
-/// The kind of an operation where others bear the same name.
+/// The kind of an operation, if several kinds share its name.
 fn part(operation: Operation<'_>) -> Option<&'static str> {
     match operation.f() {
         "txn" if is_change(operation) => Some(WRITING_TXN),
@@ -139,19 +139,19 @@ fn part(operation: Operation<'_>) -> Option<&'static str> {
     }
 }
 
-/// Goes through the events of the nemesis.
+/// Builds a summary from the nemesis events.
 struct Reader {
     conduct: Conduct,
     nodes: Vec<NodeId>,
     faults: FaultLog,
-    /// Effects on processes that are undone, whose nodes are not ready yet.
+    /// The effects of healed process faults whose nodes are not ready yet.
     recovering: Vec<Effect>,
     reach: Reach,
-    /// The same by what is certainly gone: who is dead, stands still or is cut off. Who is slow may lead on.
+    /// Like `reach`, but only dead, paused and partitioned nodes count as gone. A slow node may remain the leader.
     gone: Reach,
-    /// When the first fault had bitten.
+    /// When the first fault took effect.
     struck: Option<Nanos>,
-    /// Whether a fault that wants a leader found one.
+    /// Whether some leader fault found a leader.
     led: bool,
     load_over: bool,
     over: bool,
@@ -230,7 +230,7 @@ impl Reader {
                     let suspect = format!(
                         "{node} exited{how} after {reason}, which may explain it; check its log for a crash"
                     );
-                    // It ends again whenever it is started.
+                    // The node may exit again after every restart, so report it once.
                     if !self.conduct.suspect.contains(&suspect) {
                         self.conduct.suspect.push(suspect);
                     }
@@ -272,7 +272,7 @@ impl Reader {
         }
     }
 
-    /// What the nodes can reach from `at` on.
+    /// Records the nodes' connectivity from `at` on.
     fn changed(&mut self, at: Nanos) {
         let Self {
             nodes,
@@ -293,7 +293,7 @@ impl Reader {
         };
         let up = |node: usize| !down(&nodes[node]);
         reach.change(at, nodes.len(), up, |from, to| links.at(from, to).is_good());
-        // What comes and goes leaves nobody the time to take over.
+        // An intermittent fault leaves no time for a takeover.
         let steady = || active().filter(|effect| effect.rhythm.is_none());
         let mut links = LinkMatrix::good(nodes);
         steady().for_each(|effect| effect.worsen(&mut links, Duration::ZERO));
@@ -347,7 +347,7 @@ impl Reader {
                 FINAL
             };
             if definite {
-                // What was done before anything befell the store proves nothing of how it bears faults.
+                // Operations before the first fault show nothing about fault tolerance.
                 let counts = phase == LOAD && operation.invoked_at() >= struck;
                 let by_f = self.conduct.done.entry(phase.to_owned()).or_default();
                 *by_f.entry(operation.f().to_owned()).or_default() += 1;
@@ -478,7 +478,7 @@ mod tests {
         assert_eq!((count(LOAD), count(FINAL)), (Some(1), Some(1)));
         assert!(conduct.done_struck.is_empty(), "all of it before the kill");
         assert_eq!((conduct.unread, conduct.cut_short.as_deref()), (1, None));
-        // The read during the kill was not owed; the one that failed after it was.
+        // The read during the kill does not count; the one that failed after it does.
         assert_eq!(conduct.available, Availability { owed: 2, kept: 1 });
     }
 

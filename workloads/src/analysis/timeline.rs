@@ -1,4 +1,4 @@
-//! The state of the cluster over time: which faults hit which nodes, and which node led.
+//! The state of the cluster over time: which faults hit which nodes, and which node was the leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::events::{Entry, Role, Standing};
 use super::faults::{FaultLog, FaultRecord};
 use super::summary::Conduct;
 
-/// How long after a partition or pause a node may still not know what it has missed, in nanoseconds.
+/// How long after a partition or pause a node may still be catching up, in nanoseconds.
 const CATCH_UP_NS: u64 = 1_000_000_000;
 /// How long before its record a fault may already have been undone, in nanoseconds.
 const UNDO_NS: u64 = 250_000_000;
@@ -39,9 +39,9 @@ pub(crate) enum Harm {
 pub(crate) struct Injection {
     pub(crate) record: FaultRecord,
     pub(crate) harm: Harm,
-    /// The nodes that it hit; of a partition, those that it left without a majority.
+    /// The nodes that it hit. For a partition, these are the nodes cut off from a majority.
     pub(crate) nodes: BTreeSet<String>,
-    /// When it was confirmed, unless it comes and goes.
+    /// When it was confirmed; `None` for an intermittent fault.
     steady_from: Option<Nanos>,
 }
 
@@ -95,7 +95,7 @@ impl<'a> Timeline<'a> {
             .any(|(_, standing)| standing.role == Role::Leader)
     }
 
-    /// Of the nodes whose last report before `at` was that they lead, the one with the highest term or else the latest claim.
+    /// The leader at `at`. If several nodes claim the role, the highest term wins, and then the latest claim.
     pub(crate) fn leader_at(&self, at: Nanos) -> Option<&'a Standing> {
         let before = self.standings.iter().take_while(|(time, _)| *time <= at.0);
         let latest: BTreeMap<&str, &'a (u64, Standing)> =

@@ -27,15 +27,15 @@ impl Write<'_> {
     }
 }
 
-/// A response that tells the state of a key.
+/// A response that shows the state of a key.
 pub(super) struct Read<'a> {
     pub(super) operation: Operation<'a>,
     value: Value,
     /// Whether the operation went on to replace that state, as a successful cas does.
     replaces: bool,
-    /// The writes that it returned, by their place in [`Key::writes`].
+    /// The writes that it returned, as indexes into [`Key::writes`].
     sources: HashSet<usize>,
-    /// Of a register, when the returned value had certainly been written. Of a collection, when the newest of its elements
+    /// For a register, when the returned value had certainly been written. For a collection, when its newest element
     /// was invoked.
     as_of: Nanos,
 }
@@ -49,7 +49,7 @@ pub(super) struct Key<'a> {
 }
 
 impl Key<'_> {
-    /// The acknowledged writes that some read misses, by their place.
+    /// The indexes of the acknowledged writes that some read misses.
     pub(super) fn missed(&self) -> BTreeSet<usize> {
         let mut missed = BTreeSet::new();
         for read in &self.reads {

@@ -1,6 +1,6 @@
 //! The gRPC transport, which sends its calls through processes of `ordeal-drivers grpc`.
 //!
-//! A process has one connection to one node and carries one call at a time. One whose call was given up is killed.
+//! A process has one connection to one node and carries one call at a time. It is killed if its call is abandoned.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -49,7 +49,7 @@ enum Reply {
 }
 
 impl Reply {
-    /// The response of a call that ends with this line, after `last`.
+    /// The result of a call that ends with this line. `last` is its last message.
     fn answer(self, last: Json) -> Result<Answer, Lost> {
         match self {
             Self::Status { code: 0, .. } => Ok(Answer::told(last)),
@@ -101,7 +101,7 @@ impl Grpc {
         Ok(Self::with_setup(program, setup))
     }
 
-    /// The same, with processes of its own.
+    /// A copy that has its own processes.
     pub(super) fn afresh(&self) -> Self {
         Self::with_setup(self.program.clone(), self.setup.clone())
     }

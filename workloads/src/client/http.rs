@@ -14,9 +14,9 @@ use super::open_streams::{OpenStreams, Watch};
 use super::{Lost, Transport};
 use crate::system::{Answer, Body, Call, Change, Encoding, Method, Rule, Stream};
 
-/// An answer larger than this is not read to its end, and says nothing: the store is broken, or it is no such store.
+/// The largest response that is read, in bytes. A larger one means a broken or misconfigured system, and is discarded.
 const LARGEST_ANSWER: usize = 4 << 20;
-/// So many URLs are kept parsed; where keys are part of the path there is no end of them.
+/// The size of the cache of parsed URLs. It must be bounded, because paths may contain keys.
 const URLS_KEPT: usize = 64;
 
 /// Carries requests over HTTP.
@@ -25,22 +25,22 @@ pub(super) struct Http {
     client: reqwest::Client,
     scheme: &'static str,
     patience: Duration,
-    /// By node and path. Most stores have a few paths, and parsing one takes longer than recording the operation.
+    /// Parsed URLs by node and path. Most systems have few paths, and parsing one costs more than recording an operation.
     urls: Arc<Mutex<Vec<(SocketAddr, String, Url)>>>,
-    /// Each with the start of its next piece.
+    /// The open streams, each with the bytes received so far of its next message.
     open: Arc<OpenStreams<(reqwest::Response, Vec<u8>)>>,
 }
 
 impl Http {
-    /// One whose URLs begin so, and that shows this certificate.
+    /// Creates a transport for the URL scheme `scheme`, with `identity` as its client certificate.
     pub(super) fn new(
         patience: Duration,
         scheme: &'static str,
         identity: Option<&Identity>,
     ) -> io::Result<Self> {
         https::ready();
-        // No timeout of reqwest's own: every operation has a deadline already, and a second timer for each costs more
-        // than it can ever tell.
+        // No request timeout is set here: every operation already has a deadline, and a second timer only adds
+        // overhead.
         let mut client = reqwest::Client::builder()
             .tls_danger_accept_invalid_certs(true)
             .connect_timeout(patience)
@@ -61,7 +61,7 @@ impl Http {
         })
     }
 
-    /// GETs `path` from the node at `address`, within the client's patience.
+    /// GETs `path` from the node at `address`, within the client's timeout.
     pub(super) async fn get(&self, address: SocketAddr, path: &str) -> reqwest::Result<(u16, Json)> {
         let request = self.client.get(format!("{}://{address}{path}", self.scheme));
         let response = request.timeout(self.patience).send().await?;
@@ -141,7 +141,7 @@ impl Http {
     }
 }
 
-/// Whether an answer says where its body ends (RFC 9112, section 6.3); else it ends with its connection.
+/// Whether a response delimits its body (RFC 9112, section 6.3). Otherwise the body ends with the connection.
 fn has_length(response: &reqwest::Response) -> bool {
     let headers = response.headers();
     response.version() > reqwest::Version::HTTP_11
@@ -150,12 +150,12 @@ fn has_length(response: &reqwest::Response) -> bool {
         || headers.contains_key(reqwest::header::TRANSFER_ENCODING)
 }
 
-/// What came of listening to a stream.
+/// The result of reading a stream.
 #[derive(Debug)]
 pub(super) enum Heard {
-    /// The changes that it told.
+    /// The changes that it delivered.
     Changes(Vec<Change>),
-    /// An answer that is no stream, or the notice in a stream that a rule recognises.
+    /// A response that is not a stream, or a message in the stream that a rule recognises.
     Other(Answer),
 }
 
@@ -163,7 +163,7 @@ impl Http {
     /// Reads a stream of changes for as long as `watch` asks, or until it ends.
     ///
     /// # Errors
-    /// When there was no answer at all, or it broke before it told anything, or it told what is no change.
+    /// If there was no response, the stream broke before any change, or it held something that is not a change.
     pub(super) async fn follow(
         &self,
         watch: &Watch,
@@ -202,7 +202,7 @@ impl Http {
                     size += chunk.len();
                     arrived.extend_from_slice(&chunk);
                 }
-                // What was told before it broke was told.
+                // Changes received before the stream ended or broke are still valid.
                 Ok(None) => break,
                 Err(_) if !told.is_empty() => break,
                 Err(error) => return Err(lost(&error)),
@@ -232,7 +232,7 @@ impl Transport for Http {
     }
 }
 
-/// What a broken exchange says, by its innermost cause.
+/// Converts a request error, using its innermost cause as the message.
 fn lost(e: &reqwest::Error) -> Lost {
     let mut error = e.to_string();
     let mut source = std::error::Error::source(e);

@@ -45,8 +45,8 @@ impl KeySpace {
         &self.prefix
     }
 
-    /// What makes the names of a run's tables and the like its own. It is random without a key space too, because a
-    /// node of the lab may keep its data outside the run's folder.
+    /// The id that makes the names of a run's tables and similar resources unique. It is random even without a key
+    /// space, because a lab node may keep its data outside the run's directory.
     pub(crate) fn run_id(keys: Option<&Self>) -> &str {
         static OF_PROCESS: LazyLock<KeySpace> = LazyLock::new(KeySpace::fresh);
         keys.unwrap_or(&OF_PROCESS).prefix.trim_start_matches(STEM)

@@ -1,10 +1,10 @@
 //! The client: sends one operation to one node and classifies the outcome.
 //!
-//! It never retries and never follows a redirect, since either would hide what the store did. An error
-//! before the connection stood is `fail`, since nothing was sent; any later one leaves the outcome open.
+//! It never retries and never follows a redirect, since either would hide what the system did. An error before the
+//! connection is established is `fail`, since nothing was sent. Any later error makes the outcome indeterminate.
 //!
-//! What differs between stores is the `Transport`: it carries one request to one node and brings back one
-//! whole answer. What an operation is made of and what its answers mean stands in the system file.
+//! Each protocol has a `Transport`, which sends one request to one node and returns one complete response. The
+//! system file defines the requests of each operation and the meaning of their responses.
 
 mod action;
 pub(crate) mod grpc;
@@ -45,31 +45,31 @@ pub(crate) use moves::Moves;
 use open_streams::Watch;
 use program::{Owner, Programs, Session};
 
-/// How long a watch listens before it says what it heard; the next one goes on from there.
+/// How long a watch listens before it reports its changes. The next watch resumes from there.
 const LISTENS: Duration = Duration::from_millis(700);
 
 /// The binding with the number of a watch's stream. No param of a system file can have this name.
 const STREAM: &str = "{stream}";
 
-/// What the system says of a port at which nobody listens.
+/// The OS error for a port on which nothing listens.
 const NOBODY: &str = "Connection refused";
 
 /// Carries requests to nodes.
 pub(crate) trait Transport {
-    /// Sends one request to the node at `node` and returns its whole answer, however long that takes: whoever asks
-    /// decides how long to wait, and drops the exchange then.
+    /// Sends one request to `node` and returns its complete response. There is no timeout: the caller sets a
+    /// deadline and drops the future.
     ///
     /// # Errors
-    /// When there was none; says whether the request may have reached the node.
+    /// If there was no complete response. The error says whether the request may have reached the node.
     fn exchange(&self, node: SocketAddr, call: Call) -> impl Future<Output = Result<Answer, Lost>> + Send;
 }
 
-/// There was no whole answer.
+/// A request that got no complete response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Lost {
     /// Whether anything of the request may have reached the node.
     pub(crate) sent: bool,
-    /// What happened.
+    /// The error message.
     pub(crate) error: String,
 }
 
@@ -91,7 +91,7 @@ impl Lost {
     }
 }
 
-/// A system that this build cannot speak to.
+/// An error in creating a client.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The HTTP client cannot be set up.
@@ -145,7 +145,7 @@ macro_rules! left_out {
 }
 
 impl Client {
-    /// A client of stores that speak HTTP, which gives up on an operation after `patience`.
+    /// Creates an HTTP client whose operations time out after `patience`.
     ///
     /// # Errors
     /// When the HTTP client cannot be set up.
@@ -153,10 +153,10 @@ impl Client {
         Self::speaking(DriverKind::Http, Login::default(), patience)
     }
 
-    /// A client that speaks what `driver` says, logs in so, and gives up on an operation after `patience`.
+    /// Creates a client for `driver` that logs in with `login`, and whose operations time out after `patience`.
     ///
     /// # Errors
-    /// When it was left out of this build or cannot be set up.
+    /// If this build lacks the driver, or the client cannot be set up.
     pub fn speaking(driver: DriverKind, login: Login, patience: Duration) -> Result<Self, ClientError> {
         let wire = match driver {
             DriverKind::Http | DriverKind::Https | DriverKind::StdinJson => Wire::Http,
@@ -174,7 +174,7 @@ impl Client {
         Self::over(driver, login, wire, patience)
     }
 
-    /// The same, with connections of its own.
+    /// A copy of this client that has its own connections.
     ///
     /// # Errors
     /// When it cannot be set up.
@@ -191,7 +191,7 @@ impl Client {
         }
     }
 
-    /// The same, with its own transport like `grpc`.
+    /// Gives the client its own copy of the transport `grpc`.
     pub(crate) fn with_grpc(mut self, grpc: Option<&Grpc>) -> Self {
         self.grpc = grpc.map(|grpc| Arc::new(grpc.afresh()));
         self
@@ -205,7 +205,7 @@ impl Client {
         }
     }
 
-    /// A client of nodes whose network is in the runner.
+    /// Creates a client for nodes on the runner's simulated network.
     pub(crate) fn inside(network: Arc<Network>, patience: Duration) -> Result<Self, ClientError> {
         let wire = Wire::StdinJson(maelstrom::Inside(network));
         Self::over(DriverKind::StdinJson, Login::default(), wire, patience)
@@ -270,7 +270,7 @@ impl Client {
         })
     }
 
-    /// Speaks `invocation` to the node at `address`.
+    /// Sends `invocation` to the node at `address`.
     pub async fn invoke(&self, system: &System, address: SocketAddr, invocation: &Invocation) -> Outcome {
         let Some(keys) = &self.keys else {
             return self.send(system, address, invocation).await;
@@ -336,7 +336,7 @@ impl Client {
         }
     }
 
-    /// Goes through the steps of `operation`.
+    /// Runs the steps of `operation`.
     async fn perform(
         &self,
         system: &System,
@@ -365,7 +365,7 @@ impl Client {
             match classify(&step.rules, &answer, system.values.encode, &bindings) {
                 Some(Ruling::Done(outcome)) => return outcome,
                 Some(Ruling::Next(found)) => {
-                    // What was captured belongs to the answer; its names belong to the file.
+                    // Captured values come from the response, but their names are borrowed from the system file.
                     for (name, json) in found {
                         bindings = bindings.json(name_in(operation, name), json);
                     }
@@ -377,7 +377,7 @@ impl Client {
         lost_outcome(wrote, "the last step has outcome \"next\"".to_owned())
     }
 
-    /// Hears what a stream tells, for a while, or until it told a revision that the watch asks for.
+    /// Reads a stream of changes for a fixed time, or until it reaches the revision that the watch asks for.
     async fn follow(
         &self,
         system: &System,
@@ -426,10 +426,10 @@ impl Client {
         Outcome::told(Value::List(told.collect()))
     }
 
-    /// Whether the node says that it can serve; else what it says.
+    /// Checks whether the node reports that it is ready.
     ///
     /// # Errors
-    /// What it said, or why it said nothing; none where nobody listens.
+    /// The node's response, or why there was none. `None` if nothing listens on the port.
     pub async fn is_ready(&self, system: &System, mut node: SocketAddr) -> Result<(), Option<String>> {
         if let Some(session) = &self.program {
             return session
@@ -457,7 +457,7 @@ impl Client {
         );
         let answer = match asked.await {
             Ok(Ok(answer)) => answer,
-            // Of one who listens and lets nobody in, it is worth knowing why.
+            // Keep the error if the node is listening but rejects the client.
             Ok(Err(lost)) => return Err(Some(lost.error).filter(|error| !error.contains(NOBODY))),
             Err(_) => return Err(Some(format!("no response within {:?}", self.patience))),
         };
@@ -467,10 +467,10 @@ impl Client {
         Err(Some(format!("it returned {answer}")))
     }
 
-    /// Sends the request that sets up a store of so many nodes.
+    /// Sends the setup request for a cluster of `nodes` nodes.
     ///
     /// # Errors
-    /// What the store said.
+    /// The error that the system returned.
     pub async fn set_up(
         &self,
         system: &System,
@@ -532,7 +532,7 @@ impl Client {
         ))
     }
 
-    /// What the node at `node` says about who leads; none where it says nothing that can be understood.
+    /// Asks `member` for the leader and term. `None` if it gives no recognizable response.
     pub(crate) async fn standing(
         &self,
         system: &System,
@@ -564,7 +564,7 @@ impl Client {
     /// GETs `path` from the node at `address`.
     ///
     /// # Errors
-    /// When there was no whole answer.
+    /// If there was no complete response.
     pub async fn get(&self, address: SocketAddr, path: &str) -> reqwest::Result<(u16, Json)> {
         self.http.get(self.current(address), path).await
     }
@@ -587,36 +587,36 @@ impl Client {
     }
 }
 
-/// How an operation is said.
+/// The properties of an operation that affect how it is sent and classified.
 #[derive(Debug, Clone, Copy)]
 struct Said {
-    /// It changes nothing, so that losing an answer loses nothing.
+    /// Whether it is read-only, so that a lost response is a definite failure.
     reads_only: bool,
-    /// It has a name that all its attempts share.
+    /// Whether it has a request id that all its attempts share.
     named: bool,
 }
 
-/// What a node says about who leads.
+/// A node's view of the leadership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Standing {
-    /// Who leads, as this node has it.
+    /// The leader, according to this node.
     pub(crate) leader: Leader,
-    /// The term or epoch that it is in, where it tells.
+    /// The node's term or epoch, if it reports one.
     pub(crate) term: Option<u64>,
 }
 
-/// Who leads, as a node has it.
+/// The leader, according to one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Leader {
-    /// The node asked.
+    /// The node that was queried.
     Itself,
     /// The node of this name.
     Named(String),
-    /// Not the node asked; it does not say who.
+    /// Some other node, which the response does not name.
     Another,
 }
 
-/// The name as the operation holds it, which outlives the answer.
+/// The operation's own copy of a capture name, which outlives the response.
 fn name_in<'a>(operation: &'a Operation, name: &str) -> &'a str {
     operation
         .steps
@@ -671,7 +671,7 @@ fn bind_watch<'a>(bindings: Bindings<'a>, asked: &'a [(Value, Value)]) -> Bindin
             ("to", Value::Int(to)) => bindings.json("to", Json::from(*to)),
             ("stream", Value::Int(number)) => bindings.json(STREAM, Json::from(*number)),
             ("prefix", Value::Str(prefix)) => {
-                // One that ends in the last of all characters has nothing after it: the keys of loads are ASCII.
+                // The last character always has a successor, because workload keys are ASCII.
                 let mut after = prefix.to_string();
                 let last = after.pop().and_then(|last| char::from_u32(u32::from(last) + 1));
                 after.extend(last);
@@ -682,7 +682,7 @@ fn bind_watch<'a>(bindings: Bindings<'a>, asked: &'a [(Value, Value)]) -> Bindin
     })
 }
 
-/// The outcome of an operation that got no whole answer.
+/// The outcome of an operation that got no complete response.
 fn lost_outcome(may_have_happened: bool, error: String) -> Outcome {
     if may_have_happened {
         Outcome::Info { error }
@@ -697,8 +697,8 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
-    /// What a server hears from a client that logs in: it says `greeting` and listens; if it `wants` more, it says so and
-    /// listens again.
+    /// Returns what a client sends to log in. The mock server sends `greeting` and reads. If `wants` is not empty,
+    /// it then sends that and reads again.
     async fn heard(driver: DriverKind, greeting: &[u8], wants: &[u8]) -> String {
         let login = "user = \"app\"\npassword = \"hush\"\ndatabase = \"3\"";
         let login: Login = toml::from_str(login).expect("a login");
@@ -736,7 +736,7 @@ mod tests {
         }
         #[cfg(feature = "postgres")]
         {
-            // It asks for the password in clear.
+            // The server asks for a cleartext password.
             let postgres = heard(DriverKind::Postgres, b"", b"R\0\0\0\x08\0\0\0\x03").await;
             assert!(
                 postgres.contains("user app") && postgres.contains("database 3") && postgres.contains("hush"),

@@ -8,10 +8,10 @@ use parking_lot::RwLock;
 
 use super::Client;
 
-/// Refuses every connection at once. A node's old address will not do: it may belong to a stranger by now.
+/// An address that refuses every connection. A node's old address is not safe to use: another pod may have it now.
 const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
-/// By first address, the current one; `None` while the node has none. Clones share it.
+/// Maps each node's first address to its current one, or to `None` while it has none. Clones share the map.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Moves(Arc<RwLock<HashMap<IpAddr, Option<IpAddr>>>>);
 

@@ -1,11 +1,11 @@
 //! The NATS transport, including JetStream.
 //!
-//! Commands: `request SUBJECT PAYLOAD [HEADER: VALUE]...` sends a request and waits for its reply. What
-//! JetStream understands (streams, buckets, expected sequences) is said in such requests, by the system file.
-//! The answer is the payload of the reply; one without a responder has status 503 and was not delivered.
+//! The command `request SUBJECT PAYLOAD [HEADER: VALUE]...` sends a request and waits for its reply. The system file
+//! expresses JetStream operations (streams, buckets, expected sequences) as such requests. The response is the
+//! payload of the reply. A request without a responder gets status 503, and was not delivered.
 //!
-//! The protocol is lines of text; <https://docs.nats.io/reference/reference-protocols/nats-protocol> describes
-//! it, ADR-4 of nats-architecture-and-design the headers.
+//! The protocol is line-based: see <https://docs.nats.io/reference/reference-protocols/nats-protocol>, and ADR-4 of
+//! nats-architecture-and-design for headers.
 
 use std::net::SocketAddr;
 
@@ -17,16 +17,16 @@ use super::pool::Pool;
 use super::{Lost, Transport};
 use crate::system::{Answer, Call, Login, Secret};
 
-/// What every reply is sent to; a connection carries one request at a time.
+/// The prefix of reply subjects. A connection carries one request at a time.
 const INBOX: &str = "_INBOX.ordeal";
-/// A message larger than this is no reply to what we ask.
+/// The largest accepted message, in bytes.
 const LARGEST: usize = 4 << 20;
 
 /// Carries requests over NATS.
 #[derive(Debug)]
 pub(super) struct Nats {
     idle: Pool<Connection>,
-    /// What a connection says first.
+    /// The payload of the `CONNECT` message, which may contain a password.
     hello: Secret,
 }
 
@@ -84,7 +84,7 @@ struct Connection {
     stream: BufStream<TcpStream>,
     /// How many requests it has carried: the last part of the reply subject.
     asked: u64,
-    /// What no other connection's inbox has.
+    /// The connection's unique inbox subject.
     name: String,
 }
 
@@ -92,7 +92,7 @@ impl Connection {
     async fn open(node: SocketAddr, hello: &str) -> std::io::Result<Self> {
         let socket = TcpStream::connect(node).await?;
         socket.set_nodelay(true)?;
-        // Replies travel through the whole cluster, so an inbox must be one's own in all of it.
+        // Replies are routed across the whole cluster, so the inbox must be unique in it.
         let name = format!("{INBOX}.{:032x}", rand::random::<u128>());
         let mut connection = Self {
             stream: BufStream::new(socket),
@@ -170,7 +170,7 @@ impl Connection {
     async fn body(&mut self, size: &str) -> std::io::Result<Vec<u8>> {
         let size = size.parse().ok().filter(|size| *size <= LARGEST);
         let size = size.ok_or_else(|| garbage("the server sent an unterminated message"))?;
-        // Behind the payload stands the end of the line.
+        // The payload is followed by CRLF.
         let mut body = vec![0; size + 2];
         self.stream.read_exact(&mut body).await?;
         body.truncate(size);
@@ -178,7 +178,7 @@ impl Connection {
     }
 }
 
-/// An answer whose headers begin with a status, as `NATS/1.0 503`.
+/// Parses a response whose headers may begin with a status, such as `NATS/1.0 503`.
 fn with_status(head: &[u8], body: &[u8]) -> Answer {
     let head = String::from_utf8_lossy(head);
     let first = head.lines().next().unwrap_or_default();

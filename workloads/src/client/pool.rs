@@ -1,7 +1,7 @@
 //! A pool of idle connections.
 //!
-//! A connection carries one request at a time. One that lost an answer is dropped, never used again: what
-//! comes late would otherwise be taken for the answer to the next request.
+//! A connection carries one request at a time. It is dropped if a response is lost, because a late response would
+//! be mistaken for that of the next request.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 
 use parking_lot::Mutex;
 
-/// Idle connections by the node that they lead to.
+/// Idle connections, by node.
 pub(super) struct Pool<C>(Mutex<HashMap<SocketAddr, Vec<C>>>);
 
 impl<C> Default for Pool<C> {
@@ -26,12 +26,12 @@ impl<C> fmt::Debug for Pool<C> {
 }
 
 impl<C> Pool<C> {
-    /// An idle connection to `node`, the one used last.
+    /// Takes the most recently used idle connection to `node`.
     pub(super) fn take(&self, node: SocketAddr) -> Option<C> {
         self.0.lock().get_mut(&node)?.pop()
     }
 
-    /// Gives a connection back whose last answer was read to its end.
+    /// Returns a connection to the pool. Its last response must have been read completely.
     pub(super) fn give(&self, node: SocketAddr, connection: C) {
         self.0.lock().entry(node).or_default().push(connection);
     }

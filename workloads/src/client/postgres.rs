@@ -1,8 +1,8 @@
 //! The PostgreSQL transport.
 //!
-//! The first word of a command is a statement, the others are its parameters, all of type text; what it
-//! returns must be text, too (`v::text`). The answer is `{"rows": [["7"], ...]}`, an error
-//! `{"code": SQLSTATE, "message": ...}`.
+//! The first word of a command is a statement, and the rest are its parameters, all of type text. Result columns
+//! must be text too (`v::text`). The response is `{"rows": [["7"], ...]}`, or `{"code": SQLSTATE, "message": ...}`
+//! for an error.
 //!
 //! It uses TLS if it has a client certificate, or if the server refuses a connection without TLS.
 
@@ -31,7 +31,7 @@ const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 #[derive(Debug)]
 pub(super) struct Postgres {
     idle: Pool<Client>,
-    /// How to log in; whom to connect to is said each time.
+    /// The login settings. The host is given for each connection.
     login: Box<Config>,
     tls: Arc<rustls::ClientConfig>,
     has_certificate: bool,
@@ -84,7 +84,7 @@ impl Postgres {
         node: SocketAddr,
     ) -> Result<Client, tokio_postgres::Error> {
         let (client, connection) = self.login.connect_raw(stream, NoTls).await?;
-        // It ends with the client, or with the server.
+        // The task ends when the client is dropped or the server closes the connection.
         tokio::spawn(async move {
             if let Err(error) = connection.await {
                 tracing::debug!(%node, %error, "a connection to postgres ended");
@@ -121,7 +121,7 @@ impl Transport for Postgres {
             Some(client) => client,
             None => match self.connect(node).await {
                 Ok(client) => client,
-                // Refused at the door: nothing was asked yet.
+                // The connection failed, so the statement was not sent.
                 Err(error) => return Err(Lost::unsent(error)),
             },
         };

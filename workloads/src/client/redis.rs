@@ -1,7 +1,7 @@
 //! The Redis (RESP) transport.
 //!
-//! The words of a command are the command: `["SET", "{key}", "{value}"]`. What comes back is JSON: nil is null,
-//! a string is a string, an array an array; an error of the server is the text that it sent.
+//! A command's words are sent unchanged: `["SET", "{key}", "{value}"]`. The reply is converted to JSON, with nil as
+//! null. A server error becomes its message.
 
 use std::net::SocketAddr;
 
@@ -40,7 +40,7 @@ impl Redis {
 }
 
 async fn connect(login: &RedisConnectionInfo, node: SocketAddr) -> Result<MultiplexedConnection, RedisError> {
-    // Patience is the caller's, for the whole operation.
+    // The caller sets one timeout for the whole operation.
     let config = AsyncConnectionConfig::new()
         .set_response_timeout(None)
         .set_connection_timeout(None);
@@ -98,7 +98,7 @@ fn json(value: Value) -> Json {
         Value::Okay => "OK".into(),
         Value::Double(n) => n.into(),
         Value::Boolean(truth) => truth.into(),
-        // Nothing that RESP2 has.
+        // The remaining types do not occur in RESP2.
         other => format!("{other:?}").into(),
     }
 }

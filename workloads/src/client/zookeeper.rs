@@ -1,13 +1,13 @@
 //! The ZooKeeper transport.
 //!
 //! Commands: `get PATH`, `sync PATH`, `create PATH DATA`, `set PATH DATA [VERSION]`, `delete PATH [VERSION]`,
-//! and `4lw WORD` for the four-letter words of its administration. `get` answers
-//! `{"value": ..., "version": n}`, the writes `{"version": n}`, a four-letter word its text; an error is its
-//! name: `"NoNode"`, `"BadVersion"`.
+//! and `4lw WORD` for the four-letter admin commands. `get` returns `{"value": ..., "version": n}`, writes return
+//! `{"version": n}`, and a four-letter command returns its text. An error is returned by name, such as `"NoNode"`
+//! or `"BadVersion"`.
 //!
-//! The protocol is spoken here and not by a library: those reconnect and move sessions between servers by
-//! themselves, and which server answered is what is being tested. It is that of `zookeeper.jute` in ZooKeeper's
-//! sources: frames with their length before them, big-endian numbers, texts with their length before them.
+//! The protocol is implemented here because client libraries reconnect and move sessions between servers, and a
+//! test must know which server responded. It is defined by `zookeeper.jute` in ZooKeeper's sources, and uses
+//! length-prefixed frames and strings, and big-endian numbers.
 
 use std::io;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ use crate::system::{Answer, Call};
 
 /// How long a session outlives its connection, in milliseconds; the server may shorten it.
 const SESSION_MS: i32 = 30_000;
-/// A frame larger than this is none.
+/// The largest accepted frame, in bytes.
 const LARGEST: usize = 4 << 20;
 
 /// Carries commands to ZooKeeper, each over a session of its own with one server.
@@ -61,7 +61,7 @@ impl Transport for Zookeeper {
     }
 }
 
-/// What a request does, by the numbers of the protocol.
+/// The opcode of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i32)]
 enum Kind {
@@ -72,14 +72,14 @@ enum Kind {
     Sync = 9,
 }
 
-/// A request without its number.
+/// A request without its id (xid).
 #[derive(Debug, PartialEq)]
 struct Request {
     kind: Kind,
     body: Vec<u8>,
 }
 
-/// Any version will do.
+/// The version that matches any other.
 const ANY: i32 = -1;
 
 impl Request {
@@ -102,7 +102,7 @@ impl Request {
             ["create", path, data] => {
                 text(&mut body, path);
                 text(&mut body, data);
-                // One entry: everybody may do everything. No flags: the node persists.
+                // One ACL entry that gives everyone all permissions, and no flags, so the znode is persistent.
                 number(&mut body, 1);
                 number(&mut body, 31);
                 text(&mut body, "world");
@@ -131,7 +131,7 @@ impl Request {
         Ok(Self { kind, body })
     }
 
-    /// What the body of its reply says.
+    /// Parses the body of the reply to this request.
     fn read(&self, mut reply: &[u8]) -> io::Result<Json> {
         Ok(match self.kind {
             Kind::Get => {
@@ -168,14 +168,14 @@ impl Session {
         session.send(&hello).await?;
         let welcome = session.receive().await?;
         let granted = welcome.get(4..8).map(big_endian);
-        // A server that will have no session says so by a timeout of nothing.
+        // A server refuses a session by granting a timeout of zero.
         if granted.is_none_or(|granted| granted <= 0) {
             return Err(io::Error::other("the server refused the session"));
         }
         Ok(session)
     }
 
-    /// Sends a request and reads its reply: what it says, or the number of the error.
+    /// Sends a request and returns the body of its reply, or the error code.
     async fn carry(&mut self, request: &Request) -> io::Result<Result<Json, i32>> {
         self.asked += 1;
         let mut frame = Vec::with_capacity(request.body.len() + 8);
@@ -189,7 +189,7 @@ impl Session {
             let (Some(id), Some(error)) = (id, error) else {
                 return Err(garbage());
             };
-            // What has a number below zero is a ping or the word of a watch.
+            // Negative ids mark pings and watch events, which are skipped.
             if id == self.asked {
                 return match error {
                     0 => request.read(&reply[16..]).map(Ok),
@@ -239,7 +239,7 @@ fn take_text(from: &mut &[u8]) -> io::Result<String> {
     Ok(String::from_utf8_lossy(text).into_owned())
 }
 
-/// The version in a stat: behind two transactions and two times of eight bytes each.
+/// The version in a `Stat`. It follows two zxids and two timestamps of eight bytes each.
 fn version_in(stat: &[u8]) -> io::Result<i32> {
     stat.get(32..36).map(big_endian).ok_or_else(garbage)
 }
@@ -269,7 +269,7 @@ fn name_of(code: i32) -> String {
     name.to_owned()
 }
 
-/// One of the four-letter words: `srvr`, `ruok`.
+/// Sends a four-letter command, such as `srvr` or `ruok`.
 async fn four_letters(node: SocketAddr, word: &str) -> Result<Answer, Lost> {
     let mut stream = TcpStream::connect(node).await.map_err(Lost::unsent)?;
     let mut text = String::new();

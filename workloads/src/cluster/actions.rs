@@ -37,7 +37,7 @@ impl Operator {
         operator
     }
 
-    /// Lets actions begin; to be called inside the runtime that is to perform them.
+    /// Enables the actions. Must be called inside the runtime that will run them.
     pub(super) fn connect(&self, client: &Client) {
         *self.0.lock() = Some((Handle::current(), client.clone()));
     }

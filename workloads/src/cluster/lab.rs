@@ -23,7 +23,7 @@ use crate::system::{Bindings, Deployment, SystemSpec, Template};
 /// Enters the lab; see [`lab::enter`]. To be called before any thread is started.
 ///
 /// # Errors
-/// When this machine does not allow it; says what would.
+/// If this machine does not support the lab. The message says how to enable it.
 pub fn enter() -> Result<Seat> {
     lab::enter().context("cannot set up the lab (run `nemesis doctor` for details)")
 }
@@ -107,10 +107,10 @@ pub(super) const DATA: &str = "data";
 pub(crate) struct LabSpec<'a> {
     pub(crate) start: StartPlan<'a>,
     pub(crate) binary: &'a Binary,
-    /// The planted bug to switch on.
+    /// The planted bug to enable.
     pub(crate) bug: Option<&'a str>,
     pub(crate) net: lab::Net,
-    /// The first node's port on the host's loopback, which the others follow. By default any free ones.
+    /// The first node's port on the host's loopback; the other nodes get the next ones. Default: any free ports.
     pub(crate) host_port: Option<u16>,
 }
 
@@ -124,7 +124,7 @@ impl Cluster {
         (deployment.require_fit(&plan.start.system.node, plan.start.nodes)).map_err(anyhow::Error::msg)?;
         let specs = (0..plan.start.nodes).map(|place| spec(plan, deployment, place));
         let specs = specs.collect::<Result<Vec<_>>>()?;
-        // Both cost something, so only where faults want them.
+        // Simulated disks and fake clocks have overhead, so enable them only if a fault needs them.
         let wants = |abilities: &[Ability]| {
             plan.start
                 .faults
@@ -233,10 +233,10 @@ fn spec(plan: &LabSpec<'_>, deployment: &Deployment, place: usize) -> Result<(No
     Ok((spec, extras))
 }
 
-/// What `[node]` or one role gives a node to do.
+/// The command and scripts that `[node]` or one role contributes to a node.
 struct Part<'a> {
     command: &'a [Template],
-    /// Besides the node's.
+    /// Added to the node's environment.
     env: Vec<(&'a String, &'a Template)>,
     before_start: Option<&'a Template>,
     after_start: Option<&'a Template>,
@@ -300,7 +300,7 @@ fn roles(plan: &LabSpec<'_>, deployment: &Deployment) -> Result<Roles> {
     Ok(roles)
 }
 
-/// Makes a node's folder, with its files and the folder of its data; says where it is, and what placeholders stand for.
+/// Creates a node's folder, files and data directory. Returns the folder and the placeholder bindings.
 pub(super) fn furnish<'a>(
     plan: &'a LabSpec<'_>,
     deployment: &Deployment,
@@ -336,7 +336,7 @@ pub(super) fn stops(plan: &LabSpec<'_>, deployment: &Deployment) -> Result<Vec<V
     each.collect()
 }
 
-/// What the placeholders of a node's texts stand for.
+/// The placeholder bindings for a node's templates.
 fn bindings<'a>(plan: &'a LabSpec<'_>, deployment: &Deployment, place: usize, dir: &Path) -> Bindings<'a> {
     let node = &plan.start.system.node;
     let address = |place| lab::address_of(place).to_string();

@@ -12,7 +12,7 @@ use super::Member;
 use crate::client::{Client, Leader, Standing};
 use crate::system::{LeaderProbe, System};
 
-/// Asks the nodes of a cluster who leads.
+/// Queries the nodes of a cluster for the leader.
 #[derive(Debug, Clone)]
 pub(crate) struct LeaderProber {
     system: Arc<System>,
@@ -22,7 +22,7 @@ pub(crate) struct LeaderProber {
 }
 
 impl LeaderProber {
-    /// Of this cluster, where its system file says how to ask.
+    /// Creates a prober; `None` if the system file defines no leader request.
     pub(super) fn of(system: &System, client: &Client, members: &[Member]) -> Option<Self> {
         Some(Self {
             probe: Arc::new(system.leader_probe()?),
@@ -32,7 +32,7 @@ impl LeaderProber {
         })
     }
 
-    /// What a node says, with the leader by the name of its node wherever that is known.
+    /// Replaces the reported leader's name by its node id, if it matches a member.
     fn known(&self, said: Standing) -> Standing {
         let leader = match said.leader {
             Leader::Named(name) => Leader::Named(
@@ -46,7 +46,7 @@ impl LeaderProber {
         Standing { leader, ..said }
     }
 
-    /// What the node at `place` says; none if it says nothing within `patience`.
+    /// Queries the node at index `place`; `None` if it does not respond within `patience`.
     pub(crate) async fn standing(&self, place: usize, patience: Duration) -> Option<Standing> {
         let standing = self
             .client
@@ -55,8 +55,8 @@ impl LeaderProber {
         Some(self.known(said))
     }
 
-    /// What each node says, in the order of the nodes; none of one that says nothing within `patience`. All
-    /// are asked at once.
+    /// Queries all nodes concurrently, and returns their reports in node order. A node that does not respond
+    /// within `patience` has `None`.
     pub(crate) async fn standings(&self, patience: Duration) -> Vec<(NodeId, Option<Standing>)> {
         let ask = |member: &Member| {
             let (this, member) = (self.clone(), member.clone());
@@ -96,10 +96,10 @@ impl LeaderProber {
     }
 }
 
-/// The member that a store means by a name: that of the node, or its address, as `n1`, `10.0.0.1:2380` or a URL.
+/// The member that a name refers to. The name may be a node id (`n1`), an address (`10.0.0.1:2380`) or a URL.
 fn called<'a>(members: &'a [Member], name: &str) -> Option<&'a Member> {
     let names = |member: &&Member| {
-        // A pod's DNS name starts with its own.
+        // A pod's DNS name starts with the pod's name.
         let first_label = name.split('.').next().unwrap_or(name);
         refers_to(name, &member.id, &member.address)
             || [name, first_label]
@@ -118,15 +118,15 @@ fn called<'a>(members: &'a [Member], name: &str) -> Option<&'a Member> {
     named.into_iter().find(has_port)
 }
 
-/// A council that is called together later than the nemesis is made: what it needs is known only once the run
-/// has its client and its runtime.
+/// A slot for the [`LeaderProber`]. The nemesis is created first, before the run has the client and the runtime
+/// that the prober needs.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Chair(Arc<OnceLock<(Handle, LeaderProber)>>);
 
 impl Chair {
-    /// Seats the council; to be called inside the runtime that is to ask.
+    /// Installs the prober. Must be called inside the runtime that will send its requests.
     pub(super) fn seat(&self, council: LeaderProber) {
-        // One that sits already asks the same nodes the same question.
+        // A prober that is already installed is equivalent, so keep it.
         let _ = self.0.set((Handle::current(), council));
     }
 
@@ -139,7 +139,7 @@ impl Chair {
         })
     }
 
-    /// The question for the nemesis, which asks from threads of its own. Until there is a council, nobody leads.
+    /// The leader query that the nemesis calls from its own threads. It finds no leader until a prober is installed.
     fn for_nemesis(&self) -> AskOtherwise {
         let seated = self.0.clone();
         Box::new(move |patience| {

@@ -1,8 +1,8 @@
 //! Starts and stops the cluster that a system file describes.
 //!
-//! However it is run, a cluster is the same to the runner: members with addresses for clients, a
-//! [`Nemesis`] that can break it, and `cluster.json` with the control socket beside it, through which the
-//! `nemesis` command finds it.
+//! Every kind of cluster looks the same to the runner: members with client addresses, a [`Nemesis`] that injects
+//! faults, and a `cluster.json` with a control socket beside it, through which the `nemesis` command finds the
+//! cluster.
 
 mod actions;
 mod assertion_output;
@@ -58,25 +58,25 @@ use crate::system::{Clients, DriverKind, System, SystemSpec, is_elsewhere};
 
 /// How often a node is asked whether it is ready.
 const READY_EVERY: Duration = Duration::from_millis(20);
-/// Time between two looks whether a node that is waited for has died: the Docker engine takes its time to tell.
+/// How often to check whether a starting node has died. Each query to the Docker engine is slow.
 const DEATH_EVERY: Duration = Duration::from_millis(250);
 /// How long nodes may take to stop when they are asked to.
 const STOPPING: Duration = Duration::from_secs(5);
-/// How long a fault under way may take to end when the cluster does. One that asks a node for something ends when
-/// the node does.
+/// How long shutdown waits for a fault in progress. One that is waiting for a node's response ends when that
+/// node stops.
 const LAST_FAULT: Duration = Duration::from_secs(2);
 /// How long `[setup]` is sent only to the first node.
 const SETUP_TURN: Duration = Duration::from_secs(1);
-/// How long it may fail before the user is told why.
+/// How long `[setup]` may keep failing before its error is shown.
 const SETUP_SILENCE: Duration = Duration::from_secs(3);
 /// Lines of a node's log that are shown when it fails.
 const LOG_LINES: usize = 10;
 
-/// A running cluster; dropping it ends it.
+/// A running cluster. Dropping it shuts it down.
 pub struct Cluster {
-    /// Its nodes, in order, but those that serve clients first.
+    /// The nodes in order, except that those that serve clients come first.
     pub members: Vec<Member>,
-    /// Breaks it and mends it.
+    /// Injects and heals faults.
     pub nemesis: Arc<Mutex<Nemesis>>,
     keeper: Option<Keeper>,
     control: Option<control::Server>,
@@ -103,7 +103,7 @@ struct Parts {
 }
 
 impl Cluster {
-    /// Puts the parts together: writes `cluster.json` and keeps the nemesis awake.
+    /// Builds the cluster from its parts, writes `cluster.json`, and starts the nemesis' ticker.
     fn assemble(parts: Parts, system: &SystemSpec, dir: &RunDir) -> Result<Self> {
         let Parts {
             deployment,
@@ -162,8 +162,8 @@ impl Cluster {
         })
     }
 
-    /// Starts a cluster of plain processes, as its system speaks: in the lab, or on their standard input and
-    /// output. Returns when its processes run, not when they are ready.
+    /// Starts a cluster of local processes, in the lab's network or as Maelstrom nodes, depending on the driver.
+    /// Returns when the processes are running, which may be before they are ready.
     ///
     /// # Errors
     /// When the machine lacks something or a node does not start.
@@ -178,10 +178,10 @@ impl Cluster {
         }
     }
 
-    /// A client of this cluster that gives up on an operation after `patience`.
+    /// Creates a client of this cluster whose operations time out after `patience`.
     ///
     /// # Errors
-    /// When it was left out of this build or cannot be set up.
+    /// If this build lacks the driver, or the client cannot be set up.
     pub fn client(&self, system: &System, patience: Duration) -> Result<Client, ClientError> {
         let client = match (&self.programs, self.deployment.network()) {
             (Some(programs), _) => Client::of_programs(programs.clone(), system, patience)?,
@@ -212,7 +212,7 @@ impl Cluster {
         lines.iter().map(|line| format!("\n    {line}")).collect()
     }
 
-    /// Those who can be asked who leads, where the system file says how. The nemesis asks them from now on.
+    /// Creates a leader prober, which the nemesis also uses from now on; `None` if the system has no leader request.
     pub(crate) fn council(&self, system: &System, client: &Client) -> Option<LeaderProber> {
         let council = LeaderProber::of(system, client, &self.members)?;
         self.chair.seat(council.clone());
@@ -222,13 +222,13 @@ impl Cluster {
     /// Waits until every node is ready.
     ///
     /// # Errors
-    /// When a node dies or is not ready in time: names it and shows the end of its log.
+    /// If a node dies or is not ready in time. The message names the node and shows the end of its log.
     pub async fn wait_ready(&self, system: &System, client: &Client) -> Result<()> {
         self.wait_ready_within(system, client, system.ready_within())
             .await
     }
 
-    /// The same, but no longer than `within`.
+    /// Like [`Cluster::wait_ready`], with the timeout `within`.
     ///
     /// # Errors
     /// As [`Cluster::wait_ready`].
@@ -351,7 +351,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends the cluster: no process, no namespace, no file outside the run's folder stays behind.
+    /// Shuts the cluster down, leaving no process, namespace or file outside the run's folder.
     pub fn stop(mut self) {
         self.end();
     }
@@ -364,7 +364,7 @@ impl Cluster {
 
     fn end(&mut self) {
         self.keeper.iter_mut().for_each(Keeper::retire);
-        // It holds the nemesis.
+        // Wait for a fault in progress, which holds the nemesis' lock.
         drop(self.nemesis.try_lock_for(LAST_FAULT));
         drop(self.control.take());
         let healed = !self.outlives_run() || self.undo_faults();
@@ -375,7 +375,7 @@ impl Cluster {
         ask_to_stop(&self.stops);
         self.deployment.stop(healed);
         drop(self.keeper.take());
-        // Whatever heals the cluster later finds it through this file.
+        // If faults remain, keep the file: a later heal needs it to find the cluster.
         if healed {
             let _ = std::fs::remove_file(&self.file);
         }
@@ -401,8 +401,8 @@ impl Drop for Cluster {
     }
 }
 
-/// Runs the commands that ask nodes to stop, all at once, for a while. What they leave is killed; one that fails is named,
-/// after its own words.
+/// Runs the nodes' stop commands concurrently, with a timeout, and logs a warning for each that fails. Nodes that
+/// are still running are killed later.
 fn ask_to_stop(stops: &[Vec<String>]) {
     let start = |words: &Vec<String>| {
         Command::new(&words[0])
@@ -424,7 +424,7 @@ fn ask_to_stop(stops: &[Vec<String>]) {
     }
 }
 
-/// How a command ended by the deadline; none where it had to be killed.
+/// Waits for a command until `deadline`. Returns its exit status, or `None` if it had to be killed.
 fn ended(mut child: Child, deadline: Instant) -> std::io::Result<Option<ExitStatus>> {
     while Instant::now() < deadline && child.try_wait()?.is_none() {
         std::thread::sleep(READY_EVERY);

@@ -20,7 +20,7 @@ const FILES: &str = "client";
 /// The limit on open files that is requested: each process has three pipes, and a client may have one for each node.
 const OPEN_FILES: u64 = 1 << 16;
 
-/// The programs of `system`, none of which runs yet; none if its driver is not `program`.
+/// Prepares the client programs of `system` without starting them. `None` if its driver is not `program`.
 pub(super) fn prepare(
     system: &SystemSpec,
     members: &[Member],

@@ -20,7 +20,7 @@ pub(crate) struct StartPlan<'a> {
     pub(crate) nodes: usize,
     /// The run's folder.
     pub(crate) dir: &'a RunDir,
-    /// Decides what the nemesis chooses.
+    /// The seed for the nemesis' random choices.
     pub(crate) seed: u64,
     /// The faults that may be injected.
     pub(crate) faults: &'a [FaultSpec],

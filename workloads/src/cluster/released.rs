@@ -1,4 +1,4 @@
-//! The released ways to start a cluster in the lab: adapters to [`LabSpec`].
+//! The public API for starting a cluster in the lab, as adapters to [`LabSpec`].
 
 use anyhow::Result;
 use nemesis::lab::{self, Seat};
@@ -16,17 +16,17 @@ pub struct LabPlan<'a> {
     pub system: &'a System,
     /// Its program.
     pub binary: &'a Binary,
-    /// The planted bug to switch on.
+    /// The planted bug to enable.
     pub bug: Option<&'a str>,
     /// The number of nodes.
     pub nodes: usize,
     /// The folder of the run.
     pub dir: &'a RunDir,
-    /// Decides what the switch and the nemesis choose.
+    /// The seed for the random choices of the switch and the nemesis.
     pub seed: u64,
     /// What carries packets between the nodes.
     pub net: lab::Net,
-    /// Port of the first node on the host's loopback, the others follow; any free ones where none is given.
+    /// The first node's port on the host's loopback; the other nodes get the next ones. Default: any free ports.
     pub host_port: Option<u16>,
     /// The faults that may be injected.
     pub faults: &'a [Fault],

@@ -10,23 +10,23 @@ use super::{Cluster, Member, READY_EVERY};
 use crate::client::Client;
 use crate::system::{Operation, StateProbe, System, SystemSpec};
 
-/// A longer state is replaced by its digest, in bytes.
+/// The longest state that is kept as it is, in bytes. A longer one is replaced by its digest.
 const LONGEST_STATE: usize = 64;
 
-/// What a replica says about its state.
+/// The state that a replica reports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaState {
     /// The node.
     pub node: String,
-    /// Up to where it applied the log.
+    /// The index of the last applied log entry.
     pub applied: u64,
-    /// The digest of its state there.
+    /// The digest of the state at that index.
     pub hash: String,
 }
 
 impl Cluster {
-    /// What the replicas report through `[state]`. They are asked until all stand at the same applied index, or for as
-    /// long as `patience`.
+    /// Polls the replicas through `[state]` until all report the same applied index or `patience` expires, and
+    /// returns their states.
     pub async fn replica_states(
         &self,
         system: &System,
@@ -118,7 +118,7 @@ async fn level<'a, F: Future<Output = Option<(u64, String)>>>(
     }
 }
 
-/// Groups of replicas that differ although they stand at the same applied index.
+/// Groups of replicas whose states differ at the same applied index.
 #[must_use]
 pub fn divergences(states: &[ReplicaState]) -> Vec<(u64, Vec<(String, String)>)> {
     let mut by_index = BTreeMap::<u64, Vec<(String, String)>>::new();

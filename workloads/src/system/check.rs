@@ -13,20 +13,20 @@ use super::{Deployment, DriverKind, Login, System};
 
 /// Names of the placeholders that operations may use.
 const OPERATION_PLACEHOLDERS: &[&str] = &["key", "value", "old", "new", "run", REQUEST];
-/// Names of the placeholders that a watch may use besides: the revision after which changes are wanted and the
-/// one after that, what the keys begin with, and the first text that comes after all that begin so.
+/// Additional placeholders of a watch: the revision after which it wants changes, the next revision, the key prefix,
+/// and the first string after all keys with that prefix.
 const WATCH_PLACEHOLDERS: &[&str] = &["from", "next", "prefix", "after"];
-/// Names of the placeholders that a transaction may use besides: its parts, as lists.
+/// Additional placeholders of a transaction: the lists of its parts.
 const TXN_PLACEHOLDERS: &[&str] = &["compare", "then"];
 /// Names of the placeholders in the parts of a transaction.
 const PART_PLACEHOLDERS: &[&str] = &["key", "value"];
-/// Names of the placeholders that a node's texts may use.
+/// Names of the placeholders that a node's templates may use.
 const NODE_PLACEHOLDERS: &[&str] = &[
     "program", "node", "address", "index", "data", "members", "first", "nodes", "here", "index0", "port",
 ];
-/// Names of the placeholders in the question who leads: of the node that is asked.
+/// Names of the placeholders in the leader request. They describe the node that is queried.
 const LEADER_PLACEHOLDERS: &[&str] = &["node", "address"];
-/// Names of the placeholders in a member's spelling.
+/// Names of the placeholders in the `member` template.
 const MEMBER_PLACEHOLDERS: &[&str] = &["node", "address", "index", "index0", "port"];
 
 /// Names of the placeholders in the requests that change the membership.
@@ -145,7 +145,7 @@ pub(super) fn check(system: &System, deployment: &Deployment, is_program: bool) 
     Ok(())
 }
 
-/// An operation that no workload asks for is a slip: what was meant would go on as it was.
+/// Rejects an operation that no workload uses. It is probably a typo, which would otherwise be silently ignored.
 fn check_name(section: &str, name: &str) -> Result<(), Problem> {
     if OPERATIONS.contains(&name) {
         return Ok(());
@@ -165,7 +165,7 @@ fn check_name(section: &str, name: &str) -> Result<(), Problem> {
     Err(Problem::new(section, "", message))
 }
 
-/// The URLs of these requests are filled in by the nemesis, which leaves alone what it does not know.
+/// Checks the placeholders in the URLs of these requests, because the nemesis silently ignores unknown ones.
 fn check_requests(requests: &Requests) -> Result<(), Problem> {
     let changes = [
         ("add", &requests.add),

@@ -5,10 +5,10 @@ use super::System;
 const TEMPLATE: &str = include_str!("../../../systems/template.toml");
 const DOCS: &str = include_str!("../../../docs/systems.md");
 
-/// The fields of the table into which `nonsense = 1` is put after the line `after`, as the reader lists them.
+/// The fields of the table at the line `after`, read from the parser's error for an unknown field inserted there.
 fn fields(after: &str) -> Vec<String> {
     assert!(TEMPLATE.contains(after), "the template has {after:?}");
-    // What is for other drivers stands there as a comment.
+    // Tables for other drivers are commented out in the template.
     let begins = after.trim_start_matches("# ");
     let text = TEMPLATE.replacen(after, &format!("{begins}\nnonsense_field = 1\n"), 1);
     let error = toml::from_str::<System>(&text).expect_err("refused").to_string();

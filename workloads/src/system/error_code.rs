@@ -8,7 +8,7 @@ use std::fmt::Display;
 /// Why an operation did not succeed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ErrorCode {
-    /// The node left the operation to another one.
+    /// The node redirected the client to another node.
     Elsewhere,
     /// A `lost` rule matched: the node reports that data is gone.
     Lost,
@@ -55,7 +55,7 @@ impl ErrorCode {
         Self::split(error).0
     }
 
-    /// The error without a code that has this text, which came from outside and may look like one.
+    /// Makes an error without a code from external text, quoting the text if it happens to start like a code.
     pub(crate) fn none(text: String) -> String {
         if Self::of(&text).is_some() {
             format!("\"{text}\"")
@@ -65,7 +65,7 @@ impl ErrorCode {
     }
 }
 
-/// Whether the node left the operation to another one.
+/// Whether the node redirected the client to another node.
 pub(crate) fn is_elsewhere(error: &str) -> bool {
     ErrorCode::of(error) == Some(ErrorCode::Elsewhere)
 }

@@ -8,21 +8,21 @@ use serde::Deserialize;
 
 use super::DriverKind;
 
-/// As whom clients speak to a store, and to which of its databases.
+/// The credentials and the database that clients use.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Table")]
 pub struct Login {
-    /// The user; none for whom the client takes by itself.
+    /// The user name; `None` for the client's default.
     pub user: Option<String>,
-    /// The password, if the store wants one.
+    /// The password, if the system requires one.
     pub password: Option<Secret>,
-    /// The database: its name, or the number that Redis has for it.
+    /// The database's name, or its number for Redis.
     pub database: Option<String>,
     /// The client certificate, for a driver with TLS.
     pub identity: Option<Identity>,
 }
 
-/// A text that is shown to nobody.
+/// A string that is hidden from debug output.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
@@ -31,7 +31,7 @@ impl Secret {
         Self(text)
     }
 
-    /// The text, for the store alone.
+    /// The secret itself. Send it only to the system under test.
     #[must_use]
     pub fn reveal(&self) -> &str {
         &self.0
@@ -85,7 +85,7 @@ impl TryFrom<Table> for Login {
 }
 
 impl Login {
-    /// What is wrong with it for clients that speak so: the field, and what would mend it.
+    /// Checks the login against `driver`. Returns the offending field and a message that says how to fix it.
     pub(super) fn flaw(&self, driver: DriverKind) -> Option<(&'static str, &'static str)> {
         if self.identity.is_some() && !matches!(driver, DriverKind::Https | DriverKind::Postgres) {
             let flaw = "`certificate` requires HTTPS or another driver with TLS: set `driver` to \"https\", \"grpcs\" \
@@ -127,7 +127,7 @@ mod tests {
     use crate::system::SystemSpec;
     use std::path::Path;
 
-    /// What a file with this driver and this table comes to.
+    /// Parses a system file with this driver and this `[login]` table.
     fn read(driver: &str, login: &str) -> Result<Login, String> {
         let text = format!(
             "name = \"s\"\ndriver = \"{driver}\"\n[login]\n{login}\n[node]\ncommand = [\"s\"]\nport = 1\n[ready]\ncommand = [\"PING\"]\n"

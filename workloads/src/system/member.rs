@@ -10,12 +10,12 @@ use nemesis::NodeId;
 pub struct Member {
     /// Its name: `n1`.
     pub id: NodeId,
-    /// Its address among the nodes.
+    /// The address at which the other nodes reach it.
     pub address: String,
     /// The address that the runner connects to.
     pub client: SocketAddr,
     /// The address for other programs on this machine.
     pub host: Option<SocketAddr>,
-    /// Its log, where it is a file.
+    /// Its log file, if it has one.
     pub log: Option<PathBuf>,
 }

@@ -1,16 +1,15 @@
 //! System files: TOML files that say how to start a system, send it requests and classify its responses.
 //!
-//! A [`System`] is data: it names the command that starts a node, the request
-//! that tells when it is ready, and for each operation the requests that speak
-//! it and the rules that classify the answers. Everything is checked when the
-//! file is read, so that a typo stops the run before a node starts, with the
-//! line it stands on and what was probably meant. `systems/template.toml`
-//! explains every field.
+//! A [`System`] is plain data: the command that starts a node, the readiness
+//! request, and for each operation its requests and the rules that classify the
+//! responses. Everything is validated when the file is read, so a typo stops the
+//! run before any node starts, with a line number and a suggested correction.
+//! `systems/template.toml` explains every field.
 //!
 //! Classification decides verdicts. Rules are tried in order and the first that
 //! matches wins; a write or cas that no rule matches is `info`, since it may
-//! have happened, and a read that no rule matches is `fail`, since a read that
-//! told nothing constrains nothing.
+//! have happened, and a read that no rule matches is `fail`, since a read
+//! without a result constrains nothing.
 
 mod check;
 mod custom_fault;
@@ -74,7 +73,7 @@ use std::time::Duration;
 use checker::history::Value;
 use serde::Deserialize;
 
-/// A store under test, as its system file describes it.
+/// A system under test, as its system file describes it.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(from = "RawSystem")]
 pub struct System {
@@ -82,50 +81,50 @@ pub struct System {
     pub name: String,
     /// One line for `workloads list`.
     pub about: String,
-    /// What the clients speak.
+    /// The client protocol.
     pub driver: DriverKind,
-    /// As whom native clients speak.
+    /// The credentials of native clients.
     pub login: Login,
-    /// The Debian packages that bring the store.
+    /// The Debian packages that provide the system.
     pub packages: Vec<String>,
-    /// What a run in the lab that names no faults injects besides the usual ones.
+    /// Faults that are added to the default set for runs in the lab.
     pub faults: Vec<String>,
-    /// Settings of the file's own, as placeholders everywhere; variants may change them.
+    /// User-defined parameters, usable as placeholders everywhere. Variants may override them.
     pub params: BTreeMap<String, String>,
-    /// Which nodes clients speak to.
+    /// Which nodes clients connect to.
     pub clients: Clients,
     /// How a node is started.
     pub node: Node,
-    /// When a node can serve.
+    /// The readiness check.
     pub ready: Option<Ready>,
-    /// Sent once, through the first node, when all are ready: makes tables, buckets and the like.
+    /// A request that creates tables, buckets and the like. It is sent once, to the first node, when all are ready.
     pub setup: Option<Operation>,
-    /// How to find out who leads and to change the membership over HTTP, where the store can.
+    /// The HTTP requests that find the leader and change the membership, if the system has them.
     pub requests: nemesis::requests::Requests,
-    /// How to find out who leads where `requests.leader` cannot say it.
+    /// The leader request, for systems that `requests.leader` cannot describe.
     pub leader: Option<LeaderProbe>,
-    /// How to compare replicas, where the store tells.
+    /// The request for a replica's state, if the system reports it.
     pub state: Option<StateProbe>,
     /// How values look on the wire.
     pub values: Values,
-    /// The operations the store can do, by their name in histories. Maelstrom's are known.
+    /// The supported operations, by their name in histories. Maelstrom's are predefined.
     pub operation: BTreeMap<String, Operation>,
-    /// Other ways to use the same store, by their names: `--system NAME:VARIANT`.
+    /// Other configurations of the system, by name: `--system NAME:VARIANT`.
     pub variant: BTreeMap<String, Variant>,
-    /// The folder of the file, for programs that lie beside it; none for a shipped one.
+    /// The folder of the file, used to find programs beside it; `None` for a built-in system.
     pub here: Option<PathBuf>,
-    /// The file; none for a shipped one.
+    /// The path of the file; `None` for a built-in system.
     pub file: Option<PathBuf>,
 }
 
-/// What the clients of a store speak.
+/// The client protocol of a system.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DriverKind {
     /// HTTP/1.1.
     #[default]
     Http,
-    /// The same over TLS, whatever certificates the nodes show.
+    /// HTTP over TLS, without verifying the nodes' certificates.
     Https,
     /// The protocol of Redis (RESP).
     Redis,
@@ -135,12 +134,12 @@ pub enum DriverKind {
     Zookeeper,
     /// The protocol of NATS, with JetStream's key-value buckets.
     Nats,
-    /// Maelstrom's: JSON lines on standard input and output, nodes and network inside the runner.
+    /// Maelstrom's protocol: JSON lines on standard input and output, over a network that the runner simulates.
     StdinJson,
 }
 
 impl DriverKind {
-    /// How URLs of nodes begin.
+    /// The URL scheme of the nodes.
     #[must_use]
     pub fn scheme(self) -> &'static str {
         match self {
@@ -156,26 +155,26 @@ impl DriverKind {
     }
 }
 
-/// Which nodes clients speak to.
+/// Which nodes clients connect to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Clients {
     /// Every node.
     #[default]
     All,
-    /// The first only, where the others merely follow it.
+    /// Only the first node, for systems in which the others just replicate it.
     First,
 }
 
-/// A change to a system: operations spoken otherwise, params set otherwise.
+/// A variant of a system, which overrides some operations and params.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(from = "RawVariant")]
 pub struct Variant {
     /// One line for `workloads list`.
     pub about: String,
-    /// Which nodes clients speak to, if others than the file says.
+    /// Overrides which nodes clients connect to.
     pub clients: Option<Clients>,
-    /// Params that are other than the file's.
+    /// Params that override the file's.
     pub params: BTreeMap<String, String>,
     /// Operations that replace the file's.
     pub operation: BTreeMap<String, Operation>,
@@ -202,7 +201,7 @@ pub enum Encoding {
 }
 
 impl Encoding {
-    /// The value as it travels.
+    /// Encodes a value for a request.
     #[must_use]
     pub fn encode(self, value: &Value) -> serde_json::Value {
         match (self, value) {
@@ -211,11 +210,11 @@ impl Encoding {
         }
     }
 
-    /// The value that was meant; what was never written by us comes back as it is, for the checker to judge.
+    /// Decodes a value from a response. One that no client can have written is returned unchanged, for the checker.
     #[must_use]
     pub fn decode(self, json: &serde_json::Value) -> Value {
         match (self, json) {
-            // Stores that append to lists show a list: it stands for the text that its pieces make.
+            // Systems that append to lists return a list, which stands for the concatenation of its elements.
             (_, serde_json::Value::Array(pieces)) if pieces.iter().all(serde_json::Value::is_string) => {
                 let pieces: Vec<&str> = pieces.iter().filter_map(serde_json::Value::as_str).collect();
                 match &pieces[..] {
@@ -232,15 +231,15 @@ impl Encoding {
     }
 }
 
-/// How long a node on standard input may take to answer its init, as Maelstrom has it.
+/// How long a Maelstrom node may take to reply to `init`. This is Maelstrom's own limit.
 const MAELSTROM_READY: Duration = Duration::from_secs(10);
 
-/// Whether the operation called `f` only reads: losing its answer loses nothing.
+/// Whether the operation `f` is read-only, so that a lost response is a definite failure.
 pub(crate) fn is_read(f: &str) -> bool {
     matches!(f, "get" | "read" | "scan" | "watch")
 }
 
-/// Whether the operation called `f` puts something there. Where none does, what is read cannot be wrong.
+/// Whether the operation `f` writes a value. Without any such operation, no read can be wrong.
 pub(crate) fn is_write(f: &str) -> bool {
     !is_read(f) && !matches!(f, "delete" | "dequeue" | "release")
 }
@@ -255,8 +254,8 @@ impl System {
         Ok(SystemSpec::open(path)?.base)
     }
 
-    /// Finds a system by what a user typed: the name of a shipped one (`etcd`), or a path; behind a colon may
-    /// stand the name of a variant (`etcd:serializable`).
+    /// Finds a system by built-in name (`etcd`) or by path. A variant's name may follow after a colon
+    /// (`etcd:serializable`).
     ///
     /// # Errors
     /// As [`System::open`], and where there is no such variant.
@@ -264,7 +263,7 @@ impl System {
         Ok(SystemSpec::find(name_or_path)?.base)
     }
 
-    /// Whether there are nodes that send their clients to another.
+    /// Whether nodes may redirect their clients to another node.
     #[must_use]
     pub fn sends_on(&self) -> bool {
         let steps = self.operation.values().flat_map(|operation| &operation.steps);
@@ -272,7 +271,7 @@ impl System {
         rules.any(|rule| rule.outcome == OutcomeKind::Elsewhere)
     }
 
-    /// The systems that are always there.
+    /// The built-in systems.
     #[must_use]
     pub fn shipped() -> Vec<Self> {
         let systems = shipped::NAMES
@@ -307,8 +306,8 @@ impl System {
         Ok(self)
     }
 
-    /// The operation that speaks `f` with this value: `create` where a cas expects that nothing is there and
-    /// the store says that otherwise than a cas. None where it cannot be said.
+    /// The operation that performs `f` with this value, or `None` if the system cannot express it. A cas that
+    /// expects a missing key uses `create`, if the system defines that.
     #[must_use]
     pub fn speaks(&self, f: &str, value: &Value) -> Option<&Operation> {
         let expects_nothing =
@@ -321,7 +320,7 @@ impl System {
         create.or_else(|| plain.filter(|operation| operation.can_expect_nothing()))
     }
 
-    /// Whether a cas can put something where there was nothing.
+    /// Whether a cas can create a missing key.
     #[must_use]
     pub fn can_begin(&self) -> bool {
         let from_nothing = Value::List(vec![Value::Nil, Value::Int(1)]);
@@ -329,7 +328,7 @@ impl System {
             .is_some_and(Operation::can_succeed)
     }
 
-    /// What a node is started with, as the file names it: `program`, or the first word of the command.
+    /// The program that starts a node: `program`, or else the first word of the command.
     #[must_use]
     pub fn program(&self) -> PathBuf {
         let here = self.here.as_deref().unwrap_or(Path::new("."));
@@ -347,7 +346,7 @@ impl System {
         within_s.map_or(MAELSTROM_READY, Duration::from_secs)
     }
 
-    /// How a node is asked who leads: by `[leader]`, else by `requests.leader` where that is a plain GET.
+    /// The leader request: `[leader]`, or else `requests.leader` if that is a plain GET.
     #[must_use]
     pub fn leader_probe(&self) -> Option<LeaderProbe> {
         let query = self.requests.leader.as_ref();
@@ -370,7 +369,7 @@ impl System {
     }
 }
 
-/// What an answer means that no rule matches.
+/// The outcome of a response that no rule matches.
 pub(crate) fn unmatched(reads_only: bool, answer: &Answer) -> Outcome {
     let error = ErrorCode::Unmatched.with(answer);
     if reads_only {
@@ -629,7 +628,7 @@ command = [\"./node\"]
             ("set", 504, "{}"),
             ("cas", 500, "<html>"),
             ("set", 302, ""),
-            // Some proxy may say so, and the node has done it all the same.
+            // A proxy may return this although the node applied the write.
             ("set", 413, "{}"),
         ];
         for (f, status, body) in unsure {

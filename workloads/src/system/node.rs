@@ -17,14 +17,14 @@ use super::{Answer, Pointer, StatusPattern};
 pub struct Node {
     /// A cargo package of this workspace that provides `{program}`.
     pub cargo: Option<String>,
-    /// What `{program}` stands for: a name on `PATH`, or a path, from here or from the folder of the file; `{here}` is that
-    /// folder.
+    /// The value of `{program}`: a name on `PATH`, or a path relative to the working directory or to the system file's
+    /// folder. `{here}` is that folder.
     pub program: Option<Template>,
     /// Program and arguments of a node; empty if only its roles have processes.
     pub command: Vec<Template>,
     /// How one member is written in `{members}`; placeholders: `{node}`, `{address}`, `{port}`, `{index}`, `{index0}`.
     pub member: Option<Template>,
-    /// What stands between the members.
+    /// The separator in `{members}`.
     pub separator: String,
     /// The TCP port on which a node serves clients.
     pub port: u16,
@@ -92,7 +92,7 @@ impl Node {
         self.command.is_empty() && self.program.is_none() && self.cargo.is_none()
     }
 
-    /// Whether the node is told where its disk is.
+    /// Whether the node's configuration uses `{data}`.
     #[must_use]
     pub fn uses_disk(&self) -> bool {
         let mut templates = (self.command.iter())
@@ -106,27 +106,27 @@ fn comma() -> String {
     ",".to_owned()
 }
 
-/// What tells that a node can serve.
+/// The readiness check of a node.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Ready {
-    /// Path of the GET request, where the store speaks HTTP.
+    /// The path of the GET request, for HTTP systems.
     #[serde(alias = "rpc")]
     pub path: Option<Template>,
     /// The headers of that request.
     #[serde(default)]
     pub headers: BTreeMap<String, Template>,
-    /// The command of a native client, where it does not.
+    /// The command, for systems with a native client.
     pub command: Option<Vec<Template>>,
-    /// The port, where it is not that of the clients.
+    /// The port, if it differs from the client port.
     pub port: Option<u16>,
     /// The status that means ready.
     #[serde(default)]
     pub status: StatusPattern,
-    /// What the answer must hold besides.
+    /// The values that the response must also contain, by JSON pointer.
     #[serde(default)]
     pub json: BTreeMap<Pointer, JsonTemplate>,
-    /// A text that the answer must hold.
+    /// A string that the response must contain.
     pub contains: Option<String>,
     /// How long a node may take, in seconds.
     #[serde(default = "default_within_s")]
@@ -148,7 +148,7 @@ impl Ready {
         }
     }
 
-    /// Whether an answer to it means that the node can serve.
+    /// Whether a response shows that the node is ready.
     #[must_use]
     pub fn is_met(&self, answer: &Answer, bindings: &Bindings<'_>) -> bool {
         self.status.matches(answer.status)

@@ -9,7 +9,7 @@ use super::rules::{OutcomeKind, Rule};
 use super::stream::Stream;
 use super::template::{Bindings, JsonTemplate, Template};
 
-/// The placeholder for the name that all attempts of one operation share.
+/// The placeholder for the request id that all attempts of one operation share.
 pub(super) const REQUEST: &str = "request";
 
 /// HTTP methods that operations use.
@@ -23,33 +23,33 @@ pub enum Method {
     Delete,
 }
 
-/// How one operation is spoken and understood.
+/// The requests of one operation, and the rules that classify their responses.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(try_from = "RawRequest")]
 pub struct Operation {
     /// Its requests, in order. All but the last must have a rule with outcome `next`.
     pub steps: Vec<Step>,
-    /// Of a transaction: how its parts are written, where not as kvnode takes them.
+    /// For a transaction, the format of its parts if it differs from kvnode's.
     pub parts: Option<Parts>,
 }
 
-/// One request of an operation, and the rules that read its answer.
+/// One request of an operation, and the rules that classify its response.
 #[derive(Debug, Clone)]
 pub struct Step {
     /// What is sent.
     pub call: CallTemplate,
-    /// Whether the request changes nothing, so that losing its answer loses nothing.
+    /// Whether the request is read-only, so that it has no effect even if its response is lost.
     pub reads_only: bool,
     /// The rules that classify the answer, first match wins.
     pub rules: Vec<Rule>,
-    /// How an answer that goes on tells changes; its rules are then for answers of another status than 200.
+    /// The format of the changes in a streaming response. If set, the rules apply to statuses other than 200.
     pub stream: Option<Stream>,
 }
 
 /// A request with placeholders.
 #[derive(Debug, Clone)]
 pub enum CallTemplate {
-    /// For stores that speak HTTP.
+    /// An HTTP request.
     Http {
         /// The method.
         method: Method,
@@ -105,7 +105,7 @@ pub enum Body {
 }
 
 impl Operation {
-    /// Whether the store can be told that two requests are one, so that it may be sent again.
+    /// Whether it sends a request id, so that the system can deduplicate retries.
     #[must_use]
     pub fn can_repeat(&self) -> bool {
         self.steps.iter().any(|step| match &step.call {
@@ -114,7 +114,7 @@ impl Operation {
         })
     }
 
-    /// Whether some answer says that it was done.
+    /// Whether any response can be classified as `ok`.
     #[must_use]
     pub fn can_succeed(&self) -> bool {
         let done = |step: &Step| {
@@ -123,20 +123,20 @@ impl Operation {
         self.steps.last().is_some_and(done)
     }
 
-    /// Whether some answer to it that says that it was done tells its revision.
+    /// Whether some `ok` rule extracts a revision.
     #[must_use]
     pub fn tells_revisions(&self) -> bool {
         let mut rules = self.steps.iter().flat_map(|step| &step.rules);
         rules.any(|rule| rule.outcome == OutcomeKind::Ok && rule.rev.is_some())
     }
 
-    /// Whether, as a cas, it can say that it expects nothing.
+    /// Whether, as a cas, it can expect a missing key.
     #[must_use]
     pub fn can_expect_nothing(&self) -> bool {
         self.steps.iter().all(|step| step.call.can_expect_nothing())
     }
 
-    /// Whether a transaction can add to the end of what a key holds.
+    /// Whether a transaction can append to a key's value.
     #[must_use]
     pub fn can_append(&self) -> bool {
         self.parts.as_ref().is_none_or(|parts| parts.append.is_some())
@@ -184,7 +184,7 @@ impl CallTemplate {
         }
     }
 
-    /// Whether it can say that a cas expects nothing: no text can, only null in JSON.
+    /// Whether it can express a cas that expects a missing key. That needs a JSON null, which a string cannot hold.
     fn can_expect_nothing(&self) -> bool {
         let names = |template: &Template| template.names("old");
         let in_json = match self {
@@ -231,8 +231,8 @@ impl CallTemplate {
 
 /// An operation or one of its steps, as the file has it: the fields of a request, or `steps`.
 ///
-/// One type for both, since flattening one into the other would lose the line of a mistake: serde then reads
-/// everything before it can refuse a field.
+/// One type serves both, because with `flatten` serde buffers the input before it can reject a field, and errors
+/// lose their line numbers.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RawRequest {
@@ -257,7 +257,7 @@ struct RawRequest {
 }
 
 impl RawRequest {
-    /// A field of a request that it has.
+    /// The name of some request field that is set.
     fn field(&self) -> Option<&'static str> {
         let fields = [
             ("method", self.method.is_some()),
@@ -386,20 +386,20 @@ impl TryFrom<RawCall> for CallTemplate {
     }
 }
 
-/// Who leads, asked of each node; also what it says of its term.
+/// The request that asks a node for the leader and its term.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(try_from = "RawLeader")]
 pub struct LeaderProbe {
     /// The request.
     pub call: CallTemplate,
-    /// An `ok` rule that matches means that the node asked leads, or, with `value`, who does.
+    /// A matching `ok` rule means that the queried node is the leader, or, if it has `value`, names the leader.
     pub rules: Vec<Rule>,
-    /// The term or epoch that the node is in.
+    /// The pointer to the node's term or epoch.
     pub term: Option<super::Pointer>,
 }
 
 impl LeaderProbe {
-    /// The same question in our own terms; none where it is no GET of the node itself.
+    /// Converts a `requests.leader` query; `None` unless it is a plain GET to the node itself.
     pub(super) fn from_query(query: &nemesis::requests::LeaderQuery) -> Option<Self> {
         let path = query.request.url.strip_prefix("{url}")?;
         if query.request.method != "GET" || query.request.body.is_some() {

@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 use super::pointer::Pointer;
 use super::template::{Bindings, JsonTemplate, Template};
 
-/// How each part of a transaction is written, with `{key}` and `{value}`, and where the answer to a read stands.
+/// The templates for each part of a transaction, with `{key}` and `{value}`, and the pointer to a read's result.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Parts {
@@ -17,16 +17,16 @@ pub struct Parts {
     pub missing: JsonTemplate,
     /// Reads a key.
     pub get: JsonTemplate,
-    /// Gives a key `{value}`.
+    /// Sets a key to `{value}`.
     pub set: JsonTemplate,
-    /// Adds `{value}` to the end of what a key holds; none where the store cannot do that within a transaction.
+    /// Appends `{value}` to a key; `None` if the system cannot do that in a transaction.
     pub append: Option<JsonTemplate>,
-    /// Where the value stands that a read found, in its part of the answer. Nothing is there where the key does not exist.
+    /// The pointer to a read's value within its part of the response. It must match nothing if the key is missing.
     pub value: Pointer,
 }
 
 impl Parts {
-    /// The lists of what is compared and of what is done then, as the store takes them.
+    /// The transaction's `compare` and `then` lists in the system's format.
     pub(crate) fn write(&self, transaction: &Json) -> (Json, Json) {
         let list = |name: &str| transaction[name].as_array().into_iter().flatten();
         let fill = |part: &JsonTemplate, step: &Json, value: &str| {
@@ -44,7 +44,7 @@ impl Parts {
         let then = list("then").map(|step| {
             let part = match step["op"].as_str() {
                 Some("set") => &self.set,
-                // Nobody asks a store to append that cannot.
+                // Appends are never generated for a system that cannot append.
                 Some("append") => self.append.as_ref().unwrap_or(&self.set),
                 _ => &self.get,
             };
@@ -53,7 +53,7 @@ impl Parts {
         (compare.collect(), then.collect())
     }
 
-    /// What the store told, part by part, as kvnode would have: each with its `value`.
+    /// Converts a response to kvnode's format: a list of parts, each with its `value`.
     pub(crate) fn read(&self, told: &Value) -> Value {
         let parts = told.as_list().unwrap_or_default().iter();
         let parts = parts.map(|part| json!({ "value": self.value.find(&part.to_json()) }));

@@ -11,7 +11,7 @@ pub struct Bug {
     pub name: &'static str,
     /// The run that should catch it.
     pub preset: Preset,
-    /// What a violation that it causes may rightly be called: the anomalies that follow from it.
+    /// The names of the anomalies that the bug can cause.
     pub causes: &'static [&'static str],
 }
 
@@ -22,13 +22,13 @@ pub struct Preset {
     pub workload: &'static str,
     /// The faults, by name, joined by commas; `none` for none.
     pub nemesis: &'static str,
-    /// Most faults at once.
+    /// The maximum number of concurrent faults.
     pub at_once: u8,
-    /// How many nodes; none for as many as usual.
+    /// The number of nodes; `None` for the default.
     pub nodes: Option<u8>,
 }
 
-/// The system that the bugs of a move need, and the fault that only it has.
+/// The system that slot-migration bugs need, and the fault that only it has.
 pub(crate) const SHARDED: &str = "kvnode:sharded";
 pub(crate) const MOVE_SLOTS: &str = "move-slots";
 
@@ -38,7 +38,7 @@ impl Preset {
         self.nemesis == MOVE_SLOTS
     }
 
-    /// As tables have it.
+    /// The preset as it is shown in tables.
     #[must_use]
     pub fn in_words(&self) -> String {
         in_words((self.workload, self.nemesis), Some(self.at_once), self.nodes)
@@ -62,7 +62,7 @@ impl fmt::Display for Preset {
     }
 }
 
-/// A workload with its faults as tables have them; `None` is for what is as usual.
+/// Formats a workload and its faults for tables. `None` stands for the default.
 pub(crate) fn in_words((workload, nemesis): (&str, &str), at_once: Option<u8>, nodes: Option<u8>) -> String {
     let mut words = format!("{workload}, {}", nemesis.replace(',', ", "));
     if let Some(at_once) = at_once.filter(|at_once| *at_once > 1) {
@@ -74,7 +74,7 @@ pub(crate) fn in_words((workload, nemesis): (&str, &str), at_once: Option<u8>, n
     words
 }
 
-/// One fault at a time, as many nodes as usual.
+/// A preset with one fault at a time and the default number of nodes.
 const fn preset(workload: &'static str, nemesis: &'static str) -> Preset {
     Preset {
         workload,
@@ -84,16 +84,16 @@ const fn preset(workload: &'static str, nemesis: &'static str) -> Preset {
     }
 }
 
-/// What reading without asking a quorum leads to.
+/// The anomalies caused by reading without a quorum.
 const STALE: &[&str] = &["stale-read", "reads-go-backwards"];
-/// What losing an acknowledged write leads to. Where some nodes have it and others not, they hold different things.
+/// The anomalies caused by losing an acknowledged write. Replicas diverge if only some of them lose it.
 const LOST: &[&str] = &["lost-write", "lost-after-power-failure", "divergence"];
-/// The same, where openraft may notice before any client that a node lacks what it had promised to have: the node
-/// stops, and its last words say so.
+/// Like [`LOST`], for bugs that openraft may detect before any client does. The node that lacks acknowledged state
+/// then exits, with the reason in its log.
 const LOST_OR_STOPPED: &[&str] = &["lost-write", "lost-after-power-failure", "divergence", "crash"];
-/// What doing one request twice leads to.
+/// The anomalies caused by applying a request twice.
 const DUPLICATE: &[&str] = &["duplicate"];
-/// What replicas lead to that do not hold the same: they differ, and what one of them left out is lost when it leads.
+/// The anomalies caused by diverging replicas. A write that one skipped is lost when it becomes the leader.
 const APART: &[&str] = &["divergence", "lost-write"];
 
 /// Every bug, in the order of their names.
@@ -101,7 +101,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "ack-before-commit",
         preset: preset("register", "partition-leader,kill-leader"),
-        // What is acknowledged and not committed yet is not seen, and then it is: that is a stale read.
+        // A write that is acknowledged before it commits is invisible for a while, which is a stale read.
         causes: &[
             "lost-write",
             "lost-after-power-failure",
@@ -111,8 +111,8 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "append-entries-ignores-prev",
-        // A node must fall behind while leaders change, and then count where it should not: of three, it and the
-        // leader are a majority.
+        // A node must fall behind during leader changes, and then wrongly count toward a quorum. With three
+        // nodes, it and the leader form a majority.
         preset: Preset {
             workload: "append",
             nemesis: "partition-one,kill-leader",
@@ -163,7 +163,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "log-truncated-on-restart",
-        // One at a time in between, or the nodes are down most of the time and nothing is written that could be lost.
+        // Without `kill-one` in between, the nodes are down most of the time and there are no writes to lose.
         preset: preset("append", "kill-all,kill-one"),
         causes: LOST_OR_STOPPED,
     },
@@ -184,8 +184,8 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "readindex-before-first-commit",
-        // Slow links make the moments long in which a new leader has not committed anything, and a node that starts
-        // knows least of what was. A text shows later that what it lacked was never lost.
+        // Slow links lengthen the time before a new leader's first commit, and a restarted node is furthest behind.
+        // With appends, later reads show that the missed write was not lost.
         preset: Preset {
             workload: "append",
             nemesis: "restart,delay",
@@ -206,7 +206,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "snapshot-stale-membership",
-        // No changes of membership: the log behind a snapshot would say who belongs.
+        // No membership changes: the log entries after the snapshot would correct its membership.
         preset: preset("append", "kill-one"),
         causes: LOST_OR_STOPPED,
     },
@@ -248,7 +248,7 @@ pub const BUGS: &[Bug] = &[
     },
 ];
 
-/// The five that are caught soonest: what the gate asks for.
+/// The five bugs that are caught fastest, which the CI gate checks.
 pub const QUICK: &[&str] = &[
     "apply-skips-one",
     "cas-not-atomic",
@@ -264,10 +264,10 @@ impl Bug {
         BUGS.iter().find(|bug| bug.name == name)
     }
 
-    /// The bug that was typed.
+    /// Looks up a bug by the name that the user typed.
     ///
     /// # Errors
-    /// When there is none: which was probably meant, and where all are named.
+    /// If there is no such bug. The message suggests a correction and says how to list them all.
     pub fn typed(name: &str) -> Result<&'static Bug, String> {
         Bug::named(name).ok_or_else(|| {
             let meant = nearest(name, BUGS.iter().map(|bug| bug.name))
@@ -276,7 +276,7 @@ impl Bug {
         })
     }
 
-    /// Whether a violation called so follows from this bug.
+    /// Whether this bug can cause the named anomaly.
     #[must_use]
     pub fn explains(&self, anomaly: &str) -> bool {
         self.causes.contains(&anomaly)
@@ -316,7 +316,7 @@ mod tests {
     #[test]
     fn the_catalogue_has_every_bug_of_kvnode_and_each_has_its_page() {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-        // The arrows forbid to ask kvnode itself; its list is text.
+        // The dependency rules forbid importing kvnode, so read the list from its source.
         let source = std::fs::read_to_string(root.join("kvnode/src/planted/mod.rs")).expect("kvnode's list");
         let mut planted: Vec<&str> = source
             .lines()

@@ -11,14 +11,14 @@ use serde_json::Value as Json;
 /// How a pointer to a header begins.
 const HEADER: &str = "header:";
 
-/// How a text is turned into another on its way to the store or back.
+/// A conversion applied to a value in a request or a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Filter {
     /// Base64 (RFC 4648, with padding): encodes in templates, decodes in pointers.
     Base64,
     /// A whole number in decimal: becomes a JSON number.
     Int,
-    /// Without the white space around it.
+    /// Removes leading and trailing whitespace.
     Trim,
 }
 
@@ -30,10 +30,10 @@ impl Filter {
         ("trim", Filter::Trim),
     ];
 
-    /// Reads `name|filter|filter`: the name and its filters.
+    /// Splits `name|filter|filter` into the name and its filters.
     ///
     /// # Errors
-    /// Names the filter that does not exist, and those that do.
+    /// If a filter is unknown. The message lists the known ones.
     pub(super) fn split(text: &str) -> Result<(&str, Vec<Filter>), String> {
         let mut parts = text.split('|').map(str::trim);
         let name = parts.next().unwrap_or_default();
@@ -47,7 +47,7 @@ impl Filter {
         Ok((name, filters.collect::<Result<_, _>>()?))
     }
 
-    /// What is sent for `json`.
+    /// Encodes `json` for a request.
     pub(super) fn encode(self, json: Json) -> Json {
         match self {
             Self::Base64 => Json::String(STANDARD.encode(plain(&json))),
@@ -56,7 +56,7 @@ impl Filter {
         }
     }
 
-    /// What was meant by `json`; none where it cannot be read so.
+    /// Decodes `json` from a response; `None` if it is not in this encoding.
     fn decode(self, json: Json) -> Option<Json> {
         match self {
             Self::Base64 => {
@@ -85,10 +85,10 @@ fn number(json: &Json) -> Option<Json> {
     }
 }
 
-/// A JSON pointer (RFC 6901) and the filters behind it: `/kvs/0/value|base64`.
+/// A JSON pointer (RFC 6901) followed by filters: `/kvs/0/value|base64`.
 ///
-/// The empty pointer is the whole answer; an answer that is no JSON is then one string. `header:ETag` is the value of
-/// that response header.
+/// The empty pointer is the whole body, which is one string if it is not JSON. `header:ETag` is the value of that
+/// response header.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Pointer {
@@ -121,7 +121,7 @@ impl TryFrom<String> for Pointer {
 }
 
 impl Pointer {
-    /// What it leads to in `answer`, its filters applied; none where it leads nowhere.
+    /// The filtered value that it points to in `answer`, if there is one.
     pub(super) fn find(&self, answer: &Json) -> Option<Json> {
         self.filtered(answer.pointer(&self.path)?.clone())
     }

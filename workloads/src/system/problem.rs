@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-/// Why a system file cannot be used; one line for a person.
+/// An error in a system file. It displays as one line.
 #[derive(Debug, thiserror::Error)]
 pub enum SystemError {
     /// The file could not be read.
@@ -10,10 +10,10 @@ pub enum SystemError {
     Read {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: std::io::Error,
     },
-    /// The file is not what a system file should be.
+    /// The file is invalid.
     #[error("{}:{line}: {message}", path.display())]
     Parse {
         /// The file.
@@ -26,21 +26,21 @@ pub enum SystemError {
     /// There is no such variant.
     #[error("{message}")]
     Variant {
-        /// Which was asked for, and which there are.
+        /// The requested variant and the available ones.
         message: String,
     },
 }
 
-/// Something that a file says and that cannot be.
+/// A validation error whose line has not been located yet.
 #[derive(Debug)]
 pub(super) struct Problem {
-    /// The table that it stands in, as `operation.get`; empty for the top of the file.
+    /// The table that contains it, such as `operation.get`; empty for the top level.
     pub(super) section: String,
-    /// A text that its line holds.
+    /// A substring of the offending line.
     pub(super) needle: String,
     /// What is wrong.
     pub(super) message: String,
-    /// In which step of an operation, counted from 0.
+    /// The index of the operation's step, from 0.
     step: usize,
 }
 
@@ -58,16 +58,16 @@ impl Problem {
         }
     }
 
-    /// The same, of this step of an operation, counted from 0.
+    /// Sets the index of the operation's step, from 0.
     pub(super) fn in_step(self, step: usize) -> Self {
         Self { step, ..self }
     }
 
-    /// The error that says it, with the line where `text` has it.
+    /// Converts it to an error with its line number in `text`.
     pub(super) fn locate(self, path: &Path, text: &str) -> SystemError {
         let section = self.section.as_str();
         let begins = |line: &str| section_of(line).is_some_and(|name| name == section);
-        // Of an operation in steps only these have headers.
+        // In a multi-step operation, only the steps have table headers.
         let goes_on = |line: &str| {
             let rest = section_of(line).and_then(|name| name.strip_prefix(section));
             rest.is_some_and(|rest| rest.starts_with('.'))
@@ -99,7 +99,7 @@ impl Problem {
     }
 }
 
-/// What the TOML reader found, with its line, its table and what was probably meant.
+/// Converts a TOML error, adding its line, its table and a suggested correction.
 pub(super) fn syntax(path: &Path, text: &str, error: &toml::de::Error) -> SystemError {
     let start = error.span().map(|span| span.start);
     let line = start.map_or(0, |start| text[..start].matches('\n').count() + 1);
@@ -118,7 +118,7 @@ pub(super) fn syntax(path: &Path, text: &str, error: &toml::de::Error) -> System
     }
 }
 
-/// The table that a line begins.
+/// The table's name, if the line is a table header.
 fn section_of(line: &str) -> Option<&str> {
     let line = line.split('#').next().unwrap_or_default().trim();
     let inner = line.strip_prefix('[')?.strip_suffix(']')?;

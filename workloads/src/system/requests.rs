@@ -1,8 +1,8 @@
 //! The `[requests]` table: the HTTP requests that the nemesis sends for leader and membership faults.
 //!
-//! The nemesis has types of its own for them, which share fields by flattening; serde then forgets on which line a field
-//! stood, and lets some pass that nobody knows. Here every field is named where it may stand, so that a typo is refused
-//! like any other.
+//! The nemesis has its own types for these, but they use `flatten`, with which serde loses line numbers and accepts
+//! some unknown fields. The types here list every field explicitly, so that typos are rejected as in any other
+//! table.
 
 use nemesis::requests::{LeaderQuery, MembersQuery, Request, Requests, Standing};
 use serde::{Deserialize, Deserializer};

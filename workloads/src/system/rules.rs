@@ -17,29 +17,29 @@ use super::{Encoding, is_read};
 use grpc_status::Status;
 pub(super) use grpc_status::status_pointer;
 
-/// What an operation came to, as far as its client can know.
+/// The outcome of an operation, as far as its client can know.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Outcome {
     /// It happened; `value` is what a read returned.
     Ok {
         /// The value read; `None` where the operation returns none.
         value: Option<Value>,
-        /// The revision at which a write was made, where the store tells it and its file says where.
+        /// The revision of a write, if the system reports it and the rule extracts it.
         rev: Option<i64>,
     },
-    /// A cas compared, found something else and changed nothing: an observation.
+    /// A cas found another value and changed nothing. This counts as an observation of the key.
     Mismatch {
-        /// What it found, where the store told.
+        /// The value that it found, if the system reported it.
         current: Option<Value>,
     },
     /// It certainly did nothing.
     Fail {
-        /// Why, for a person.
+        /// The error message.
         error: String,
     },
     /// It may have happened, or may happen later.
     Info {
-        /// Why nobody knows, for a person.
+        /// Why the outcome is unknown.
         error: String,
     },
 }
@@ -72,18 +72,18 @@ impl Outcome {
         Self::Info { error: error.into() }
     }
 
-    /// It did nothing, and the node that gave this answer sends its clients to another.
+    /// A definite failure, in which the node redirected the client to another node.
     pub(crate) fn elsewhere(answer: impl fmt::Display) -> Self {
         Self::fail(ErrorCode::Elsewhere.with(answer))
     }
 }
 
-/// What a rule makes of an answer.
+/// The result of applying a rule to a response.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Ruling<'a> {
     /// The operation is over.
     Done(Outcome),
-    /// The next request follows, with what this answer told.
+    /// The next step follows, with the values captured from this response.
     Next(Vec<(&'a str, Json)>),
 }
 
@@ -95,10 +95,10 @@ pub enum OutcomeKind {
     Ok,
     Mismatch,
     Fail,
-    /// It certainly did nothing here: the node sends its clients to another.
+    /// A definite failure, in which the node redirects the client to another node.
     Elsewhere,
     Info,
-    /// The operation goes on with its next step.
+    /// The operation continues with its next step.
     Next,
 }
 
@@ -108,32 +108,32 @@ pub enum OutcomeKind {
 pub struct Rule {
     /// What it means when this rule matches.
     pub outcome: OutcomeKind,
-    /// Condition: the HTTP status, as `"200"`, `"4xx"` or `"*"`. Native clients say 200, or 500 for an error
-    /// that the store told.
+    /// Condition: the HTTP status, as `"200"`, `"4xx"` or `"*"`. Native clients report 200, or 500 for an error
+    /// that the system returned.
     pub status: Option<StatusPattern>,
-    /// Condition: JSON pointers and the values that must stand there.
+    /// Condition: JSON pointers and the values that they must have.
     pub json: BTreeMap<Pointer, JsonTemplate>,
-    /// Condition: JSON pointers at which the same value must stand.
+    /// Condition: JSON pointers that must all have the same value.
     pub same: Vec<Pointer>,
-    /// Condition: JSON pointers that must lead somewhere.
+    /// Condition: JSON pointers that must resolve.
     pub present: Vec<Pointer>,
-    /// Condition: JSON pointers that must lead nowhere.
+    /// Condition: JSON pointers that must not resolve.
     pub absent: Vec<Pointer>,
-    /// Condition: a text that the body contains.
+    /// Condition: a string that the body contains.
     pub contains: Option<String>,
-    /// Condition: a text that the body does not contain.
+    /// Condition: a string that the body does not contain.
     pub lacks: Option<String>,
-    /// JSON pointer to the value that was read; the rule does not match where it leads nowhere.
+    /// JSON pointer to the value that was read. The rule matches only if it resolves.
     pub value: Option<Pointer>,
     /// The key does not exist: the read returned nothing.
     pub missing: bool,
     /// JSON pointer to what a cas found instead.
     pub current: Option<Pointer>,
-    /// JSON pointer to the revision at which a write was made: a whole number that grows with every write, of the
-    /// store or of its key.
+    /// JSON pointer to the revision of a write: an integer that increases with every write to the system, or to
+    /// the key.
     pub rev: Option<Pointer>,
-    /// For `next`: names for later steps, and where in the answer their values stand. The rule does not match
-    /// where one leads nowhere.
+    /// For `next`: placeholder names for later steps, and the pointers to their values. The rule matches only if
+    /// all of them resolve.
     pub capture: BTreeMap<String, Pointer>,
 }
 
@@ -214,11 +214,11 @@ impl TryFrom<RawRule> for Rule {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "toml::Value")]
 pub enum StatusPattern {
-    /// Any.
+    /// Any status.
     Any,
-    /// The hundred, as in `4xx`.
+    /// A class of statuses, such as `4xx`, by its first digit.
     Class(u16),
-    /// This one.
+    /// Exactly this status.
     Exactly(u16),
 }
 
@@ -272,7 +272,7 @@ impl Rule {
         self.json.values().flat_map(JsonTemplate::templates)
     }
 
-    /// One without conditions.
+    /// A rule without conditions.
     pub(super) fn plain(outcome: OutcomeKind) -> Self {
         Self {
             outcome,
@@ -296,7 +296,7 @@ impl Rule {
         self.outcome == OutcomeKind::Info && self.current.is_some()
     }
 
-    /// Whether it matches every answer, so that no rule behind it is ever asked.
+    /// Whether it matches every response, which makes later rules unreachable.
     fn matches_all(&self) -> bool {
         let any_status = self.status.is_none_or(|status| status == StatusPattern::Any);
         let unconditional =
@@ -309,7 +309,7 @@ impl Rule {
             && self.capture.is_empty()
     }
 
-    /// Whether it depends on the body if it matches: on more than the status.
+    /// Whether any of its conditions depends on the body.
     fn reads_body(&self) -> bool {
         self.contains.is_some() || self.lacks.is_some() || self.conditions().any(|it| !it.is_header())
     }
@@ -409,7 +409,7 @@ impl Rule {
         let outcome = match self.outcome {
             OutcomeKind::Ok => Outcome::Ok {
                 value: match &self.value {
-                    // What a transaction answers is a list of answers, and no list that stands for a text.
+                    // A transaction returns a list of results, which must not be decoded as the pieces of a string.
                     Some(pointer) if bindings.get("then").is_some() => Some(Value::from(at(pointer)?)),
                     Some(pointer) => Some(encoding.decode(&at(pointer)?)),
                     None => self.missing.then_some(Value::Nil),
@@ -424,11 +424,11 @@ impl Rule {
                     && encoding.decode(current) == encoding.decode(old)
                 {
                     let why = match current != old {
-                        // For this store they are two values, for the history they are one: it shows nothing.
+                        // The system distinguishes two values that are equal in the history, so this is no observation.
                         true => {
                             format!("the system distinguishes {current} from {old}; check `values.encode`")
                         }
-                        // Nothing was compared yet.
+                        // The comparison belongs to a later step, which was not reached.
                         false => {
                             format!(
                                 "the value was {old} as expected, but no rule with outcome \"next\" matched"
@@ -458,23 +458,23 @@ impl Rule {
     }
 }
 
-/// Whether a condition holds: a number that a store was given as a text may come back as a number, and the other way round.
+/// Whether two values match. A number that was written as a string may be returned as a number, and vice versa.
 fn alike(found: &Json, expected: &Json, encoding: Encoding) -> bool {
     let is_number = found.is_number() || expected.is_number();
     found == expected || is_number && encoding.decode(found) == encoding.decode(expected)
 }
 
-/// A whole number, also one in a string.
+/// Parses an integer from a JSON number or string.
 pub(super) fn whole(json: &Json) -> Option<i64> {
     json.as_i64().or_else(|| json.as_str()?.parse().ok())
 }
 
-/// Where in its operation a list of rules stands.
+/// The position of a step in its operation.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Place {
     /// Which step, counted from 0.
     pub(super) step: usize,
-    /// Whether none follows.
+    /// Whether it is the last step.
     pub(super) last: bool,
 }
 
@@ -498,7 +498,7 @@ pub(super) fn validate(rules: &[Rule], operation: &str, place: Place) -> Result<
     Ok(())
 }
 
-/// The first rule that matches decides; none where none does, or where nobody can tell because the answer broke off.
+/// Applies the first matching rule. `None` if none matches, or if a truncated body makes that undecidable.
 pub(crate) fn classify<'a>(
     rules: &'a [Rule],
     answer: &Answer,
@@ -515,15 +515,15 @@ pub(crate) fn classify<'a>(
         .find_map(|rule| rule.apply(answer, encoding, bindings, may_go_on))
 }
 
-/// A whole answer of a store.
+/// A response from the system.
 #[derive(Debug, Clone)]
 pub struct Answer {
-    /// The HTTP status; a native client says 200, or 500 for an error that the store told.
+    /// The HTTP status. A native client reports 200, or 500 for an error that the system returned.
     pub(crate) status: u16,
     pub(crate) text: String,
-    /// The body, or, where it is no JSON, its text as a string.
+    /// The body, or its text as a string if it is not JSON.
     pub(crate) json: Json,
-    /// The body may have broken off, so that nothing can be said of it.
+    /// Whether the body may be truncated, so that rules cannot rely on it.
     pub(crate) broken: bool,
     /// Empty unless the answer came over HTTP.
     pub(crate) headers: HeaderMap,
@@ -547,10 +547,10 @@ impl Answer {
         }
     }
 
-    /// An answer whose body had no length: it ended with its connection, which a server that dies ends just so.
+    /// A response without a declared length. Its body ends with the connection, which also closes if the server dies.
     ///
-    /// The head and a small body are written in one piece or two, so it is doubted where there is none, or where it
-    /// begins like JSON and is not.
+    /// The headers and a small body take one or two writes, so the body counts as truncated if it is empty, or if it
+    /// starts like JSON but does not parse.
     #[must_use]
     pub fn without_length(status: u16, body: &[u8]) -> Self {
         let answer = Self::new(status, body);
@@ -562,7 +562,7 @@ impl Answer {
         }
     }
 
-    /// What a native client was told.
+    /// A successful response to a native client.
     #[must_use]
     pub fn told(json: Json) -> Self {
         Self {
@@ -574,7 +574,7 @@ impl Answer {
         }
     }
 
-    /// What `pointer` leads to, in the body or among the headers.
+    /// The value at `pointer`, in the body or the headers.
     pub(super) fn at(&self, pointer: &Pointer) -> Option<Json> {
         match pointer.is_header() {
             true => pointer.find_header(&self.headers),
@@ -582,13 +582,13 @@ impl Answer {
         }
     }
 
-    /// The whole number that `pointer` leads to.
+    /// The integer at `pointer`.
     pub(crate) fn number_at(&self, pointer: &Pointer) -> Option<u64> {
         let found = self.at(pointer)?;
         found.as_u64().or_else(|| found.as_str()?.parse().ok())
     }
 
-    /// An error that the store told a native client.
+    /// An error response to a native client.
     #[must_use]
     pub fn refused(json: Json) -> Self {
         Self {
@@ -704,7 +704,7 @@ rev = "header:x-index|int""#;
         }
     }
 
-    /// Some stores leave out a version that is zero, and a rule that wants to go on with it does not match.
+    /// Some systems omit a version of zero, so a `next` rule that captures it does not match.
     #[test]
     fn what_was_read_as_expected_is_no_mismatch() {
         let reads = rules(

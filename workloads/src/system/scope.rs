@@ -1,4 +1,4 @@
-//! The `[scope]` table: the conditions under which a system keeps its promises.
+//! The `[scope]` table: the conditions under which a system's guarantees hold.
 
 use std::num::NonZeroU8;
 

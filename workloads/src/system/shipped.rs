@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use super::problem::nearest;
 use super::{Operation, System};
 
-/// Their names, in the order of `workloads list`. One that extends another name comes after it.
+/// The names of the built-in systems, in the order of `workloads list`. A name comes after any that is its prefix.
 pub(super) const NAMES: &[&str] = &[
     "kvnode",
     "kvnode-grpc",
@@ -26,10 +26,10 @@ pub(super) const NAMES: &[&str] = &[
     "seaweedfs",
 ];
 
-/// How Maelstrom's `lin-kv` workload is spoken; a file may say it otherwise.
+/// The default operations of Maelstrom's `lin-kv` workload. A system file may override them.
 ///
-/// The codes are the protocol's: 0 (timeout) and 13 (crash) leave the outcome open, as does any that is not
-/// listed; 20 is a key that does not exist, 22 a value that is another one.
+/// The error codes are the protocol's. 0 (timeout), 13 (crash) and any unlisted code are indeterminate. 20 means
+/// that the key does not exist, and 22 that the value differs from the expected one.
 ///
 /// There is no `create`: `lin-kv` has no cas from nothing, and typed nodes crash on `from: null`. Such a cas fails unsent.
 const MAELSTROM: &str = r#"
@@ -71,8 +71,8 @@ pub(super) fn maelstrom() -> BTreeMap<String, Operation> {
     toml::from_str(MAELSTROM).expect("it is checked by a test")
 }
 
-/// `typed`, with `etcd:grpc` and the like spelled as the file's name. A variant cannot change the driver, so those are
-/// files of their own.
+/// Maps a name such as `etcd:grpc` to its built-in file, `etcd-grpc`. These are separate files because a variant
+/// cannot change the driver.
 pub(super) fn canonical(typed: &str) -> String {
     let joined = typed.replacen(':', "-", 1);
     match joined.split(':').next().and_then(text) {
@@ -125,12 +125,12 @@ pub(crate) fn client_files(system: &System) -> impl Iterator<Item = (&'static st
     CLIENTS.iter().filter(is_its_own).copied().chain([HELPER])
 }
 
-/// Where it lies in the repository.
+/// The path of a built-in system's file in the repository.
 pub(super) fn path(name: &str) -> PathBuf {
     PathBuf::from(format!("systems/{name}.toml"))
 }
 
-/// What to say of a name that is none.
+/// The error message for an unknown system name.
 pub(super) fn unknown(name: &str) -> String {
     let hint = nearest(name, NAMES.iter().copied())
         .map_or(String::new(), |meant| format!(" (did you mean `{meant}`?)"));

@@ -8,27 +8,27 @@ use super::Encoding;
 use super::pointer::{Pointer, plain};
 use super::rules::whole;
 
-/// How the pieces of an answer that goes on tell changes.
+/// The format of the changes in a streaming response.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Stream {
-    /// What the pieces look like.
+    /// How the stream is split into messages.
     pub form: StreamForm,
-    /// Where in a piece the list of changes stands; a piece without it tells none.
+    /// The pointer to a message's list of changes. A message without the list has no changes.
     pub changes: Pointer,
-    /// Where the revision stands: in a change, else in its piece.
+    /// The pointer to the revision, tried first in the change and then in its message.
     pub rev: Pointer,
-    /// Where in a change its key stands.
+    /// The pointer to a change's key.
     pub key: Pointer,
-    /// Where in a change the new value stands; one without it is a deletion.
+    /// The pointer to a change's new value. A change without one is a deletion.
     pub value: Pointer,
 }
 
-/// What the pieces of an answer look like.
+/// How a streaming response is split into messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StreamForm {
-    /// Server-sent events, as the HTML standard has them; their `data` is JSON.
+    /// Server-sent events, as defined by the HTML standard, with JSON in `data`.
     Events,
     /// JSON values, each on a line of its own; or the messages of a gRPC stream.
     #[serde(alias = "messages")]
@@ -39,11 +39,11 @@ pub enum StreamForm {
 pub(crate) type Change = (i64, Value, Value);
 
 impl Stream {
-    /// Takes the complete pieces off the front of `arrived` and returns their changes. The caller starts with an empty
-    /// buffer and only appends to it. `notice` gets each piece that has no list of changes.
+    /// Removes the complete messages from the front of `arrived` and returns their changes. The caller starts with an
+    /// empty buffer and only appends to it. `notice` gets each message that has no list of changes.
     ///
     /// # Errors
-    /// Names what a piece holds that is no change: nothing of it can be trusted then.
+    /// If a message is malformed, in which case none of its changes can be trusted.
     pub(crate) fn take(
         &self,
         arrived: &mut Vec<u8>,
@@ -82,7 +82,7 @@ impl Stream {
 }
 
 impl StreamForm {
-    /// Takes the complete pieces off the front; an incomplete one stays.
+    /// Removes the complete messages from the front of the buffer, and leaves an incomplete one.
     ///
     /// The last byte of the last line ending stays too. So a CR still pairs with an LF in the next chunk, and a byte order
     /// mark is at the front of the buffer only at the start of the stream.

@@ -10,7 +10,7 @@ use super::Encoding;
 use super::pointer::{Filter, plain};
 use super::shell::quoted;
 
-/// A text with `{placeholders}`; `{{` and `}}` stand for the braces themselves.
+/// A string with `{placeholders}`. `{{` and `}}` stand for literal braces.
 ///
 /// A placeholder may have filters: `{key|base64}`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -23,7 +23,7 @@ enum Part {
     Placeholder(String, Vec<Filter>),
 }
 
-/// Why a text is not a template.
+/// An error in parsing a template.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TemplateError {
     /// A `{` without its `}`.
@@ -37,18 +37,18 @@ pub enum TemplateError {
     Filter(String),
 }
 
-/// What placeholders stand for.
+/// The values of placeholders.
 #[derive(Debug, Clone, Default)]
 pub struct Bindings<'a>(Vec<(Cow<'a, str>, Json)>);
 
 impl<'a> Bindings<'a> {
-    /// Nothing is bound.
+    /// Creates empty bindings.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Binds `name` to a text.
+    /// Binds `name` to a string.
     #[must_use]
     pub fn text(self, name: &'a str, text: impl Into<String>) -> Self {
         self.json(name, Json::String(text.into()))
@@ -60,26 +60,26 @@ impl<'a> Bindings<'a> {
         self.json(name, encoding.encode(value))
     }
 
-    /// Binds `name` to what an answer held.
+    /// Binds `name` to a JSON value, such as one captured from a response.
     #[must_use]
     pub fn json(mut self, name: &'a str, json: Json) -> Self {
         self.0.push((name.into(), json));
         self
     }
 
-    /// Binds a name that is made up at run time to a text.
+    /// Like [`Self::text`], for a name that is built at run time.
     #[must_use]
     pub(crate) fn named(mut self, name: String, text: String) -> Self {
         self.0.push((name.into(), Json::String(text)));
         self
     }
 
-    /// What `name` stands for; of several the last that was bound.
+    /// The most recently bound value of `name`.
     pub(super) fn get(&self, name: &str) -> Option<&Json> {
         self.0.iter().rev().find(|(n, _)| n == name).map(|(_, json)| json)
     }
 
-    /// The whole number that `name` stands for; none where it stands for none.
+    /// The value of `name`, if it is an integer.
     pub(crate) fn number(&self, name: &str) -> Option<i64> {
         self.get(name)?.as_i64()
     }
@@ -91,10 +91,10 @@ impl<'a> Bindings<'a> {
 }
 
 impl Template {
-    /// Parses a text.
+    /// Parses a template.
     ///
     /// # Errors
-    /// When a brace has no partner.
+    /// If a brace is unmatched or a filter is unknown.
     pub fn parse(text: &str) -> Result<Self, TemplateError> {
         let mut parts = Vec::new();
         let mut plain = String::new();
@@ -137,7 +137,7 @@ impl Template {
             .iter()
             .map(|part| match part {
                 Part::Text(text) => text.clone(),
-                // In a text, nothing is no letter.
+                // A null or unbound placeholder becomes the empty string.
                 Part::Placeholder(name, filters) => match bindings.get(name) {
                     Some(Json::String(text)) if filters.is_empty() => text.clone(),
                     None | Some(Json::Null) => String::new(),
@@ -181,7 +181,7 @@ impl Template {
             .any(|part| matches!(part, Part::Placeholder(n, _) if n == name))
     }
 
-    /// Whether it can begin with this letter: it does, or with a placeholder.
+    /// Whether the result can begin with `letter`. That is always so if the template begins with a placeholder.
     #[must_use]
     pub fn may_begin_with(&self, letter: char) -> bool {
         match self.0.first() {
@@ -191,7 +191,7 @@ impl Template {
         }
     }
 
-    /// The first placeholder that is none of `known`.
+    /// The first placeholder that is not in `known`.
     #[must_use]
     pub fn unknown_placeholder(&self, known: &[&str]) -> Option<&str> {
         self.placeholders().find(|name| !known.contains(name))
@@ -225,7 +225,7 @@ pub enum JsonTemplate {
     Plain(Json),
     /// A list.
     List(Vec<JsonTemplate>),
-    /// An object; its keys are no templates.
+    /// An object. Its keys are not templates.
     Object(Vec<(String, JsonTemplate)>),
 }
 

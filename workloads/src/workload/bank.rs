@@ -10,7 +10,7 @@ use super::{Load, LoadOptions, Say, Workload, in_vain, nothing_done};
 use crate::generator::{Context, Generator, Invocation, Next, Places, at_once, is_to_be};
 use crate::system::Outcome;
 
-/// `read` of all accounts and `transfer`, spoken as `txn`.
+/// `read` of all accounts and `transfer`, sent as `txn`.
 pub(super) static BANK: Workload = Workload {
     name: "bank",
     about: "transfers between accounts, and reads of all accounts at once",
@@ -29,9 +29,9 @@ pub(super) static BANK: Workload = Workload {
 
 /// How many accounts there are.
 const ACCOUNTS: usize = 8;
-/// What is in an account that nobody has touched.
+/// The initial balance of each account.
 const BALANCE: i64 = 20;
-/// Most that is transferred at once.
+/// The largest amount of one transfer.
 const MOST: i64 = 5;
 /// Share of reads, 0 to 1.
 const READS: f64 = 0.5;
@@ -63,7 +63,7 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
         ("read", []) => Say::Ask(reads((0..ACCOUNTS as i64).map(account))),
         ("read", [Outcome::Ok { value, .. }, ..]) => Say::Over(match results(value.as_ref(), ACCOUNTS) {
             Ok(read) => {
-                // An account that is not there is told as it was found: who has put money there knows better.
+                // Report a missing account as nil, so that the checker can tell whether it should exist.
                 let balance = |read: &Value| read.as_int().map_or(Value::Nil, Value::Int);
                 Outcome::told(Value::map(accounts().zip(read.iter().map(balance))))
             }
@@ -75,7 +75,7 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
     }
 }
 
-/// Looks at both accounts, then changes both if they are still what they were.
+/// Reads both accounts, then updates both if neither has changed.
 fn transfer(asked: &serde_json::Value, answers: &[Outcome]) -> Say {
     let number = |field: &str| asked.get(field).and_then(serde_json::Value::as_i64).unwrap_or(0);
     let [from, to] = ["from", "to"].map(|field| account(number(field)));
@@ -119,7 +119,7 @@ impl Transfers {
         }
     }
 
-    /// What comes next: `wanted`, where somebody wants one operation only.
+    /// The next operation, restricted to `wanted` if that is given.
     fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
         let reads = is_to_be("read", wanted, self.rng.random_bool(READS));
         let invocation = if reads {

@@ -1,4 +1,4 @@
-//! The load that the `set`, `queue` and `counter` workloads share: put numbers in, and read or take them out.
+//! The load shared by the `set`, `queue` and `counter` workloads, which insert numbers and read or remove them.
 
 use checker::history::Value;
 use rand::rngs::ChaCha12Rng;
@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use super::{Load, LoadOptions};
 use crate::generator::{Context, Generator, Invocation, Next, Window, at_once, is_to_be};
 
-/// What distinguishes one such load from another.
+/// The parameters of such a load.
 pub(super) struct Collection {
     /// The operation that puts a number in, and its expected share of successes.
     pub(super) write: (&'static str, f64),
@@ -15,7 +15,7 @@ pub(super) struct Collection {
     pub(super) read: (&'static str, f64),
     /// One of the two operations, and the probability of drawing it.
     pub(super) drawn: (&'static str, f64),
-    /// Numbers are random, up to this one. `None` counts up, so that they are unique for their key.
+    /// The upper bound of random numbers. With `None` the numbers count up, so they are unique for their key.
     pub(super) largest: Option<i64>,
     /// Operations on a key before a new key replaces it.
     pub(super) operations_per_key: u32,

@@ -7,7 +7,7 @@ use super::{Load, LoadOptions, Say, Workload, get};
 use crate::generator::Invocation;
 use crate::system::Outcome;
 
-/// `add` and `read`, spoken as `append` of so many strokes and `get`.
+/// `add` and `read`, sent as `append` of that many tally marks and `get`.
 pub(super) static COUNTER: Workload = Workload {
     name: "counter",
     about: "increments of counters, which are read periodically and at the end",
@@ -21,7 +21,7 @@ pub(super) static COUNTER: Workload = Workload {
     speak,
 };
 
-/// What one is counted with.
+/// The tally mark, which stands for 1.
 const STROKE: &str = "|";
 
 fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
@@ -39,7 +39,7 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
     }
 }
 
-/// How many strokes that are; what is anything else is no sum of additions, which -1 says.
+/// The number of tally marks, or -1 for a value that no additions can produce.
 fn count(read: Option<&Value>) -> i64 {
     match read {
         None | Some(Value::Nil) => 0,
@@ -54,7 +54,7 @@ fn load(options: &LoadOptions) -> Box<dyn Load> {
         read: ("read", 0.4),
         drawn: ("read", 0.4),
         largest: Some(3),
-        // Few indeterminate additions per key keep the sums that a read may return few.
+        // Short-lived keys have few indeterminate additions, which limits the sums that a read may return.
         operations_per_key: 60,
         final_reads: 1,
     };

@@ -25,7 +25,7 @@ pub(super) static CREATE: Workload = Workload {
 const RACERS: u32 = 4;
 /// The operations that are sent at once: the attempts on one key, and a read.
 pub(super) const ROUND: u32 = RACERS + 1;
-/// Half of the reads go to so many of the newest keys.
+/// Half of the reads go to this many of the newest keys.
 const RECENT: u64 = 4;
 /// The most keys that are read through each node at the end. Reading all of them would take longer than the load.
 const FINAL_READS: u64 = 500;

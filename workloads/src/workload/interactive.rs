@@ -17,12 +17,12 @@ impl Workload {
         matches!(self.name, "list-append" | "rw-register" | "bank")
     }
 
-    /// Whether the client program of `system` does.
+    /// Whether the client program of `system` lists this workload.
     pub(crate) fn is_interactive(&self, system: &System) -> bool {
         self.can_be_interactive() && system.operation.contains_key(self.name)
     }
 
-    /// What the clients of `system` do.
+    /// The load to run on `system`.
     pub(crate) fn load_for(&self, system: &System, options: &LoadOptions) -> Box<dyn Load> {
         match (self.name, self.is_interactive(system)) {
             ("list-append", true) => Box::new(Transactions::interactive(options, Write::Append)),

@@ -48,7 +48,7 @@ const SLOW_HOLDERS: f64 = 0.03;
 /// How long a waiter waits before its lease is revoked, in milliseconds.
 const WAIT_MS: Range<u64> = 20..200;
 
-/// The register's value when this lease was granted the lock last.
+/// The register's value while this lease is the latest holder of the lock.
 fn holder(lease: u64) -> Value {
     Value::from(format!("lease {lease}"))
 }
@@ -86,7 +86,7 @@ struct Contend {
     rng: ChaCha12Rng,
     /// The most locks in use at once.
     keys: usize,
-    /// How many workers have asked.
+    /// The number of workers seen so far.
     workers: usize,
     locks: u64,
     /// By lock, how many of its operations are due or under way.
@@ -182,7 +182,7 @@ impl Load for Contend {
     }
 
     fn shares(&self) -> Vec<(&'static str, f64)> {
-        // The holds, and not the rate, limit this load. A cas rarely succeeds.
+        // Hold times limit this load, not the rate. A cas rarely succeeds.
         vec![("set", 0.1), ("get", 0.1), ("append", 0.02)]
     }
 }

@@ -6,7 +6,7 @@ use super::Workload;
 use super::random_steps::{Transactions, Write, speak};
 use super::texts::elements;
 
-/// `txn` of `append` and `r`, spoken as the store's `txn` (Kingsbury & Alvaro, "Elle", VLDB 2020).
+/// `txn` of `append` and `r`, sent as the system's `txn` (Kingsbury & Alvaro, "Elle", VLDB 2020).
 pub(super) static LIST_APPEND: Workload = Workload {
     name: "list-append",
     about: "transactions that append to several lists and read them",

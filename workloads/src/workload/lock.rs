@@ -10,7 +10,7 @@ use super::{Load, LoadOptions, Say, Workload, get, in_vain, nothing_done};
 use crate::generator::{Context, Generator, Invocation, Next, Window, at_once, soon};
 use crate::system::Outcome;
 
-/// `acquire` and `release`, spoken as `get` and `cas`.
+/// `acquire` and `release`, sent as `get` and `cas`.
 pub(super) static LOCK: Workload = Workload {
     name: "lock",
     about: "clients acquire and release locks with cas; the value names the owner",
@@ -24,12 +24,12 @@ pub(super) static LOCK: Workload = Workload {
     speak,
 };
 
-/// What a lock holds that nobody has.
+/// The value of a free lock.
 const FREE: &str = "free";
-/// After so many operations a lock is left alone; one whose owner got no answer would be stuck.
+/// Operations on a lock before it is retired. A lock whose owner got no response would otherwise stay stuck.
 const LIVES: u32 = 40;
 
-/// What a lock was read to hold. Some stores end a text with a line of its own; a number is read all the same.
+/// A lock's value without surrounding whitespace. Some systems end a value with a newline.
 fn held(read: &Value) -> Value {
     read.as_str()
         .map_or_else(|| read.clone(), |held| Value::from(held.trim()))
@@ -72,7 +72,7 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
 struct Hold {
     rng: ChaCha12Rng,
     window: Window<()>,
-    /// Per worker, the locks that it has and under which names: more than one where acquiring is all that is wanted.
+    /// The locks that each worker holds, with their owner names. A worker that only acquires can hold several.
     held: BTreeMap<usize, Vec<(String, Value)>>,
     turns: u64,
 }
@@ -87,12 +87,12 @@ impl Hold {
         }
     }
 
-    /// What comes next: `wanted`, where somebody wants one operation only.
+    /// The next operation, restricted to `wanted` if that is given.
     fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
         let own = self.held.get_mut(&context.worker);
         let held = match wanted {
             Some("acquire") => None,
-            // Whoever does nothing else does it for others: a lock knows its owner by name.
+            // A worker that only releases may release others' locks, since owners are identified by name.
             Some(_) => own
                 .and_then(Vec::pop)
                 .or_else(|| self.held.values_mut().find_map(Vec::pop)),

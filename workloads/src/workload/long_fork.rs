@@ -10,7 +10,7 @@ use super::{READING_TXN, WRITING_TXN};
 use crate::generator::{Context, Generator, Invocation, Next, Places, at_once};
 use crate::system::Outcome;
 
-/// Writes of single keys, spoken as `set`, and reads of groups of keys, spoken as `txn`.
+/// Writes of single keys, sent as `set`, and reads of groups of keys, sent as `txn`.
 pub(super) static LONG_FORK: Workload = Workload {
     name: "long-fork",
     about: "keys are written once each and read in small groups",
@@ -55,7 +55,7 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
     }
 }
 
-/// One group after the other; a few are in use at any time.
+/// Works through groups of keys, a few at a time.
 struct Groups {
     rng: ChaCha12Rng,
     places: Places,
@@ -115,7 +115,7 @@ impl Generator for Groups {
     }
 
     fn next_of(&mut self, context: Context, _f: &'static str) -> Next {
-        // There is nothing but transactions.
+        // Every operation is a `txn`.
         self.next(context)
     }
 }

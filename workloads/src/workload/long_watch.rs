@@ -37,7 +37,7 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
     match (invocation.f, answers.last()) {
         ("watch", Some(Outcome::Ok { value, .. })) => match value.as_ref().and_then(Value::as_list) {
             None => Say::Over(Outcome::fail(ErrorCode::Compacted.with(""))),
-            // An open connection is also silent if its node is paused, so this is no response.
+            // An open connection to a paused node is silent too, so this does not count as a response.
             Some([]) => Say::Over(in_vain("no change")),
             Some(_) => (WATCH.speak)(invocation, answers),
         },

@@ -5,8 +5,8 @@ use super::{Load, LoadOptions, Workload, get, plainly};
 use crate::generator::{Context, Generator, Invocation, Kind, Mixed, MixedOptions, Next};
 use crate::system::Outcome;
 
-/// The default: registers, keys that are deleted, texts that are appended to, and appends that are sent more
-/// than once, as far as the store can do these things.
+/// The default workload: registers, deletes, appends and retried appends, as far as the system supports
+/// them.
 pub(super) static MIX: Workload = Workload {
     name: "mix",
     about: "all single-key operations that the system supports: get, set, cas, delete, append, retries",
@@ -46,7 +46,7 @@ pub(super) static KV: Workload = Workload {
     speak: plainly,
 };
 
-/// Appends that are sent again when their answer was lost.
+/// Appends that are retried when their response is lost.
 pub(super) static RETRIES: Workload = Workload {
     name: "retries",
     about: "appends with an Idempotency-Key, retried when the response is lost, by a few clients at a time",
@@ -60,7 +60,7 @@ pub(super) static RETRIES: Workload = Workload {
     speak: plainly,
 };
 
-/// The mix while members come and go.
+/// The `mix` workload under membership changes.
 pub(super) static CHURN: Workload = Workload {
     name: "churn",
     about: "the kv workload while members are removed, added back and crashed",

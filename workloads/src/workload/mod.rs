@@ -1,9 +1,9 @@
 //! Workloads: the operations that clients perform, and the model that checks them.
 //!
-//! A [`Workload`] is a value: it names the model that judges its histories, the operations that it needs of the
-//! store, a [`Load`] that says what the clients do next, and a conversation that says how one of its operations
-//! is spoken in the operations that a store's file describes. A set, for one, is grown by `append` and read by
-//! `get`: any store that can do these two can be put to the test with it.
+//! A [`Workload`] is a value. It names the model that checks its histories and the operations that it needs from
+//! the system. Its [`Load`] chooses what the clients do next, and its `speak` function translates each operation
+//! into those that a system file describes. For example, a set is grown by `append` and read by `get`, so the set
+//! workload can test any system that has those two.
 
 mod append;
 mod bank;
@@ -45,14 +45,14 @@ use crate::system::{Operation, Outcome, System};
 
 /// A transaction that writes.
 pub(crate) const WRITING_TXN: &str = "txn that writes";
-/// One that only reads.
+/// A read-only transaction.
 pub(crate) const READING_TXN: &str = "txn that only reads";
-/// An append that may be sent again, and must be done once.
+/// An append that may be retried, and must be applied only once.
 pub(crate) const REPEATED_APPEND: &str = "append that may be sent again";
 /// A read of several keys at once.
 pub(crate) const READ_TOGETHER: &str = "read of several keys";
 
-/// The workload of a run that names none.
+/// The default workload.
 pub(crate) static DEFAULT: &Workload = &mix::MIX;
 
 /// Every workload, the default first. Add new ones at the end.
@@ -88,7 +88,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Workload> {
     ALL.iter().copied()
 }
 
-/// What clients do, and how it is judged.
+/// The operations that clients perform, and the model that checks them.
 pub struct Workload {
     /// Its name on the command line, in folders and reports.
     pub name: &'static str,
@@ -96,45 +96,45 @@ pub struct Workload {
     pub about: &'static str,
     /// What it can find.
     pub finds: &'static str,
-    /// How often it needs to run for that.
+    /// How often it should be run.
     pub often: &'static str,
-    /// The model that judges its histories.
+    /// The model that checks its histories.
     pub model: &'static str,
-    /// What the header of its histories says besides.
+    /// Additional fields for the header of its histories.
     pub header: &'static [(&'static str, i64)],
-    /// The operations that a store's file must describe.
+    /// The operations that the system file must describe.
     pub needs: &'static [&'static str],
-    /// The faults that it runs under where nobody names any; none for the usual ones.
+    /// Its default faults; `None` for the standard set.
     pub faults: Option<&'static [&'static str]>,
-    /// What the clients do.
+    /// Creates its load.
     pub load: fn(&LoadOptions) -> Box<dyn Load>,
-    /// How an operation is spoken: what comes next, after these answers.
+    /// Translates an operation: given the outcomes of its requests so far, returns the next request or the result.
     pub speak: fn(&Invocation, &[Outcome]) -> Say,
 }
 
-/// What decides a load.
+/// The parameters of a load.
 #[derive(Debug, Clone)]
 pub struct LoadOptions {
-    /// Decides every choice.
+    /// The seed for all random choices.
     pub seed: u64,
     /// How many keys are in use at any time; at least 1.
     pub keys: usize,
-    /// How unequal they are.
+    /// The distribution from which keys are drawn.
     pub choice: KeyChoice,
-    /// After how many operations a key is left alone; at least 1.
+    /// The number of operations after which a key is retired; at least 1.
     pub operations_per_key: u32,
     /// Whether the store can append.
     pub appends: bool,
     /// Whether the store can delete.
     pub deletes: bool,
-    /// Whether the store can be told that two appends are one.
+    /// Whether the system deduplicates retried appends.
     pub repeats: bool,
     /// Whether the store has transactions over several keys.
     pub transactions: bool,
 }
 
 impl LoadOptions {
-    /// Options for a store, with keys that are all alike.
+    /// Options that match the capabilities of `system`, with uniformly chosen keys.
     #[must_use]
     pub fn for_system(system: &System, seed: u64, keys: usize, operations_per_key: u32) -> Self {
         Self {
@@ -152,26 +152,26 @@ impl LoadOptions {
 
 /// What the clients of one run do.
 pub trait Load: Generator {
-    /// What is read through a node (by its place) at the end, once everything is healed.
+    /// The reads to send to the node with this index at the end, once all faults are healed.
     fn final_reads(&self, node: usize) -> Vec<Invocation>;
 
-    /// The operations and the share of each, 0 to 1, that ought to succeed; of those that may fail for a good
-    /// reason less than the share that is asked for, or nothing.
+    /// Each operation, and the share of the load (0 to 1) that its successes should make up. An operation that may
+    /// legitimately fail has a lower share than it is invoked with, or none.
     fn shares(&self) -> Vec<(&'static str, f64)>;
 
-    /// Kinds of operations that share a name, where the workload finds nothing without them: the operation, what the kind is
-    /// called, and its share of those.
+    /// Required kinds of operation that share a name with others. Each entry is the operation, the name of the kind,
+    /// and the kind's share of that operation.
     fn parts(&self) -> Vec<(&'static str, &'static str, f64)> {
         Vec::new()
     }
 }
 
-/// What comes next in the conversation about one operation.
+/// The next step in performing one operation.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Say {
-    /// This is asked of the store.
+    /// Send this request to the system.
     Ask(Invocation),
-    /// This is what the operation came to.
+    /// The operation is complete, with this outcome.
     Over(Outcome),
 }
 
@@ -182,9 +182,9 @@ impl Workload {
         all().find(|workload| workload.name == name)
     }
 
-    /// Whether its transactions are spoken as `get` and `cas` of one key: all that it asks for is transactions, and the store
-    /// has none, but can put something where there was nothing. Not those of a bank: in one text all accounts add up,
-    /// whatever a cas loses.
+    /// Whether its transactions are emulated with `get` and `cas` on one key. That applies if it needs only
+    /// transactions, and the system lacks them but can create a key by cas. The bank is excluded: with all accounts in
+    /// one value, the total is right even if a cas loses an update.
     #[must_use]
     pub fn is_over_cas(&self, system: &System) -> bool {
         let can = |f: &str| system.operation.contains_key(f);
@@ -196,13 +196,13 @@ impl Workload {
             && system.can_begin()
     }
 
-    /// Whether its clients put the first value of a key there by a cas.
+    /// Whether its clients create keys by cas.
     #[must_use]
     pub fn begins_by_cas(&self) -> bool {
         matches!(self.name, "lock" | "monotonic")
     }
 
-    /// What comes next in the conversation about an operation with this store, after these answers.
+    /// The next step of an operation on `system`, given the outcomes of its requests so far.
     #[must_use]
     pub fn say(&self, system: &System, invocation: &Invocation, answers: &[Outcome]) -> Say {
         if self.is_interactive(system) {
@@ -224,7 +224,7 @@ impl Workload {
         }
     }
 
-    /// Whether it is about members that come and go.
+    /// Whether it tests membership changes.
     #[must_use]
     pub fn is_about_members(&self) -> bool {
         self.faults.is_some_and(|faults| faults.contains(&"membership"))
@@ -250,7 +250,7 @@ fn in_vain(why: &str) -> Outcome {
     Outcome::fail(crate::system::ErrorCode::InVain.with(why))
 }
 
-/// The conversation of workloads whose operations are the store's own.
+/// The `speak` function for operations that are sent to the system unchanged.
 fn plainly(invocation: &Invocation, answers: &[Outcome]) -> Say {
     match answers.last() {
         None => Say::Ask(invocation.clone()),
@@ -263,8 +263,8 @@ fn get(key: impl Into<String>) -> Invocation {
     Invocation::new("get", key, Value::Nil)
 }
 
-/// What an operation comes to that looks before it writes, and whose look was not answered: whatever became of
-/// the look, nothing was written.
+/// The outcome of a read-then-write operation whose read did not succeed. Nothing was written, so an indeterminate
+/// read makes it a definite failure.
 fn nothing_done(outcome: &Outcome) -> Outcome {
     match outcome {
         Outcome::Info { error } => Outcome::Fail { error: error.clone() },
@@ -291,7 +291,7 @@ mod tests {
         }
     }
 
-    /// What a load does when every question is answered with `answer`.
+    /// The invocations of a load whose outcomes all come from `answer`.
     fn trace(workload: &Workload, seed: u64, answer: impl Fn(&Invocation) -> Outcome) -> Vec<Invocation> {
         let mut load = (workload.load)(&options(seed));
         let mut asked = Vec::new();
@@ -345,7 +345,7 @@ mod tests {
                 assert!(done.contains(f), "{}: no {f} in {done:?}", workload.name);
                 let found = asked.iter().filter(|invocation| invocation.f == f).count() as f64;
                 let found = found / asked.len() as f64;
-                // Less than what is done where much of it may fail for a good reason, never much more.
+                // The share may be far below the observed one if many may legitimately fail, but never far above.
                 assert!(
                     share < found + 0.12 && share > found / 6.0,
                     "{}: {f} is {found}, not {share}",
@@ -356,7 +356,7 @@ mod tests {
         }
     }
 
-    /// Who does one thing only must not take from the others what they would have done.
+    /// A client that performs only one operation must not starve the others of theirs.
     #[test]
     fn one_operation_can_be_wanted_again_and_again_and_the_rest_is_still_there() {
         for workload in random_mixes() {
@@ -372,7 +372,7 @@ mod tests {
                 let mut wanted = 0;
                 for turn in 0..400 {
                     let context = Context::at(turn, turn as usize % 7, 0);
-                    // Every other turn somebody does whatever comes.
+                    // Every second turn is unrestricted.
                     let next = match turn % 2 {
                         0 => load.next_of(context, f),
                         _ => load.next(context),
@@ -454,7 +454,7 @@ mod tests {
     fn every_conversation_asks_only_for_what_the_workload_says_it_needs() {
         for workload in all() {
             for invocation in trace(workload, 1, succeed).into_iter().take(300) {
-                // Whatever the store answers, the conversation comes to an end.
+                // The operation must complete whatever the system returns.
                 let endings = [
                     Outcome::told(Value::Nil),
                     Outcome::Mismatch { current: None },
@@ -475,7 +475,7 @@ mod tests {
                                 assert!(answers.len() < 10, "{}: {invocation:?}", workload.name);
                             }
                             Say::Over(outcome) => {
-                                // Nobody may claim to know what nobody knows, unless nothing was written.
+                                // A failed or indeterminate request must never make the operation ok.
                                 if matches!(ending, Outcome::Fail { .. } | Outcome::Info { .. }) {
                                     assert!(
                                         !matches!(outcome, Outcome::Ok { .. }),

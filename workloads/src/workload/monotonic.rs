@@ -10,8 +10,8 @@ use super::{Load, LoadOptions, Say, Workload, get, in_vain, nothing_done};
 use crate::generator::{Context, Generator, Invocation, Next, Places, at_once, is_to_be};
 use crate::system::Outcome;
 
-/// `inc`, spoken as `get` and `cas`, and `read` of one key; of a group of keys together as well, where the store has
-/// transactions.
+/// `inc`, sent as `get` and `cas`, and `read` of one key. If the system has transactions, reads also cover whole
+/// groups of keys.
 pub(super) static MONOTONIC: Workload = Workload {
     name: "monotonic",
     about: "numbers are incremented with cas, and read singly and together",
@@ -30,10 +30,10 @@ pub(super) static MONOTONIC: Workload = Workload {
 const GROUP: usize = 3;
 /// Share of reads, 0 to 1.
 const READS: f64 = 0.5;
-/// Share of the reads that are transactions, where the store has any, 0 to 1. The others are plain: a store may serve
-/// those from elsewhere.
+/// The share of reads that are transactions, if the system has them, from 0 to 1. The rest are plain reads, which
+/// a system may serve by a different path.
 const TOGETHER: f64 = 0.5;
-/// After so many operations a group is left alone.
+/// The number of operations after which a group is retired.
 const LIVES: u32 = 300;
 
 fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
@@ -77,13 +77,13 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
     }
 }
 
-/// The keys that a read is about.
+/// The keys that a read covers.
 fn group(read: &Invocation) -> Vec<String> {
     let keys = read.value.as_list().unwrap_or_default().iter();
     keys.filter_map(|key| key.as_str().map(str::to_owned)).collect()
 }
 
-/// A few groups at a time, one after the other.
+/// Works through groups of keys, a few at a time.
 struct Growing {
     rng: ChaCha12Rng,
     places: Places,
@@ -96,7 +96,7 @@ struct Growing {
 impl Growing {
     fn new(options: &LoadOptions) -> Self {
         let groups = options.keys.div_ceil(GROUP) as u64;
-        // They retire one after another instead of all at once.
+        // Stagger the groups, so that they are not all retired at once.
         let lives = |place: u64| LIVES * (place as u32 + 1) / groups as u32;
         Self {
             rng: ChaCha12Rng::seed_from_u64(options.seed),
@@ -108,7 +108,7 @@ impl Growing {
     }
 }
 
-/// Reads a key, as any client would.
+/// A plain read of one key.
 fn read(group: u64, place: usize) -> Invocation {
     Invocation::new("read", key(group, place), Value::Nil)
 }
@@ -124,7 +124,7 @@ fn key(group: u64, place: usize) -> String {
 }
 
 impl Growing {
-    /// What comes next: `wanted`, where somebody wants one operation only.
+    /// The next operation, restricted to `wanted` if that is given.
     fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
         let at = self.places.draw(&mut self.rng);
         let reads = is_to_be("read", wanted, self.rng.random_bool(READS));
@@ -158,7 +158,7 @@ impl Generator for Growing {
 
 impl Load for Growing {
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
-        // Each key by itself as well: those reads may come from elsewhere.
+        // Also read each key alone, since plain reads may be served by a different path.
         let alone = |group| (0..GROUP).map(move |place| read(group, place));
         let together = |group| self.together.then(|| read_together(group));
         (0..self.next)
@@ -167,7 +167,7 @@ impl Load for Growing {
     }
 
     fn shares(&self) -> Vec<(&'static str, f64)> {
-        // Of those that increment one number at the same time all but one come too late.
+        // Of concurrent increments of one key, only one succeeds.
         vec![("read", READS), ("inc", (1.0 - READS) / 5.0)]
     }
 

@@ -1,7 +1,7 @@
 //! Emulates transactions with optimistic concurrency: read, then write if nothing has changed.
 //!
-//! What a transaction read is what stood there when it wrote; one that changes nothing is the look alone. If something has
-//! changed nothing was written, and a write of unknown outcome leaves the transaction unknown.
+//! The write succeeds only if the values read are still current. A read-only transaction needs just the read. After a
+//! conflict nothing was written, and an indeterminate write makes the transaction indeterminate.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,16 +13,16 @@ use super::{Say, get, in_vain, nothing_done};
 use crate::generator::Invocation;
 use crate::system::Outcome;
 
-/// What a store can do instead.
+/// The primitive with which transactions are emulated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Means {
-    /// Replace the value of one key by cas: the keys that a transaction is about are kept together, as one text.
+    /// A cas on one key. All keys of a transaction are stored together in its value.
     Cas,
     /// Transactions that compare and set, and do not append.
     CompareAndSet,
 }
 
-/// Has the conversation of `speak` by these means.
+/// Runs `speak`, emulating the transactions that it requests with `means`.
 pub(super) fn converse(
     means: Means,
     speak: fn(&Invocation, &[Outcome]) -> Say,
@@ -30,7 +30,7 @@ pub(super) fn converse(
     answers: &[Outcome],
 ) -> Say {
     let mut answers = answers.iter();
-    // What came of the transactions that the conversation has asked for so far.
+    // The outcomes of the transactions that `speak` has requested so far.
     let mut told = Vec::new();
     loop {
         let asked = match speak(invocation, &told) {
@@ -75,12 +75,12 @@ pub(super) fn converse(
 }
 
 impl Means {
-    /// Whether the store does this as it is asked.
+    /// Whether the system can run this transaction without emulation.
     fn can(self, wanted: &Json) -> bool {
         self == Self::CompareAndSet && !list(wanted, "then").any(|step| step["op"] == "append")
     }
 
-    /// Reads all that the transaction is about.
+    /// The request that reads all keys of the transaction.
     fn look(self, wanted: &Json) -> Invocation {
         match self {
             Self::Cas => get(together(wanted)),
@@ -88,7 +88,7 @@ impl Means {
         }
     }
 
-    /// What was read.
+    /// Decodes the response to that read.
     fn seen(self, wanted: &Json, there: &Value) -> Result<Keys, String> {
         if self == Self::Cas {
             return Ok(Keys::of(there));
@@ -105,7 +105,7 @@ impl Means {
         Ok(Keys(held.filter_map(|(key, text)| Some((key, text?))).collect()))
     }
 
-    /// Writes what has changed if all is still as it was.
+    /// The request that writes the changes, provided that nothing else has changed.
     fn write(self, wanted: &Json, there: Value, before: &Keys, after: &Keys) -> Invocation {
         match self {
             Self::Cas => {
@@ -135,7 +135,7 @@ fn list<'a>(of: &'a Json, part: &str) -> impl Iterator<Item = &'a Json> {
     of[part].as_array().into_iter().flatten()
 }
 
-/// The keys that a transaction is about.
+/// The keys that a transaction uses.
 fn names(wanted: &Json) -> BTreeSet<String> {
     let steps = list(wanted, "compare").chain(list(wanted, "then"));
     steps
@@ -143,19 +143,19 @@ fn names(wanted: &Json) -> BTreeSet<String> {
         .collect()
 }
 
-/// The key under which those are kept that a transaction is about: what stands before the dot in their names, which is the
-/// same for all of them; one for all that have no dot.
+/// The system key that stores a transaction's keys: their common prefix before the dot, or `all` if their names
+/// have no dot.
 fn together(wanted: &Json) -> String {
     let first = wanted["then"][0]["key"].as_str().unwrap_or_default();
     first.split_once('.').map_or("all", |(name, _)| name).to_owned()
 }
 
-/// Several keys and what they hold; as one text `k1=5,6,;k2=7;`, in plain letters, so that no store has to quote any.
+/// Several keys and their values. They are encoded as `k1=5,6,;k2=7;`, which no system needs to quote.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct Keys(BTreeMap<String, String>);
 
 impl Keys {
-    /// Whatever else a store tells holds no key: the checker will miss what was written.
+    /// Decodes a value. Malformed parts are dropped, so the checker reports their writes as missing.
     fn of(text: &Value) -> Self {
         let pairs = text.as_str().unwrap_or_default().split_terminator(';');
         let pairs = pairs.filter_map(|pair| pair.split_once('='));
@@ -171,8 +171,8 @@ impl Keys {
         Value::from(pairs.collect::<String>())
     }
 
-    /// Does what a transaction asks for and answers like a store that has them; none where something else stands there
-    /// than it compares with.
+    /// Applies a transaction, and returns the response that a system with transactions would give. `None` if a
+    /// comparison fails.
     fn carry_out(&mut self, asked: &Json) -> Option<Value> {
         let there = |keys: &Self, step: &Json| keys.0.get(step["key"].as_str()?).cloned();
         if !list(asked, "compare").all(|step| there(self, step).as_deref() == step["expected"].as_str()) {
@@ -206,13 +206,13 @@ mod tests {
     use crate::record::recorder::Recorder;
     use crate::workload::{LoadOptions, Workload};
 
-    /// Clients that take turns by chance.
+    /// The number of clients, which take turns at random.
     const CLIENTS: usize = 5;
 
-    /// A store. Now and then nobody learns what became of a write.
+    /// A mock system. Some of its writes have an indeterminate outcome.
     struct Store {
         keys: Keys,
-        /// Whether it compares.
+        /// Whether it enforces comparisons.
         atomic: bool,
         rng: ChaCha12Rng,
     }
@@ -253,7 +253,7 @@ mod tests {
         }
     }
 
-    /// What the checker says of some thousand turns, and how many operations were ok.
+    /// The checker's verdict on a few thousand turns, and how many operations were ok.
     fn judged(workload: &Workload, means: Means, seed: u64, atomic: bool) -> (Verdict, usize) {
         let mut load = (workload.load)(&LoadOptions {
             seed,
@@ -318,7 +318,7 @@ mod tests {
 
     #[test]
     fn transactions_are_as_good_as_what_they_are_made_of() {
-        // In one text all accounts of a bank add up, whatever a cas loses.
+        // The bank is not tested over cas: with all accounts in one value, a lost update keeps the total.
         for (workload, means) in [
             ("list-append", Means::Cas),
             ("list-append", Means::CompareAndSet),

@@ -8,7 +8,7 @@ use super::{Load, LoadOptions, Say, Workload, get, in_vain, nothing_done};
 use crate::generator::Invocation;
 use crate::system::Outcome;
 
-/// `enqueue`, spoken as `append`; `dequeue`, spoken as `get` and a `cas` that takes the first element off.
+/// `enqueue`, sent as `append`, and `dequeue`, sent as `get` and a `cas` that removes the first element.
 pub(super) static QUEUE: Workload = Workload {
     name: "queue",
     about: "enqueue and dequeue on FIFO queues",

@@ -42,7 +42,7 @@ pub(super) fn speak(invocation: &Invocation, answers: &[Outcome], decode: fn(Val
         [Outcome::Ok { value, .. }, ..] => {
             let found = match results(value.as_ref(), asked.len()) {
                 Ok(found) => found,
-                // It may have written all the same.
+                // The transaction may still have written.
                 Err(error) => return Say::Over(Outcome::Info { error }),
             };
             let filled = asked.iter().zip(found).map(|(step, found)| match step.as_list() {
@@ -77,9 +77,9 @@ fn step(asked: &Value) -> Option<Step> {
 enum Keys {
     /// Any keys in use.
     Independent,
-    /// The same, but each is retired soon.
+    /// Any keys in use, each of which is retired soon.
     ShortLived,
-    /// Those of one group, which the system keeps in one value.
+    /// The keys of one group, which the system keeps in one value.
     Grouped,
 }
 
@@ -194,7 +194,7 @@ impl Generator for Transactions {
     }
 
     fn next_of(&mut self, context: Context, _f: &'static str) -> Next {
-        // There is nothing but transactions.
+        // Every operation is a `txn`.
         self.next(context)
     }
 }

@@ -8,7 +8,7 @@ use super::{Load, LoadOptions, Say, Workload, get};
 use crate::generator::Invocation;
 use crate::system::Outcome;
 
-/// `add` and `read`, spoken as `append` and `get`.
+/// `add` and `read`, sent as `append` and `get`.
 pub(super) static SET: Workload = Workload {
     name: "set",
     about: "elements are added to sets, which are read periodically and at the end",

@@ -2,12 +2,12 @@
 
 use checker::history::Value;
 
-/// A piece that stands for a number.
+/// Encodes a number as a list element.
 pub(super) fn piece(number: i64) -> Value {
     Value::from(format!("{number},"))
 }
 
-/// The numbers of a text, oldest first; what is no number is kept as text, for the checker to judge.
+/// Decodes a list, oldest element first. An element that is not a number stays a string, for the checker to report.
 pub(super) fn elements(text: &Value) -> Vec<Value> {
     let text = match text {
         Value::Nil => "",

@@ -10,13 +10,13 @@ use crate::generator::Invocation;
 pub(crate) enum Step {
     /// Read a key.
     Get(String),
-    /// Give it a value.
+    /// Set a key to a value.
     Set(String, Value),
-    /// Add to its end.
+    /// Append a value to a key.
     Append(String, Value),
 }
 
-/// A transaction that does `steps` if each key of `compare` holds its value (nothing: does not exist).
+/// A transaction that runs `steps` if each key of `compare` has its value. Nil means that the key must not exist.
 pub(crate) fn transaction(compare: &[(String, Value)], steps: &[Step]) -> Invocation {
     let text = |value: &Value| match value {
         Value::Int(number) => json!(number.to_string()),
@@ -40,10 +40,10 @@ pub(super) fn reads(keys: impl IntoIterator<Item = String>) -> Invocation {
     transaction(&[], &steps)
 }
 
-/// What a transaction of so many steps read, one value a step; nothing for steps that wrote.
+/// The value that each of a transaction's `steps` steps read; nil for writes.
 ///
 /// # Errors
-/// When not every step was answered: whatever that means, it is no observation.
+/// If the response does not have one result per step, in which case it is not a usable observation.
 pub(crate) fn results(answer: Option<&Value>, steps: usize) -> Result<Vec<Value>, String> {
     let told = answer.and_then(Value::as_list).unwrap_or_default();
     if told.len() != steps {

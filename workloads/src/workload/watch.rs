@@ -25,10 +25,10 @@ pub(super) static WATCH: Workload = Workload {
     speak,
 };
 
-/// What the names of all keys begin with.
+/// The prefix of all keys.
 const PREFIX: &str = "k";
-/// How many streams of changes are followed at once, each by whichever worker is free: so they go on at other
-/// nodes than those that they were cut off from.
+/// How many streams of changes are followed at once. Any free worker continues a stream, so it can resume at a
+/// different node from the one where it broke.
 const STREAMS: usize = 4;
 /// Share of watches, 0 to 1, as long as a stream is free.
 const WATCHES: f64 = 0.05;
@@ -36,18 +36,18 @@ const WATCHES: f64 = 0.05;
 const READS: f64 = 0.4;
 /// Share of compare-and-sets among the writes, 0 to 1.
 const CAS: f64 = 0.4;
-/// After so many watches of one stream that told nothing, although there was something, it begins anew: the nodes
-/// may no longer keep what it has missed.
+/// A stream starts over after this many watches that returned nothing despite newer writes. The nodes may have
+/// compacted the changes that it missed.
 const FRUITLESS: u32 = 8;
 
 fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
     match (invocation.f, answers.last()) {
         (_, None) => Say::Ask(invocation.clone()),
-        // The store no longer keeps what comes after that revision: nothing was told.
+        // The system has compacted the changes after that revision, so it returned none.
         ("watch", Some(Outcome::Ok { value, .. })) if value.as_ref().is_none_or(Value::is_nil) => {
             Say::Over(match invocation.value.to_json().get("to") {
                 None => Outcome::told(Value::List(Vec::new())),
-                // Whoever asks for a change by its number has heard nothing of it.
+                // A watch that must reach a given revision has failed.
                 Some(_) => Outcome::fail(ErrorCode::Compacted.with("")),
             })
         }
@@ -55,12 +55,12 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
     }
 }
 
-/// Some stream of changes.
+/// The position of one stream of changes.
 #[derive(Debug, Clone, Default)]
 struct Stream {
-    /// The revision that it goes on from.
+    /// The revision from which it resumes.
     at: i64,
-    /// Watches in a row that told nothing although there was something.
+    /// The number of consecutive watches that returned nothing despite newer writes.
     fruitless: u32,
 }
 
@@ -68,7 +68,7 @@ struct Stream {
 #[derive(Debug, Default)]
 struct Known {
     last: i64,
-    /// What somebody saw last.
+    /// The last value that any client saw.
     seen: Value,
 }
 
@@ -76,11 +76,11 @@ struct Listen {
     rng: ChaCha12Rng,
     lives: u32,
     window: Window<Known>,
-    /// Streams that nobody listens to right now, the one that waits longest first.
+    /// The streams that no worker is following, longest idle first.
     free: VecDeque<Stream>,
-    /// By worker, the stream that it listens to.
+    /// The stream that each worker is following.
     followed: BTreeMap<usize, Stream>,
-    /// The highest revision that a write was told.
+    /// The highest revision returned to a write.
     newest: i64,
 }
 
@@ -124,7 +124,7 @@ pub(super) fn watch(from: i64, to: Option<i64>) -> Invocation {
     Invocation::new("watch", "", Value::map(asked.into_iter().chain(to)))
 }
 
-/// The last revision of those that were told.
+/// The highest revision among the changes that a watch returned.
 pub(super) fn last_told(outcome: &Outcome) -> Option<i64> {
     let Outcome::Ok {
         value: Some(value), ..
@@ -140,7 +140,7 @@ pub(super) fn last_told(outcome: &Outcome) -> Option<i64> {
 }
 
 impl Listen {
-    /// What comes next: `wanted`, where somebody wants one operation only.
+    /// The next operation, restricted to `wanted` if that is given.
     fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
         let listens = is_to_be("watch", wanted, self.rng.random_bool(WATCHES));
         let stream = if listens { self.free.pop_front() } else { None };
@@ -211,15 +211,15 @@ impl Generator for Listen {
 
 impl Load for Listen {
     fn final_reads(&self, node: usize) -> Vec<Invocation> {
-        // Each node tells the rest to some stream, up to the last write that was acknowledged.
+        // Each node delivers the rest of some stream, up to the last acknowledged write.
         let streams: Vec<&Stream> = self.free.iter().chain(self.followed.values()).collect();
         let from = streams.get(node % STREAMS).map_or(0, |stream| stream.at);
         let last = (self.newest > 0).then_some(self.newest);
         let reads = self.window.used().into_iter().map(get);
-        // At least that last one, also where the stream has had it already: it will not be told again otherwise.
+        // Request at least the last change, even if the stream has had it: otherwise the node sends nothing.
         let before_last = (self.newest - 1).max(0);
         let from = from.min(before_last);
-        // A node that does not keep changes so old may yet tell the last.
+        // A node that has compacted the older changes may still have the last one.
         let again = (from < before_last).then(|| watch(before_last, last));
         std::iter::once(watch(from, last))
             .chain(again)
@@ -255,7 +255,7 @@ mod tests {
         })
     }
 
-    /// One that knows of a write at this revision.
+    /// A generator that has seen a write at this revision.
     fn after_a_write_at(rev: i64) -> Listen {
         let mut listen = listening();
         let set = Invocation::new("set", "k0", Value::Int(1));
@@ -339,7 +339,7 @@ mod tests {
         let asked = watch(3, None);
         let gone = speak(&asked, &[Outcome::told(Value::Nil)]);
         assert_eq!(gone, Say::Over(told(&[])));
-        // At the end that is no read: somebody has to tell the last change.
+        // A final watch fails instead, because it must deliver the last change.
         let last = speak(&watch(3, Some(9)), &[Outcome::told(Value::Nil)]);
         assert!(matches!(last, Say::Over(Outcome::Fail { .. })), "{last:?}");
     }

@@ -30,7 +30,7 @@ pub(super) static WATCH_DELETE: Workload = Workload {
 
 const DELETED: &str = "deleted";
 const SHARES: [(&str, f64); 4] = [("set", 0.35), ("cas", 0.35), ("get", 0.2), ("watch", 0.1)];
-/// Watches start at one of so many of the latest deletions, and reads go to so many of the latest keys.
+/// Watches start at one of this many latest deletions, and reads go to this many latest keys.
 const RECENT: usize = 16;
 
 fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
@@ -67,7 +67,7 @@ struct Churn {
     deleted: usize,
     /// The revisions at which watches may start.
     starts: Vec<i64>,
-    /// How many workers have asked, and how many are watching.
+    /// The number of workers seen so far, and how many of them are watching.
     workers: usize,
     watching: usize,
 }
@@ -85,7 +85,7 @@ impl Churn {
         }
     }
 
-    /// The place of one of the latest among `count` things.
+    /// A random index among the last [`RECENT`] of `count` items.
     fn recent(&mut self, count: usize) -> Option<usize> {
         (count > 0).then(|| self.rng.random_range(count.saturating_sub(RECENT)..count))
     }

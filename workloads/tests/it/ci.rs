@@ -14,7 +14,7 @@ struct Said {
     summary: String,
 }
 
-/// Has the script judge a run of this history, as GitHub would.
+/// Runs the script on a run with this history, as GitHub would.
 fn judged(dir: &Path, history: &str, flags: &[&str]) -> Said {
     let run = dir.join("store/kvnode-register/1");
     fs::create_dir_all(run.join("n1")).expect("a folder");
@@ -87,7 +87,7 @@ fn an_illegal_run_is_an_error_beside_the_change() {
 fn a_run_that_is_no_evidence_fails_unless_told_otherwise() {
     let warned = tempfile::tempdir().expect("a folder");
     let failed = tempfile::tempdir().expect("a folder");
-    // Legal as far as it goes, and without an end.
+    // The history is valid so far, but truncated.
     let history = "cut-off.jsonl";
     let warned = judged(warned.path(), history, &["--unknown", "warn"]);
     let failed = judged(failed.path(), history, &[]);
@@ -120,7 +120,7 @@ fn what_cannot_be_done_is_said_before_or_after_the_run() {
     let said = call(dir.path(), &["--caps", "1MB"]);
     assert_eq!(said.code, Some(254));
     assert!(said.errors.contains("unknown argument --caps"), "{}", said.errors);
-    // A cap that nothing fits into is no news for after the run.
+    // A cap that is too small is rejected before the run, not after it.
     let said = call(dir.path(), &["--cap", "90kB", "--", "list"]);
     assert_eq!(said.code, Some(254), "{}", said.out);
     assert!(
@@ -134,7 +134,7 @@ fn what_cannot_be_done_is_said_before_or_after_the_run() {
         "{}",
         said.outputs
     );
-    // What cannot be kept hides no verdict.
+    // A failure to save the bundle does not hide the verdict.
     let said = judged(dir.path(), "stale-read.jsonl", &["--out", "/proc/no-folder"]);
     assert_eq!(said.code, Some(1), "{}", said.out);
     assert!(

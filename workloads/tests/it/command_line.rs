@@ -12,7 +12,7 @@ use nix::unistd::Pid;
 use crate::leftovers::all_gone;
 use crate::program::{folder, said, workloads};
 
-/// What went wrong is said in one line that contains `expected`, with exit code `code`.
+/// Asserts that the command exits with `code` and prints a one-line error that contains `expected`.
 fn refused(dir: &Path, args: &[&str], code: i32, expected: &str) {
     let output = workloads(dir).args(args).output().expect("starts");
     let (status, _, errors) = said(&output);
@@ -93,7 +93,7 @@ fn help_and_list_succeed() {
     }
 }
 
-/// A system whose nodes are the shell command given, and must be ready within so many seconds.
+/// A system whose nodes run `script`, and must be ready within `within_s` seconds.
 fn system(dir: &Path, script: &str, within_s: u32) -> PathBuf {
     let text = format!(
         r#"
@@ -240,7 +240,7 @@ fn a_quiet_run_is_linearizable_and_can_be_judged_again() {
     assert_eq!(again.status.code(), Some(0), "{}", said(&again).1);
     assert!(latest.join("results.json").is_file());
 
-    // The same history with one lie in it is illegal, and says so.
+    // With one read falsified, the same history is reported as invalid.
     let history = fs::read_to_string(latest.join("history.jsonl")).expect("read");
     let mut lied = false;
     let lie = history.lines().map(|line| {
@@ -265,7 +265,7 @@ fn a_quiet_run_is_linearizable_and_can_be_judged_again() {
         "{out}"
     );
 
-    // And one that is no history names the line.
+    // A malformed history gets an error that names the line.
     let broken: String = history
         .lines()
         .take(5)
@@ -307,13 +307,13 @@ fn ctrl_c_checks_what_there_is() {
 #[test]
 fn ctrl_c_after_the_load_is_no_evidence_and_a_second_one_ends_at_once() {
     let dir = folder();
-    // With much to read at the end.
+    // Many keys make the final reads take long.
     let many_keys = ["--time-limit", "3s", "--ops-per-key", "1"];
     let mut run = Run::start(dir.path(), &[&QUIET[..], &many_keys].concat());
     run.until("load over; healing");
     kill(run.pid(), Signal::SIGINT).expect("signalled");
     let (code, seen) = run.end();
-    // What nobody read at the end may be lost.
+    // Keys that missed their final read may have lost writes, so the verdict is unknown.
     assert_eq!(code, Some(2), "{seen}");
     assert!(seen.contains("cut short: Ctrl-C"), "{seen}");
     assert!(dir.path().join("store/latest/results.json").is_file());
@@ -325,7 +325,7 @@ fn ctrl_c_after_the_load_is_no_evidence_and_a_second_one_ends_at_once() {
     run.until("again exits at once");
     kill(run.pid(), Signal::SIGINT).expect("signalled");
     let (code, seen) = run.end();
-    // Whoever is very slow to ask again finds it judged.
+    // If the second signal arrives late, the run has already been checked.
     assert!(matches!(code, Some(255 | 2)), "{code:?}: {seen}");
     all_gone(dir.path());
 }
@@ -348,7 +348,7 @@ fn sigkill_leaves_nothing_running_and_a_history_that_can_be_judged() {
     );
     assert_eq!(code, Some(2), "{out}{errors}");
     assert!(out.contains("was the runner killed?"), "{out}");
-    // The next one finds that nobody owns what was left.
+    // The next command finds that the leftover files have no owner.
     refused(dir.path(), &["status"], 255, "The last run was killed");
     refused(dir.path(), &["status"], 255, "no cluster is running");
 }
@@ -393,7 +393,7 @@ fn a_cluster_goes_up_serves_and_goes_down() {
     refused(dir.path(), &["down"], 255, "no cluster is running");
 }
 
-/// Neither finds the other running.
+/// Both start before either can see the other running.
 #[test]
 fn of_two_clusters_that_come_up_at_once_one_does() {
     let dir = folder();

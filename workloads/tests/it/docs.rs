@@ -35,7 +35,7 @@ fn pages() -> Vec<PathBuf> {
     pages
 }
 
-/// A line of a page, and whether it is prose or stands in a block of code.
+/// A line of a page, either prose or code.
 #[derive(PartialEq)]
 enum Line<'a> {
     Prose(&'a str),
@@ -48,8 +48,8 @@ fn lines(text: &str) -> Vec<(usize, Line<'_>)> {
     for (line, number) in text.lines().zip(1..) {
         let fence = line.trim_start().starts_with("```");
         fenced ^= fence;
-        // An indented line is code where a blank line stands before it; after a list it goes on with the list,
-        // which for commands and links makes no difference.
+        // An indented line after a blank line counts as code. After a list it really continues the list, but that
+        // makes no difference for commands and links.
         indented = line.starts_with("    ") && (after_blank || indented);
         after_blank = line.trim().is_empty();
         if fence {
@@ -69,7 +69,7 @@ fn lines(text: &str) -> Vec<(usize, Line<'_>)> {
 
 /// The targets of links and pictures in a line of prose.
 fn links(line: &str) -> Vec<&str> {
-    // What stands between backticks is no link.
+    // Text between backticks is not a link.
     let mut found = Vec::new();
     for (part, number) in line.split('`').zip(0..) {
         if number % 2 == 1 {
@@ -113,7 +113,7 @@ fn anchors(text: &str) -> BTreeSet<String> {
     anchors
 }
 
-/// Why a link leads nowhere.
+/// Why a link is broken, if it is.
 fn broken(page: &Path, link: &str) -> Option<String> {
     if ["http://", "https://", "mailto:"]
         .iter()
@@ -124,7 +124,7 @@ fn broken(page: &Path, link: &str) -> Option<String> {
     let (path, anchor) = link
         .split_once('#')
         .map_or((link, None), |(path, anchor)| (path, Some(anchor)));
-    // The page itself, where only an anchor is named; a chapter without a page is mdbook's way to announce one.
+    // A bare anchor refers to the page itself. An empty link is mdbook's syntax for a draft chapter.
     let target = match path {
         "" if anchor.is_none() => {
             return (!page.ends_with("SUMMARY.md")).then(|| "an empty link".to_owned());
@@ -182,10 +182,10 @@ fn links_that_lead_nowhere_are_found() {
     assert_eq!(anchors(text), ["a", "a-1", "a-b-c-d"].map(str::to_owned).into());
 }
 
-/// The arguments of `workloads` in a line of code, where it calls it.
+/// The arguments of `workloads`, if this line of code calls it.
 fn typed(line: &str) -> Option<Vec<String>> {
     let line = line.strip_prefix("$ ").unwrap_or(line);
-    // What people are told beside a command.
+    // Strip the explanation that follows a command.
     let line = line.split("   ").next().unwrap_or(line);
     let line = line.split(" # ").next().unwrap_or(line);
     let rest = [

@@ -90,7 +90,7 @@ fn members_come_and_go_and_elections_are_struck() {
         "{handed:?}"
     );
 
-    // Out, and back in: kvnode takes back only who comes with empty hands.
+    // Remove a node and add it back. kvnode readmits only a node with an empty data directory.
     let removed = cluster.apply(r#"{"fault":"membership","target":"n4","change":"remove"}"#);
     assert!(
         seen(&removed.seen).contains("members are n1, n2, n3, n5"),
@@ -108,7 +108,7 @@ fn members_come_and_go_and_elections_are_struck() {
         "{replaced:?}"
     );
 
-    // Heal brings a removed node back as well, and after links are good again.
+    // Healing also adds a removed node back, after it has restored the links.
     cluster.apply(r#"{"fault":"membership","target":"n5","change":"remove"}"#);
     cluster.apply(r#"{"fault":"partition","shape":"one n5"}"#);
     assert_eq!(cluster.heal().undone.len(), 2);
@@ -118,7 +118,7 @@ fn members_come_and_go_and_elections_are_struck() {
     assert!(struck.description.contains(", then "), "{struck:?}");
     cluster.heal();
 
-    // Not in the file: said before anything is done.
+    // A node that is not in the cluster file is rejected before anything is done.
     let refused = cluster.ask(&Question::Apply {
         fault: serde_json::from_str(r#"{"fault":"membership","target":"n9","change":"remove"}"#)
             .expect("a fault"),

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::patience::wait_until;
 
-/// Processes that name `dir` on their command line: the nodes do, by their data directories.
+/// The processes with `dir` on their command line. That includes the nodes, through their data directories.
 fn processes_of(dir: &Path) -> Vec<String> {
     let needle = dir.to_str().expect("text");
     let entries = fs::read_dir("/proc").expect("/proc").flatten();

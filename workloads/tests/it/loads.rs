@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::program::{said, workloads};
 
-/// A short run that must exit with this code; its `results.json`.
+/// Performs a short run that must exit with `code`, and returns its `results.json`.
 fn run(dir: &Path, workload: &str, more: &[&str], code: i32) -> serde_json::Value {
     let output = workloads(dir)
         .args(["run", "--workload", workload])
@@ -51,7 +51,7 @@ fn what_is_watched_counted_and_moved_at_once_is_valid_and_evidence() {
             assert!(done(&results, f) >= 10, "{workload}: {f}: {results}");
         }
     }
-    // The watches told something, and told it to each other's successors.
+    // The watches returned changes, and later watches resumed from earlier ones.
     let watched = std::fs::read_dir(dir.path().join("store/kvnode-watch")).expect("a run");
     let folder = watched
         .map(|entry| entry.expect("an entry").path())
@@ -76,7 +76,7 @@ fn what_is_watched_counted_and_moved_at_once_is_valid_and_evidence() {
     );
 }
 
-/// A store without transactions has them by cas, and they are as good as that.
+/// Transactions are emulated by cas if the system has none, and are correct only if its cas is atomic.
 #[test]
 fn transactions_by_cas_are_valid_where_cas_is_atomic_and_illegal_where_not() {
     let dir = crate::program::folder();
@@ -98,8 +98,8 @@ fn transactions_by_cas_are_valid_where_cas_is_atomic_and_illegal_where_not() {
     run(dir.path(), "list-append", &[&load[..], &bug].concat(), 1);
 }
 
-/// A store that speaks HTTPS, with a certificate of its own for no address, and wants to see one of its clients: they
-/// get through, and so does the nemesis, which asks who leads.
+/// The system serves HTTPS with a self-signed certificate that names no address, and requires a client certificate.
+/// Both the clients and the nemesis' leader query get through.
 #[test]
 fn a_store_behind_tls_is_tested_like_any_other() {
     let dir = crate::program::folder();
@@ -129,7 +129,7 @@ fn a_store_behind_tls_is_tested_like_any_other() {
     assert!(done(&results, "set") >= 50, "{results}");
 }
 
-/// Followers that send clients to the leader answer no reads, not even the last ones, and nothing is wrong with that.
+/// Followers that redirect to the leader serve no reads, not even final ones, and the run is still valid.
 #[test]
 fn a_store_whose_followers_send_clients_to_the_leader_is_valid_and_evidence() {
     let dir = crate::program::folder();
@@ -173,25 +173,25 @@ fn a_store_whose_followers_send_clients_to_the_leader_is_valid_and_evidence() {
             .is_some_and(|error| error.starts_with("sent to another node")),
         "{most}"
     );
-    // What is taken out at the end is taken out of whoever serves.
+    // The final dequeues go to whichever node serves requests.
     let quiet = ["--system", system, "--nemesis", "none", "--time-limit", "3s"];
     let results = run(dir.path(), "queue", &quiet, 0);
     assert!(done(&results, "enqueue") >= 10, "{results}");
 }
 
-/// What clients asked for until the load of the last run was over.
+/// The invocations of the last run, up to the end of its load.
 fn invoked(dir: &Path) -> Vec<serde_json::Value> {
     let history = std::fs::read_to_string(dir.join("store/latest/history.jsonl")).expect("read");
     let events = history.lines().skip(1);
     let events = events.map(|line| serde_json::from_str::<serde_json::Value>(line).expect("JSON"));
-    // What the nemesis or the runner notes ends the load at the latest.
+    // The `load-over` event marks the end of the load.
     events
         .take_while(|event| event["f"] != "load-over")
         .filter(|event| event["type"] == "invoke")
         .collect()
 }
 
-/// What shapes the load is in the history, told in the results, and comes again with the command that repeats it.
+/// The load's shape shows in the history, the results, and the command that reproduces the run.
 #[test]
 fn bursts_reserved_clients_and_unequal_keys_are_as_they_were_asked_for() {
     const BURST: usize = 30;
@@ -261,7 +261,7 @@ fn bursts_reserved_clients_and_unequal_keys_are_as_they_were_asked_for() {
     }
     assert_eq!(by_client[&0], does(&["get"]));
     assert_eq!(by_client[&2], does(&["set"]));
-    // Of ten keys at 1/n^1.5 the first has half of all; alike, each would have a tenth.
+    // With weights 1/n^1.5, the first of ten keys gets half of the operations instead of a tenth.
     let most = keys.values().max().expect("some");
     assert!(most * 3 > load.len(), "{keys:?}");
 }
@@ -302,12 +302,12 @@ fn phases_weights_and_a_number_of_operations_are_as_they_were_asked_for() {
     assert!(done[&(false, "get")] > done[&(false, "set")], "{done:?}");
 }
 
-/// Whatever is judged, it is judged while the load is on, which ends then.
+/// For each model, the online checker finds the violation during the load and ends it.
 #[test]
 fn what_is_not_atomic_and_what_is_stale_ends_the_run_of_whoever_looks_for_it() {
     let dir = crate::program::folder();
     let cases = [
-        // A node that stood still for a while answers from what it had.
+        // A node that was paused serves stale state.
         ("monotonic", "follower-read", "pause"),
         ("watch", "follower-read", "pause"),
         ("set", "follower-read", "none"),

@@ -14,7 +14,7 @@ use crate::leftovers::all_gone;
 use crate::patience::wait_until;
 use crate::program::{folder, workloads};
 
-/// A small quiet load; how long it lasts comes behind it.
+/// The flags of a small load without faults. The caller appends its duration.
 const QUIET: [&str; 7] = [
     "--nodes",
     "3",
@@ -25,7 +25,7 @@ const QUIET: [&str; 7] = [
     "--time-limit",
 ];
 
-/// Exit code, and all that was said.
+/// Runs `workloads`, and returns its exit code and all output.
 fn ran(dir: &Path, args: &[&str]) -> (Option<i32>, String) {
     let (code, out, errors) = crate::program::said(&workloads(dir).args(args).output().expect("starts"));
     (code, out + &errors)
@@ -36,7 +36,7 @@ fn json(path: &Path) -> Value {
     serde_json::from_slice(&bytes).expect("JSON")
 }
 
-/// Folders of runs in a folder of many.
+/// The run folders of a campaign.
 fn runs(out: &Path) -> Vec<PathBuf> {
     let below = |path: PathBuf| {
         let entries = fs::read_dir(path).expect("there").flatten();
@@ -48,7 +48,7 @@ fn runs(out: &Path) -> Vec<PathBuf> {
     runs
 }
 
-/// Starts it, and waits until the first of its runs records its history.
+/// Starts a campaign, and waits until its first run records a history.
 fn under_way(dir: &Path, out: &Path, args: &[&str]) -> Child {
     let link = out.join("runs/current");
     let before = fs::read_link(&link).ok();
@@ -92,7 +92,7 @@ fn a_soak_goes_on_where_it_was_ended_and_counts_every_seed_once() {
     child.wait().expect("waits");
     all_gone(dir.path());
     assert_eq!(runs(&out).len(), 1);
-    // Ctrl-C in the middle of it: the state stays, the run does not.
+    // Ctrl-C during a run: the campaign's state is kept, and the run is discarded.
     let mut child = under_way(dir.path(), &out, &soak("2", "3s"));
     signal(&child, Signal::SIGINT);
     let text = said(&mut child);
@@ -101,7 +101,7 @@ fn a_soak_goes_on_where_it_was_ended_and_counts_every_seed_once() {
     assert_eq!(status.code(), Some(2), "nothing was tested: {text}");
     all_gone(dir.path());
     assert_eq!(runs(&out), Vec::<PathBuf>::new(), "{text}");
-    // Now to its end.
+    // Now let it finish.
     let (code, text) = ran(dir.path(), &soak("2", "3s"));
     assert_eq!(code, Some(0), "{text}");
     assert!(
@@ -128,7 +128,7 @@ fn a_soak_goes_on_where_it_was_ended_and_counts_every_seed_once() {
         "{text}"
     );
     assert!(!text.contains("1/2"), "took {:?}: {text}", before.elapsed());
-    // Other settings are another soak.
+    // Different settings cannot resume the same soak.
     let (code, text) = ran(dir.path(), &soak("2", "4s"));
     assert_eq!(code, Some(255), "{text}");
     assert!(text.contains("--fresh"), "{text}");
@@ -267,7 +267,7 @@ fn a_clean_run_beside_those_with_bugs_starts_and_keeps_clean_nodes() {
         (code, version(code), text)
     };
     std::thread::scope(|scope| {
-        // Its nodes die and are started again all the time, while others are built, put in place and put back.
+        // Its nodes are killed and restarted while planted builds replace and restore the program.
         let clean = scope.spawn(|| run("clean", &["--nemesis", "kill", "--time-limit", "10s"]));
         let mut planted = String::new();
         let mut times = 0;
@@ -399,7 +399,7 @@ fn a_certain_failure_is_reduced_to_the_smallest_run_and_that_fails_again() {
 fn a_matrix_lists_what_makes_no_sense_and_never_passes_it() {
     let dir = folder();
     let out = dir.path().join("matrix");
-    // A store that knows single values only.
+    // A system without `append`.
     let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../systems/kvnode.toml"))
         .expect("read");
     let (before, rest) = text.split_once("[operation.append]").expect("it can append");
@@ -438,7 +438,7 @@ fn a_matrix_lists_what_makes_no_sense_and_never_passes_it() {
         .iter()
         .find(|cell| cell["workload"] == "append");
     assert_eq!(skipped.expect("listed")["tally"]["valid"], 0);
-    // All of it makes no sense: that is an error, not a green nothing.
+    // If no combination can run, that is an error, not an empty success.
     let args = [
         "matrix",
         "--systems",

@@ -1,4 +1,4 @@
-//! Stores that are slow to fail over or to recover, or never do: faults keep their pace, and no pass is empty.
+//! Systems that fail over or recover slowly, or never: faults adapt to their pace, and no run passes vacuously.
 
 use std::fs;
 use std::path::Path;
@@ -22,7 +22,7 @@ pub(crate) fn fragile_with(dir: &Path, tables: &str) -> String {
     format!("--workload register --concurrency 4 --system {}", path.display())
 }
 
-/// What a run left.
+/// The output, results and plan of a run.
 pub(crate) struct Run {
     pub(crate) out: String,
     pub(crate) results: Value,
@@ -51,7 +51,7 @@ pub(crate) fn latest_run(dir: &Path, out: String) -> Run {
     }
 }
 
-/// The flags for kvnode with timeouts 30 times as long, with or without a way to ask who leads.
+/// The flags for kvnode with timeouts 30 times as long, with or without a leader request.
 fn slow_kvnode(dir: &Path, knows_leader: bool) -> String {
     let timeouts = r#""--heartbeat-ms", "1200", "--election-min-ms", "2400", "--election-max-ms", "3600","#;
     let mut text = include_str!("../../../systems/kvnode.toml")

@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-/// A folder that goes with the test.
+/// A temporary folder that is removed when dropped.
 pub(crate) fn folder() -> tempfile::TempDir {
     tempfile::tempdir().expect("a folder")
 }
 
-/// The program at the root of the repository, with its store in `dir/store`.
+/// A `workloads` command that runs at the repository's root, with `dir/store` as its results directory.
 pub(crate) fn workloads(dir: &Path) -> Command {
-    // Whoever starts the tests in the background may have Ctrl-C ignored, and children inherit that.
+    // Tests started in the background may ignore SIGINT, and children would inherit that.
     let mut command = Command::new("env");
     command
         .args(["--default-signal=INT,QUIT,HUP", env!("CARGO_BIN_EXE_workloads")])
@@ -24,7 +24,7 @@ pub(crate) fn workloads(dir: &Path) -> Command {
     command
 }
 
-/// Exit code, standard output and standard error of what has ended.
+/// The exit code, standard output and standard error of a finished command.
 pub(crate) fn said(output: &Output) -> (Option<i32>, String, String) {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (output.status.code(), text(&output.stdout), text(&output.stderr))

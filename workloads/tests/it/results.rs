@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
-/// A run whose history is made of these lines, judged by the program; its exit code and its folder.
+/// Has the program check a run with this history. Returns the exit code and the run's folder.
 fn judged(dir: &Path, name: &str, lines: &str, more: &[&str]) -> (Option<i32>, PathBuf) {
     let run = dir.join(name);
     fs::create_dir_all(&run).expect("a folder");
@@ -25,7 +25,7 @@ fn judged(dir: &Path, name: &str, lines: &str, more: &[&str]) -> (Option<i32>, P
     (output.status.code(), run)
 }
 
-/// Events in their places, one instant after the other.
+/// A history of these events, with consecutive indexes and times.
 fn lines(header: Value, events: &[Value]) -> String {
     let mut text = format!("{header}\n");
     for (event, index) in events.iter().zip(0..) {
@@ -45,7 +45,7 @@ fn nemesis(f: &str, value: Value) -> Value {
     json!({"process": "nemesis", "type": "info", "f": f, "value": value})
 }
 
-/// A run that did what it had to, with whatever else is put in before its end.
+/// The history of a complete run, with the events `more` inserted before its end.
 fn whole(more: &[Value], replicas: Value) -> String {
     let header = json!({"ordeal": 1, "model": "kv", "seed": 7, "nodes": ["n1", "n2"], "started": "2026-11-21T00:00:00Z"});
     let mut events = vec![
@@ -72,8 +72,8 @@ fn whole(more: &[Value], replicas: Value) -> String {
     lines(header, &events)
 }
 
-/// Sixteen elements put into a queue at once come out backwards: whoever looks for an order
-/// tries many.
+/// A history in which sixteen concurrently enqueued elements are dequeued in reverse, so that the search must try
+/// many orders.
 fn too_hard() -> String {
     let event = |process: u64, kind: &str, f: &str, value: Value| json!({"process": process, "type": kind, "f": f, "value": value});
     let mut events: Vec<Value> = (0..16).map(|n| event(n, "invoke", "enqueue", json!(n))).collect();

@@ -1,26 +1,26 @@
 //! Validates the files of a run against their published schemas.
 //!
-//! The schemas in `docs/schema` are open, so that a reader of today passes over what a later version adds. Here
-//! they are closed: a field that they do not name fails the test, and so cannot stay undocumented.
+//! The schemas in `docs/schema` are open, so that current readers ignore fields added later. These tests close them:
+//! a field that a schema does not name fails the test, and so cannot stay undocumented.
 
 use std::fs;
 use std::path::Path;
 
 use serde_json::Value;
 
-/// Complains about a `results.json` that is not as its schema says.
+/// Validates a `results.json` against its schema.
 pub(crate) fn results(path: &Path) -> Result<(), String> {
     document("results", path)
 }
 
-/// Complains about a JSON file that is not as the schema of this name says.
+/// Validates a JSON file against the schema `name`.
 pub(crate) fn document(name: &str, path: &Path) -> Result<(), String> {
     let text = fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
     let value = serde_json::from_str(&text).map_err(|error| format!("{}: {error}", path.display()))?;
     Validator::closed(name).check(&value, &path.display().to_string())
 }
 
-/// Complains about the first line of a `history.jsonl` that is not as its schema says.
+/// Validates each line of a `history.jsonl`, and reports the first invalid one.
 pub(crate) fn history(path: &Path) -> Result<(), String> {
     let text = fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
     let validator = Validator::closed("history-line");
@@ -61,7 +61,7 @@ impl Validator {
         Self { schemas, root }
     }
 
-    /// Says where and how `value` departs from the schema.
+    /// Validates `value`. The error says where and how it violates the schema.
     pub(crate) fn check(&self, value: &Value, place: &str) -> Result<(), String> {
         self.schemas
             .validate(value, self.root)
@@ -69,7 +69,7 @@ impl Validator {
     }
 }
 
-/// Forbids whatever the objects of a schema do not name.
+/// Makes every object in a schema reject properties that it does not name.
 fn close(schema: &mut Value) {
     match schema {
         Value::Object(map) => {

@@ -1,6 +1,6 @@
 //! Tests of `workloads serve`: routes, path confinement, the live view, and the pages in Chromium.
 //!
-//! Pictures stay beside the test's binary, in `serve-samples/`, to be looked at.
+//! Screenshots are saved for inspection in `serve-samples/`, beside the test binary.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -16,7 +16,7 @@ use nix::unistd::Pid;
 use crate::patience::{PATIENCE, wait_until};
 use crate::program::{folder, said, workloads};
 
-/// A server of a store, ended when dropped.
+/// A server for a results directory. It is stopped when dropped.
 struct Server {
     child: Child,
     address: SocketAddr,
@@ -41,7 +41,7 @@ impl Server {
         Self { child, address }
     }
 
-    /// Sends a request as it is; gives the status, the head and the body.
+    /// Sends a raw request, and returns the status, the headers and the body.
     fn ask(&self, request: &str) -> (u16, String, String) {
         let mut stream = TcpStream::connect(self.address).expect("connects");
         stream.set_read_timeout(Some(PATIENCE)).expect("set");
@@ -65,7 +65,7 @@ impl Server {
         ))
     }
 
-    /// Ends it as a person would.
+    /// Stops the server with SIGINT, and returns its exit code.
     fn end(mut self) -> Option<i32> {
         kill(
             Pid::from_raw(i32::try_from(self.child.id()).expect("a pid")),
@@ -83,7 +83,7 @@ impl Drop for Server {
     }
 }
 
-/// A store with two finished runs, one of them hostile, and things outside that must stay there.
+/// A results directory with two finished runs, one of them hostile, and files outside it that must not be served.
 fn store(dir: &Path) -> PathBuf {
     let store = dir.join("store");
     let make = |run: &str, settings: &str, results: &str| {
@@ -298,7 +298,7 @@ fn a_run_is_seen_while_it_goes_on_and_its_export_has_its_verdict() {
         body.contains("▸ running") && body.contains("href=\"/live/kvnode-mix/"),
         "{body}"
     );
-    // In its first moments a run has nothing to judge, and its page says so.
+    // At first a run has nothing to check, and its page says so.
     let mut body = String::new();
     let judged = || {
         let (status, _, page) = server.get("/live/current");
@@ -368,7 +368,7 @@ fn a_run_is_seen_while_it_goes_on_and_its_export_has_its_verdict() {
     assert_eq!((edn.len(), legal(&edn)), (ours.len(), legal(&ours)));
 }
 
-/// Starts a run with a store of its own, and waits until it records its history.
+/// Starts a run in the results directory `store`, and waits until it records its history.
 fn under_way(store: &Path, time_limit: &str) -> Child {
     let mut child = workloads(store)
         .args(["run", "--nodes", "3", "--nemesis", "pause", "--rate", "200"])
@@ -388,7 +388,7 @@ fn under_way(store: &Path, time_limit: &str) -> Child {
     child
 }
 
-/// Pictures of what is open, by day, by night and on a telephone, where it must fit.
+/// Takes screenshots of the open page in light mode, in dark mode and at phone width, where it must fit.
 fn pictures(browser: &Browser, name: &str) {
     let kept = browser::samples("serve-samples");
     for (width, scheme, picture) in [
@@ -435,7 +435,7 @@ fn the_pages_run_in_a_browser_without_complaint() {
         );
         pictures(&browser, name);
     }
-    // By keys alone: the newest run and the one before it, marked and compared.
+    // Select and compare the two newest runs with the keyboard alone.
     browser.open(&format!("http://{}/", server.address));
     browser.press("jxjx");
     let marked = "document.querySelectorAll('table.runs input:checked').length";
@@ -451,7 +451,7 @@ fn a_run_is_watched_in_a_browser_until_its_verdict() {
     let store = dir.path().join("store");
     let mut run = under_way(&store, "120s");
     let server = Server::of(&store);
-    // From the table to the run that goes on, as a person gets there.
+    // Follow the table's link to the active run, as a user would.
     browser.open(&format!("http://{}/", server.address));
     let there = browser.ask("return document.querySelector('a[href^=\"/live/\"]').href");
     browser.open(there.as_str().expect("a link to the live view"));
@@ -460,7 +460,7 @@ fn a_run_is_watched_in_a_browser_until_its_verdict() {
     browser.wait_until("Number(document.querySelector('#live').dataset.seen) >= 1");
     assert_eq!(browser.ask(&format!("return {}", shown("phase"))), "load");
     browser.wait_until(&format!("{}.startsWith('no violation up to ')", shown("verdict")));
-    // It moves without being loaded again.
+    // The page updates without a reload.
     let before = browser.ask(&format!(
         "window.sameDocument = true; return Number({})",
         shown("ok")
@@ -477,7 +477,7 @@ fn a_run_is_watched_in_a_browser_until_its_verdict() {
     pictures(&browser, "live");
     kill(Pid::from_raw(run.id() as i32), Signal::SIGINT).expect("signalled");
 
-    // It ends where the verdict is, and with the run's own.
+    // When the run ends, the page moves to the report and shows the run's verdict.
     browser.wait_until("location.pathname.startsWith('/run/') && document.readyState === 'complete'");
     run.wait().expect("waits");
     let results = fs::read(store.join("latest/results.json")).expect("written");
@@ -488,7 +488,7 @@ fn a_run_is_watched_in_a_browser_until_its_verdict() {
         page.as_str().is_some_and(|page| page.contains(sentence)),
         "{sentence} in {page}"
     );
-    // It was cut short, and may have done too little to be evidence; wrong it is not.
+    // The run was cut short, so it may be inconclusive, but it must not be invalid.
     assert_ne!(results["valid"], false, "{sentence}");
     assert_eq!(browser.console(), Vec::<String>::new());
     pictures(&browser, "over");

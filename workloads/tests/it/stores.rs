@@ -12,8 +12,8 @@ use crate::program::{folder, said, workloads};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
-/// A system over HTTP whose nodes are a Python program that serves as the function `answer` says: it gets the
-/// path, and returns status and body, or raises. `limit` is a shell command that bounds what it may take.
+/// An HTTP system whose nodes are a Python program. Its function `answer` gets the path, and returns a status and
+/// a body or raises. `limit` is a shell command that limits the node's resources.
 fn python(dir: &Path, limit: &str, answer: &str) -> PathBuf {
     let script = format!(
         r#"
@@ -271,7 +271,7 @@ fn a_full_disk_stops_the_run_and_leaves_a_history_that_can_be_judged() {
     fs::create_dir(&mount).expect("a folder");
     let kept = dir.path().join("kept");
     fs::create_dir(&kept).expect("a folder");
-    // The disk is there for this command only; what is on it is copied away before it goes.
+    // The tmpfs exists only during this command, so the history is copied out first.
     let script = format!(
         "mount -t tmpfs -o size=300k none {mount} && {program} run --store {mount} --nodes 3 --nemesis none \
          --time-limit 60s --rate 2000 --seed 1 --system workloads/examples/maelstrom/maelstrom.toml; code=$?; \
@@ -329,14 +329,14 @@ fn ctrl_c_while_the_cluster_starts_ends_it() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("starts");
-    // The node's log is made when its process is.
+    // The node's log is created when its process starts.
     let current = dir.path().join("store/current");
     let begun = || {
         assert!(child.try_wait().expect("waits").is_none(), "it ended early");
         current.join("n1/node.log").exists()
     };
     wait_until(begun, || "no node was started".to_owned());
-    // Signals are heard once the cluster runs, which is a moment after its first process does.
+    // Signals are handled once the cluster is up, shortly after its first process starts.
     let pid = Pid::from_raw(i32::try_from(child.id()).expect("a pid"));
     wait_until(
         || current.join("cluster.json").exists(),
@@ -425,7 +425,7 @@ fn a_typed_maelstrom_node_gets_only_integers() {
     assert!(history.contains("[null,"), "seed 1 has a cas from nothing");
 }
 
-/// kvnode's file with something changed, and what the doctor says of it.
+/// Runs the doctor on kvnode's file with `from` replaced by `to`. Returns the exit code and the output.
 fn doctor(dir: &Path, from: &str, to: &str) -> (Option<i32>, String) {
     let text = include_str!("../../../systems/kvnode.toml");
     assert!(text.contains(from), "the test must change something");

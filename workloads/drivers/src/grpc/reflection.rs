@@ -27,7 +27,7 @@ struct Request {
     list_services: Option<String>,
 }
 
-/// Those of `ServerReflectionResponse`. After an error, neither is set.
+/// The fields of `ServerReflectionResponse` that are used here. After an error, neither is set.
 #[derive(Message)]
 struct Response {
     #[prost(message, optional, tag = "4")]

@@ -3,7 +3,7 @@
 use super::session::{Failure, Session, Technique};
 use super::tables;
 
-/// Whether a value from the server is one that can be put between quotes, as all that the driver writes can.
+/// Whether a value from the server is safe to quote as an SQL literal. Every value that the driver writes is.
 pub(super) fn is_literal(value: &str) -> bool {
     value.chars().all(|c| c.is_ascii_digit() || c == ',' || c == '-')
 }

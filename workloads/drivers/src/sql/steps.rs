@@ -47,12 +47,12 @@ pub(super) fn run(session: &mut Session, steps: &[Step]) -> Result<Json, Failure
     })
 }
 
-/// The copy of a key's row, if it is one that has copies.
+/// The copy of a key's row, if the key has copies.
 fn copy(session: &Session, key: i64) -> Option<Row> {
     (key % 3 == 0 && session.uses(Technique::Delete)).then(|| Row::new(session, COPIES, key))
 }
 
-/// The value for a step to probe for, if it is to probe. It is read before the transaction, so it takes no locks there.
+/// The value that a step probes for, if any. It is read before the transaction, so the read takes no locks in it.
 fn guess(session: &mut Session, &Step(kind, key, _): &Step) -> Result<Option<String>, Failure> {
     let probes = kind == Kind::R && session.uses(Technique::Probe) && session.choose(4) > 0;
     match copy(session, key).filter(|_| probes) {

@@ -46,8 +46,8 @@ fn all(session: &Session) -> Vec<(String, &'static str)> {
     (0..SHARDS).flat_map(shard).chain([accounts]).collect()
 }
 
-/// Creates the tables. With a run's id, one that exists is from an earlier attempt. Without an id it may be anybody's,
-/// and is an error.
+/// Creates the tables. With a run id, an existing table is from an earlier attempt and is reused. Without one, it
+/// may belong to another application, so it is an error.
 pub(super) fn create(session: &mut Session) -> Result<(), Failure> {
     let condition = session.run().map_or("", |_| "IF NOT EXISTS ");
     let options = if session.is_mysql() {

@@ -20,9 +20,9 @@ use crate::analysis::revisions::{given_twice, left_out};
 use crate::analysis::timeline::Harm;
 use crate::record::results::Finding;
 
-/// What an anomaly says of its cause without further evidence.
+/// What an anomaly alone implies about its cause.
 enum Symptom {
-    /// Nothing else leads to it.
+    /// This is the only possible cause.
     Proves(CauseKind),
     /// This is its cause unless a fault made the system lose writes.
     Suggests(CauseKind),
@@ -87,7 +87,7 @@ impl<'a> Evidence<'a> {
                 .erasure(self.proof_span())
                 .unwrap_or_else(|| Blame::of(CauseKind::BrokenLease)),
             (Some(Symptom::Suggests(cause)), _) => Blame::of(cause),
-            // An old leader that goes on after a failover also leaves replicas that differ.
+            // A deposed leader that keeps serving after a failover also makes replicas diverge.
             (_, Some(loss)) if loss.cause == CauseKind::LostInFailover && self.is_split_brain() => loss,
             _ if self.has(Fate::Diverged)
                 || self.findings.iter().any(|finding| finding.kind == "divergence") =>
@@ -111,7 +111,7 @@ impl<'a> Evidence<'a> {
         blame::lost_writes(self.history, &self.timeline, loss)
     }
 
-    /// The blame for the first writes that are known to be gone.
+    /// Explains the first writes that are known to be lost.
     fn proved_loss(&self) -> Option<Blame> {
         if let Some(loss) = self.first_disappearance(Fate::Lost) {
             let blame = self.blame(loss);
@@ -135,7 +135,7 @@ impl<'a> Evidence<'a> {
             present_at: first.invoked_at(),
             missed_at: second.completed_at()?,
         });
-        // Where a delete starts a key's revisions again, a repeated one proves nothing without a fault in between.
+        // A delete may reset a key's revisions, so a repeated one is evidence only with a fault in between.
         blame.fault.is_some().then(|| {
             let revision = first.told_rev().unwrap_or_default();
             blame.because(format!(
@@ -146,7 +146,7 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    /// A system that also loses writes under a steady leader loses some during a failover by chance.
+    /// Looks for a loss under a stable leader. If there is one, the losses during a failover are coincidental.
     fn loss_without_failover(&self) -> Option<Blame> {
         let last = self.with_fate(Fate::Lost).last()?;
         let blame = self.blame(Disappearance {
@@ -185,11 +185,11 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    /// From the last right read of a bank or counter to the first wrong one.
+    /// The interval from the last correct read of a bank or counter to the first wrong one.
     fn balance_span(&self) -> Option<Disappearance<'a>> {
         let balance = self.balance.as_ref()?;
         let (present_at, missed_at) = (balance.right_at, balance.read.completed_at()?);
-        // A sum does not tell which changes it lacks. If nodes were stopped, the last one before that stands for them.
+        // A sum does not show which changes are missing. If nodes were stopped, use the last write before the stop.
         let stop = (self.timeline.faults.iter())
             .find(|fault| fault.stops_nodes() && fault.overlaps(present_at, missed_at));
         let until = stop.map_or(balance.read.invoked_at(), |fault| Nanos(fault.record.from_ns));
@@ -203,7 +203,7 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    /// The counterexample's last step: from the operation before its last one to that one.
+    /// The interval between the last operation of the counterexample and the one that precedes it.
     fn proof_span(&self) -> Option<Disappearance<'a>> {
         let last = *self
             .proof
@@ -222,7 +222,7 @@ impl<'a> Evidence<'a> {
         })
     }
 
-    /// The blame, if a power failure took unsynced state just when something disappeared.
+    /// Explains `loss` if it coincides with a storage fault, such as a power failure that discarded unsynced state.
     fn erasure(&self, loss: Option<Disappearance<'_>>) -> Option<Blame> {
         Some(self.blame(loss?))
             .filter(|blame| blame.cause.is_storage() && blame.cause != CauseKind::BadRecovery)
@@ -347,7 +347,7 @@ impl<'a> Evidence<'a> {
                 Blame::cannot_tell("reads showed later writes without earlier ones, which then appeared")
             });
         }
-        // An undisturbed leader has no newer state to lag behind.
+        // A stable leader always has the latest state, so a miss there is not replication lag.
         let missed_by_leader = self.with_fate(Fate::Hidden).any(|missed| {
             let (from, read) = (missed.write.invoked_at(), missed.first_miss);
             let settled = Nanos(read.invoked_at().0 + AFTERMATH_NS / 3);
@@ -390,7 +390,7 @@ impl<'a> Evidence<'a> {
         blame::failure(self.history, &self.timeline, from, at, clues)
     }
 
-    /// The first node that failed and the moments before that; or else the time since the last acknowledged write.
+    /// The first node that failed and the interval before its failure, or else the time since the last acknowledged write.
     pub(super) fn failure(&self) -> (Option<String>, (Nanos, Nanos)) {
         let failed = self
             .history
@@ -424,7 +424,7 @@ impl<'a> Evidence<'a> {
         )
     }
 
-    /// A node that served, and never did again after a fault hit it, although other nodes served to the end.
+    /// A node that stopped serving for good after a fault hit it, while other nodes served to the end.
     fn silent_node(&self) -> Option<(Option<String>, (Nanos, Nanos))> {
         let served = self
             .history

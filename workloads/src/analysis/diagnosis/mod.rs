@@ -26,7 +26,7 @@ use super::summary::Conduct;
 use super::timeline::Timeline;
 use crate::record::results::{Cause, Finding};
 
-/// How long before the first wrong read an indeterminate write is still near it, in nanoseconds.
+/// How long before the first wrong read an indeterminate write counts as related to it, in nanoseconds.
 const NEAR_NS: u64 = 5_000_000_000;
 /// The most indeterminate writes that are listed.
 const MOST_LISTED: usize = 3;
@@ -38,13 +38,13 @@ pub(crate) struct Diagnosis {
     /// The violation's name and the cause in words, for `cause` in `results.json`.
     #[serde(skip)]
     pub(crate) summary: Cause,
-    /// What the whole run shows, where that says more than the counterexample.
+    /// A headline from the whole run, if that is more informative than the counterexample.
     #[serde(skip)]
     pub(crate) headline: Option<String>,
-    /// What became of the writes, a sentence for each fate.
+    /// What happened to the missed writes, one sentence per fate.
     #[serde(skip)]
     pub(crate) extent: Vec<String>,
-    /// Where no operation was wrong, from when to when the failure came about.
+    /// The interval in which the failure arose, for runs in which no operation was wrong.
     #[serde(skip)]
     pub(crate) failure: (Nanos, Nanos),
     pub(crate) fault: Option<BlamedFault>,
@@ -82,7 +82,7 @@ struct Extent {
 pub(crate) struct WrongRead {
     /// The index of its invocation in the history.
     index: u64,
-    /// The node that led when it was invoked.
+    /// The leader when the read was invoked.
     leader: Option<String>,
     /// The invocations of the indeterminate writes near it.
     indeterminate: Vec<u64>,
@@ -93,7 +93,7 @@ pub(crate) struct WrongRead {
     pub(crate) indeterminate_lines: Vec<String>,
 }
 
-/// The cause that a run's violation points at; none where there is no violation.
+/// The likely cause of a run's violation; `None` if there is no violation.
 #[must_use]
 pub fn cause(
     history: &History,
@@ -200,7 +200,7 @@ impl<'a> Evidence<'a> {
         let is_write = |operation: &Operation<'_>| is_mutation(operation.f(), &operation.input());
         let writes = self.history.operations().filter(is_write);
         let acknowledged = writes.filter(|write| write.outcome() == Outcome::Ok).count() as u64;
-        // These bugs make writes look missing that were applied.
+        // With these bugs, writes can look missing although they were applied.
         let is_about_writes = !matches!(
             blame.cause,
             Kind::DuplicateApply

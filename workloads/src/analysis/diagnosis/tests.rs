@@ -8,7 +8,7 @@ use crate::analysis::{Coverage, incidents};
 
 const MS: i64 = 1_000_000;
 
-/// A history in the making. Times are in milliseconds, and each operation takes one.
+/// A history builder. Times are in milliseconds, and each operation takes one.
 struct Run {
     header: Value,
     events: Vec<(i64, Value)>,
@@ -272,7 +272,7 @@ fn the_nodes_that_a_fault_hit_decide_between_a_restart_and_a_failover() {
         );
     }
     led().expect(CauseKind::DroppedWrite);
-    // A write that the new leader loses in peace shows that the failover was a coincidence.
+    // The new leader also loses a write without any fault, so the failover was a coincidence.
     let mut run = led();
     run.stop("kill", &["n1"], (6000, 9000))
         .role(7000, "n2", "leader", 2);
@@ -324,7 +324,7 @@ fn an_isolated_node_proves_neither_a_loss_nor_a_survival() {
         .get(3000, "n1", "k", 2)
         .set(7000, "n2", "k", 3);
     assert_eq!(fates(&run.expect(CauseKind::LostInFailover)), [1, 0, 0, 0]);
-    // That it still has another such write at the end is a part of the same failure.
+    // A second such write, which it still has at the end, belongs to the same failure.
     run.set(300, "n1", "j", 1)
         .load_over(8000)
         .get(8100, "n1", "j", 1)
@@ -350,7 +350,7 @@ fn a_write_that_is_overwritten_before_its_fate_shows_gets_no_guess() {
     alone
         .stop("kill", &["n1"], (15, 25))
         .expect(CauseKind::BadRecovery);
-    // A cas that succeeds on the old value settles it.
+    // A cas that succeeds on the old value proves that the write was lost.
     run.write(35, "n1", "cas", "k", json!([1, 9]))
         .expect(CauseKind::DroppedWrite);
 }

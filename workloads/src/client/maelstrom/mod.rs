@@ -1,8 +1,8 @@
 //! The Maelstrom transport: messages through the runner's simulated network.
 //!
-//! The first word of a command is the type of the message, the others are names and values of its fields, in
-//! turn; a value that is a whole number travels as a number, `null` as null. The answer is the body of the reply;
-//! one of type `error` has status 500. For `lin-kv` nodes the network turns the field `key` into an integer.
+//! The first word of a command is the message type, and the rest alternate between field names and values. Integers
+//! are sent as numbers, and `null` as null. The response is the body of the reply, with status 500 if its type is
+//! `error`. For `lin-kv` nodes the network turns the field `key` into an integer.
 
 pub(crate) mod keys;
 pub(crate) mod network;
@@ -16,7 +16,7 @@ use super::{Lost, Transport};
 use crate::system::{Answer, Call};
 use network::Network;
 
-/// Carries messages to nodes inside the runner.
+/// Carries messages over the runner's simulated network.
 #[derive(Debug)]
 pub(super) struct Inside(pub(super) Arc<Network>);
 

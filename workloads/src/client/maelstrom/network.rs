@@ -21,25 +21,25 @@ use super::keys::IntegerKeys;
 /// One message.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Message {
-    /// Who sends it.
+    /// The sender.
     pub(crate) src: String,
-    /// Whom it is meant for.
+    /// The recipient.
     pub(crate) dest: String,
-    /// What it says.
+    /// The payload.
     pub(crate) body: Json,
 }
 
 impl Message {
-    /// As a node reads it.
+    /// The message as a line of JSON.
     pub(crate) fn line(&self) -> String {
         serde_json::to_string(self).expect("a message is plain data")
     }
 }
 
-/// How long a message waits that others are to overtake.
+/// How long a reordered message is delayed, so that others overtake it.
 const HELD_BACK: Duration = Duration::from_millis(20);
 
-/// What Maelstrom calls an error that certainly did nothing: nobody has that name.
+/// Maelstrom's error code `node-not-found`, which is a definite failure.
 const NODE_NOT_FOUND: u64 = 1;
 
 /// Carries messages between nodes, and between nodes and clients.
@@ -47,14 +47,14 @@ const NODE_NOT_FOUND: u64 = 1;
 pub(crate) struct Network {
     nodes: Vec<NodeId>,
     runtime: Handle,
-    /// What is written to each node, while it lives.
+    /// The standard input of each running node.
     inputs: Mutex<Vec<Option<Sender<String>>>>,
     /// Which nodes have answered their init.
     ready: Mutex<Vec<bool>>,
     links: Mutex<Links>,
-    /// Clients that wait for the reply to a message of theirs.
+    /// The clients that are waiting for a reply, by message id.
     waiting: Mutex<HashMap<u64, oneshot::Sender<Json>>>,
-    /// Whom nodes asked who is not here.
+    /// The unknown recipients that nodes have sent messages to.
     missed: Mutex<BTreeSet<String>>,
     next_id: AtomicU64,
     /// None where keys are sent by name.
@@ -64,9 +64,9 @@ pub(crate) struct Network {
 #[derive(Debug)]
 struct Links {
     matrix: LinkMatrix,
-    /// Decides what is lost, how long it takes, what comes twice.
+    /// Decides message loss, delay and duplication.
     rng: ChaCha12Rng,
-    /// Messages that each link has stopped, by (from, to).
+    /// The number of messages that each link has dropped, by (from, to).
     stopped: HashMap<(usize, usize), u64>,
 }
 
@@ -75,7 +75,7 @@ struct Links {
 pub(crate) enum Fate {
     /// It is lost.
     Lost,
-    /// It arrives after so long, perhaps twice.
+    /// It arrives after a delay, possibly twice.
     Arrives { after: Duration, twice: bool },
 }
 
@@ -107,7 +107,7 @@ impl Network {
         self.nodes.iter().position(|node| node.as_str() == name)
     }
 
-    /// A node was started: what is meant for it goes there.
+    /// Connects a started node, whose messages then go to `input`.
     pub(crate) fn plug_in(&self, node: &NodeId, input: Sender<String>) {
         if let Some(place) = self.place(node.as_str()) {
             self.ready.lock()[place] = false;
@@ -115,7 +115,7 @@ impl Network {
         }
     }
 
-    /// A node has ended: what is meant for it goes nowhere.
+    /// Disconnects a node that has exited. Messages to it are dropped.
     pub(crate) fn unplug(&self, node: &NodeId) {
         if let Some(place) = self.place(node.as_str()) {
             self.inputs.lock()[place] = None;
@@ -123,12 +123,12 @@ impl Network {
         }
     }
 
-    /// Makes the links be so.
+    /// Sets the state of all links.
     pub(crate) fn lay(&self, matrix: &LinkMatrix) {
         self.links.lock().matrix = matrix.clone();
     }
 
-    /// A node wrote this.
+    /// Routes a message that a node sent.
     pub(crate) fn heard(self: &std::sync::Arc<Self>, from: &NodeId, message: Message) {
         let Some(from) = self.place(from.as_str()) else {
             return;
@@ -144,14 +144,15 @@ impl Network {
         let asked = message.body["in_reply_to"].as_u64();
         let waiting = asked.and_then(|asked| self.waiting.lock().remove(&asked));
         if let Some(waiting) = waiting {
-            // Who waited may have given up.
+            // The client may have timed out.
             let _ = waiting.send(message.body);
         } else if asked.is_none() {
             self.unknown(from, &message);
         }
     }
 
-    /// A node asks somebody who is not here: one of Maelstrom's services, mostly. It would wait for ever.
+    /// Replies with an error to a message for an unknown recipient, usually a Maelstrom service. Otherwise the node
+    /// would wait forever.
     fn unknown(&self, from: usize, message: &Message) {
         let node = &self.nodes[from];
         if self.missed.lock().insert(message.dest.clone()) {
@@ -176,7 +177,7 @@ impl Network {
         self.deliver(from, &reply);
     }
 
-    /// From node to node, over their link.
+    /// Sends a message over the link between two nodes.
     fn between(self: &std::sync::Arc<Self>, from: usize, to: usize, message: Message) {
         let Fate::Arrives { after, twice } = self.fate(from, to) else {
             return;
@@ -194,7 +195,7 @@ impl Network {
         }
     }
 
-    /// What becomes of the next message from node to node.
+    /// Decides the fate of the next message on a link.
     pub(crate) fn fate(&self, from: usize, to: usize) -> Fate {
         let mut links = self.links.lock();
         let links = &mut *links;
@@ -213,13 +214,13 @@ impl Network {
         let after = link.delay.map_or(Duration::ZERO, |delay| {
             let jitter = delay.jitter.0.as_secs_f64();
             let off = match delay.distribution {
-                // The sum of twelve uniform choices is near enough to a normal one.
+                // The sum of twelve uniform samples approximates a normal distribution.
                 Distribution::Normal => (0..12).map(|_| links.rng.random::<f64>()).sum::<f64>() - 6.0,
                 _ => links.rng.random_range(-1.0..1.0),
             };
             Duration::from_secs_f64((delay.mean.0.as_secs_f64() + off * jitter).max(0.0))
         });
-        // What waits a little is overtaken by what comes after it.
+        // A short delay lets later messages overtake this one.
         let held_back = chance(&mut links.rng, link.reorder.get());
         let after = after + if held_back { HELD_BACK } else { Duration::ZERO };
         Fate::Arrives {
@@ -228,7 +229,7 @@ impl Network {
         }
     }
 
-    /// How many messages this link has stopped.
+    /// How many messages this link has dropped.
     pub(crate) fn stopped(&self, from: usize, to: usize) -> u64 {
         self.links.lock().stopped.get(&(from, to)).copied().unwrap_or(0)
     }
@@ -247,7 +248,7 @@ impl Network {
     /// Sends a client's request to the node at this address and waits for the reply.
     ///
     /// # Errors
-    /// True where the node may have got it.
+    /// `true` if the node may have received the request.
     pub(crate) async fn ask(&self, node: SocketAddr, mut body: Json) -> Result<Json, bool> {
         let to = usize::from(node.port()) - 1;
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
@@ -272,7 +273,7 @@ impl Network {
     }
 }
 
-/// A client that gives up waits no longer.
+/// Removes a client from `waiting` when dropped, for example after a timeout.
 struct Forget<'a> {
     network: &'a Network,
     id: u64,
@@ -303,7 +304,7 @@ mod tests {
             network.heard(&nodes[0], message);
         };
         ask("lin-kv", json!({"type": "read", "key": 1, "msg_id": 7}));
-        // To a client that waits no longer nothing is to be said.
+        // A reply to a client that is no longer waiting is dropped silently.
         ask("c3", json!({"type": "read_ok", "in_reply_to": 9}));
         let replies: Vec<Message> = heard
             .try_iter()

@@ -39,12 +39,12 @@ const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 /// A request or a response.
 pub(crate) type Message = Map<String, Json>;
 
-/// Whose process it is.
+/// The owner of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Owner {
-    /// The runner's own, for `ready`, `setup`, `leader` and the doctor.
+    /// The runner, for `ready`, `setup`, `leader` and the doctor.
     Runner,
-    /// That of the client with this number.
+    /// The client with this number.
     Client(usize),
 }
 
@@ -57,7 +57,7 @@ impl fmt::Display for Owner {
     }
 }
 
-/// The place of one process, which serves one request at a time.
+/// Holds one process, which serves one request at a time.
 #[derive(Debug, Default)]
 struct Slot {
     process: Option<Process>,
@@ -132,7 +132,7 @@ impl Programs {
         timeout: Duration,
         parse: impl FnOnce(Message) -> Result<T, String>,
     ) -> Result<T, Lost> {
-        // In this order, the opposite of `relaunch`, so that a slot which stays never gets an old launch.
+        // Lock in the opposite order to `relaunch`, so that a slot that survives it never gets an outdated launch.
         let slot = self.slots.lock().entry((owner, node)).or_default().clone();
         let launches = self.launches.lock().clone();
         let launch = launches.get(&node);

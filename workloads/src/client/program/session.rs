@@ -66,7 +66,7 @@ impl Session {
         }
     }
 
-    /// Which node leads, according to `node`.
+    /// The leader and term, according to `node`.
     pub(crate) async fn standing(&self, node: SocketAddr) -> Option<Standing> {
         let response = self.probe(node, "leader", Json::Null).await.ok()?;
         let leader = match response.get("value") {

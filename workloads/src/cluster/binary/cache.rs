@@ -1,9 +1,9 @@
 //! A content-addressed cache of programs: `target/nodes/<profile>/kvnode-<prefix of its SHA-256>`.
 //!
-//! - What has a name never changes its content: a copy comes into its place whole, by renaming.
-//! - Who uses a copy holds a shared lock on it, as long as it may be started again.
-//! - Copies that nobody uses go after a while. Whoever takes something from the shelf clears it up.
-//! - All of this happens under one exclusive lock, which the builder of a program holds as well.
+//! - An entry never changes: it is published atomically, by a rename.
+//! - A process holds a shared lock on an entry for as long as it may start the program.
+//! - Unused entries expire, and are removed on the next use of the cache.
+//! - All of this happens under one exclusive lock, which is also held while a program is built.
 
 use std::ffi::OsStr;
 use std::fs::{self, File, FileTimes, Permissions, TryLockError};
@@ -17,50 +17,50 @@ use anyhow::{Context, Result, bail};
 use super::cargo::HEARTBEAT;
 use super::sha256;
 
-/// A copy that nobody has used for so long goes. A program that is built many times an hour leaves many.
+/// How long an unused copy is kept. Frequent rebuilds leave many copies.
 const UNUSED: Duration = Duration::from_secs(3600);
-/// How much of the hash is in the name.
+/// The number of hash digits in a file name.
 const DIGITS: usize = 16;
-/// How often a program is copied that changes while it is.
+/// How many times to try copying a program that changes during the copy.
 const TRIES: usize = 5;
 /// Time between two attempts to take the lock.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// The folder of the copies.
+/// The cache directory.
 #[derive(Debug)]
 pub(super) struct Shelf(PathBuf);
 
-/// As long as there is one, nobody else has one of the same shelf.
+/// A guard that holds the cache's exclusive lock.
 #[derive(Debug)]
 pub(super) struct Alone {
     _lock: File,
 }
 
-/// A program that can be started again and again, and is the same each time.
+/// A program that stays the same across restarts.
 #[derive(Debug)]
 pub(super) struct OnShelf {
-    /// Where it lies.
+    /// The path of the executable.
     pub(super) path: PathBuf,
     /// SHA-256 of its content, in hexadecimal.
     pub(super) sha256: String,
-    /// Keeps it on the shelf; none where it lies elsewhere.
+    /// The shared lock that prevents eviction; `None` for a program outside the cache.
     pub(super) in_use: Option<File>,
 }
 
 impl Shelf {
-    /// The shelf in this folder, which is made where it is not there.
+    /// Opens the cache in `folder`, creating it if necessary.
     ///
     /// # Errors
-    /// When it cannot be made.
+    /// If the folder cannot be created.
     pub(super) fn open(folder: &Path) -> Result<Self> {
         fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
         Ok(Self(folder.to_owned()))
     }
 
-    /// Waits until nobody else builds or copies; says whom it waits for.
+    /// Takes the exclusive lock, and reports that it is waiting for `for_whom` while another process has it.
     ///
     /// # Errors
-    /// When the lock cannot be had at all.
+    /// If the lock file cannot be opened or locked.
     pub(super) fn alone(&self, for_whom: &str) -> Result<Alone> {
         let path = self.0.join(".lock");
         let lock = || {
@@ -83,16 +83,16 @@ impl Shelf {
         lock().with_context(|| format!("cannot lock {}", path.display()))
     }
 
-    /// Puts a copy of a program here, where there is none yet, and holds on to it.
+    /// Copies a program into the cache unless it is there already, and locks the copy against eviction.
     ///
     /// # Errors
-    /// When it cannot be read or copied, or changes all the time.
+    /// If the program cannot be read or copied, or keeps changing.
     pub(super) fn keep(&self, program: &Path, _alone: &Alone) -> Result<OnShelf> {
         let name = program.file_name().and_then(OsStr::to_str).unwrap_or("node");
         for _ in 0..TRIES {
             let sha256 = sha256(program)?;
             let path = self.0.join(format!("{name}-{}", &sha256[..DIGITS]));
-            // One that was damaged since is replaced: whoever runs it keeps the file that it has open.
+            // Replace a corrupted copy. Processes that are running it keep their open file.
             if !(path.is_file() && super::sha256(&path)? == sha256) {
                 let part = self.0.join(format!("{name}.part"));
                 copy(program, &part)
@@ -118,7 +118,7 @@ impl Shelf {
         )
     }
 
-    /// Takes away what nobody has used for long.
+    /// Removes expired, unlocked copies of the program `name`, except `stays`.
     fn clear_up(&self, name: &str, stays: &Path) -> io::Result<()> {
         for entry in fs::read_dir(&self.0)? {
             let path = entry?.path();
@@ -140,7 +140,7 @@ impl Shelf {
     }
 }
 
-/// Copies a program so that whoever may start it may not write it.
+/// Copies a program and makes the copy read-only.
 fn copy(program: &Path, part: &Path) -> io::Result<()> {
     match fs::remove_file(part) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -150,11 +150,11 @@ fn copy(program: &Path, part: &Path) -> io::Result<()> {
     fs::set_permissions(part, Permissions::from_mode(0o555))
 }
 
-/// Locks a copy for use, and notes when that was.
+/// Takes a shared lock on a copy, and updates its access time.
 fn hold(path: &Path) -> io::Result<File> {
     let file = File::open(path)?;
     file.lock_shared()?;
-    // Not when it was written: whoever starts it again looks at that, to see whether it is still the same.
+    // Leave the modification time alone: a restart uses it to check that the program has not changed.
     file.set_times(FileTimes::new().set_accessed(SystemTime::now()))?;
     Ok(file)
 }
@@ -185,7 +185,7 @@ mod tests {
         let (unused, young) = (let_go(unused), let_go(young));
         keep("another");
         assert!(used.path.exists() && !unused.exists() && young.exists());
-        // What is taken again is young again.
+        // Using a copy again resets its age.
         let path = let_go(used);
         keep("used");
         keep("another");

@@ -51,8 +51,8 @@ struct Record {
     v1: BTreeMap<String, Vec<String>>,
 }
 
-/// The arguments of `cargo install` that take the package `name`, which is in the repository's folder `within`, from where
-/// `workloads` was installed from.
+/// The `cargo install` arguments that install the package `name` from the same source as `workloads`. `within` is
+/// the package's folder in the repository.
 pub(super) fn source(root: &Path, name: &str, within: &str) -> Option<String> {
     let record: Record = toml::from_str(&fs::read_to_string(root.join(".crates.toml")).ok()?).ok()?;
     let entry = record

@@ -1,7 +1,7 @@
 //! Finds or builds the program under test.
 //!
-//! A node that is killed is started again, minutes later, and must be the same program then. So what cargo may
-//! replace is never started: nodes start from a copy that is named after its content (`shelf`).
+//! A killed node may be restarted minutes later, and must then run the same program. So nodes never run a file that
+//! cargo may replace: they run a content-addressed copy (see `cache`).
 
 mod cache;
 mod cargo;
@@ -26,16 +26,16 @@ pub(crate) use client::client_program;
 pub(crate) use drivers::drivers;
 use package::Package;
 
-/// A program and what it is.
+/// An executable, with its hash and version.
 #[derive(Debug, Clone)]
 pub struct Binary {
-    /// Where it lies.
+    /// The path of the executable.
     pub path: PathBuf,
     /// SHA-256 of the file, in hexadecimal.
     pub sha256: String,
-    /// What it answers to `--version`, one line; empty where it does not.
+    /// The first line of its `--version` output; empty if there is none.
     pub version: String,
-    /// Open and locked as long as a copy is in use, so that nobody takes it away.
+    /// The lock that keeps a cached copy from being evicted.
     _in_use: Option<Arc<File>>,
 }
 
@@ -43,11 +43,11 @@ pub struct Binary {
 const PLANTED: &str = "planted-bugs";
 
 impl Binary {
-    /// Finds or builds the program that `system` starts; with planted bugs where `bug` names one.
+    /// Finds or builds the program that `system` starts, with planted bugs if `bug` is given.
     ///
     /// # Errors
-    /// When it cannot be built or found, when a planted build turns up without `--bug`, or when it does not
-    /// know the bug.
+    /// If it cannot be built or found, has planted bugs although `--bug` was not given, or does not know the
+    /// bug.
     pub fn provide(system: &System, bug: Option<&str>) -> Result<Self> {
         Self::of(&SystemSpec::from_released(system)?, bug)
     }
@@ -83,7 +83,7 @@ impl Binary {
         .with(bug)
     }
 
-    /// The same of a package of this project.
+    /// Like [`Self::of`], for a package of this workspace.
     fn of_package(package: &Package, bug: Option<&str>) -> Result<Self> {
         let program = package.provide(bug.is_some())?;
         Self {
@@ -95,7 +95,7 @@ impl Binary {
         .with(bug)
     }
 
-    /// Itself, where it is what was asked for.
+    /// Checks that the program has the planted bug `bug`, or no planted bugs if that is `None`.
     fn with(self, bug: Option<&str>) -> Result<Self> {
         match bug {
             None if self.version.contains(PLANTED) => bail!(
@@ -131,11 +131,11 @@ impl Binary {
     }
 }
 
-/// A program by its name on `PATH`, or by its path from here; either way also beside the system file, in the folder
-/// `beside`. Nodes start in folders of their own, so what is found is absolute.
+/// Finds a program by name on `PATH`, or by a path relative to the working directory. It also searches `beside`,
+/// the system file's folder. The result is absolute, because nodes start in their own folders.
 ///
 /// # Errors
-/// When there is no such file; says where it was looked for.
+/// If there is no such file. The message lists the places searched.
 pub fn find(program: &Path, beside: Option<&Path>) -> Result<PathBuf> {
     if program.is_absolute() {
         return match program.is_file() {
@@ -180,8 +180,8 @@ fn server_folders() -> Vec<PathBuf> {
     folders
 }
 
-/// Name and version of the system's first package, as Debian has it installed. A program such as `java` does not tell which
-/// store it runs.
+/// The name and installed version of the system's first Debian package. The version of a program such as `java`
+/// does not identify the system that it runs.
 #[must_use]
 pub fn installed_package(system: &System) -> Option<String> {
     let output = Command::new("dpkg-query")

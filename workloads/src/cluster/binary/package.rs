@@ -11,20 +11,20 @@ use super::cache::{OnShelf, Shelf};
 use super::cargo::{self, HEARTBEAT};
 use super::{PLANTED, installed, sha256};
 
-/// What marks cargo's target folder, unless somebody had made it before cargo did.
+/// The file that marks cargo's target folder. It is missing if the folder existed before cargo used it.
 const TAG: &str = "CACHEDIR.TAG";
-/// What cargo leaves in the folder of a profile.
+/// The file that cargo leaves in a profile's folder.
 const LOCK: &str = ".cargo-lock";
 
 /// A package, and where its programs are.
 #[derive(Debug)]
 pub(super) struct Package {
     name: String,
-    /// The folder that our own program lies in.
+    /// The folder of the running program.
     pub(super) beside: PathBuf,
-    /// Cargo, where it started us.
+    /// The path of cargo, if it started this process.
     cargo: Option<PathBuf>,
-    /// The package that cargo started: it builds for another from there.
+    /// The folder of the package that cargo is running. Other packages are built from there.
     from: Option<PathBuf>,
 }
 
@@ -49,7 +49,7 @@ impl Package {
         })
     }
 
-    /// Cargo's folder of everything that is built.
+    /// Cargo's target folder.
     fn target(&self) -> &Path {
         self.beside.parent().unwrap_or(&self.beside)
     }
@@ -73,7 +73,7 @@ impl Package {
         self.beside.join(&self.name)
     }
 
-    /// Where it is put aside when it was built with planted bugs.
+    /// Where the build with planted bugs is stored.
     fn planted(&self) -> PathBuf {
         self.target()
             .join("planted")
@@ -81,10 +81,10 @@ impl Package {
             .join(&self.name)
     }
 
-    /// The program for nodes to start from, as long as they like.
+    /// Returns a program that nodes can be started from for the whole run.
     ///
-    /// In cargo's folder that is a copy on the shelf, because the original may be rebuilt at any time, even with
-    /// bugs. Elsewhere it is installed and is used in place, even if a cargo command of another project started us.
+    /// In cargo's target folder this is a cached copy, because the original may be rebuilt at any time, even with planted
+    /// bugs. An installed program is used in place, even if another project's cargo command started this process.
     pub(super) fn provide(&self, planted: bool) -> Result<OnShelf> {
         if !self.target().join(TAG).is_file() && !self.beside.join(LOCK).is_file() {
             let path = installed::find(&self.beside, &self.name, planted)?;
@@ -96,7 +96,7 @@ impl Package {
             });
         }
         let shelf = Shelf::open(&self.target().join("nodes").join(self.profile()))?;
-        // Nobody else builds, puts back or copies meanwhile.
+        // The lock excludes concurrent builds, restores and copies.
         let alone = shelf.alone(&format!("another `workloads` to finish building {}", self.name))?;
         let built = match &self.cargo {
             Some(cargo) if planted => self.build_planted(cargo)?,
@@ -122,7 +122,7 @@ impl Package {
         }
     }
 
-    /// Builds the program with planted bugs, and returns where it was put aside.
+    /// Builds the program with planted bugs, and returns its path.
     ///
     /// The build shares the target folder, so only the package itself is compiled again. It overwrites the clean
     /// program, which is put back afterwards. If that is interrupted, the planted program's version gives it away
@@ -174,8 +174,8 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
     use std::time::{Duration, Instant};
 
-    /// Cargo as far as it matters here: puts a program in its place that says how it was built. With bugs, it is
-    /// there for as long as it takes somebody to make a file `go`.
+    /// A mock cargo, whose output program prints how it was built. A build with planted bugs stays in place until
+    /// the file `go` is created.
     const CARGO: &str = r#"#!/bin/sh
         while [ $# -gt 0 ]; do
             case $1 in --target-dir) target=$2 ;; --features) features=$2 ;; esac
@@ -239,8 +239,8 @@ mod tests {
                 assert!(Instant::now() < deadline, "nothing is built");
                 std::thread::yield_now();
             }
-            // Now the one with bugs lies in the place, and stays there for a while. One who asks through cargo,
-            // one who was started without.
+            // The planted build now occupies the clean program's path. Request the clean one twice: once through
+            // cargo, and once without it.
             let through_cargo = scope.spawn(|| package.provide(false).expect("built"));
             let found = Package {
                 cargo: None,

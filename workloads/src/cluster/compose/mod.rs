@@ -1,6 +1,6 @@
 //! A cluster of Docker containers, from the user's compose file or from our own `docker-compose.yml`.
 //!
-//! Every run starts a private copy of the project, so that it meets neither another run nor the user's own containers.
+//! Every run starts a private copy of the project, so that it conflicts with neither other runs nor the user's containers.
 //! A janitor saves the logs and removes the copy, even after SIGKILL.
 
 mod copier;
@@ -35,11 +35,11 @@ use crate::client::KeySpace;
 use crate::record::folder::{RunDir, write_whole};
 use crate::system::{System, SystemSpec};
 
-/// The compose file, which an installed `workloads` carries along.
+/// The built-in compose file, embedded so that an installed `workloads` has it.
 const COMPOSE_FILE: &str = include_str!("../../../../docker-compose.yml");
-/// Nodes in it.
+/// The number of nodes in the built-in compose file.
 pub const NODES: usize = 5;
-/// The image that it runs where `ORDEAL_IMAGE` names no other.
+/// The default image, which `ORDEAL_IMAGE` overrides.
 const IMAGE: &str = "ordeal/kvnode:latest";
 /// Where ports are published: below the kernel's ephemeral range, so that no outgoing connection takes the port of a node
 /// while it is down.
@@ -48,7 +48,7 @@ const HOST_PORTS: Range<u16> = 20_000..32_000;
 /// The image that a run uses, and its id.
 ///
 /// # Errors
-/// When there is no Docker, or no such image: says how to make it.
+/// If Docker or the image is missing. The message says how to build the image.
 pub fn image() -> Result<(String, String)> {
     let image = std::env::var("ORDEAL_IMAGE").unwrap_or_else(|_| IMAGE.to_owned());
     let id = tool::image_id(&image)?.with_context(|| {
@@ -61,7 +61,7 @@ impl Cluster {
     /// Starts the five containers; returns when they run, not when they are ready.
     ///
     /// # Errors
-    /// When Docker or Compose is missing or refuses.
+    /// If Docker or Compose is missing or fails.
     pub fn start_docker(system: &System, dir: &RunDir, seed: u64) -> Result<Self> {
         ComposeProvisioner::built_in()?.up(&SystemSpec::from_released(system)?, dir, seed)
     }
@@ -167,7 +167,7 @@ struct Containers {
 
 impl Containers {
     fn up(project: &Project, file: &Path, published: Published, dir: &Path) -> Result<Self> {
-        // Process ids repeat, in a container at every start.
+        // A process id alone is not unique: in a container it is the same at every start.
         let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
         let name = format!("ordeal-{}-{:x}", std::process::id(), now.as_millis());
         let mut janitor = Janitor::start(dir, Duration::ZERO)?;

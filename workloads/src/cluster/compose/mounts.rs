@@ -1,7 +1,7 @@
 //! Rewrites a project's mounts, so that its services cannot write to the files of the host or of other containers.
 //!
-//! Whatever a service could write to is copied into a new volume. A bind mount stays one, of its place in that volume,
-//! so faults still do not damage it. Mounts that overlap in the original overlap in the copy.
+//! Everything that a service could write to is copied into a new volume. A bind mount remains a bind mount, of its path
+//! in that volume, so faults still do not damage it. Mounts that overlap in the original overlap in the copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -211,7 +211,7 @@ impl Copies {
         })
     }
 
-    /// Also a read-only mount, which must show what another service writes.
+    /// Points a bind mount at the copy. Read-only mounts are included, since they must show other services' writes.
     fn redirect_bind(&self, entry: &mut Json) {
         let source = Mount::of(entry).source;
         let Some(place) = host_path(&source).and_then(|path| self.place_of(&path)) else {

@@ -287,7 +287,7 @@ fn keep_name_as_alias(service: &mut Json) {
     service["networks"] = networks.into();
 }
 
-/// Turns each `container:NAME` that means a container of the project into its service: the name is the original's.
+/// Replaces each `container:NAME` that refers to a project container by its service, since NAME belongs to the original.
 fn refer_to_services(model: &mut Json) {
     let named = section(model, "services").filter_map(|(name, service)| {
         Some((

@@ -349,7 +349,7 @@ impl CommandBackend {
             let (sender, receiver) = (self.place(from)?, self.place(to)?);
             let link: Link = *wanted.at(sender, receiver);
             let is_down = |node| self.process_state(node) != NodeState::Running;
-            // `reach` needs a reply, so it cannot judge these links.
+            // `reach` needs a reply, so it cannot test these links.
             if is_down(sender) || is_down(receiver) || !link.cut && wanted.at(receiver, sender).cut {
                 return Ok(None);
             }

@@ -21,7 +21,7 @@ const UNUSED: [&str; 3] = ["node", "role", "external"];
 /// What a system file needs in the runner's pod.
 #[derive(Debug)]
 pub(super) struct Needs {
-    /// Relative to its folder: itself, what it names there, and what that may import.
+    /// The system file, the files that it names and their possible imports, relative to its folder.
     pub(super) files: BTreeSet<PathBuf>,
     /// The variable that holds the password.
     pub(super) password_env: Option<String>,
@@ -91,7 +91,7 @@ fn below(path: &Path) -> Option<PathBuf> {
     is_below.then(|| parts.iter().collect())
 }
 
-/// The regular files at or below `path`, which like them is relative to `root`. Links to folders are not followed.
+/// The regular files at or below `path`. All paths are relative to `root`. Links to folders are not followed.
 pub(super) fn list(root: &Path, path: &Path) -> Vec<PathBuf> {
     let full = root.join(path);
     if full.is_file() {

@@ -20,7 +20,7 @@ use crate::system::{System, quoted};
 
 /// The folder of the system file in the runner's pod.
 const SYSTEM: &str = "system";
-/// The fault plan there.
+/// The fault plan's file in the runner's pod.
 const PLAN: &str = "plan.json";
 /// How long the runner may take to respond at first.
 const GREETING: Duration = Duration::from_secs(30);
@@ -30,7 +30,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(20);
 /// A run, as the user's command has configured it.
 pub(crate) struct Launch<'a> {
     pub(crate) system: &'a System,
-    /// As typed, with its variant.
+    /// The `--system` argument, including any variant.
     pub(crate) system_name: &'a str,
     pub(crate) plan: Option<&'a Path>,
     /// The arguments that repeat the run on this machine.
@@ -175,7 +175,7 @@ fn with_local_paths(line: &str, local: &str) -> String {
 struct Session {
     stream: Stream,
     pods: Pods,
-    /// The states that the runner has.
+    /// The pod states last sent to the runner.
     reported: Mutex<Vec<PodState>>,
     is_over: AtomicBool,
 }

@@ -20,7 +20,7 @@ use super::protocol::{Call, FromRunner, Order, ToRunner, VERSION};
 
 static LINK: OnceLock<Link> = OnceLock::new();
 
-/// A process has at most one.
+/// The connection to the launcher. A process has at most one.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) order: Order,

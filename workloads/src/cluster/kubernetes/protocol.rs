@@ -8,7 +8,7 @@ use nemesis::{Ability, LinkMatrix, NodeId, Unsupported};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-/// Both halves must have the same.
+/// The version, which must be the same in the launcher and the runner.
 pub(super) const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), ", protocol 1");
 
 /// From the launcher: `Hello`, files, `States`, `Run`, and then the others in any order.
@@ -32,7 +32,7 @@ pub(super) enum FromRunner {
     Hello(String),
     Call(Call),
     File(Chunk),
-    /// Why there is no history to check, if so.
+    /// The end of the run. An error says why there is no history to check.
     Done(Result<(), String>),
 }
 
@@ -52,7 +52,7 @@ pub(super) enum Call {
 /// A part of a file, in base64.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Chunk {
-    /// Relative.
+    /// The file's relative path.
     pub(super) path: PathBuf,
     pub(super) offset: u64,
     pub(super) is_executable: bool,

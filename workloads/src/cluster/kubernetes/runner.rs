@@ -105,7 +105,7 @@ impl Follower {
                 );
             }
             is_nemesis_behind |= !moved.is_empty();
-            // It is locked while it deletes a pod, and the clients must not wait for that.
+            // The nemesis is locked while it deletes a pod, and the clients must not wait for that.
             if is_nemesis_behind && let Some(mut nemesis) = nemesis.try_lock() {
                 for (node, member) in self.file.nodes.iter_mut().zip(&members) {
                     node.address = member.client.ip().to_string();
@@ -127,7 +127,7 @@ struct Running {
 }
 
 impl Provisioned for Running {
-    /// Kubernetes restarts it.
+    /// Always false, because Kubernetes restarts a dead node.
     fn is_dead(&self, _: &NodeId) -> Result<bool> {
         Ok(false)
     }

@@ -9,7 +9,7 @@ use super::Network;
 use super::process::Process;
 use crate::client::maelstrom::network::Fate;
 
-/// Messages tried over a link that is bad in some share of all.
+/// The number of messages sampled to probe a degraded link.
 const SAMPLE: u32 = 200;
 
 /// Faults in a cluster of [`Process`]es.
@@ -93,7 +93,7 @@ impl Backend for StdinJsonBackend {
 }
 
 impl StdinJsonBackend {
-    /// Asks the network what becomes of messages on this link, as it decides for every message.
+    /// Probes a link by sampling the network's decisions for messages on it.
     fn probe(
         &self,
         wanted: &LinkMatrix,
@@ -125,7 +125,7 @@ impl StdinJsonBackend {
             let lossy = link.loss.get() == 0.0 || arrived < sent;
             let doubled = link.duplicate.get() == 0.0 || twice;
             let delayed = link.delay.is_none_or(|delay| slow(delay.mean.0.as_micros()));
-            // There is no bandwidth here to take away.
+            // The simulated network cannot limit bandwidth.
             lossy && doubled && delayed && link.bandwidth.is_none()
         };
         LinkProbe {

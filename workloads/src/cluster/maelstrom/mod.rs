@@ -1,8 +1,8 @@
 //! A cluster of Maelstrom nodes: JSON lines on standard input and output, over a simulated network.
 //!
-//! A node is a process; each line it writes is a message `{"src", "dest", "body"}`, and each that is meant for it
-//! is written to its input. Messages between nodes go through the [`Network`], where links are cut, delayed and lossy;
-//! messages of clients are never touched, as in the lab. The protocol is described in
+//! A node is a process that reads and writes one message `{"src", "dest", "body"}` per line. Messages between nodes
+//! go through the [`Network`], whose links can be cut, delayed or lossy. As in the lab, faults never affect client
+//! messages. The protocol is described in
 //! <https://github.com/jepsen-io/maelstrom/blob/main/doc/protocol.md>.
 
 mod backend;
@@ -29,7 +29,7 @@ use crate::system::Deployment;
 use backend::StdinJsonBackend;
 use process::Process;
 
-/// The nodes and what is between them. It ends with the cluster.
+/// The nodes and their network, which live as long as the cluster.
 #[derive(Debug)]
 struct Nodes {
     network: Arc<Network>,
@@ -38,13 +38,13 @@ struct Nodes {
     _seat: Seat,
 }
 
-/// The address by which the runner speaks of a node, which no packet ever goes to.
+/// A placeholder address that identifies a node. No packet is ever sent to it.
 fn address(place: usize) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::new(127, 0, 0, 1), place as u16 + 1))
 }
 
 impl Cluster {
-    /// Starts nodes that speak on their standard input and output; returns when they run.
+    /// Starts Maelstrom nodes, and returns when they are running.
     ///
     /// # Errors
     /// When one does not start.
@@ -118,7 +118,7 @@ impl Cluster {
     }
 }
 
-/// The first message to a node: who it is, and who the others are.
+/// The `init` message, which gives a node its own id and those of the others.
 fn hello(id: &NodeId, ids: &[NodeId]) -> Message {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     Message {

@@ -15,9 +15,9 @@ use parking_lot::{Condvar, Mutex};
 
 use super::{Message, Network};
 
-/// How long a signal may take to do its work.
+/// How long a signal may take to have its effect.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// A line longer than this is no message: the node is broken, and its memory is not ours to fill.
+/// The longest accepted line, in bytes, so that a broken node cannot exhaust the runner's memory.
 const LONGEST_LINE: u64 = 4 << 20;
 
 /// What a node is started from.
@@ -30,7 +30,7 @@ pub(super) struct Start {
     pub(super) dir: PathBuf,
     /// Where its standard error goes.
     pub(super) log: PathBuf,
-    /// What it is told first.
+    /// The `init` message.
     pub(super) hello: Message,
 }
 
@@ -71,7 +71,7 @@ impl Process {
         &self.start.log
     }
 
-    /// Starts it if it is dead, and tells it who it is.
+    /// Starts the process unless it is running, and sends it the `init` message.
     pub(super) fn start(&self) -> Result<(), BackendError> {
         let mut life = self.life.0.lock();
         if matches!(*life, Life::Alive { .. }) {
@@ -85,7 +85,7 @@ impl Process {
         let pid = i32::try_from(child.id()).expect("a pid fits in an i32");
         *life = Life::Alive { pid, asked: false };
         let (input, lines) = channel();
-        // Nobody can reach it before this waits for it: the protocol promises that it comes first.
+        // Queue `init` before connecting the node: the protocol requires it to be the first message.
         let _ = input.send(self.start.hello.line());
         self.network.plug_in(&self.start.id, input);
         let stdin = child.stdin.take().expect("piped");
@@ -124,7 +124,7 @@ impl Process {
             .spawn()
     }
 
-    /// What it is doing.
+    /// The state of the process.
     pub(super) fn state(&self) -> NodeState {
         match *self.life.0.lock() {
             Life::Dead { asked, status } => NodeState::Dead { asked, status },
@@ -133,11 +133,11 @@ impl Process {
         }
     }
 
-    /// SIGKILL to it and all that it started; returns when it is gone.
+    /// Sends SIGKILL to the process and its descendants, and waits until they have exited.
     pub(super) fn kill(&self) -> Result<(), BackendError> {
         let mut life = self.life.0.lock();
         if let Life::Alive { pid, asked } = &mut *life {
-            // Set before the signal, so that no end is taken for a crash that we caused.
+            // Set before the signal, so that the exit is not mistaken for a crash.
             *asked = true;
             self.tree.kill(Some(*pid)).map_err(self.refused("SIGKILL"))?;
             let alive = |life: &mut Life| matches!(life, Life::Alive { .. });
@@ -151,7 +151,7 @@ impl Process {
         })
     }
 
-    /// SIGSTOP or SIGCONT to it and all that it started; returns when that has taken effect.
+    /// Sends SIGSTOP or SIGCONT to the process and its descendants, and waits until that has taken effect.
     pub(super) fn set_paused(&self, paused: bool) -> Result<(), BackendError> {
         self.until(if paused { "the pause" } else { "the resumption" }, || {
             let Life::Alive { pid, .. } = *self.life.0.lock() else {
@@ -191,7 +191,7 @@ impl Process {
     }
 }
 
-/// Writes what the network has for the node until either ends.
+/// Writes the network's messages to the node until either side closes.
 fn write_lines(mut stdin: impl Write, lines: &Receiver<String>) {
     for line in lines {
         if writeln!(stdin, "{line}").and_then(|()| stdin.flush()).is_err() {
@@ -200,7 +200,7 @@ fn write_lines(mut stdin: impl Write, lines: &Receiver<String>) {
     }
 }
 
-/// Hands on what the node says until it ends. What is no message is said once, and goes no further.
+/// Forwards the node's messages until it exits. Malformed lines are dropped, with a warning for the first.
 fn listen(stdout: impl std::io::Read, network: &Arc<Network>, id: &NodeId) {
     use std::io::Read;
     let mut reader = BufReader::new(stdout);

@@ -13,7 +13,7 @@ use crate::system::rules::Rule;
 use crate::system::template::Template;
 use crate::system::{DriverKind, System};
 
-/// Names of the placeholders in an action: of the node that it targets.
+/// Names of the placeholders in an action. They describe the node that it targets.
 const ACTION_PLACEHOLDERS: &[&str] = &["node", "address", "port", "here"];
 
 /// The placeholders that describe the roles.

@@ -29,11 +29,11 @@ pub(crate) struct RunDefaults {
     pub(crate) recovery: Option<DurationRange>,
 }
 
-/// The values of `revisions`: among which writes the revisions are unique and grow.
+/// The values of `revisions`: the scope within which revisions are unique and increasing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Revisions {
-    /// Those of one key, until it is deleted.
+    /// The writes to one key, until it is deleted.
     #[default]
     PerKey,
     /// All writes.

@@ -133,7 +133,7 @@ impl SystemSpec {
         }
     }
 
-    /// The whole of a [`System`] that was passed to a released function. The sections that it lacks are read from its file.
+    /// Rebuilds the full spec of a [`System`] passed to the public API, by reading its other sections from its file.
     pub(crate) fn from_released(system: &System) -> Result<Self, SystemError> {
         let variant_of = |base: &str| system.name.strip_prefix(base)?.strip_prefix('-');
         let is_base = |base: &&&str| system.name == **base || variant_of(base).is_some();
@@ -149,7 +149,7 @@ impl SystemSpec {
         Ok(spec)
     }
 
-    /// `system` without any later section.
+    /// A spec with only the sections that [`System`] holds.
     pub(crate) fn bare(system: &System) -> Self {
         Self {
             base: system.clone(),

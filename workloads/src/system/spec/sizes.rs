@@ -3,7 +3,7 @@
 use super::SystemSpec;
 use crate::system::{DriverKind, Template};
 
-/// The sizes of a cluster, where its file names none. Three nodes come first: they are the cheapest, and every vote counts.
+/// The default cluster sizes. Three nodes come first: that is the cheapest cluster, and every vote in it counts.
 const SIZES: [u8; 3] = [3, 1, 5];
 
 impl SystemSpec {
@@ -16,7 +16,7 @@ impl SystemSpec {
         };
         match &self.scope.nodes {
             promised if !promised.is_empty() => promised.iter().map(|nodes| nodes.get()).collect(),
-            // Nodes that are not told of each other would be separate stores.
+            // Nodes that do not know of each other would be separate systems.
             _ if !self.is_clustered() => vec![1],
             _ if SIZES.iter().any(fits) => SIZES.to_vec(),
             _ => vec![(2..=50).find(fits).unwrap_or(SIZES[0])],

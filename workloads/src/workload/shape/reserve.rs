@@ -7,10 +7,10 @@ use super::shaped::{Shaped, operation};
 use crate::generator::{AnyGenerator, Only, Reserve, Shared};
 use crate::workload::Load;
 
-/// So many clients for one operation.
+/// A number of clients dedicated to one operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reserved {
-    /// How many; at least 1.
+    /// The number of clients; at least 1.
     pub clients: usize,
     /// The operation, by its name in histories.
     pub f: String,
@@ -37,10 +37,10 @@ impl FromStr for Reserved {
     }
 }
 
-/// `load` by so many clients, the first of which are reserved in this order.
+/// Runs `load` on `clients` clients, the first of which are dedicated as `reserved` lists, in order.
 ///
 /// # Errors
-/// When more are reserved than there are, or for what the load does not do.
+/// If more clients are reserved than exist, or the load lacks a reserved operation.
 pub fn reserve(load: Box<dyn Load>, reserved: &[Reserved], clients: usize) -> Result<Box<dyn Load>, String> {
     if reserved.is_empty() {
         return Ok(load);
@@ -56,7 +56,7 @@ pub fn reserve(load: Box<dyn Load>, reserved: &[Reserved], clients: usize) -> Re
     for Reserved { clients, f } in reserved {
         parts.push((*clients, operation(&known, f)?.0));
     }
-    // Who does nothing else does more of it than this: a share is the least that ought to succeed.
+    // A share is a lower bound on successes. Dedicated clients do more than this estimate.
     let share = |(f, share): (&'static str, f64)| {
         let kept = parts.iter().filter(|(_, kept)| *kept == f);
         let doing = clients - taken + kept.map(|(clients, _)| clients).sum::<usize>();
@@ -65,7 +65,7 @@ pub fn reserve(load: Box<dyn Load>, reserved: &[Reserved], clients: usize) -> Re
     let shares = known.into_iter().map(share).filter(|(_, share)| *share > 0.0);
     let shares = shares.collect();
     let load = Shared::new(load);
-    // From the last to the first: whoever is not of the first part is of the rest.
+    // Nest from last to first: each layer passes the clients that it does not reserve to the next.
     let mut generator: AnyGenerator = Box::new(load.clone());
     let mut up_to = taken;
     for (clients, f) in parts.iter().rev() {
@@ -159,7 +159,7 @@ pub(super) mod tests {
             panic!("there is no lock to give back")
         };
         assert!(until > context.now);
-        // Once another client has one, it is given back for it.
+        // Once another client holds a lock, the reserved client releases it.
         let other = Context { worker: 1, ..context };
         let Next::Invoke { invocation: had, .. } = parted.next(other) else {
             panic!("there are locks to be had")

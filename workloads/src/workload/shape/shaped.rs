@@ -4,20 +4,20 @@ use crate::generator::{AnyGenerator, Context, Generator, Invocation, Next, Share
 use crate::system::Outcome;
 use crate::workload::Load;
 
-/// A load behind a generator that is made of it.
+/// A load wrapped in a generator that reshapes it.
 pub(super) struct Shaped {
-    /// What the clients do.
+    /// The generator that the clients draw from.
     pub(super) generator: AnyGenerator,
-    /// What it is made of: keeps what was seen, and knows what to read at the end.
+    /// The underlying load, which tracks outcomes and provides the final reads.
     pub(super) load: Shared<Box<dyn Load>>,
-    /// What the generator does of each operation.
+    /// Each operation's share after reshaping.
     pub(super) shares: Vec<(&'static str, f64)>,
-    /// The first clients, so many for one operation only, in this order.
+    /// The number of clients dedicated to each operation, starting from the first client.
     pub(super) reserved: Vec<(usize, &'static str)>,
 }
 
 impl Shaped {
-    /// The only operation that a worker does, where there is one.
+    /// The operation that a worker is dedicated to, if any.
     fn duty(&self, worker: usize) -> Option<&'static str> {
         let mut up_to = 0;
         let mine = self.reserved.iter().find(|(clients, _)| {
@@ -55,7 +55,7 @@ impl Load for Shaped {
     }
 
     fn parts(&self) -> Vec<(&'static str, &'static str, f64)> {
-        // Whoever weighs the operations himself gets other keys with them.
+        // Changing the operations' shares also changes the mix of keys, so the load's parts no longer apply.
         let load = self.load.look();
         match load.shares() == self.shares {
             true => load.parts(),
@@ -64,10 +64,10 @@ impl Load for Shaped {
     }
 }
 
-/// The operation called `f` of a load with these shares, and its share.
+/// Looks up the operation `f` and its share in `shares`.
 ///
 /// # Errors
-/// When there is none: says what there is.
+/// If there is no such operation. The message lists those that exist.
 pub(super) fn operation(shares: &[(&'static str, f64)], f: &str) -> Result<(&'static str, f64), String> {
     let known = shares.iter().find(|(known, _)| *known == f);
     known.copied().ok_or_else(|| {

@@ -12,9 +12,9 @@ use super::shaped::{Shaped, operation};
 use crate::generator::{AnyGenerator, Arrivals, Limit, Only, Pace, Paced, Shared, Then, TimeLimit};
 use crate::workload::Load;
 
-/// A shorter phase is over before its first fault.
+/// The shortest phase. A shorter one would end before its first fault.
 const SHORTEST: Duration = Duration::from_secs(1);
-/// Operations a second that can be asked for.
+/// The allowed rates, in operations per second.
 const RATES: RangeInclusive<f64> = 0.001..=1e6;
 
 /// A part of the load with a rate of its own.
@@ -22,9 +22,9 @@ const RATES: RangeInclusive<f64> = 0.001..=1e6;
 pub struct Phase {
     /// How long it lasts; at least a second.
     pub length: Duration,
-    /// Operations a second.
+    /// The rate, in operations per second.
     pub rate: f64,
-    /// The only operation that is done in it, where it is one only.
+    /// The only operation of this phase, if it is restricted to one.
     pub f: Option<String>,
 }
 
@@ -57,30 +57,30 @@ impl FromStr for Phase {
     }
 }
 
-/// What decides when operations are due.
+/// The schedule of a load.
 #[derive(Debug, Clone)]
 pub struct Timing {
     /// How long the load lasts.
     pub limit: Duration,
-    /// After how many operations it ends before that.
+    /// The number of operations after which the load ends early.
     pub operations: Option<u64>,
-    /// Operations a second.
+    /// The rate, in operations per second.
     pub rate: f64,
-    /// Parts with rates of their own, which come round until the end; then `rate` says nothing.
+    /// Phases with their own rates, repeated until the end. If there are any, `rate` is ignored.
     pub phases: Vec<Phase>,
-    /// What becomes of what was due while every client was busy.
+    /// How to handle operations that fall due while every client is busy.
     pub pace: Pace,
-    /// How operations follow each other.
+    /// How operations are spaced in time.
     pub arrivals: Arrivals,
-    /// Decides that where chance does.
+    /// The seed for random arrivals.
     pub seed: u64,
 }
 
 impl Timing {
-    /// `load` at these times. Each client goes on to the next phase by itself: one that waits for an answer holds up nobody.
+    /// Applies this schedule to `load`. Clients change phase independently, so a blocked one delays no other.
     ///
     /// # Errors
-    /// When a phase is for what the load does not do.
+    /// If a phase names an operation that the load lacks.
     pub fn of(&self, load: Box<dyn Load>) -> Result<Box<dyn Load>, String> {
         let known = load.shares();
         let load = Shared::new(load);
@@ -122,7 +122,7 @@ impl Timing {
         }))
     }
 
-    /// What there is until the time is over, phase after phase.
+    /// The phases in order, repeated up to the time limit.
     fn stretches(&self) -> Vec<Stretch> {
         let whole = [Phase {
             length: self.limit,
@@ -155,14 +155,14 @@ impl Timing {
         stretches
     }
 
-    /// How many operations are due, where no phase has more than `most` a second.
+    /// The number of scheduled operations, with each phase's rate capped at `most` per second.
     #[must_use]
     pub fn due(&self, most: f64) -> f64 {
         let due = |stretch: &Stretch| stretch.due * (most / stretch.phase.rate).min(1.0);
         self.stretches().iter().map(due).sum()
     }
 
-    /// The least time that the load takes: until its last operation is due.
+    /// The minimum duration of the load: the time at which its last operation is due.
     #[must_use]
     pub fn at_least(&self) -> Duration {
         let stretches = self.stretches();
@@ -174,7 +174,7 @@ impl Timing {
     }
 }
 
-/// A phase at its time.
+/// One occurrence of a phase.
 struct Stretch {
     phase: Phase,
     begin: Duration,
@@ -206,7 +206,7 @@ mod tests {
         }
     }
 
-    /// In which second each operation is due, and what it is, for one client that gets its answers at once.
+    /// The scheduled second and the name of each operation, for one client that gets instant responses.
     fn due(timing: &Timing) -> Vec<(u64, &'static str)> {
         let mut load = timing.of(load("cas-register")).expect("known");
         let mut context = Context::at(0, 0, 0);
@@ -247,12 +247,12 @@ mod tests {
         assert_eq!(timing(&[], Some(9999)).at_least(), Duration::from_secs(10));
         assert!((timing(&["2s:10", "1s:100"], None).due(f64::INFINITY) - 370.0).abs() < 1e-9);
         assert!((timing(&["2s:10", "1s:100"], None).due(50.0) - 220.0).abs() < 1e-9);
-        // However unequal the phases are: 100 in the first, the rest at 4000 a second.
+        // With very unequal phases: 100 operations in the first, and the rest at 4000 per second.
         let uneven = timing(&["5s:20", "5s:4000"], Some(1100));
         assert_eq!(uneven.at_least(), Duration::from_millis(5250));
     }
 
-    /// A stalled store is charged for what was due, but not for what could not be asked.
+    /// An open loop catches up on operations delayed by a stall, but not on those that could not be generated.
     #[test]
     fn a_phase_in_which_there_is_nothing_to_do_ends_in_an_open_loop_too() {
         let mut open = timing(&["1s:50:release", "1s:50:acquire"], None);
@@ -273,11 +273,11 @@ mod tests {
     fn shares_are_those_of_all_phases_together() {
         let load = |phases: &[&str]| timing(phases, None).of(load("register")).expect("known");
         assert_eq!(load(&["1s:5:set"]).shares(), [("set", 0.5)]);
-        // What the operations do not suffice for is not asked for.
+        // A phase that the operation limit never reaches gets no share.
         let cut = timing(&["1s:100:set", "1s:100:get"], Some(80))
             .of(crate::workload::shape::reserve::tests::load("register"));
         assert_eq!(cut.expect("known").shares(), [("set", 0.5)]);
-        // Half of what is due is of the phase in which everything is done.
+        // Half of the operations fall in the unrestricted phase.
         assert_eq!(
             load(&["1s:5:set", "1s:5"]).shares(),
             [("get", 0.25), ("set", 0.5)]

@@ -7,7 +7,7 @@ use super::shaped::{Shaped, operation};
 use crate::generator::{AnyGenerator, Mix, Only, Shared};
 use crate::workload::Load;
 
-/// How often an operation is done, beside the others that are weighed.
+/// The relative frequency of one operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Weighed {
     /// The operation, by its name in histories.
@@ -37,10 +37,10 @@ impl FromStr for Weighed {
     }
 }
 
-/// `load` with its operations as often as they weigh, and none that has no weight; `seed` decides which comes next.
+/// Draws the operations of `load` in proportion to their weights, using `seed`. Operations without a weight are omitted.
 ///
 /// # Errors
-/// When one is weighed that the load does not do, or one twice.
+/// If the load lacks a weighted operation, or an operation has two weights.
 pub fn weigh(load: Box<dyn Load>, weights: &[Weighed], seed: u64) -> Result<Box<dyn Load>, String> {
     if weights.is_empty() {
         return Ok(load);
@@ -56,7 +56,7 @@ pub fn weigh(load: Box<dyn Load>, weights: &[Weighed], seed: u64) -> Result<Box<
             return Err(format!("`{f}` has two weights"));
         }
         parts.push((u32::from(*weight), Box::new(Only::new(load.clone(), f))));
-        // How many of them succeed is known only together with how many there were: this is less than either.
+        // The success rate alone is unknown. The product is a lower bound, below both the share and the weight.
         shares.push((f, share * f64::from(*weight) / all));
     }
     Ok(Box::new(Shaped {
