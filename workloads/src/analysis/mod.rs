@@ -278,18 +278,18 @@ fn never_replaced(conduct: &Conduct) -> Option<String> {
 
 /// Why the replicas were not compared, if they should have been: their applied indexes differed, or some did not respond.
 fn uncompared(conduct: &Conduct, wanted: usize) -> Option<String> {
-    let told = &conduct.replicas;
-    let is_level = told.windows(2).all(|pair| pair[0].applied == pair[1].applied);
-    if told.len() >= wanted && (wanted == 0 || is_level) {
+    let reported = &conduct.replicas;
+    let is_level = reported.windows(2).all(|pair| pair[0].applied == pair[1].applied);
+    if reported.len() >= wanted && (wanted == 0 || is_level) {
         return None;
     }
-    let stand: Vec<String> = told
+    let stand: Vec<String> = reported
         .iter()
         .map(|replica| format!("{} at {}", replica.node, replica.applied))
         .collect();
     Some(format!(
         "replicas were not compared: all must report the same applied index, and {} of {wanted} reported one{}{}",
-        told.len(),
+        reported.len(),
         if stand.is_empty() { "" } else { ": " },
         stand.join(", ")
     ))
@@ -412,10 +412,10 @@ mod tests {
         for (gone, doubted) in [(2, false), (4, true)] {
             conduct.alone = Some(("n1".to_owned(), Duration::from_secs(gone)));
             let said = doubts(&conduct, &plan);
-            let told = said
+            let reported = said
                 .iter()
                 .any(|said| said.contains("only n1 ever accepted writes"));
-            assert_eq!(told, doubted, "{said:?}");
+            assert_eq!(reported, doubted, "{said:?}");
         }
     }
 

@@ -15,14 +15,14 @@ const RACE_NS: u64 = 100_000_000;
 /// revision, whether that is global or per key.
 pub(super) fn given_twice(history: &History) -> Option<(Operation<'_>, Operation<'_>)> {
     let of_the_store = count_the_store(history);
-    let mut told: HashMap<(String, i64), Operation<'_>> = HashMap::new();
+    let mut acknowledged: HashMap<(String, i64), Operation<'_>> = HashMap::new();
     written(history).find_map(|(revision, write)| {
         let counted = if of_the_store {
             String::new()
         } else {
             key_of(write)
         };
-        let first = *told.entry((counted, revision)).or_insert(write);
+        let first = *acknowledged.entry((counted, revision)).or_insert(write);
         let apart = first.completed_at()?.0 + RACE_NS < write.invoked_at().0;
         apart.then_some((first, write))
     })
@@ -57,9 +57,9 @@ pub(super) struct LeftOut<'a> {
 pub(super) fn left_out(history: &History, quiet: impl Fn(Nanos, Nanos) -> bool) -> Option<LeftOut<'_>> {
     let mut made: HashMap<(String, String), i64> = HashMap::new();
     let mut by_key: HashMap<String, BTreeMap<i64, Operation<'_>>> = HashMap::new();
-    let mut told: BTreeMap<i64, Operation<'_>> = BTreeMap::new();
+    let mut acknowledged: BTreeMap<i64, Operation<'_>> = BTreeMap::new();
     for (revision, write) in written(history) {
-        if told.insert(revision, write).is_some() {
+        if acknowledged.insert(revision, write).is_some() {
             return None;
         }
         let key = key_of(write);
@@ -119,10 +119,10 @@ pub(super) fn left_out(history: &History, quiet: impl Fn(Nanos, Nanos) -> bool) 
 
 /// The acknowledged writes that returned a revision, in invocation order.
 fn written(history: &History) -> impl Iterator<Item = (i64, Operation<'_>)> {
-    let told = history
+    let acknowledged = history
         .operations()
         .filter(|write| write.outcome() == Outcome::Ok);
-    told.filter_map(|write| Some((write.told_rev()?, write)))
+    acknowledged.filter_map(|write| Some((write.told_rev()?, write)))
 }
 
 fn key_of(operation: Operation<'_>) -> String {

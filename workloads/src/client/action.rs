@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::{Client, Said};
+use super::{Client, Semantics};
 use crate::system::{Bindings, Operation, Outcome, System};
 
 impl Client {
@@ -14,11 +14,11 @@ impl Client {
         node: SocketAddr,
         bindings: Bindings<'_>,
     ) -> Result<(), String> {
-        let said = Said {
+        let semantics = Semantics {
             reads_only: false,
             named: false,
         };
-        match self.perform(system, node, request, said, bindings).await {
+        match self.perform(system, node, request, semantics, bindings).await {
             Outcome::Ok { .. } => Ok(()),
             Outcome::Mismatch { .. } => Err("mismatch".to_owned()),
             Outcome::Fail { error } | Outcome::Info { error } => Err(error),

@@ -15,7 +15,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::time::{timeout, timeout_at};
 
-use super::http::Heard;
+use super::http::WatchResult;
 use super::open_streams::{OpenStreams, Watch};
 use super::pool::Pool;
 use super::{Lost, Transport, bind_params};
@@ -208,7 +208,7 @@ impl Grpc {
         call: Call,
         stream: &Stream,
         encoding: Encoding,
-    ) -> Result<Heard, Lost> {
+    ) -> Result<WatchResult, Lost> {
         let node = watch.node;
         let (mut process, mut responded) = match self.open.take(watch) {
             Some(process) => (process, true),
@@ -226,13 +226,13 @@ impl Grpc {
                 Ok(end) if changes.is_empty() => {
                     let end = end?;
                     self.idle.give(node, process);
-                    return end.answer(Json::Null).map(Heard::Other);
+                    return end.answer(Json::Null).map(WatchResult::Other);
                 }
                 // Silence might be a dead node, so it is no evidence that nothing has changed.
                 Err(_) if !responded => return Err(Lost::underway("timeout")),
                 Err(_) if watch.stream.is_some() => {
                     self.open.keep(watch, &changes, process);
-                    return Ok(Heard::Changes(changes));
+                    return Ok(WatchResult::Changes(changes));
                 }
                 Ok(_) | Err(_) => break,
             }
@@ -241,7 +241,7 @@ impl Grpc {
         if process.write("").await.is_ok() {
             self.idle.give(node, process);
         }
-        Ok(Heard::Changes(changes))
+        Ok(WatchResult::Changes(changes))
     }
 }
 

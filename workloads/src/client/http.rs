@@ -152,7 +152,7 @@ fn has_length(response: &reqwest::Response) -> bool {
 
 /// The result of reading a stream.
 #[derive(Debug)]
-pub(super) enum Heard {
+pub(super) enum WatchResult {
     /// The changes that it delivered.
     Changes(Vec<Change>),
     /// A response that is not a stream, or a message in the stream that a rule recognises.
@@ -170,7 +170,7 @@ impl Http {
         call: Call,
         (stream, rules): (&Stream, &[Rule]),
         encoding: Encoding,
-    ) -> Result<Heard, Lost> {
+    ) -> Result<WatchResult, Lost> {
         let until = watch.until;
         let (mut response, mut arrived) = match self.open.take(watch) {
             Some(open) => open,
@@ -186,15 +186,15 @@ impl Http {
             let headers = std::mem::take(response.headers_mut());
             let body = tokio::time::timeout_at(until, response.bytes()).await;
             let body = body.map_err(Lost::underway)?.map_err(|error| lost(&error))?;
-            return Ok(Heard::Other(Answer {
+            return Ok(WatchResult::Other(Answer {
                 headers,
                 ..Answer::new(status, &body)
             }));
         }
-        let (mut told, mut size) = (Vec::new(), 0);
-        while watch.wants_more(&told) && size <= LARGEST_ANSWER {
+        let (mut received, mut size) = (Vec::new(), 0);
+        while watch.wants_more(&received) && size <= LARGEST_ANSWER {
             let Ok(chunk) = tokio::time::timeout_at(until, response.chunk()).await else {
-                self.open.keep(watch, &told, (response, arrived));
+                self.open.keep(watch, &received, (response, arrived));
                 break;
             };
             match chunk {
@@ -204,7 +204,7 @@ impl Http {
                 }
                 // Changes received before the stream ended or broke are still valid.
                 Ok(None) => break,
-                Err(_) if !told.is_empty() => break,
+                Err(_) if !received.is_empty() => break,
                 Err(error) => return Err(lost(&error)),
             }
             let mut end = None;
@@ -214,14 +214,14 @@ impl Http {
                     end = Some(piece);
                 }
             });
-            told.extend(changes.map_err(Lost::underway)?);
+            received.extend(changes.map_err(Lost::underway)?);
             match end {
-                Some(notice) if told.is_empty() => return Ok(Heard::Other(notice)),
+                Some(notice) if received.is_empty() => return Ok(WatchResult::Other(notice)),
                 Some(_) => break,
                 None => {}
             }
         }
-        Ok(Heard::Changes(told))
+        Ok(WatchResult::Changes(received))
     }
 }
 
@@ -278,10 +278,11 @@ mod tests {
         let changes_after = async |from| loop {
             let call = step.call.fill(&crate::system::Bindings::new(), false);
             let watch = watch(node, from, Duration::from_millis(500));
-            if let Ok(Heard::Changes(told)) = http.follow(&watch, call, reading, Encoding::String).await
-                && !told.is_empty()
+            if let Ok(WatchResult::Changes(received)) =
+                http.follow(&watch, call, reading, Encoding::String).await
+                && !received.is_empty()
             {
-                return told.iter().map(|(rev, ..)| *rev).collect::<Vec<_>>();
+                return received.iter().map(|(rev, ..)| *rev).collect::<Vec<_>>();
             }
         };
         let change = r#""changes":[{"key":"k","value":"1"}]}"#;
@@ -335,7 +336,7 @@ mod tests {
             let follow = http.follow(&watch, call, reading, Encoding::String);
             let (heard, _open) = tokio::join!(follow, serve);
             assert_eq!(
-                matches!(heard.expect("a response"), Heard::Other(_)),
+                matches!(heard.expect("a response"), WatchResult::Other(_)),
                 is_notice,
                 "{line}"
             );

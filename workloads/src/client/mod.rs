@@ -38,7 +38,7 @@ use crate::system::{
     System, classify, is_read, unmatched,
 };
 use grpc::Grpc;
-use http::Heard;
+use http::WatchResult;
 pub(crate) use key_space::KeySpace;
 use maelstrom::network::Network;
 pub(crate) use moves::Moves;
@@ -52,7 +52,7 @@ const LISTENS: Duration = Duration::from_millis(700);
 const STREAM: &str = "{stream}";
 
 /// The OS error for a port on which nothing listens.
-const NOBODY: &str = "Connection refused";
+const REFUSED: &str = "Connection refused";
 
 /// Carries requests to nodes.
 pub(crate) trait Transport {
@@ -315,21 +315,23 @@ impl Client {
             let error = format!("system `{}` has no {what}", system.name);
             return Outcome::Fail { error };
         };
-        let said = Said {
+        let semantics = Semantics {
             reads_only: is_read(invocation.f),
             named: invocation.repeat.is_some(),
         };
         let bindings = bind(system, operation, invocation);
-        let outcome = self.perform(system, address, operation, said, bindings).await;
+        let outcome = self
+            .perform(system, address, operation, semantics, bindings)
+            .await;
         match (outcome, &operation.parts) {
             (
                 Outcome::Ok {
-                    value: Some(told),
+                    value: Some(returned),
                     rev,
                 },
                 Some(parts),
             ) => Outcome::Ok {
-                value: Some(parts.read(&told)),
+                value: Some(parts.read(&returned)),
                 rev,
             },
             (outcome, _) => outcome,
@@ -342,7 +344,7 @@ impl Client {
         system: &System,
         address: SocketAddr,
         operation: &Operation,
-        said: Said,
+        semantics: Semantics,
         mut bindings: Bindings<'_>,
     ) -> Outcome {
         if !system.params.contains_key("run") {
@@ -352,8 +354,8 @@ impl Client {
         // Whether a request that may have changed something has been answered already.
         let mut wrote = false;
         for step in &operation.steps {
-            let reads_only = said.reads_only || step.reads_only;
-            let call = step.call.fill(&bindings, said.named);
+            let reads_only = semantics.reads_only || step.reads_only;
+            let call = step.call.fill(&bindings, semantics.named);
             if let Some(stream) = &step.stream {
                 return self.follow(system, address, step, stream, call, &bindings).await;
             }
@@ -403,9 +405,9 @@ impl Client {
                     .await
             }
         };
-        let told = match heard {
-            Ok(Heard::Changes(told)) => told,
-            Ok(Heard::Other(answer)) => {
+        let returned = match heard {
+            Ok(WatchResult::Changes(returned)) => returned,
+            Ok(WatchResult::Other(answer)) => {
                 return match classify(&step.rules, &answer, system.values.encode, bindings) {
                     Some(Ruling::Done(outcome)) => outcome,
                     _ => unmatched(true, &answer),
@@ -413,17 +415,17 @@ impl Client {
             }
             Err(lost) => return lost_outcome(false, lost.error),
         };
-        let last = told.iter().map(|(rev, ..)| *rev).max();
+        let last = returned.iter().map(|(rev, ..)| *rev).max();
         if let Some(wanted) = watch.to
             && last < Some(wanted)
         {
             let error = format!("revision {wanted} did not arrive within {LISTENS:?}");
             return Outcome::Fail { error };
         }
-        let told = told
+        let returned = returned
             .into_iter()
             .map(|(rev, key, value)| Value::List(vec![Value::Int(rev), key, value]));
-        Outcome::told(Value::List(told.collect()))
+        Outcome::told(Value::List(returned.collect()))
     }
 
     /// Checks whether the node reports that it is ready.
@@ -458,7 +460,7 @@ impl Client {
         let answer = match asked.await {
             Ok(Ok(answer)) => answer,
             // Keep the error if the node is listening but rejects the client.
-            Ok(Err(lost)) => return Err(Some(lost.error).filter(|error| !error.contains(NOBODY))),
+            Ok(Err(lost)) => return Err(Some(lost.error).filter(|error| !error.contains(REFUSED))),
             Err(_) => return Err(Some(format!("no response within {:?}", self.patience))),
         };
         if ready.is_met(&answer, &bind_params(system)) {
@@ -482,11 +484,11 @@ impl Client {
             return session.probe(node, "setup", nodes.into()).await.map(drop);
         }
         let bindings = bind_params(system).text("nodes", nodes.to_string());
-        let said = Said {
+        let semantics = Semantics {
             reads_only: false,
             named: false,
         };
-        match self.perform(system, node, setup, said, bindings).await {
+        match self.perform(system, node, setup, semantics, bindings).await {
             Outcome::Ok { .. } => Ok(()),
             Outcome::Mismatch { .. } => Err("mismatch".to_owned()),
             Outcome::Fail { error } | Outcome::Info { error } => Err(error),
@@ -507,12 +509,12 @@ impl Client {
                 response.remove("value"),
             )
         } else {
-            let said = Said {
+            let semantics = Semantics {
                 reads_only: true,
                 named: false,
             };
             match self
-                .perform(system, node, request, said, bind_params(system))
+                .perform(system, node, request, semantics, bind_params(system))
                 .await
             {
                 Outcome::Ok { value, rev } => (
@@ -589,7 +591,7 @@ impl Client {
 
 /// The properties of an operation that affect how it is sent and classified.
 #[derive(Debug, Clone, Copy)]
-struct Said {
+struct Semantics {
     /// Whether it is read-only, so that a lost response is a definite failure.
     reads_only: bool,
     /// Whether it has a request id that all its attempts share.
@@ -711,8 +713,8 @@ mod tests {
         });
         let (mut stream, _) = listener.accept().await.expect("somebody comes");
         let (mut heard, mut block) = (Vec::new(), [0; 4096]);
-        for said in std::iter::once(greeting).chain((!wants.is_empty()).then_some(wants)) {
-            stream.write_all(said).await.expect("said");
+        for message in std::iter::once(greeting).chain((!wants.is_empty()).then_some(wants)) {
+            stream.write_all(message).await.expect("said");
             let read = stream.read(&mut block).await.expect("heard");
             heard.extend_from_slice(&block[..read]);
         }

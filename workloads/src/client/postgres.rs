@@ -141,8 +141,8 @@ impl Transport for Postgres {
                 }
             }
             Err(error) => match error.as_db_error() {
-                Some(told) => {
-                    let answer = json!({ "code": told.code().code(), "message": told.message() });
+                Some(db_error) => {
+                    let answer = json!({ "code": db_error.code().code(), "message": db_error.message() });
                     self.idle.give(node, client);
                     Ok(Answer::refused(answer))
                 }

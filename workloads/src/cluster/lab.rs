@@ -178,7 +178,7 @@ impl Cluster {
 
 /// What the node at `place` runs.
 fn spec(plan: &LabSpec<'_>, deployment: &Deployment, place: usize) -> Result<(NodeSpec, NodeExtras)> {
-    let (dir, bound) = furnish(plan, deployment, place)?;
+    let (dir, bound) = create_node_dir(plan, deployment, place)?;
     let mut extras = NodeExtras::default();
     extras.prepare_within = plan.start.system.ready_within();
     for part in parts(plan, deployment, place, &bound) {
@@ -301,7 +301,7 @@ fn roles(plan: &LabSpec<'_>, deployment: &Deployment) -> Result<Roles> {
 }
 
 /// Creates a node's folder, files and data directory. Returns the folder and the placeholder bindings.
-pub(super) fn furnish<'a>(
+pub(super) fn create_node_dir<'a>(
     plan: &'a LabSpec<'_>,
     deployment: &Deployment,
     place: usize,

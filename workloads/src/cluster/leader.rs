@@ -121,13 +121,13 @@ fn called<'a>(members: &'a [Member], name: &str) -> Option<&'a Member> {
 /// A slot for the [`LeaderProber`]. The nemesis is created first, before the run has the client and the runtime
 /// that the prober needs.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Chair(Arc<OnceLock<(Handle, LeaderProber)>>);
+pub(super) struct ProberSlot(Arc<OnceLock<(Handle, LeaderProber)>>);
 
-impl Chair {
+impl ProberSlot {
     /// Installs the prober. Must be called inside the runtime that will send its requests.
-    pub(super) fn seat(&self, council: LeaderProber) {
+    pub(super) fn install(&self, prober: LeaderProber) {
         // A prober that is already installed is equivalent, so keep it.
-        let _ = self.0.set((Handle::current(), council));
+        let _ = self.0.set((Handle::current(), prober));
     }
 
     /// The client with which the nemesis finds the leader and changes members.
@@ -141,12 +141,12 @@ impl Chair {
 
     /// The leader query that the nemesis calls from its own threads. It finds no leader until a prober is installed.
     fn for_nemesis(&self) -> AskOtherwise {
-        let seated = self.0.clone();
+        let slot = self.0.clone();
         Box::new(move |patience| {
-            let Some((runtime, council)) = seated.get() else {
+            let Some((runtime, prober)) = slot.get() else {
                 return Vec::new();
             };
-            let leaders = runtime.block_on(council.leaders(patience)).into_iter();
+            let leaders = runtime.block_on(prober.leaders(patience)).into_iter();
             leaders
                 .filter_map(|(term, leader)| Some((term, leader.ok()?)))
                 .collect()

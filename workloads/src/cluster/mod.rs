@@ -42,8 +42,8 @@ pub use compose::{NODES as DOCKER_NODES, image};
 pub(crate) use external::{External, parse_endpoint};
 pub(crate) use lab::LabSpec;
 pub use lab::enter;
-use leader::Chair;
 pub(crate) use leader::LeaderProber;
+use leader::ProberSlot;
 use provisioner::Provisioned;
 pub(crate) use provisioner::{Provisioner, StartPlan};
 pub use released::LabPlan;
@@ -82,7 +82,7 @@ pub struct Cluster {
     control: Option<control::Server>,
     deployment: Box<dyn Provisioned>,
     stops: Vec<Vec<String>>,
-    chair: Chair,
+    prober_slot: ProberSlot,
     programs: Option<Arc<Programs>>,
     grpc: Option<Grpc>,
     roles: roles::Roles,
@@ -138,8 +138,8 @@ impl Cluster {
             requests: system.requests.clone(),
             identity: system.login.identity.clone(),
         };
-        let chair = Chair::default();
-        nemesis.set_asker(chair.admin_client(&file, system)?);
+        let prober_slot = ProberSlot::default();
+        nemesis.set_asker(prober_slot.admin_client(&file, system)?);
         let operator = actions::Operator::of(system, &members, dir.path(), &mut nemesis);
         let path = file.write(dir.path())?;
         let nemesis = Arc::new(Mutex::new(nemesis));
@@ -153,7 +153,7 @@ impl Cluster {
             control: Some(control),
             deployment,
             stops,
-            chair,
+            prober_slot,
             programs,
             grpc,
             roles: roles::Roles::default(),
@@ -214,9 +214,9 @@ impl Cluster {
 
     /// Creates a leader prober, which the nemesis also uses from now on; `None` if the system has no leader request.
     pub(crate) fn council(&self, system: &System, client: &Client) -> Option<LeaderProber> {
-        let council = LeaderProber::of(system, client, &self.members)?;
-        self.chair.seat(council.clone());
-        Some(council)
+        let prober = LeaderProber::of(system, client, &self.members)?;
+        self.prober_slot.install(prober.clone());
+        Some(prober)
     }
 
     /// Waits until every node is ready.

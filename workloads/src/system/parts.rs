@@ -54,8 +54,8 @@ impl Parts {
     }
 
     /// Converts a response to kvnode's format: a list of parts, each with its `value`.
-    pub(crate) fn read(&self, told: &Value) -> Value {
-        let parts = told.as_list().unwrap_or_default().iter();
+    pub(crate) fn read(&self, response: &Value) -> Value {
+        let parts = response.as_list().unwrap_or_default().iter();
         let parts = parts.map(|part| json!({ "value": self.value.find(&part.to_json()) }));
         Value::from(parts.collect::<Json>())
     }
@@ -97,13 +97,13 @@ mod tests {
                 { "request_put": { "key": "Yg==", "value": "Mg==" } },
             ])
         );
-        let told = json!([
+        let response = json!([
             { "response_range": { "kvs": [{ "key": "YQ==", "value": "MQ==" }], "count": "1" } },
             { "response_put": { "header": { "revision": "4" } } },
             { "response_range": { "header": { "revision": "4" } } },
         ]);
         assert_eq!(
-            parts.read(&Value::from(told)).to_json(),
+            parts.read(&Value::from(response)).to_json(),
             json!([{ "value": "1" }, { "value": null }, { "value": null }])
         );
     }

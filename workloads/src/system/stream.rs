@@ -57,14 +57,14 @@ impl Stream {
             }
             let json: Json = serde_json::from_str(&piece)
                 .map_err(|error| format!("invalid JSON in the stream: {error}"))?;
-            let Some(told) = self.changes.find(&json) else {
+            let Some(listed) = self.changes.find(&json) else {
                 notice(&piece);
                 continue;
             };
-            let told = told
+            let listed = listed
                 .as_array()
                 .ok_or("`changes` does not point to a list in the stream")?;
-            for change in told {
+            for change in listed {
                 let rev = self.rev.find(change).or_else(|| self.rev.find(&json));
                 let rev = rev.as_ref().and_then(whole);
                 let key = self.key.find(change).map(|key| plain(&key));

@@ -27,7 +27,7 @@ pub(super) static LOCK: Workload = Workload {
 /// The value of a free lock.
 const FREE: &str = "free";
 /// Operations on a lock before it is retired. A lock whose owner got no response would otherwise stay stuck.
-const LIVES: u32 = 40;
+const OPERATIONS_PER_LOCK: u32 = 40;
 
 /// A lock's value without surrounding whitespace. Some systems end a value with a newline.
 fn held(read: &Value) -> Value {
@@ -81,7 +81,7 @@ impl Hold {
     fn new(options: &LoadOptions) -> Self {
         Self {
             rng: ChaCha12Rng::seed_from_u64(options.seed),
-            window: Window::new(options.keys, options.choice, || ((), LIVES)),
+            window: Window::new(options.keys, options.choice, || ((), OPERATIONS_PER_LOCK)),
             held: BTreeMap::new(),
             turns: 0,
         }
@@ -103,7 +103,7 @@ impl Hold {
             None if wanted == Some("release") => return soon(context),
             None => {
                 let place = self.window.draw(&mut self.rng);
-                let (name, ()) = self.window.take(place, || ((), LIVES));
+                let (name, ()) = self.window.take(place, || ((), OPERATIONS_PER_LOCK));
                 self.turns += 1;
                 let owner = Value::from(format!("w{}.{}", context.worker, self.turns));
                 Invocation::new("acquire", name, owner)

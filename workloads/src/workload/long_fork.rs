@@ -41,14 +41,13 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
         (_, []) => Say::Ask(reads(steps.into_iter().map(|(_, key, _)| key))),
         ([(true, ..)], [Outcome::Ok { .. }, ..]) => Say::Over(Outcome::DONE),
         (_, [Outcome::Ok { value, .. }, ..]) => {
-            let told = match results(value.as_ref(), steps.len()) {
-                Ok(told) => told,
+            let returned = match results(value.as_ref(), steps.len()) {
+                Ok(returned) => returned,
                 Err(error) => return Say::Over(Outcome::Fail { error }),
             };
-            let filled = steps
-                .into_iter()
-                .zip(told)
-                .map(|((_, key, _), told)| Value::List(vec![Value::from("r"), Value::from(key), told]));
+            let filled = steps.into_iter().zip(returned).map(|((_, key, _), returned)| {
+                Value::List(vec![Value::from("r"), Value::from(key), returned])
+            });
             Say::Over(Outcome::told(Value::List(filled.collect())))
         }
         (_, [outcome, ..]) => Say::Over(outcome.clone()),

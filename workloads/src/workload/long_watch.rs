@@ -208,7 +208,7 @@ mod tests {
         value["from"].clone()
     }
 
-    fn told(changes: serde_json::Value) -> Outcome {
+    fn delivered(changes: serde_json::Value) -> Outcome {
         Outcome::told(Value::from(changes))
     }
 
@@ -222,10 +222,10 @@ mod tests {
     fn a_following_stream_keeps_its_place_until_that_is_compacted() {
         let (mut load, watchers) = started();
         for (response, from) in [
-            (told(json!([[3, "k0", 1], [7, "k0", 2]])), 7),
-            (told(json!([])), 7),
+            (delivered(json!([[3, "k0", 1], [7, "k0", 2]])), 7),
+            (delivered(json!([])), 7),
             (Outcome::fail("connection refused"), 7),
-            (told(json!(null)), 40),
+            (delivered(json!(null)), 40),
         ] {
             assert_eq!(after(&mut load, watchers[0], response), from);
         }
@@ -234,8 +234,8 @@ mod tests {
     #[test]
     fn a_future_stream_starts_again_when_it_is_reached() {
         let (mut load, watchers) = started();
-        assert_eq!(after(&mut load, watchers[1], told(json!([]))), AHEAD);
-        let reached = told(json!([[AHEAD + 1, "k0", 1]]));
+        assert_eq!(after(&mut load, watchers[1], delivered(json!([]))), AHEAD);
+        let reached = delivered(json!([[AHEAD + 1, "k0", 1]]));
         assert_eq!(after(&mut load, watchers[1], reached), AHEAD + 40);
     }
 }

@@ -34,7 +34,7 @@ const READS: f64 = 0.5;
 /// a system may serve by a different path.
 const TOGETHER: f64 = 0.5;
 /// The number of operations after which a group is retired.
-const LIVES: u32 = 300;
+const OPERATIONS_PER_GROUP: u32 = 300;
 
 fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
     let key = || invocation.key.clone();
@@ -65,11 +65,11 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
         ("read", []) => Say::Ask(reads(group(invocation))),
         ("read", [Outcome::Ok { value, .. }, ..]) if invocation.key.is_empty() => {
             let keys = group(invocation);
-            let told = match results(value.as_ref(), keys.len()) {
-                Ok(told) => told,
+            let returned = match results(value.as_ref(), keys.len()) {
+                Ok(returned) => returned,
                 Err(error) => return Say::Over(Outcome::Fail { error }),
             };
-            let numbers = keys.into_iter().map(Value::from).zip(told);
+            let numbers = keys.into_iter().map(Value::from).zip(returned);
             Say::Over(Outcome::told(Value::map(numbers)))
         }
         (_, [outcome, ..]) => Say::Over(outcome.clone()),
@@ -97,7 +97,7 @@ impl Growing {
     fn new(options: &LoadOptions) -> Self {
         let groups = options.keys.div_ceil(GROUP) as u64;
         // Stagger the groups, so that they are not all retired at once.
-        let lives = |place: u64| LIVES * (place as u32 + 1) / groups as u32;
+        let lives = |place: u64| OPERATIONS_PER_GROUP * (place as u32 + 1) / groups as u32;
         Self {
             rng: ChaCha12Rng::seed_from_u64(options.seed),
             places: options.choice.among(options.keys.div_ceil(GROUP)),
@@ -131,7 +131,7 @@ impl Growing {
         let together = self.rng.random_bool(TOGETHER) && self.together;
         let place = self.rng.random_range(0..GROUP);
         if self.active[at].1 == 0 {
-            self.active[at] = (self.next, LIVES);
+            self.active[at] = (self.next, OPERATIONS_PER_GROUP);
             self.next += 1;
         }
         let (group, left) = &mut self.active[at];
@@ -212,12 +212,13 @@ mod tests {
         let read = Invocation::new("read", "", Value::List(keys.to_vec()));
         let answer = Value::from(json!([{ "value": "3" }, { "value": null }]));
         let Say::Over(Outcome::Ok {
-            value: Some(told), ..
+            value: Some(returned),
+            ..
         }) = speak(&read, &[Outcome::told(answer)])
         else {
             panic!("over")
         };
-        assert_eq!(told.to_json(), json!({ "m0.0": 3, "m0.1": null }));
+        assert_eq!(returned.to_json(), json!({ "m0.0": 3, "m0.1": null }));
         let short = Value::from(json!([{ "value": "3" }]));
         assert!(matches!(
             speak(&read, &[Outcome::told(short)]),

@@ -31,9 +31,9 @@ pub(super) fn converse(
 ) -> Say {
     let mut answers = answers.iter();
     // The outcomes of the transactions that `speak` has requested so far.
-    let mut told = Vec::new();
+    let mut returned = Vec::new();
     loop {
-        let asked = match speak(invocation, &told) {
+        let asked = match speak(invocation, &returned) {
             Say::Ask(asked) => asked,
             over @ Say::Over(_) => return over,
         };
@@ -41,7 +41,7 @@ pub(super) fn converse(
         if means.can(&wanted) {
             match answers.next() {
                 None => return Say::Ask(asked),
-                Some(answer) => told.push(answer.clone()),
+                Some(answer) => returned.push(answer.clone()),
             }
             continue;
         }
@@ -49,19 +49,19 @@ pub(super) fn converse(
             None => return Say::Ask(means.look(&wanted)),
             Some(Outcome::Ok { value, .. }) => value.clone().unwrap_or_default(),
             Some(other) => {
-                told.push(nothing_done(other));
+                returned.push(nothing_done(other));
                 continue;
             }
         };
         let before = match means.seen(&wanted, &there) {
             Ok(before) => before,
             Err(error) => {
-                told.push(Outcome::Fail { error });
+                returned.push(Outcome::Fail { error });
                 continue;
             }
         };
         let mut after = before.clone();
-        told.push(match after.carry_out(&wanted) {
+        returned.push(match after.execute(&wanted) {
             None => Outcome::Mismatch { current: None },
             Some(results) if after == before => Outcome::told(results),
             Some(results) => match answers.next() {
@@ -94,14 +94,14 @@ impl Means {
             return Ok(Keys::of(there));
         }
         let names = names(wanted);
-        let told = results(Some(there), names.len())?
+        let returned = results(Some(there), names.len())?
             .into_iter()
             .map(|value| match value {
                 Value::Nil => None,
                 Value::Str(text) => Some(text.to_string()),
                 other => Some(other.to_string()),
             });
-        let held = names.into_iter().zip(told);
+        let held = names.into_iter().zip(returned);
         Ok(Keys(held.filter_map(|(key, text)| Some((key, text?))).collect()))
     }
 
@@ -173,7 +173,7 @@ impl Keys {
 
     /// Applies a transaction, and returns the response that a system with transactions would give. `None` if a
     /// comparison fails.
-    fn carry_out(&mut self, asked: &Json) -> Option<Value> {
+    fn execute(&mut self, asked: &Json) -> Option<Value> {
         let there = |keys: &Self, step: &Json| keys.0.get(step["key"].as_str()?).cloned();
         if !list(asked, "compare").all(|step| there(self, step).as_deref() == step["expected"].as_str()) {
             return None;
@@ -241,11 +241,11 @@ mod tests {
             }
             let lost = self.rng.random_bool(0.05);
             let mut after = self.keys.clone();
-            let told = after.carry_out(&wanted);
+            let returned = after.execute(&wanted);
             if !lost || self.rng.random_bool(0.5) {
                 self.keys = after;
             }
-            match told {
+            match returned {
                 _ if lost => Outcome::info("timeout"),
                 Some(results) => Outcome::told(results),
                 None => Outcome::Mismatch { current: None },
@@ -346,14 +346,14 @@ mod tests {
         let asked = json!({ "compare": [{ "key": "a", "expected": null }], "then": [
             { "op": "set", "key": "a", "value": "3" }, { "op": "append", "key": "b", "value": "1," },
             { "op": "get", "key": "b" }, { "op": "get", "key": "c" }] });
-        let told = keys.carry_out(&asked).expect("nothing is there yet");
+        let returned = keys.execute(&asked).expect("nothing is there yet");
         assert_eq!(
-            told.to_json(),
+            returned.to_json(),
             json!([{}, {}, { "value": "1," }, { "value": null }])
         );
         assert_eq!(keys.text(), Value::from("a=3;b=1,;"));
         assert_eq!(Keys::of(&keys.text()), keys);
-        assert_eq!(keys.carry_out(&asked), None, "there is an a now");
+        assert_eq!(keys.execute(&asked), None, "there is an a now");
         assert_eq!(Keys::of(&Value::from("<html>")), Keys::default());
     }
 }

@@ -45,11 +45,11 @@ pub(super) fn reads(keys: impl IntoIterator<Item = String>) -> Invocation {
 /// # Errors
 /// If the response does not have one result per step, in which case it is not a usable observation.
 pub(crate) fn results(answer: Option<&Value>, steps: usize) -> Result<Vec<Value>, String> {
-    let told = answer.and_then(Value::as_list).unwrap_or_default();
-    if told.len() != steps {
+    let returned = answer.and_then(Value::as_list).unwrap_or_default();
+    if returned.len() != steps {
         return Err(format!(
             "the system returned results for {} of the transaction's {steps} steps",
-            told.len()
+            returned.len()
         ));
     }
     let read = |step: &Value| match step.to_json().get("value") {
@@ -59,7 +59,7 @@ pub(crate) fn results(answer: Option<&Value>, steps: usize) -> Result<Vec<Value>
         Some(other) => Value::from(other.clone()),
         None => Value::Nil,
     };
-    Ok(told.iter().map(read).collect())
+    Ok(returned.iter().map(read).collect())
 }
 
 #[cfg(test)]

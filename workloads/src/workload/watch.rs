@@ -288,7 +288,7 @@ mod tests {
         invocation.value.to_json()["from"].as_i64().expect("a revision")
     }
 
-    fn told(revisions: &[i64]) -> Outcome {
+    fn delivered(revisions: &[i64]) -> Outcome {
         let change = |rev: &i64| Value::List(vec![Value::Int(*rev), Value::from("k0"), Value::Int(1)]);
         Outcome::told(Value::List(revisions.iter().map(change).collect()))
     }
@@ -299,7 +299,7 @@ mod tests {
         for _ in 0..STREAMS {
             let watch = next_watch(&mut listen);
             assert_eq!(from(&watch), 0);
-            listen.update(context(), &watch, &told(&[3, 7]));
+            listen.update(context(), &watch, &delivered(&[3, 7]));
         }
         for round in 0..3 * STREAMS {
             let watch = next_watch(&mut listen);
@@ -315,7 +315,7 @@ mod tests {
         for _ in 0..FRUITLESS as usize * STREAMS {
             let watch = next_watch(&mut listen);
             assert_eq!(from(&watch), 0);
-            listen.update(context(), &watch, &told(&[]));
+            listen.update(context(), &watch, &delivered(&[]));
         }
         assert_eq!(from(&next_watch(&mut listen)), 40);
     }
@@ -326,7 +326,7 @@ mod tests {
         for at in [12, 40, 41] {
             for _ in 0..STREAMS {
                 let watch = next_watch(&mut listen);
-                listen.update(context(), &watch, &told(&[at]));
+                listen.update(context(), &watch, &delivered(&[at]));
             }
             let last = &listen.final_reads(1)[0];
             assert_eq!((last.f, from(last)), ("watch", at.min(39)));
@@ -338,7 +338,7 @@ mod tests {
     fn what_a_store_no_longer_keeps_is_told_as_nothing() {
         let asked = watch(3, None);
         let gone = speak(&asked, &[Outcome::told(Value::Nil)]);
-        assert_eq!(gone, Say::Over(told(&[])));
+        assert_eq!(gone, Say::Over(delivered(&[])));
         // A final watch fails instead, because it must deliver the last change.
         let last = speak(&watch(3, Some(9)), &[Outcome::told(Value::Nil)]);
         assert!(matches!(last, Say::Over(Outcome::Fail { .. })), "{last:?}");

@@ -28,17 +28,17 @@ const RETRY: Duration = Duration::from_millis(20);
 
 /// The cache directory.
 #[derive(Debug)]
-pub(super) struct Shelf(PathBuf);
+pub(super) struct Cache(PathBuf);
 
 /// A guard that holds the cache's exclusive lock.
 #[derive(Debug)]
-pub(super) struct Alone {
+pub(super) struct CacheLock {
     _lock: File,
 }
 
 /// A program that stays the same across restarts.
 #[derive(Debug)]
-pub(super) struct OnShelf {
+pub(super) struct StableProgram {
     /// The path of the executable.
     pub(super) path: PathBuf,
     /// SHA-256 of its content, in hexadecimal.
@@ -47,7 +47,7 @@ pub(super) struct OnShelf {
     pub(super) in_use: Option<File>,
 }
 
-impl Shelf {
+impl Cache {
     /// Opens the cache in `folder`, creating it if necessary.
     ///
     /// # Errors
@@ -61,7 +61,7 @@ impl Shelf {
     ///
     /// # Errors
     /// If the lock file cannot be opened or locked.
-    pub(super) fn alone(&self, for_whom: &str) -> Result<Alone> {
+    pub(super) fn alone(&self, for_whom: &str) -> Result<CacheLock> {
         let path = self.0.join(".lock");
         let lock = || {
             let file = File::options().create(true).append(true).open(&path)?;
@@ -78,7 +78,7 @@ impl Shelf {
                 }
                 std::thread::sleep(RETRY);
             }
-            Ok(Alone { _lock: file })
+            Ok(CacheLock { _lock: file })
         };
         lock().with_context(|| format!("cannot lock {}", path.display()))
     }
@@ -87,7 +87,7 @@ impl Shelf {
     ///
     /// # Errors
     /// If the program cannot be read or copied, or keeps changing.
-    pub(super) fn keep(&self, program: &Path, _alone: &Alone) -> Result<OnShelf> {
+    pub(super) fn keep(&self, program: &Path, _alone: &CacheLock) -> Result<StableProgram> {
         let name = program.file_name().and_then(OsStr::to_str).unwrap_or("node");
         for _ in 0..TRIES {
             let sha256 = sha256(program)?;
@@ -103,10 +103,10 @@ impl Shelf {
                 fs::rename(&part, &path).with_context(|| format!("cannot write {}", path.display()))?;
             }
             let in_use = hold(&path).with_context(|| format!("cannot lock {}", path.display()))?;
-            if let Err(error) = self.clear_up(name, &path) {
+            if let Err(error) = self.evict(name, &path) {
                 tracing::debug!(%error, "cannot remove old copies of {name}");
             }
-            return Ok(OnShelf {
+            return Ok(StableProgram {
                 path,
                 sha256,
                 in_use: Some(in_use),
@@ -119,7 +119,7 @@ impl Shelf {
     }
 
     /// Removes expired, unlocked copies of the program `name`, except `stays`.
-    fn clear_up(&self, name: &str, stays: &Path) -> io::Result<()> {
+    fn evict(&self, name: &str, stays: &Path) -> io::Result<()> {
         for entry in fs::read_dir(&self.0)? {
             let path = entry?.path();
             let ours = path
@@ -166,12 +166,12 @@ mod tests {
     #[test]
     fn old_copies_go_when_nobody_uses_them() {
         let folder = tempfile::tempdir().expect("a folder");
-        let shelf = Shelf::open(&folder.path().join("shelf")).expect("made");
+        let cache = Cache::open(&folder.path().join("shelf")).expect("made");
         let program = folder.path().join("node");
         let keep = |text: &str| {
             fs::write(&program, text).expect("written");
-            shelf
-                .keep(&program, &shelf.alone("nobody").expect("free"))
+            cache
+                .keep(&program, &cache.alone("nobody").expect("free"))
                 .expect("kept")
         };
         let [used, unused, young] = ["used", "unused", "young"].map(keep);
@@ -181,7 +181,7 @@ mod tests {
                 .and_then(|file| file.set_times(FileTimes::new().set_accessed(long_ago)))
                 .expect("aged");
         }
-        let let_go = |program: OnShelf| program.path;
+        let let_go = |program: StableProgram| program.path;
         let (unused, young) = (let_go(unused), let_go(young));
         keep("another");
         assert!(used.path.exists() && !unused.exists() && young.exists());
@@ -190,21 +190,21 @@ mod tests {
         keep("used");
         keep("another");
         assert!(path.exists());
-        let left = fs::read_dir(&shelf.0).expect("there").count();
+        let left = fs::read_dir(&cache.0).expect("there").count();
         assert_eq!(left, 4, "three copies and the lock");
     }
 
     #[test]
     fn a_copy_that_was_damaged_is_replaced() {
         let folder = tempfile::tempdir().expect("a folder");
-        let shelf = Shelf::open(folder.path()).expect("there");
-        let alone = shelf.alone("nobody").expect("free");
+        let cache = Cache::open(folder.path()).expect("there");
+        let alone = cache.alone("nobody").expect("free");
         let program = folder.path().join("node");
         fs::write(&program, "whole").expect("written");
-        let kept = shelf.keep(&program, &alone).expect("kept");
+        let kept = cache.keep(&program, &alone).expect("kept");
         fs::remove_file(&kept.path).expect("removed");
         fs::write(&kept.path, "dam").expect("written");
-        let again = shelf.keep(&program, &alone).expect("kept");
+        let again = cache.keep(&program, &alone).expect("kept");
         assert_eq!(again.path, kept.path);
         assert_eq!(fs::read_to_string(&again.path).expect("read"), "whole");
     }

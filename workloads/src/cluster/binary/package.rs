@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-use super::cache::{OnShelf, Shelf};
+use super::cache::{Cache, StableProgram};
 use super::cargo::{self, HEARTBEAT};
 use super::{PLANTED, installed, sha256};
 
@@ -85,25 +85,25 @@ impl Package {
     ///
     /// In cargo's target folder this is a cached copy, because the original may be rebuilt at any time, even with planted
     /// bugs. An installed program is used in place, even if another project's cargo command started this process.
-    pub(super) fn provide(&self, planted: bool) -> Result<OnShelf> {
+    pub(super) fn provide(&self, planted: bool) -> Result<StableProgram> {
         if !self.target().join(TAG).is_file() && !self.beside.join(LOCK).is_file() {
             let path = installed::find(&self.beside, &self.name, planted)?;
             let sha256 = sha256(&path)?;
-            return Ok(OnShelf {
+            return Ok(StableProgram {
                 path,
                 sha256,
                 in_use: None,
             });
         }
-        let shelf = Shelf::open(&self.target().join("nodes").join(self.profile()))?;
+        let cache = Cache::open(&self.target().join("nodes").join(self.profile()))?;
         // The lock excludes concurrent builds, restores and copies.
-        let alone = shelf.alone(&format!("another `workloads` to finish building {}", self.name))?;
+        let alone = cache.alone(&format!("another `workloads` to finish building {}", self.name))?;
         let built = match &self.cargo {
             Some(cargo) if planted => self.build_planted(cargo)?,
             Some(cargo) => self.build(cargo, &[], &self.name).map(|()| self.clean())?,
             None => self.prebuilt(planted)?,
         };
-        shelf.keep(&built, &alone)
+        cache.keep(&built, &alone)
     }
 
     /// The program as an earlier cargo command left it.
@@ -221,7 +221,7 @@ mod tests {
         }
     }
 
-    fn says(program: &OnShelf) -> String {
+    fn says(program: &StableProgram) -> String {
         let output = Command::new(&program.path).output().expect("it starts");
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     }

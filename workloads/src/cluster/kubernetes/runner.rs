@@ -16,7 +16,7 @@ use super::link::Link;
 use super::protocol::Call;
 use crate::client::program::Programs;
 use crate::client::{KeySpace, Moves};
-use crate::cluster::leader::Chair;
+use crate::cluster::leader::ProberSlot;
 use crate::cluster::provisioner::{Provisioned, StartPlan};
 use crate::cluster::{Cluster, Parts, programs};
 use crate::record::folder::RunDir;
@@ -62,7 +62,7 @@ pub(super) fn start(link: &'static Link, plan: &StartPlan<'_>) -> Result<Cluster
         dir: plan.dir.clone(),
         programs: cluster.programs.clone(),
         file: ClusterFile::read(&cluster.file)?,
-        chair: cluster.chair.clone(),
+        prober_slot: cluster.prober_slot.clone(),
         nemesis: Arc::downgrade(&cluster.nemesis),
     };
     std::thread::spawn(move || {
@@ -81,7 +81,7 @@ struct Follower {
     dir: RunDir,
     programs: Option<Arc<Programs>>,
     file: ClusterFile,
-    chair: Chair,
+    prober_slot: ProberSlot,
     nemesis: Weak<Mutex<Nemesis>>,
 }
 
@@ -111,7 +111,7 @@ impl Follower {
                     node.address = member.client.ip().to_string();
                     node.url = format!("{}://{}", self.system.driver.scheme(), member.client);
                 }
-                nemesis.set_asker(self.chair.admin_client(&self.file, &self.system)?);
+                nemesis.set_asker(self.prober_slot.admin_client(&self.file, &self.system)?);
                 is_nemesis_behind = false;
             }
             drop(nemesis);

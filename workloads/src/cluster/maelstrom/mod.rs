@@ -18,7 +18,7 @@ use nemesis::NodeId;
 use nemesis::lab::Seat;
 use serde_json::json;
 
-use super::lab::{LabSpec, furnish, stops};
+use super::lab::{LabSpec, create_node_dir, stops};
 use super::provisioner::Provisioned;
 use super::{Cluster, Member, Parts};
 use crate::client::maelstrom::{
@@ -63,7 +63,7 @@ impl Cluster {
         let mut processes = Vec::new();
         let mut members = Vec::new();
         for (place, id) in ids.iter().enumerate() {
-            let (dir, bound) = furnish(plan, &Deployment::default(), place)?;
+            let (dir, bound) = create_node_dir(plan, &Deployment::default(), place)?;
             let log = dir.join("node.log");
             let words = plan
                 .start
