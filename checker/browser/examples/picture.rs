@@ -1,4 +1,4 @@
-//! Takes a picture of the upper part of a page, for README and docs:
+//! Takes a screenshot of the top of a page, for the README and the docs:
 //!
 //! ```text
 //! cargo run -p browser --example picture -- store/latest/report.html out.png 1100 1120

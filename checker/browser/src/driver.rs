@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::thread;
 
-/// A browser and its driver, both of which answer to their names.
+/// The paths of a working browser and its driver.
 #[derive(Debug)]
 pub(crate) struct Programs {
     pub(crate) browser: String,
@@ -14,7 +14,7 @@ pub(crate) struct Programs {
 }
 
 impl Programs {
-    /// The first of each; otherwise a line about what is missing.
+    /// Finds the first working browser and driver. The error says which one is missing.
     pub(crate) fn find() -> Result<Self, String> {
         let names = [
             "chromium",
@@ -26,9 +26,10 @@ impl Programs {
             .into_iter()
             .find_map(path_of)
             .ok_or("no Chromium or Chrome to open the pages in (on Debian: apt-get install chromium)")?;
-        // GitHub's machines name the folder of theirs.
-        let told = env::var_os("CHROMEWEBDRIVER").map(|folder| PathBuf::from(folder).join("chromedriver"));
-        let driver = told
+        // GitHub's runners set this variable to the directory of their driver.
+        let configured =
+            env::var_os("CHROMEWEBDRIVER").map(|folder| PathBuf::from(folder).join("chromedriver"));
+        let driver = configured
             .filter(|path| answers(path))
             .or_else(|| path_of("chromedriver").map(PathBuf::from))
             .ok_or("no chromedriver to drive it with (on Debian: apt-get install chromium-driver)")?;
@@ -36,7 +37,7 @@ impl Programs {
     }
 }
 
-/// Where `PATH` has a program that answers to this name. Ubuntu's chromium-browser may be a stub that does not.
+/// Finds a program on `PATH` whose `--version` succeeds. Ubuntu's chromium-browser may be a stub that fails.
 fn path_of(name: &str) -> Option<String> {
     let folders = env::var_os("PATH")?;
     let mut paths = env::split_paths(&folders).map(|folder| folder.join(name));
@@ -53,7 +54,7 @@ fn answers(program: &std::path::Path) -> bool {
     asked.is_ok_and(|status| status.success())
 }
 
-/// A driver that listens on a port of its choice, ended when dropped.
+/// A driver process that listens on a port of its choice. It is killed on drop.
 #[derive(Debug)]
 pub(crate) struct Driver {
     child: Child,
@@ -87,7 +88,7 @@ impl Driver {
             address: String::new(),
         };
         driver.address = format!("http://127.0.0.1:{}/", port?);
-        // Nobody may wait because nobody listens to what else it says.
+        // Drain the remaining output, so that the driver never blocks on a full pipe.
         thread::spawn(move || lines.map_while(Result::ok).for_each(drop));
         Some(driver)
     }

@@ -1,8 +1,8 @@
 //! Opens HTML pages in Chromium, for tests.
 //!
-//! One Chromium, started headless and driven through WebDriver (Debian's `chromium-driver`), with real keys and a
-//! real pointer, and with the page's own policy in force: scripts that a test runs stand outside it. For tests
-//! alone: no crate links it but as a development dependency, and what goes wrong panics with a word about it.
+//! Drives one headless Chromium through WebDriver (Debian's `chromium-driver`), with real key and pointer events.
+//! The page's content security policy is enforced, except on the scripts that a test runs. Other crates use this
+//! one only as a development dependency, and every failure panics with a message.
 //!
 //! ```no_run
 //! let browser = browser::Browser::start().expect("Chromium and its driver are installed");
@@ -13,9 +13,9 @@
 //! ```
 //!
 //! Invariants:
-//! - Tests that use it are marked `#[ignore = "needs a browser"]`; `ci/check` runs them where there is one.
-//! - Driver, browser and profile end with the [`Browser`], also when the test panics.
-//! - Nothing waits for a time, only for a condition, and for at most [`PATIENCE`].
+//! - Tests that use it are marked `#[ignore = "needs a browser"]`; `ci/check` runs them if one is installed.
+//! - Dropping the [`Browser`] stops the driver and the browser and deletes the profile, even after a panic.
+//! - Every wait is for a condition, never for a fixed time, and lasts at most [`PATIENCE`].
 
 mod driver;
 mod session;
@@ -33,33 +33,33 @@ use tokio::runtime::{Builder, Runtime};
 use driver::{Driver, Programs};
 use session::Session;
 
-/// Longer than a page takes to do anything, even on a busy machine.
+/// The timeout for commands and waits. It is long enough for any page, even on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(120);
 
-/// What a page is shown as.
+/// The colour scheme or medium to emulate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scheme {
-    /// The system says light.
+    /// The system prefers a light scheme.
     Light,
-    /// The system says dark.
+    /// The system prefers a dark scheme.
     Dark,
-    /// As on paper, on a screen.
+    /// The print style, shown on screen.
     Paper,
 }
 
-/// A key that is no character.
+/// A key that does not produce a character.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Key {
     /// Esc.
     Escape,
-    /// The arrow to the left.
+    /// Left arrow.
     Left,
-    /// The arrow to the right.
+    /// Right arrow.
     Right,
 }
 
 impl Key {
-    /// By what WebDriver knows it, from a private corner of Unicode.
+    /// WebDriver's code for the key, in Unicode's private use area.
     fn code(self) -> char {
         match self {
             Self::Escape => '\u{e00c}',
@@ -74,16 +74,16 @@ impl Key {
 pub struct Browser {
     session: Session,
     runtime: Runtime,
-    // Dropped in this order, after the session has ended: the driver, then the folder of its browser.
+    // Dropped in this order, after the session has ended: the driver, then the profile directory.
     _driver: Driver,
     _profile: tempfile::TempDir,
 }
 
 impl Browser {
-    /// Starts one; none, with a word on standard error, where the machine has no Chromium with its driver.
+    /// Starts a browser. Returns `None`, with a message on standard error, if Chromium or its driver is missing.
     ///
     /// # Panics
-    /// Where there is none and `CI` is set: a gate must not skip. And when it does not start.
+    /// If either is missing and `CI` is set, because CI must not skip tests. Also if the browser fails to start.
     #[must_use]
     pub fn start() -> Option<Self> {
         let programs = match Programs::find() {
@@ -98,7 +98,7 @@ impl Browser {
         let profile = tempfile::tempdir().expect("a folder for the browser");
         let options = json!({
             "binary": programs.browser,
-            // Chromium's own sandbox needs what a container or a root user has not; the pages are ours.
+            // Chromium's sandbox does not work in a container or as root. The pages are trusted.
             "args": [
                 "--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--disable-gpu", "--hide-scrollbars",
                 "--no-first-run", "--force-device-scale-factor=1", "--window-size=1280,1000",
@@ -123,10 +123,10 @@ impl Browser {
         Some(browser)
     }
 
-    /// Opens an address, and returns when the page and what it refers to are there and its scripts have run.
+    /// Opens a URL and waits until the page and its resources have loaded and its scripts have run.
     ///
     /// # Panics
-    /// When it does not come.
+    /// If the page does not load.
     pub fn open(&self, address: &str) {
         self.tell("url", &json!({ "url": address }));
     }
@@ -134,7 +134,7 @@ impl Browser {
     /// Opens a file from disk.
     ///
     /// # Panics
-    /// When it is not there, or does not open.
+    /// If the file does not exist or does not load.
     pub fn open_file(&self, page: &Path) {
         let page = page
             .canonicalize()
@@ -143,10 +143,10 @@ impl Browser {
         self.open(address.as_str());
     }
 
-    /// Runs the body of a function in the page, and gives back what it returns. The page's policy does not bind it.
+    /// Runs a function body in the page and returns its result. The page's security policy does not apply.
     ///
     /// # Panics
-    /// When it throws.
+    /// If the script throws.
     #[must_use]
     pub fn ask(&self, script: &str) -> Value {
         self.run(script)
@@ -156,10 +156,10 @@ impl Browser {
     /// Waits until this expression holds in the page.
     ///
     /// # Panics
-    /// When it does not within [`PATIENCE`], with the text that the page has by then.
+    /// If it does not hold within [`PATIENCE`]. The message includes the page's text.
     pub fn wait_until(&self, expression: &str) {
         let deadline = Instant::now() + PATIENCE;
-        // Between two pages there may be none to ask.
+        // The script may fail while the browser navigates between pages.
         let holds = || {
             let asked = self.run(&format!("return !!({expression})"));
             asked.is_ok_and(|answer| answer == true)
@@ -177,7 +177,7 @@ impl Browser {
     /// Presses these keys one after the other, wherever the focus is.
     ///
     /// # Panics
-    /// When the browser does not take them.
+    /// If the browser rejects the input.
     pub fn press(&self, keys: &str) {
         let strokes = keys.chars().flat_map(|key| {
             let key = key.to_string();
@@ -190,27 +190,27 @@ impl Browser {
         self.act(&json!({ "type": "key", "id": "keys", "actions": strokes }));
     }
 
-    /// Presses a key that is no character.
+    /// Presses a key that does not produce a character.
     ///
     /// # Panics
-    /// When the browser does not take it.
+    /// If the browser rejects the input.
     pub fn press_key(&self, key: Key) {
         self.press(&key.code().to_string());
     }
 
-    /// Moves the pointer to a place of the window, in its pixels.
+    /// Moves the pointer to a position in the window, in CSS pixels.
     ///
     /// # Panics
-    /// When that is outside of it.
+    /// If the position is outside the window.
     pub fn point_at(&self, x: f64, y: f64) {
         let there = json!({ "type": "pointerMove", "duration": 0, "x": x.round(), "y": y.round() });
         self.act(&json!({ "type": "pointer", "id": "pointer", "actions": [there] }));
     }
 
-    /// The document as it is now.
+    /// Returns the current document as HTML.
     ///
     /// # Panics
-    /// When there is none.
+    /// If there is no document.
     #[must_use]
     pub fn document(&self) -> String {
         let source = self.runtime.block_on(self.session.ask("source"));
@@ -218,10 +218,10 @@ impl Browser {
         source.as_str().expect("a document").to_owned()
     }
 
-    /// What was said on the console since this was last asked: scripts that failed, what a policy refused.
+    /// Returns the console messages since the last call, such as script errors and security policy violations.
     ///
     /// # Panics
-    /// When the driver does not tell.
+    /// If the driver does not return the log.
     #[must_use]
     pub fn console(&self) -> Vec<String> {
         let entries = self.tell("se/log", &json!({ "type": "browser" }));
@@ -231,7 +231,7 @@ impl Browser {
             .collect()
     }
 
-    /// Gives the page this much room, in its own pixels.
+    /// Sets the viewport size, in CSS pixels.
     ///
     /// # Panics
     /// When the browser refuses.
@@ -240,7 +240,7 @@ impl Browser {
         self.devtools("Emulation.setDeviceMetricsOverride", &metrics);
     }
 
-    /// Shows it in another way.
+    /// Emulates a colour scheme or the print medium.
     ///
     /// # Panics
     /// When the browser refuses.
@@ -257,7 +257,7 @@ impl Browser {
         );
     }
 
-    /// Keeps a picture of the whole page, also of what is below the window's end; gives back its size in bytes.
+    /// Saves a screenshot of the whole page, including what is outside the viewport. Returns its size in bytes.
     ///
     /// # Panics
     /// When it cannot be taken or written.
@@ -265,7 +265,7 @@ impl Browser {
         self.capture(to, &json!({ "format": "png", "captureBeyondViewport": true }))
     }
 
-    /// Keeps a picture of the page's upper left, so many pixels wide and high; gives back its size in bytes.
+    /// Saves a screenshot of the page's top left `width` by `height` pixels. Returns its size in bytes.
     ///
     /// # Panics
     /// When it cannot be taken or written.
@@ -277,14 +277,16 @@ impl Browser {
         )
     }
 
-    /// Prints the page on A4, keeps it as PDF, and gives back how many pages that took.
+    /// Prints the page to an A4 PDF file and returns the number of pages.
     ///
     /// # Panics
     /// When it cannot be printed or written.
     pub fn print(&self, to: &Path) -> usize {
         // Centimetres.
-        let told = self.tell("print", &json!({ "page": { "width": 21.0, "height": 29.7 } }));
-        let bytes = STANDARD.decode(told.as_str().expect("a file")).expect("base64");
+        let response = self.tell("print", &json!({ "page": { "width": 21.0, "height": 29.7 } }));
+        let bytes = STANDARD
+            .decode(response.as_str().expect("a file"))
+            .expect("base64");
         assert!(bytes.starts_with(b"%PDF"), "no PDF");
         fs::write(to, &bytes).unwrap_or_else(|error| panic!("{}: {error}", to.display()));
         // Each page is an object of this type; their parent is one of type /Pages.
@@ -293,9 +295,9 @@ impl Browser {
     }
 
     fn capture(&self, to: &Path, what: &Value) -> usize {
-        let told = self.devtools("Page.captureScreenshot", what);
+        let response = self.devtools("Page.captureScreenshot", what);
         let bytes = STANDARD
-            .decode(told["data"].as_str().expect("a picture"))
+            .decode(response["data"].as_str().expect("a picture"))
             .expect("base64");
         fs::write(to, &bytes).unwrap_or_else(|error| panic!("{}: {error}", to.display()));
         bytes.len()
@@ -310,7 +312,7 @@ impl Browser {
         self.tell("actions", &json!({ "actions": [source] }));
     }
 
-    /// A command of the browser's own protocol, for what WebDriver has no word for.
+    /// Sends a Chrome DevTools Protocol command, for features that WebDriver lacks.
     fn devtools(&self, method: &str, parameters: &Value) -> Value {
         self.tell(
             "goog/cdp/execute",
@@ -327,7 +329,7 @@ impl Browser {
 impl Drop for Browser {
     fn drop(&mut self) {
         let ended = self.runtime.block_on(self.session.end());
-        // A browser that does not listen would outlive its driver.
+        // An unresponsive browser would outlive its driver, so kill it.
         let process = self.session.capabilities["goog:processID"].as_i64();
         if let (Err(_), Some(Ok(process))) = (ended, process.map(i32::try_from)) {
             let process = nix::unistd::Pid::from_raw(process);
@@ -336,11 +338,10 @@ impl Drop for Browser {
     }
 }
 
-/// A folder for pages and pictures that stay after the test, to be looked at: beside the test's own binary, in
-/// `target/debug`.
+/// Creates a directory in `target/debug` for pages and screenshots that are kept for inspection after a test.
 ///
 /// # Panics
-/// When it cannot be made.
+/// If the directory cannot be created.
 #[must_use]
 pub fn samples(name: &str) -> PathBuf {
     let binary = env::current_exe().expect("the test's own path");

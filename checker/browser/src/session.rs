@@ -1,29 +1,28 @@
 //! A minimal WebDriver client (<https://www.w3.org/TR/webdriver2/>).
 //!
-//! Half a dozen commands are all that is needed, so they are said here, over the HTTP client that the workspace
-//! has. The crates that say them all were tried, and cost more than they spare. With `fantoccini` 0.22.1 this crate
-//! was thirteen lines longer, for Chromium's own commands must be said by hand there, too, and it brings 22 crates:
-//! its model of the protocol is Mozilla's `webdriver`, with `http` 0.2, another `cookie`, and the segmenter of a
-//! second ICU (1.5). `thirtyfour` 0.38 turns `serde_json/preserve_order` on for whatever is built beside it, so that
-//! tests would see another order of fields than users do.
+//! Only half a dozen commands are needed, so they are sent with the workspace's HTTP client. The full WebDriver
+//! crates cost more than they save. `fantoccini` 0.22.1 also needs Chromium's own commands written manually, and
+//! adds 22 crates, among them Mozilla's `webdriver`, `http` 0.2, a second `cookie` and a second ICU (1.5).
+//! `thirtyfour` 0.38 enables `serde_json/preserve_order` for the whole build, so tests would see fields in a
+//! different order than users do.
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-/// A session; it ends by [`Session::end`] alone.
+/// A WebDriver session. Dropping it does not end it; call [`Session::end`].
 #[derive(Debug)]
 pub(crate) struct Session {
     http: reqwest::Client,
     address: String,
-    /// What the browser told of itself.
+    /// The capabilities that the browser reported.
     pub(crate) capabilities: Value,
 }
 
 impl Session {
-    /// Begins one at the driver's address. Every command must be answered within `patience`.
+    /// Creates a session at the driver's address. `patience` is the timeout for each command.
     pub(crate) async fn begin(driver: &str, wanted: &Value, patience: Duration) -> Result<Self, String> {
-        // It makes none without, although drivers speak plain HTTP.
+        // reqwest needs a TLS provider to build a client, even though the driver uses plain HTTP.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let http = reqwest::Client::builder()
             .tls_danger_accept_invalid_certs(true)
@@ -33,21 +32,23 @@ impl Session {
             .map_err(|error| error.to_string())?;
         let body = json!({ "capabilities": { "alwaysMatch": wanted } });
         let request = http.post(format!("{driver}session")).json(&body);
-        let mut told = answer(request).await?;
-        let id = told["sessionId"].as_str().ok_or("the driver names no session")?;
+        let mut response = answer(request).await?;
+        let id = response["sessionId"]
+            .as_str()
+            .ok_or("the driver names no session")?;
         Ok(Self {
             address: format!("{driver}session/{id}"),
-            capabilities: told["capabilities"].take(),
+            capabilities: response["capabilities"].take(),
             http,
         })
     }
 
-    /// Sends a command below the session.
+    /// Sends a POST request to a path under the session's URL.
     pub(crate) async fn tell(&self, path: &str, body: &Value) -> Result<Value, String> {
         answer(self.http.post(format!("{}/{path}", self.address)).json(body)).await
     }
 
-    /// Asks for something below the session.
+    /// Sends a GET request to a path under the session's URL.
     pub(crate) async fn ask(&self, path: &str) -> Result<Value, String> {
         answer(self.http.get(format!("{}/{path}", self.address))).await
     }
@@ -58,7 +59,7 @@ impl Session {
     }
 }
 
-/// The value of an answer; of an error its name and what it says.
+/// Sends a request and returns the response's `value`, or the error's name and message.
 async fn answer(request: reqwest::RequestBuilder) -> Result<Value, String> {
     let response = request.send().await.map_err(|error| error.to_string())?;
     let well = response.status().is_success();

@@ -1,4 +1,4 @@
-//! Any bytes as a history of a register, judged by the engines and by trying every order.
+//! Decodes the input as a register history, and compares the search engines with brute force.
 
 #![no_main]
 

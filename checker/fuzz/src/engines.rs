@@ -1,15 +1,15 @@
-// Any bytes as a small history of a register, and what must hold of every verdict about it. Shares nothing with the
-// checker but its public face: the rules of the register are written once more here.
+// Decodes arbitrary bytes as a small register history and asserts the properties of every verdict on it. Uses only
+// the checker's public API: the register's semantics are implemented independently here.
 
 use checker::history::{Event, EventKind, Header, History, Nanos, Operation, Outcome, ProcessId, Value};
 use checker::{CheckOptions, StaleLimits, Verdict, check, sequential, stale_bound};
 
-/// More operations than this are too many orders to try.
+/// The maximum number of operations, so that brute force stays feasible.
 const MOST: usize = 8;
-/// Processes that run at once.
+/// The number of concurrent processes.
 const WORKERS: u64 = 5;
 
-/// A history of the bytes: two bytes an event, the first says who and what, the second which values.
+/// Decodes two bytes per event: the first selects the process and the action, the second the values.
 pub(crate) fn history(bytes: &[u8]) -> History {
     let mut events: Vec<Event> = Vec::new();
     let mut ids: Vec<u64> = (0..WORKERS).collect();
@@ -73,10 +73,10 @@ pub(crate) fn history(bytes: &[u8]) -> History {
     History::from_events(Header::for_model("cas-register"), events).expect("the events pair")
 }
 
-/// Judges a history of the bytes in every way there is. Whether it is linearizable.
+/// Checks the decoded history with every method. Returns whether it is linearizable.
 ///
 /// # Panics
-/// If two ways differ: that is what fuzzing looks for.
+/// If two methods disagree, which is the failure that the fuzzer looks for.
 pub(crate) fn judged(bytes: &[u8]) -> bool {
     let history = history(bytes);
     let expected = explained(&history);
@@ -112,7 +112,7 @@ pub(crate) fn judged(bytes: &[u8]) -> bool {
     expected
 }
 
-/// What an operation does to a value: what is there after it, if it can have ended so.
+/// Applies an operation to a value. Returns the new value, or `None` if the recorded result is impossible.
 fn step(operation: Operation<'_>, value: &Value) -> Option<Value> {
     let input = operation.input();
     let pair = input.as_list().map(|pair| (pair[0].clone(), pair[1].clone()));
@@ -120,15 +120,15 @@ fn step(operation: Operation<'_>, value: &Value) -> Option<Value> {
         ("get", Outcome::Ok, _) => (operation.output() == *value).then(|| value.clone()),
         ("set", ..) => Some(input),
         ("cas", Outcome::Fail, Some((expected, _))) => {
-            let told = operation.current().is_none_or(|current| current == *value);
-            (expected != *value && told).then(|| value.clone())
+            let consistent = operation.current().is_none_or(|current| current == *value);
+            (expected != *value && consistent).then(|| value.clone())
         }
         ("cas", _, Some((expected, new))) => (expected == *value).then_some(new),
         _ => Some(value.clone()),
     }
 }
 
-/// Whether some order of the operations that keeps to time gives all results.
+/// Whether some order of the operations respects real time and produces all recorded results.
 fn explained(history: &History) -> bool {
     let counts = |operation: &Operation<'_>| match operation.outcome() {
         Outcome::Ok => true,
@@ -152,8 +152,8 @@ fn any_order(left: &[Operation<'_>], value: &Value) -> bool {
     })
 }
 
-/// Whether one operation had ended before the other began. What ends in the instant in which another begins may
-/// come after it, but for those of one process, which are in order.
+/// Whether `one` completed before `other` was invoked. With equal timestamps the two are concurrent, unless they
+/// belong to the same process.
 fn must_precede(one: Operation<'_>, other: Operation<'_>) -> bool {
     let Some((completed, index)) = one.completed_at().zip(one.completed_index()) else {
         return false;

@@ -4,7 +4,7 @@ use checker::convert::{Explicit, Target};
 use checker::history::{Event, Header, History, Operation, Writer};
 use checker::{CheckOptions, ModelName, Monitor, ReadOptions, Tuples};
 
-/// Any form: no panic, errors of one line that name a place, and what is read can be written and read again.
+/// For any format: reading never panics, an error is one line with a location, and a history round-trips.
 pub fn whole(bytes: &[u8]) {
     for tuples in [Tuples::Values, Tuples::Independent] {
         match History::read(bytes, Some("h".to_owned()), &ReadOptions { tuples }) {
@@ -14,7 +14,7 @@ pub fn whole(bytes: &[u8]) {
     }
 }
 
-/// Our own form: as above, and a stream of it is refused exactly where the whole is, or where the model refuses.
+/// For JSON Lines: as [`whole`], and streaming accepts a malformed history only if it finds a violation first.
 pub fn jsonl(bytes: &[u8]) {
     whole(bytes);
     let options = CheckOptions {
@@ -27,12 +27,12 @@ pub fn jsonl(bytes: &[u8]) {
     match (read, streamed) {
         (_, Err(error)) => one_line(&error.to_string()),
         (Ok(_), Ok(_)) => {}
-        // A violation ends a stream before what is wrong behind it is read.
+        // A violation stops the stream before the malformed part is read.
         (Err(_), Ok(analysis)) => assert_eq!(analysis.verdict.exit_code(), 1),
     }
 }
 
-/// A line by itself: what is read is written, and then is the same.
+/// A single line round-trips through the reader and the writer.
 pub fn line(bytes: &[u8]) {
     if let Err(flaw) = Header::from_line(bytes) {
         one_line(&format!("h:1: {flaw}"));
@@ -70,7 +70,7 @@ fn again(history: &History) {
     };
     for target in [Target::JsonLines, Target::EdnLines] {
         let mut written = Vec::new();
-        // Some histories have no order but that of instants, which EDN cannot say.
+        // EDN cannot express every order of events with equal timestamps.
         if explicit.clone().write(target, &mut written).is_err() {
             assert!(
                 target != Target::JsonLines,

@@ -1,7 +1,7 @@
 //! Keeps the program from aborting when its address space is limited, as by `ulimit -v`.
 //!
-//! The memory limit counts the large tables of reading and searching. What it misses ends here, with one line and the
-//! exit code of an unknown verdict.
+//! The memory limit counts only the large tables of the readers and the search. If any other allocation fails, the
+//! process prints one line and exits with the code of an unknown verdict.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::{env, thread};

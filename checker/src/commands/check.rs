@@ -99,7 +99,7 @@ impl Check {
                 .unwrap_or(code);
         }
         match results.map(Results::finish) {
-            // Where nobody reads the results, the verdict is still the exit code's to tell.
+            // If the output pipe was closed, the exit code still reports the verdict.
             Some(Err(code)) if code != 0 => Ok(code),
             _ => Ok(worst),
         }
@@ -123,7 +123,7 @@ impl Check {
         }
     }
 
-    /// Refuses what plays no part in the question, whatever the history.
+    /// Rejects options that do not apply to the chosen checker, regardless of the history.
     fn fit(&self) -> Result<(), String> {
         if self.files.iter().filter(|file| file.as_os_str() == "-").count() > 1 {
             return Err("standard input (-) can be given only once".to_owned());
@@ -149,8 +149,8 @@ impl Check {
         let Some((name, models)) = question.measures() else {
             return Ok(());
         };
-        let told = self.unsaid.rules.init.is_some() || self.unsaid.cas_fail.is_some();
-        if told && question != Question::StaleBound {
+        let has_rules = self.unsaid.rules.init.is_some() || self.unsaid.cas_fail.is_some();
+        if has_rules && question != Question::StaleBound {
             return Err(format!("--init and --cas-fail do not apply to --checker {name}"));
         }
         if self.transactions.are_given() {
@@ -158,7 +158,7 @@ impl Check {
                 "the options for transactions do not apply to --checker {name}"
             ));
         }
-        // One command line with limits may serve histories of any workload.
+        // Limits are accepted with an implied checker, so that one command line works for every workload.
         if self.limits.are_given() && self.checker.is_some() {
             return Err(format!(
                 "--time-limit, --memory-limit and --threads do not apply to --checker {name}, which makes \
@@ -351,7 +351,7 @@ impl Check {
         judged.map_err(|error| error.to_string())
     }
 
-    /// Prints the verdict, or everything as JSON, and for people what was found.
+    /// Prints the verdict or the JSON result, followed by warnings and explanations.
     fn tell(&self, file: &Path, report: &Report) -> io::Result<()> {
         let judged = &report.judged;
         let mut out = io::stdout().lock();
@@ -398,16 +398,16 @@ fn explain_analysis(file: &Path, analysis: &Analysis) {
     }
 }
 
-/// The file that all results go to.
+/// The file that `--output` names.
 struct Results {
     place: PathBuf,
     out: Output,
-    /// Whether something was written, and what went wrong then.
+    /// The result of the last write, or `None` if nothing was written.
     written: Option<io::Result<()>>,
 }
 
 impl Results {
-    /// Or how to exit.
+    /// Creates the file. The error is the exit code.
     fn create(place: &Path) -> Result<Results, u8> {
         let out = Output::create(place).map_err(|error| failed(place, &error))?;
         Ok(Results {
@@ -424,7 +424,7 @@ impl Results {
         self.written = Some(json_line(&mut self.out, file, judged));
     }
 
-    /// Puts the file into its place, unless there is nothing to put there; or says how to exit.
+    /// Moves the file into place, unless nothing was written. The error is the exit code.
     fn finish(self) -> Result<(), u8> {
         let Results { place, out, written } = self;
         let Some(written) = written else {
@@ -436,7 +436,7 @@ impl Results {
     }
 }
 
-/// A result, with what a person should know about it.
+/// A result with its warnings and hints.
 struct Report {
     judged: Judged,
     warnings: Vec<String>,
@@ -511,7 +511,7 @@ impl Judged {
     }
 }
 
-/// Failures are worse than verdicts; of verdicts illegal is worse than unknown, and unknown than legal.
+/// Ranks exit codes from best to worst: valid, unknown, invalid, error.
 fn badness(code: u8) -> u8 {
     match code {
         0 => 0,

@@ -8,7 +8,7 @@ use clap::{Args, ValueEnum};
 
 use super::measures::Question;
 
-/// What `--model` names. Other tools call some of our checkers models.
+/// The value of `--model`. It can also name a checker, because other tools call some checkers models.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Choice {
     Model(ModelName),
@@ -81,7 +81,7 @@ pub(crate) fn is_eventual_counter(history: &History) -> bool {
         && model_of(history, &CheckOptions::default()).ok() == Some(ModelName::Counter)
 }
 
-/// The event of a write that has the value which was stored.
+/// Which event of a write holds the stored value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum WrittenValue {
     /// The invocation; the completion may hold any response, such as "OK".

@@ -32,7 +32,7 @@ pub(crate) struct Convert {
     keys_in_values: bool,
 }
 
-/// The forms as the command line names them.
+/// The output formats, as named on the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Form {
     /// Ordeal's JSON Lines format.
@@ -48,7 +48,7 @@ pub(crate) enum Form {
 }
 
 impl Form {
-    /// What the name of a file says.
+    /// The format that the file's extension implies.
     pub(crate) fn of(path: &Path) -> Option<Form> {
         match path.extension()?.to_str()? {
             "jsonl" | "json" | "ndjson" => Some(Form::Jsonl),
@@ -92,7 +92,7 @@ impl Convert {
     }
 }
 
-/// Writes a history; says how to exit.
+/// Writes a history and returns the exit code.
 pub(crate) fn write(history: Explicit, form: Form, output: &Path) -> u8 {
     let history = match form {
         Form::Knossos => match history.for_knossos() {

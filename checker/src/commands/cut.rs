@@ -78,7 +78,7 @@ impl Cut {
                 self.input.file.display()
             ));
         }
-        // A key is text in one history and a number in the next.
+        // A key such as 7 may be a number or a string, depending on the history.
         let known = |key: &Value| history.operations().any(|op| op.key().as_ref() == Some(key));
         let spoken = |key: &Value| {
             let text = Value::from(key.json_text());

@@ -24,12 +24,12 @@ impl Explain {
     pub(crate) fn run(&self) -> Result<u8, String> {
         let history = self.judged.open_for(&self.output)?;
         let analysis = self.judged.judge(&history)?;
-        let text = printable_lines(&told(&history, &analysis));
+        let text = printable_lines(&report(&history, &analysis));
         Ok(text_to(&self.output, &text, analysis.verdict.exit_code()))
     }
 }
 
-fn told(history: &History, analysis: &Analysis) -> String {
+fn report(history: &History, analysis: &Analysis) -> String {
     match &analysis.verdict {
         Verdict::Linearizable(witness) if witness.orders.is_empty() && analysis.operations > 0 => format!(
             "valid: no anomaly in {} operations violates the requested consistency (model {})\n",
@@ -106,7 +106,7 @@ fn violation(history: &History, analysis: &Analysis, found: &Counterexample) -> 
     text
 }
 
-/// What became of the operations that are not needed.
+/// Describes the operations that the counterexample omits.
 fn left_out(found: &Counterexample, asked: Asked) -> String {
     let looked = match found.dropped {
         0 => None,
@@ -135,7 +135,7 @@ fn left_out(found: &Counterexample, asked: Asked) -> String {
     }
 }
 
-/// The operations, one a line.
+/// Formats the operations, one per line.
 fn table(history: &History, found: &Counterexample, asked: Asked) -> String {
     let mut rows = vec![["#", "line", "process", "node", "operation", "from", "to", ""].map(str::to_owned)];
     rows.extend(
@@ -162,7 +162,7 @@ fn table(history: &History, found: &Counterexample, asked: Asked) -> String {
     text
 }
 
-/// Longer texts are cut; the history has them whole.
+/// Longer descriptions are truncated to this many characters.
 const LONGEST: usize = 60;
 
 fn row(history: &History, operation: &CoreOperation, asked: Asked) -> [String; 8] {

@@ -46,22 +46,22 @@ pub(crate) struct Follow {
     file: PathBuf,
 }
 
-/// How often the file is looked at when it has not grown.
+/// The polling interval while the file is not growing.
 const PAUSE: Duration = Duration::from_millis(50);
-/// So many bytes of standard input are read at a time, and so many times ahead.
+/// Standard input is read in chunks of `CHUNK` bytes, and at most `AHEAD` chunks are buffered.
 const CHUNK: usize = 1 << 16;
 const AHEAD: usize = 64;
-/// A longer line is refused: memory must not follow what a broken file says.
+/// The maximum line length in bytes, so that a corrupt file cannot exhaust memory.
 const LONGEST_LINE: u64 = 64 << 20;
 
-/// Why nothing more is read.
+/// Why reading stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// The history is over, or illegal already.
+    /// The history ended, or a violation was found.
     Over,
-    /// The time is.
+    /// The time limit was reached.
     Late,
-    /// Somebody pressed Ctrl-C.
+    /// The user pressed Ctrl-C.
     Stopped,
 }
 
@@ -85,7 +85,7 @@ impl Follow {
     fn follow(&self) -> Result<Analysis, String> {
         let name = self.name();
         let unreadable = |error: io::Error| format!("{name}: {error}");
-        // Before any other thread begins, which would take the signal.
+        // Must come before any other thread starts, or that thread could receive the signal.
         let interrupt = Interrupt::awaited();
         let source = if self.file == Path::new("-") {
             Growing::standard_input()
@@ -121,7 +121,7 @@ impl Follow {
         Ok(analysis)
     }
 
-    /// Hands on line after line, until there is a reason to end.
+    /// Feeds lines to the checker until there is a reason to stop.
     fn read(
         &self,
         lines: &mut BufReader<Growing>,
@@ -135,7 +135,7 @@ impl Follow {
                 .is_some_and(|limit| begun.elapsed() > limit)
         };
         let (mut line, mut grew) = (Vec::new(), Instant::now());
-        // A history that ended in time is judged, however late that is done.
+        // The limit applies to reading. A history that ended in time is checked, however long that takes.
         while !is_late() {
             if interrupt.came.load(Ordering::Relaxed) {
                 return Ok(End::Stopped);
@@ -164,7 +164,7 @@ impl Follow {
                 Growing::Piped { ended, .. } => *ended,
             };
             if ended {
-                // One that was cut off in the middle, as a killed run leaves it, is left out.
+                // Skip a truncated last line, such as a killed run leaves.
                 let whole = serde_json::from_slice::<serde::de::IgnoredAny>(&line).is_ok();
                 // A first line is taken in any case, so that a file of another format is refused as such.
                 if whole || judge.monitor.is_none() {
@@ -182,7 +182,7 @@ impl Follow {
         Ok(End::Late)
     }
 
-    /// What judges a history with this header.
+    /// Creates the online checker for a history with this header.
     fn monitor(&self, header: &Header) -> Result<Monitor, String> {
         let mut options = self.limits.of(CheckOptions {
             model: self
@@ -211,7 +211,7 @@ impl Follow {
         Monitor::of_file(self.name(), header, &options).map_err(|problem| problem.to_string())
     }
 
-    /// What messages call the history.
+    /// The history's name in messages.
     fn name(&self) -> String {
         match self.file == Path::new("-") {
             true => "standard input".to_owned(),
@@ -220,17 +220,17 @@ impl Follow {
     }
 }
 
-/// Judges line by line.
+/// Checks a history line by line.
 struct Judge<'a> {
     asked: &'a Follow,
-    /// There is one once the header is known.
+    /// Created once the header is known.
     monitor: Option<Monitor>,
-    /// How many lines were taken.
+    /// The number of lines consumed.
     lines: u64,
 }
 
 impl Judge<'_> {
-    /// Takes the next line; says whether the history is illegal.
+    /// Consumes the next line. Returns whether a violation was found.
     fn take(&mut self, line: &[u8]) -> Result<bool, String> {
         let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
         if !line.iter().all(u8::is_ascii_whitespace) {
@@ -253,7 +253,7 @@ impl Judge<'_> {
         Ok(false)
     }
 
-    /// What the first line says, if it is a header.
+    /// Parses the first line as a header, if it is one.
     fn header(&self, line: &[u8]) -> Result<Option<Header>, String> {
         let mut marks = line.iter().filter(|byte| !byte.is_ascii_whitespace());
         if !matches!((marks.next(), marks.next()), (Some(b'{'), Some(b'"' | b'}'))) {
@@ -262,13 +262,13 @@ impl Judge<'_> {
         Header::from_line(line).map_err(|flaw| self.at(flaw))
     }
 
-    /// What is wrong with the next line.
+    /// Prefixes a problem with the file name and the current line number.
     fn at(&self, problem: impl std::fmt::Display) -> String {
         format!("{}:{}: {problem}", self.asked.name(), self.lines + 1)
     }
 }
 
-/// Explains a violation, which may take long; whoever presses Ctrl-C is told what was noticed.
+/// Explains a violation, which may take long. On Ctrl-C, returns the preliminary result `noticed` instead.
 fn explained(monitor: Monitor, noticed: Analysis, interrupt: &Interrupt) -> Result<Analysis, String> {
     interrupt
         .code
@@ -276,7 +276,7 @@ fn explained(monitor: Monitor, noticed: Analysis, interrupt: &Interrupt) -> Resu
     let (sender, answer) = mpsc::channel();
     let explaining = thread::Builder::new().name(EXPLAINING.to_owned());
     let explaining = explaining.spawn(move || {
-        // Nobody waits any more after Ctrl-C.
+        // The receiver is gone after Ctrl-C.
         let _ = sender.send(monitor.finish().map_err(|problem| problem.to_string()));
     });
     explaining.map_err(|error| format!("cannot start a thread: {error}"))?;
@@ -289,18 +289,18 @@ fn explained(monitor: Monitor, noticed: Analysis, interrupt: &Interrupt) -> Resu
     }
 }
 
-/// What the system calls the thread that explains a violation.
+/// The name of the thread that explains a violation.
 const EXPLAINING: &str = "explaining";
 
-/// Whether Ctrl-C was pressed: what is known by then is worth telling. Pressed again, it ends the command.
+/// The Ctrl-C state. The first press reports the result so far; the second exits immediately.
 struct Interrupt {
     came: AtomicBool,
-    /// The exit code for what is known.
+    /// The exit code for the result so far.
     code: AtomicU8,
 }
 
 impl Interrupt {
-    /// Looks out for it from now on.
+    /// Starts listening for SIGINT.
     fn awaited() -> Arc<Interrupt> {
         let interrupt = Arc::new(Interrupt {
             came: AtomicBool::new(false),
@@ -308,13 +308,13 @@ impl Interrupt {
         });
         let mut signals = SigSet::empty();
         signals.add(Signal::SIGINT);
-        // Threads that begin from here on do not take it either, so that the one below does.
+        // Threads started later inherit the mask, so only the thread below receives the signal.
         if signals.thread_block().is_ok() {
-            let told = Arc::clone(&interrupt);
+            let shared = Arc::clone(&interrupt);
             thread::spawn(move || {
                 while signals.wait().is_ok() {
-                    if told.came.swap(true, Ordering::Relaxed) {
-                        process::exit(i32::from(told.code.load(Ordering::Relaxed)));
+                    if shared.came.swap(true, Ordering::Relaxed) {
+                        process::exit(i32::from(shared.code.load(Ordering::Relaxed)));
                     }
                 }
             });
@@ -323,13 +323,13 @@ impl Interrupt {
     }
 }
 
-/// Exit code where nobody knows the verdict.
+/// The exit code for an unknown verdict.
 const UNKNOWN: u8 = 2;
 
-/// What is written while it is read: where nothing more is there, it may only be so for now.
+/// A source that is still being written, so an empty read need not mean that it has ended.
 enum Growing {
     File(File),
-    /// Standard input. A thread of its own waits for it, so that limits hold while nothing comes.
+    /// Standard input. A separate thread reads it, so that limits are enforced while no input arrives.
     Piped {
         chunks: Receiver<io::Result<Vec<u8>>>,
         chunk: Cursor<Vec<u8>>,

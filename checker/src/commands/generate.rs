@@ -173,7 +173,7 @@ impl Generate {
         })
     }
 
-    /// Refuses what would play no part: a bug that never shows, and its share where there is none.
+    /// Rejects options that would have no effect, such as a bug that cannot occur or `--share` without a bug.
     fn fit(&self) -> Result<(), &'static str> {
         let Mix {
             get,

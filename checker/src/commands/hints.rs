@@ -1,4 +1,4 @@
-//! Checks a history again under other readings of its format, and names the flags that would change the verdict.
+//! Rechecks a history under other interpretations of its format, and names the flags that change the verdict.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use checker::{
     check, pn_counter,
 };
 
-/// Each other reading may take this long, or twice as long as the check itself.
+/// Each recheck may take this long, or twice as long as the original check if that is longer.
 const ALLOWED: Duration = Duration::from_secs(1);
 
-/// What to print where values may be pairs, and the history cannot be checked as it is.
+/// The hint for a history that cannot be checked as it is, and whose values may be pairs.
 pub(crate) const PAIRS: &str = "if the values are [key value] pairs, use --independent";
 
-/// The verdict under another reading, if it can be had quickly.
+/// The verdict under other options, within a short time limit.
 fn verdict(history: &History, options: CheckOptions, analysis: &Analysis) -> Option<Validity> {
     let options = CheckOptions {
         explain: Explain::Nothing,

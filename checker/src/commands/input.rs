@@ -1,7 +1,7 @@
 //! Command-line arguments that select a history and say how to read it.
 //!
-//! Every command that judges takes the same options, from the structures here. An option that plays no part in what is
-//! asked is refused: whoever gave it believes that it does.
+//! Every command that checks a history shares these options. An option that does not apply is rejected, because
+//! ignoring it would mislead the user.
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use super::output::spare;
 use super::transactions::{Asked, Flags};
 use super::unread::Unread;
 
-/// How histories of other forms than ours are read.
+/// Options for reading imported histories.
 #[derive(Debug, Args)]
 pub(crate) struct Reading {
     /// Read values as [key value] pairs, as jepsen.independent writes them.
@@ -58,7 +58,7 @@ impl Reading {
     }
 }
 
-/// By what a history is judged.
+/// The model and the initial value to check a history against.
 #[derive(Debug, Args)]
 pub(crate) struct Rules {
     /// The model to check against. Default: the one in the history's header, or else inferred from its
@@ -81,7 +81,7 @@ impl Rules {
     }
 }
 
-/// What a history may leave unsaid.
+/// Options that supply what a history may leave unspecified.
 #[derive(Debug, Args)]
 pub(crate) struct Unsaid {
     #[command(flatten)]
@@ -115,7 +115,7 @@ impl Unsaid {
         applied.map_err(|problem| place + &problem)
     }
 
-    /// Refuses what plays no part for this history.
+    /// Rejects options that do not apply to this history.
     fn fit(&self, history: &History) -> Result<(), String> {
         if self.rules.init.is_none() && self.cas_fail.is_none() {
             return Ok(());
@@ -165,7 +165,7 @@ impl Input {
         self.unsaid.apply(history.map_err(Unread::into_message)?)
     }
 
-    /// The history for a command that writes there.
+    /// Opens the history, after checking that `output` would not overwrite it.
     pub(crate) fn open_for(&self, output: &Path) -> Result<History, String> {
         spare(&self.file, output)?;
         self.open()
@@ -176,7 +176,7 @@ impl Input {
     }
 }
 
-/// One history that is judged as `checker check` judges it.
+/// One history, checked as `checker check` checks it.
 #[derive(Debug, Args)]
 pub(crate) struct Judged {
     #[command(flatten)]
@@ -188,13 +188,13 @@ pub(crate) struct Judged {
 }
 
 impl Judged {
-    /// The history for a command that writes there, read within `--memory-limit`.
+    /// Opens the history within `--memory-limit`, after checking that `output` would not overwrite it.
     pub(crate) fn open_for(&self, output: &Path) -> Result<History, String> {
         spare(&self.input.file, output)?;
         self.input.open_within(self.limits.memory_limit)
     }
 
-    /// Judges the history that was opened.
+    /// Checks the opened history.
     pub(crate) fn judge(&self, history: &History) -> Result<Analysis, String> {
         if let Some(note) = self.transactions.note_on_recorded(history.header()) {
             explain(about(history, note));
@@ -202,7 +202,7 @@ impl Judged {
         self.ask(history, self.input.options())
     }
 
-    /// Judges a history that says everything itself, and is asked the same.
+    /// Checks the same property on a self-contained history, whose header gives the model and the initial value.
     pub(crate) fn judge_again(&self, history: &History) -> Result<Analysis, String> {
         match self.question(history, CheckOptions::default())? {
             // A lost write violates linearizability too, and an excerpt has no final reads.
@@ -211,7 +211,7 @@ impl Judged {
         }
     }
 
-    /// By what the history that was opened is judged.
+    /// The options with which the opened history is checked.
     pub(crate) fn options(&self, history: &History) -> Result<CheckOptions, String> {
         self.question(history, self.input.options())
             .map(|(options, _)| options)
@@ -240,7 +240,7 @@ impl Judged {
     }
 }
 
-/// A problem with the file that it is about.
+/// Prefixes a problem with the history's file name.
 pub(crate) fn about(history: &History, problem: impl Display) -> String {
     match history.file() {
         Some(file) => format!("{file}: {problem}"),
@@ -248,7 +248,7 @@ pub(crate) fn about(history: &History, problem: impl Display) -> String {
     }
 }
 
-/// What a failed cas says.
+/// Parses the value of `--cas-fail`.
 fn cas_fail(word: &str) -> Result<CasFail, String> {
     match word {
         "mismatch" => Ok(CasFail::Mismatch),
@@ -257,7 +257,7 @@ fn cas_fail(word: &str) -> Result<CasFail, String> {
     }
 }
 
-/// A value as people write it.
+/// Parses a command-line value as `nil`, as JSON, or else as a plain string.
 pub(crate) fn value(text: &str) -> Result<Value, String> {
     if text == "nil" {
         return Ok(Value::Nil);

@@ -22,7 +22,7 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// The same options within these limits.
+    /// Returns `options` with these limits applied.
     pub(crate) fn of(&self, options: CheckOptions) -> CheckOptions {
         CheckOptions {
             time_limit: self.time_limit,
@@ -32,17 +32,16 @@ impl Limits {
         }
     }
 
-    /// Whether any was given.
+    /// Whether any limit was given.
     pub(crate) fn are_given(&self) -> bool {
         self.time_limit.is_some() || self.memory_limit.is_some() || self.threads.is_some()
     }
 }
 
-/// How long sequential consistency is looked for, unless something else was asked for: some histories would take it
-/// longer than anybody waits.
+/// The default time limit for sequential consistency, which is impractically slow to check on some histories.
 const SEQUENTIAL: Duration = Duration::from_secs(60);
 
-/// Looks for one order of all operations, for a minute at most unless another limit is told.
+/// Checks sequential consistency, with a default time limit of one minute.
 pub(crate) fn in_order(history: &History, options: &CheckOptions) -> Result<Analysis, CheckError> {
     let limited = CheckOptions {
         time_limit: options.time_limit.or(Some(SEQUENTIAL)),

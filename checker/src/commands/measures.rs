@@ -8,7 +8,7 @@ use clap::{Args, ValueEnum};
 use super::limits::duration;
 use super::printable;
 
-/// What a history is asked.
+/// The property to check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Question {
     /// Linearizability: some order of the operations respects real time.
@@ -31,7 +31,7 @@ pub(crate) enum Question {
 }
 
 impl Question {
-    /// What it is called, and which models it is for, if it measures rather than decides.
+    /// For a single-pass checker, its name and the models that it applies to.
     pub(crate) fn measures(self) -> Option<(&'static str, &'static [ModelName])> {
         match self {
             Question::Linearizable | Question::Sequential => None,
@@ -48,7 +48,7 @@ impl Question {
     }
 }
 
-/// What makes a measured history illegal.
+/// Staleness bounds. A history that exceeds one is invalid.
 #[derive(Debug, Args)]
 pub(crate) struct Bounds {
     /// With set-full: the history is invalid if a read misses a known element, even if it appears later.
@@ -64,7 +64,7 @@ pub(crate) struct Bounds {
 }
 
 impl Bounds {
-    /// Refuses a bound of another question than the one that is asked.
+    /// Rejects a bound that belongs to another checker.
     pub(crate) fn fit(&self, question: Question) -> Result<(), String> {
         if self.no_stale && question != Question::SetFull {
             return Err("--no-stale requires --checker set-full".to_owned());
@@ -186,7 +186,7 @@ pub(crate) fn audit_sentence(found: &Audit, question: Question) -> Option<String
     Some(unknown.to_owned())
 }
 
-/// What became of the elements of sets, in lines for a person.
+/// Formats the outcomes of a set's elements as a table.
 pub(crate) fn set_table(found: &SetFull) -> String {
     let mut text = String::new();
     let rows = [
@@ -235,7 +235,7 @@ pub(crate) fn set_table(found: &SetFull) -> String {
     text
 }
 
-/// How stale reads were, in lines for a person.
+/// Formats the staleness of reads as a table.
 pub(crate) fn staleness_table(found: &StaleBound) -> String {
     let mut text = String::new();
     let share = |count: usize| match found.reads {
@@ -294,7 +294,7 @@ pub(crate) fn audit_table(found: &Audit) -> String {
     text
 }
 
-/// More are in the JSON.
+/// The maximum number of entries printed. The JSON output has more.
 const MOST_LISTED: usize = 8;
 
 fn heads(text: &mut String) {

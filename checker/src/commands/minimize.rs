@@ -31,7 +31,7 @@ impl Minimize {
         }
         let (header, events) = minimize(&history, &self.judged.options(&history)?, &analysis)
             .ok_or_else(|| format!("{file}: the history is valid, so there is nothing to minimize"))?;
-        // What is written must show a violation by itself, to whoever knows nothing of where it came from.
+        // The output must show a violation on its own, without the original history or options.
         let small =
             History::from_events(header.clone(), events.clone()).map_err(|error| error.to_string())?;
         let judged = self.judged.judge_again(&small)?;

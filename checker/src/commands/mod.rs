@@ -92,7 +92,7 @@ pub(crate) enum Command {
     },
 }
 
-/// Runs a command and says how to exit.
+/// Runs a command and returns the exit code.
 pub(crate) fn run(command: Command) -> u8 {
     address_space::fit();
     let ran = match command {
@@ -112,7 +112,7 @@ pub(crate) fn run(command: Command) -> u8 {
     ran.unwrap_or_else(refuse)
 }
 
-/// Complains of arguments or input that cannot be used; says how to exit.
+/// Reports bad arguments or input, and returns the exit code.
 fn refuse(problem: impl std::fmt::Display) -> u8 {
     complain(problem);
     BAD_INPUT
@@ -125,19 +125,19 @@ fn completion(shell: clap_complete::Shell) -> u8 {
     printed(std::io::stdout().write_all(&script), 0)
 }
 
-/// One line on stderr about what went wrong.
+/// Prints an error on stderr.
 pub(crate) fn complain(problem: impl std::fmt::Display) {
     explain(format_args!("checker: {problem}"));
 }
 
-/// One line on stderr about a verdict that may mislead.
+/// Prints a warning on stderr about a verdict that may mislead.
 fn warn(file: &std::path::Path, warning: impl std::fmt::Display) {
     explain(format_args!("warning: {}: {warning}", file.display()));
 }
 
-/// One line on stderr.
+/// Prints one line on stderr.
 pub(crate) fn explain(line: impl std::fmt::Display) {
-    // Nothing can be done if nobody listens.
+    // A failure to write to stderr cannot be reported.
     let _ = writeln!(std::io::stderr(), "{}", printable(&line.to_string()));
 }
 

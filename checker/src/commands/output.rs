@@ -18,10 +18,10 @@ use serde::Serialize;
 
 use super::{BAD_INPUT, INTERNAL, complain, explain};
 
-/// A file on its way, or standard output.
+/// A file being written, or standard output.
 ///
-/// A file is written beside its place, and put there when it is complete: whoever finds it there finds it whole,
-/// and one that was there before stays if writing fails.
+/// Data goes to a temporary file in the same directory, which is renamed when complete. Readers never see a
+/// partial file, and an existing file survives a failed write.
 #[derive(Debug)]
 pub(crate) struct Output {
     to: To,
@@ -36,10 +36,10 @@ enum To {
         file: BufWriter<File>,
         aside: PathBuf,
         place: PathBuf,
-        /// Whether it has no name yet, so that nothing is left of it whatever ends this process.
+        /// Whether the file is unnamed (`O_TMPFILE`), so that nothing is left behind if the process dies.
         nameless: bool,
     },
-    /// What was aside is in its place.
+    /// The temporary file has been moved into place.
     Done,
 }
 
@@ -52,7 +52,7 @@ impl Output {
             let to = To::Standard(BufWriter::with_capacity(BUFFER, io::stdout()));
             return Ok(Output { to });
         }
-        // A link stays a link: what it leads to is replaced.
+        // Keep a symbolic link, and replace its target.
         let place = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
         let special = fs::metadata(&place).is_ok_and(|found| !found.is_file());
         if special {
@@ -78,7 +78,7 @@ impl Output {
         Ok(Output { to })
     }
 
-    /// Everything was written: puts a file into its place.
+    /// Flushes the output and moves a temporary file into place.
     pub(crate) fn finish(mut self) -> io::Result<()> {
         self.flush()?;
         if let To::Aside {
@@ -121,13 +121,13 @@ impl Write for Output {
 impl Drop for Output {
     fn drop(&mut self) {
         if let To::Aside { aside, .. } = &self.to {
-            // It may be gone already; a half file must not stay.
+            // Remove the partial file. It may already be gone.
             let _ = fs::remove_file(aside);
         }
     }
 }
 
-/// A file without a name in the folder of another, where there can be one.
+/// Creates an unnamed file in the directory of `place`, if the system supports it.
 #[cfg(target_os = "linux")]
 fn without_name(place: &Path) -> Option<File> {
     let folder = place.parent().filter(|folder| !folder.as_os_str().is_empty());
@@ -135,7 +135,7 @@ fn without_name(place: &Path) -> Option<File> {
         .write(true)
         .custom_flags(OFlag::O_TMPFILE.bits())
         .open(folder.unwrap_or(Path::new(".")));
-    // It gets its name by the way that the system shows it there.
+    // Linking it later needs its path under /proc.
     nameless.ok().filter(|file| own_path(file).exists())
 }
 
@@ -144,13 +144,13 @@ fn without_name(_place: &Path) -> Option<File> {
     None
 }
 
-/// Where the system shows an open file of this process.
+/// The path of an open file under /proc.
 fn own_path(file: &File) -> PathBuf {
     format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
 fn give_name(file: &File, name: &Path) -> io::Result<()> {
-    // What a process of the same number left there long ago is in the way.
+    // An earlier process with the same id may have left a file of this name.
     let _ = fs::remove_file(name);
     linkat(
         AT_FDCWD,
@@ -162,7 +162,7 @@ fn give_name(file: &File, name: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Refuses to write where the history is read from: it could not be had again.
+/// Rejects an output path that would overwrite the history.
 pub(crate) fn spare(history: &Path, output: &Path) -> Result<(), String> {
     let place = |path: &Path| fs::canonicalize(path).ok().filter(|place| place.is_file());
     let piped = [history, output].iter().any(|path| path.as_os_str() == "-");
@@ -175,12 +175,12 @@ pub(crate) fn spare(history: &Path, output: &Path) -> Result<(), String> {
     }
 }
 
-/// Whether writing failed because nobody reads any more, as `checker ... | head` has it: no failure of ours.
+/// Whether the reader closed the pipe, as in `checker ... | head`. That is not treated as a failure.
 pub(crate) fn nobody_reads(error: &io::Error) -> bool {
     error.kind() == ErrorKind::BrokenPipe
 }
 
-/// Writes what was found of a file as one line of JSON that begins with the file's name.
+/// Writes a file's result as one line of JSON, with the file name first.
 pub(crate) fn json_line(out: &mut impl Write, file: &Path, found: &impl Serialize) -> io::Result<()> {
     #[derive(Serialize)]
     struct Line<'a, T> {
@@ -193,7 +193,7 @@ pub(crate) fn json_line(out: &mut impl Write, file: &Path, found: &impl Serializ
     writeln!(out)
 }
 
-/// Writes a verdict as one word before the file's name, or else all that was found as JSON.
+/// Writes the verdict and the file name, or with `json` the full result.
 pub(crate) fn verdict_line(
     out: &mut impl Write,
     file: &Path,
@@ -221,8 +221,8 @@ pub(crate) fn explain_verdict(file: &Path, verdict: &Verdict) {
     }
 }
 
-/// The exit code of a verdict that was to be told. A reader that went away takes nothing from the verdict; what
-/// could not be written for another reason, as on a full disk, is a failure.
+/// The exit code after printing a verdict. A closed pipe keeps the verdict's code; any other write error, such as
+/// a full disk, is a failure.
 pub(crate) fn printed(written: io::Result<()>, verdict: u8) -> u8 {
     match written {
         Err(error) if !nobody_reads(&error) => {
@@ -233,14 +233,14 @@ pub(crate) fn printed(written: io::Result<()>, verdict: u8) -> u8 {
     }
 }
 
-/// Writes a text as the whole of an output.
+/// Writes `text` as the complete output.
 pub(crate) fn write_text(path: &Path, text: &str) -> io::Result<()> {
     let mut out = Output::create(path)?;
     out.write_all(text.as_bytes())?;
     out.finish()
 }
 
-/// Writes a text; says how to exit, with this code if all went well.
+/// Writes `text` and returns the exit code, which is `code` on success.
 pub(crate) fn text_to(path: &Path, text: &str, code: u8) -> u8 {
     match write_text(path, text) {
         Err(error) if !nobody_reads(&error) => failed(path, &error),
@@ -248,7 +248,7 @@ pub(crate) fn text_to(path: &Path, text: &str, code: u8) -> u8 {
     }
 }
 
-/// Writing failed; says how to exit.
+/// Reports a write error and returns the exit code.
 pub(crate) fn failed(output: &Path, error: &io::Error) -> u8 {
     if nobody_reads(error) {
         return 0;
@@ -260,7 +260,7 @@ pub(crate) fn failed(output: &Path, error: &io::Error) -> u8 {
     };
     complain(format_args!("{name}: {error}; nothing was written"));
     match error.kind() {
-        // No place to write to was named: that is no failure of the machine.
+        // The output path is unusable, which is bad input rather than an internal failure.
         ErrorKind::NotFound
         | ErrorKind::NotADirectory
         | ErrorKind::IsADirectory

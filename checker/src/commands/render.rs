@@ -26,11 +26,11 @@ pub(crate) struct Render {
     unjudged: bool,
 }
 
-/// What plays no part where nothing is judged.
+/// The argument groups that apply only when the history is checked.
 const JUDGING: [&str; 5] = ["Rules", "Unsaid", "Conventions", "Limits", "Flags"];
 
 impl Render {
-    /// A page is drawn whatever the verdict: that is told by `check`.
+    /// Renders the page. The exit code does not depend on the verdict.
     pub(crate) fn run(&self) -> Result<u8, String> {
         if let Err(error) = write_text(&self.output, &self.draw()?) {
             return Ok(failed(&self.output, &error));

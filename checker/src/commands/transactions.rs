@@ -104,7 +104,7 @@ fn unwritten(word: &str) -> Result<Unwritten, String> {
     }
 }
 
-/// What a history can be asked to satisfy.
+/// A consistency model named on the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Promise {
     Linearizable,
@@ -121,14 +121,14 @@ impl FromStr for Promise {
             "linearizable" => Ok(Promise::Linearizable),
             "sequential" => Ok(Promise::Sequential),
             "durable" => Ok(Promise::Durable),
-            // How elle-cli is asked for --anomalies alone.
+            // elle-cli users pass an empty name to check only --anomalies.
             "" => Ok(Promise::Transactions(ConsistencyModel::ReadUncommitted)),
             _ => name.parse().map(Promise::Transactions),
         }
     }
 }
 
-/// What is asked of a history, as its model can be asked.
+/// The property to check, resolved for the history's model.
 pub(crate) enum Asked {
     Linearizable,
     Sequential,
@@ -155,7 +155,7 @@ impl Asked {
 }
 
 impl Flags {
-    /// Whether any was given.
+    /// Whether any of these flags was given.
     pub(crate) fn are_given(&self) -> bool {
         let assumed = self.sequential_keys || self.linearizable_keys || self.unwritten.is_some();
         let bank = self.total_amount.is_some() || self.allow_negative_balances;
@@ -200,7 +200,7 @@ impl Flags {
         (!self.names_models() && !name.is_null() && *name != "linearizable").then_some(name)
     }
 
-    /// What is asked of a history of this model; refuses what plays no part in it.
+    /// The property to check for this model. Rejects flags that do not apply to it.
     pub(crate) fn asked(&self, model: ModelName) -> Result<Asked, String> {
         let registers = self.sequential_keys || self.linearizable_keys || self.unwritten.is_some();
         if registers && model != ModelName::RwRegister {
@@ -224,8 +224,8 @@ impl Flags {
         }
     }
 
-    /// The strongest order that is asked of single operations. Each is a transaction of its own, so that the strongest
-    /// models of transactions ask for the same.
+    /// The strongest requested property for a non-transactional model. Each operation counts as one transaction,
+    /// so strict serializability means linearizability, and strong session serializability sequential consistency.
     fn order(&self, model: ModelName) -> Result<Asked, String> {
         let mut asked = match self.consistency_models[..] {
             [] => Asked::Linearizable,
@@ -256,7 +256,7 @@ impl Flags {
     fn options(&self) -> Result<TransactionOptions, String> {
         let models = self.consistency_models.iter().map(|promise| match promise {
             Promise::Transactions(asked) => Ok(*asked),
-            // These say what to ask instead.
+            // Parsing these fails with a message that names the model to use instead.
             Promise::Linearizable => "linearizable".parse(),
             Promise::Sequential => "sequential".parse(),
             Promise::Durable => "durable".parse(),
@@ -284,7 +284,7 @@ impl Flags {
     }
 }
 
-/// Says on stderr what was found.
+/// Prints the anomalies on stderr.
 pub(crate) fn explain_anomalies(file: &Path, analysis: &TransactionAnalysis) {
     let mut lines: Vec<String> = analysis.notes.clone();
     lines.extend(analysis.sentence.clone().or_else(|| analysis.unknown.clone()));

@@ -1,4 +1,4 @@
-//! Why a command has no history to work on.
+//! Errors from opening a history.
 
 use std::time::Duration;
 

@@ -85,7 +85,7 @@ impl VerifyProof {
             Proof::Wrong(fault) => ("wrong", fault.to_string(), [].as_slice()),
             Proof::Undecided(why) => ("undecided", why.clone(), [].as_slice()),
         };
-        let told = writeln!(
+        let written = writeln!(
             io::stdout(),
             "{word}\t{}\t{}",
             self.results.display(),
@@ -94,6 +94,6 @@ impl VerifyProof {
         for note in notes {
             explain(format_args!("{}: {note}", self.results.display()));
         }
-        told
+        written
     }
 }

@@ -102,7 +102,7 @@ fn map(out: &mut impl Write, event: &Event, header: &Header) -> io::Result<()> {
     write!(out, ", :time {}, :index {}}}", event.time.0, event.index)
 }
 
-/// Registers are read and written in Jepsen's words; our reader takes both.
+/// Maps register functions to Jepsen's names. The EDN reader accepts both.
 fn jepsen_name<'e>(event: &'e Event, header: &Header) -> &'e str {
     let register = matches!(header.model.as_deref(), Some("register" | "cas-register" | "kv"));
     match &*event.f {
@@ -113,7 +113,7 @@ fn jepsen_name<'e>(event: &'e Event, header: &Header) -> &'e str {
     }
 }
 
-/// The steps of a transaction begin with a keyword each.
+/// Writes a transaction, with each step's function as a keyword.
 fn transaction(out: &mut impl Write, steps: &[Value]) -> io::Result<()> {
     out.write_all(b"[")?;
     for (at, step) in steps.iter().enumerate() {
@@ -134,7 +134,7 @@ fn transaction(out: &mut impl Write, steps: &[Value]) -> io::Result<()> {
     out.write_all(b"]")
 }
 
-/// A keyword, or a text if a keyword cannot be written so.
+/// Writes a keyword, or a string if the name is not a valid keyword.
 fn keyword(out: &mut impl Write, name: &str) -> io::Result<()> {
     let plain =
         |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '*' | '+' | '!' | '?' | '/');
@@ -204,8 +204,8 @@ pub fn edn_string(text: &str) -> String {
     quoted
 }
 
-/// One event as Porcupine's key-value logs have it: nothing but get, put and append of texts, all of which
-/// succeeded; a missing key is the empty text.
+/// Writes one event in Porcupine's key-value log format, which has only successful gets, puts and appends of
+/// strings. A missing key reads as the empty string.
 fn key_value_line(out: &mut impl Write, event: &Event, said: &mut Said) -> Result<(), ConvertError> {
     let Process::Client(process) = event.process else {
         return Ok(());
@@ -229,7 +229,7 @@ fn key_value_line(out: &mut impl Write, event: &Event, said: &mut Said) -> Resul
         )));
     }
     said.key(event.key.as_ref()).map_err(unsayable)?;
-    // What is asked for is told by invocations, what was read by completions.
+    // Inputs come from invocations, and read results from completions.
     if f == "append" && event.kind == EventKind::Invoke && bare(&event.value).is_empty() {
         return Err(unsayable(
             "an empty append to a missing key: its keys start as the empty string".to_owned(),
@@ -254,17 +254,18 @@ fn key_value_line(out: &mut impl Write, event: &Event, said: &mut Said) -> Resul
     Ok(())
 }
 
-/// What each text of a key-value log stands for. Where it would stand for two things, the log would be another history.
+/// Maps each string in a key-value log to its source value. Two values must not share a string, because that
+/// would change the history.
 #[derive(Default)]
 struct Said {
     keys: FxHashMap<String, Option<Value>>,
     values: FxHashMap<String, Value>,
-    /// Whether anything is appended: then everything must be text, which it becomes there.
+    /// Whether the history has appends. Then every value must already be a string.
     grows: bool,
 }
 
 impl Said {
-    /// Before anything else the log says, without a word, that every key begins with the empty text.
+    /// The format implies that every key starts as the empty string, so any other initial value is rejected.
     fn by(header: &Header) -> Result<Said, ConvertError> {
         let init = header.init.clone().unwrap_or_default();
         if !bare(&init).is_empty() {

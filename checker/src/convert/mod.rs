@@ -1,8 +1,8 @@
 //! Converts a history to another format without changing its verdict.
 //!
-//! What one form says by being that form (the initial value, what a failed cas means, the order of events whose
-//! times are only for display) another form must be told. So everything goes through our own form, in which all
-//! of it is explicit.
+//! Each format has implicit rules: the initial value, the meaning of a failed cas, and whether timestamps order
+//! events or are only for display. Every conversion therefore goes through Ordeal's own format, which makes these
+//! rules explicit.
 
 mod bank;
 mod edn;
@@ -25,29 +25,29 @@ use crate::verdict::{CasFail, CheckOptions, Explain, ModelName, Unwritten};
 
 pub use edn::edn_string;
 
-/// The forms that histories are written in.
+/// An output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// Our own: JSON Lines.
+    /// Ordeal's JSON Lines format.
     JsonLines,
     /// EDN, a vector of maps.
     EdnVector,
-    /// EDN, one map a line.
+    /// EDN, one map per line.
     EdnLines,
-    /// EDN, one map a line, with just the fields and functions of Porcupine's key-value logs.
+    /// EDN, one map per line, with only the fields and functions of Porcupine's key-value logs.
     KeyValueLog,
 }
 
-/// Why a history could not be written in another form.
+/// Why a history could not be converted.
 #[derive(Debug, Error)]
 pub enum ConvertError {
-    /// Nothing says by which rules it is to be judged.
+    /// The history's model is neither named nor inferable.
     #[error(transparent)]
     Check(Box<CheckError>),
-    /// The history cannot be said in the other form.
+    /// The history is malformed for the target format.
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// The other form has no word for it.
+    /// The target format cannot express something in the history.
     #[error("{0}")]
     Unsayable(String),
     /// Writing failed.
@@ -61,7 +61,7 @@ impl From<CheckError> for ConvertError {
     }
 }
 
-/// A history in our own form, with everything explicit that its form left unsaid.
+/// A history in Ordeal's format, with the implicit rules of its source format made explicit.
 #[derive(Clone, Debug)]
 pub struct Explicit {
     /// The header, with model and initial value.
@@ -71,14 +71,14 @@ pub struct Explicit {
 }
 
 impl Explicit {
-    /// Says explicitly what the history's form, and the options, say implicitly. Times of imported histories,
-    /// which are for display only, are moved up where they do not grow from event to event.
+    /// Makes explicit what the history's format and the options imply. The timestamps of an imported history are
+    /// only for display, so they are raised where they do not increase.
     ///
     /// # Errors
-    /// [`CheckError`] if no model is named, and none suggested.
+    /// [`CheckError`] if no model is named and none can be inferred.
     pub fn of(history: &History, options: &CheckOptions) -> Result<Explicit, CheckError> {
         let model = model_of(history, options)?;
-        // Once the header names the model, they would be refused when it is read again.
+        // Reject unsupported values now: with the model in the header, the output could not be read back.
         history.refuse_other_values(model.as_str())?;
         let mut header = history.header().clone();
         header.model = Some(model.as_str().to_owned());
@@ -110,8 +110,8 @@ impl Explicit {
         Ok(Explicit { header, events })
     }
 
-    /// Puts keys into values, `[key value]`, as `jepsen.independent` has them. Only EDN can be written then; the header
-    /// says so, for our own reader.
+    /// Moves each key into a `[key value]` pair, as `jepsen.independent` does, and records that in the header.
+    /// The result can be written only as EDN.
     ///
     /// # Errors
     /// [`ConvertError::Unsayable`] if an operation has no key.
@@ -135,7 +135,7 @@ impl Explicit {
     /// Writes the history.
     ///
     /// # Errors
-    /// [`ConvertError::Unsayable`] if the form has no word for something; [`ConvertError::Io`].
+    /// [`ConvertError::Unsayable`] if the format cannot express the history; [`ConvertError::Io`].
     pub fn write(self, target: Target, out: impl Write) -> Result<(), ConvertError> {
         let edn = matches!(target, Target::EdnVector | Target::EdnLines);
         if !edn && self.header.other.contains_key(KEYS_IN_VALUES) {
@@ -173,8 +173,8 @@ fn settled_init(history: &History, options: &CheckOptions, model: ModelName) -> 
     check(history, &options).map_or(init.value, |analysis| analysis.init)
 }
 
-/// Has the completions of writes of nil say nil: in EDN, where some logs say only then what was written, whatever else the
-/// store answered would pass for that.
+/// Sets the completion value of every write of nil to nil. Some EDN logs give the written value only in the
+/// completion, so any other response would be mistaken for it.
 pub(crate) fn hush(events: &mut [Event]) {
     let mut of_nil: FxHashSet<Process> = FxHashSet::default();
     for event in events {
@@ -188,7 +188,7 @@ pub(crate) fn hush(events: &mut [Event]) {
     }
 }
 
-/// Makes times grow with the order of the events, which is what decides verdicts in imported forms.
+/// Makes timestamps strictly increasing. In imported formats, the order of events decides the verdict.
 fn grow(events: &mut [Event]) {
     let mut last: Option<Nanos> = None;
     for event in events {
@@ -201,14 +201,14 @@ fn grow(events: &mut [Event]) {
     }
 }
 
-/// Puts invocations before completions within every instant, as forms without instants must have it; indexes
-/// stay in order.
+/// Puts invocations before completions among events with equal timestamps, for formats that order events only by
+/// position. Indexes stay increasing.
 ///
-/// A process that completes one operation and invokes the next in one instant does one after the other: the
-/// other invocations, its completion, whatever else it does, the other completions.
+/// A process that completes one operation and invokes the next at the same timestamp keeps that order. The result
+/// is: the other invocations, its completion, its remaining events, the other completions.
 ///
 /// # Errors
-/// If two processes do so in one instant: then no order says the same.
+/// If two processes do this at the same timestamp, because no total order is then equivalent.
 pub(crate) fn without_instants(events: &mut [Event]) -> Result<(), ConvertError> {
     let mut from = 0;
     while from < events.len() {
@@ -249,7 +249,7 @@ pub(crate) fn without_instants(events: &mut [Event]) -> Result<(), ConvertError>
                 EventKind::Invoke if own && before.contains(&event.process) => 2,
                 EventKind::Invoke => 0,
                 _ if own && before.insert(event.process) => 1,
-                // It went on more than once.
+                // A later event of the same process.
                 _ if own => 2,
                 _ => 3,
             });

@@ -1,8 +1,8 @@
 //! Classifies a violation: stale read, lost write, diverged replicas or non-atomic cas.
 //!
-//! A core says that something is impossible, not what broke. A read that shows an old value is a stale read where
-//! the new value turns up later, and a lost write where it never does. So whatever was seen *after* the core is
-//! asked, to the end of the history; where nothing was, the name is the mildest that fits.
+//! A counterexample shows that a history is impossible, not what went wrong. A read of an old value is a stale
+//! read if the new value appears later, and a lost write if it never does. So this module examines the
+//! observations *after* the counterexample, to the end of the history. Without any, it picks the mildest anomaly.
 
 use std::collections::BTreeMap;
 
@@ -11,34 +11,34 @@ use rustc_hash::FxHashSet;
 use super::facts::{Fact, Facts};
 use crate::history::{NEVER, Value};
 
-/// What became of a value that an observation should have seen.
+/// What happened to a value that an observation should have seen.
 pub(super) enum Fate<'f, 'a> {
-    /// It was there all the time: this later observation saw it.
+    /// The value was present: this later observation saw it.
     Shown(&'f Fact<'a>),
-    /// This later observation saw what was written after the old value.
+    /// This later observation saw a value written after the old one.
     Outrun(&'f Fact<'a>),
-    /// It is gone: so many later observations do not show it either, this one as the last.
+    /// The value was lost: `looked` other observations lack it too, and `last` is the last of them.
     Gone { looked: usize, last: &'f Fact<'a> },
-    /// Two nodes answer differently, although nobody writes any more.
+    /// Two nodes return different values after all writes have stopped.
     Apart(&'f Fact<'a>, &'f Fact<'a>),
-    /// Nobody looked.
+    /// No later observation settles it.
     Untold,
 }
 
-/// What an observation says about a value.
+/// What an observation shows about a value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sight {
-    /// It is there.
+    /// It shows the value.
     There,
-    /// What was written after the old value is there.
+    /// It shows a value written after the old one.
     Replaced,
-    /// What was there before it is there.
+    /// It shows the state from before the value was written.
     Missing,
 }
 
 impl<'a> Facts<'a> {
-    /// What became of what `blocker` showed to be there and `victim` did not see, as far as `sight` can tell it from
-    /// what was seen after the blocker. Whatever was invoked after `until` does not count.
+    /// What happened to the value that `blocker` established and `victim` missed. `sight` classifies each
+    /// observation after the blocker. Operations invoked after `until` are ignored.
     pub(super) fn fate(
         &self,
         blocker: &Fact<'_>,
@@ -64,13 +64,13 @@ impl<'a> Facts<'a> {
         }
         let replaced = after(Sight::Replaced).next();
         let elsewhere = |fact: &Fact<'a>| fact.operation.node() != victim.operation.node();
-        // Others see the old value too; or nobody else looked.
+        // Other nodes return the old value too, or no other node was read.
         let shared = find(Sight::Missing).any(|(fact, _)| elsewhere(fact))
             || !looked.iter().any(|(fact, _)| elsewhere(fact));
-        // Seen again after what was written over the value, the old value was only old.
+        // If the old value reappears after a newer one was seen, the reads were stale and nothing was lost.
         let outlived =
             replaced.is_some_and(|(replaced, _)| find(Sight::Missing).any(|(fact, _)| replaced.before(fact)));
-        // Before the violation, it counts only that nobody sees the value any more who asks after those who saw it.
+        // A miss before the violation counts only if it comes after every observation that saw the value.
         let gone = |fact: &Fact<'a>| find(Sight::There).all(|(there, _)| there.before(fact));
         let missed = after(Sight::Missing)
             .next_back()
@@ -85,8 +85,8 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// Two nodes whose last answers differ when nobody writes any more, the one that lacks something asked after the
-    /// other had shown it: more than a moment's lag.
+    /// Finds two nodes whose last responses differ after all writes have stopped. The read that lacks the value
+    /// must start after the other completed, which rules out momentary lag.
     fn apart(&self, sight: impl Fn(&Value) -> Option<Sight>) -> Option<(&Fact<'a>, &Fact<'a>)> {
         let changes = || self.iter().filter(|fact| fact.changes());
         let quiet = changes().map(|fact| {
@@ -107,7 +107,7 @@ impl<'a> Facts<'a> {
         for (fact, sight) in &answers {
             last.insert(fact.operation.node(), (*fact, *sight));
         }
-        // What never came back may still take effect, and explain the difference.
+        // An indeterminate write may still take effect and explain the difference.
         let may_explain = |one: &Value, other: &Value| {
             changes()
                 .filter(|fact| fact.operation.record().completed == NEVER)
@@ -132,11 +132,11 @@ impl<'a> Facts<'a> {
         })
     }
 
-    /// Whether these operations can be explained if `blind`, between its invocation and its completion, wrote without
-    /// comparing.
+    /// Whether the counterexample is linearizable if the cas `blind` wrote without comparing, at some point between
+    /// its invocation and its completion.
     ///
-    /// The operations of a core are few, and so are those that may have written what they saw; nothing is said
-    /// about more than [`MOST`].
+    /// The search covers the counterexample and the writes of the values that it observed. It returns false if
+    /// these are more than [`MOST`].
     pub(super) fn legal_without_comparing(&self, core: &[Fact<'a>], blind: &Fact<'a>, init: &Value) -> bool {
         let end = core.iter().map(|fact| fact.operation.record().completed).max();
         let tested = |fact: &Fact<'_>| fact.operation.id() == blind.operation.id();
@@ -159,7 +159,7 @@ impl<'a> Facts<'a> {
             missed: fact.missed.as_ref(),
             made: fact.made.as_ref(),
         });
-        // Weakened in the core, they may have happened at any time, or never.
+        // The counterexample treats these writes as indeterminate: they may take effect at any time, or never.
         let may = helpers.map(|fact| Step {
             from: fact.operation.record().invoked,
             to: NEVER,
@@ -172,10 +172,10 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// More operations than this are not searched.
+/// The maximum number of operations to search.
 const MOST: usize = 16;
 
-/// An operation on a register; one without end may be left out.
+/// An operation on a register. One that never completed is optional.
 struct Step<'v> {
     from: u32,
     to: u32,
@@ -184,8 +184,8 @@ struct Step<'v> {
     made: Option<&'v Value>,
 }
 
-/// Whether what is not `done` yet can be put in order from `value` on. What is known to have failed is not tried
-/// again: sixteen operations have far more orders than sets.
+/// Whether the steps not in the bit set `done` can be linearized starting from `value`. Failed states are
+/// cached, because there are far fewer subsets than orders.
 fn explained<'v>(
     steps: &[Step<'v>],
     done: u32,
@@ -213,7 +213,7 @@ fn explained<'v>(
     found
 }
 
-/// Whether a text holds a piece.
+/// Whether both values are strings and `text` contains `piece`.
 fn holds(text: &Value, piece: &Value) -> bool {
     match (text.as_str(), piece.as_str()) {
         (Some(text), Some(piece)) => text.contains(piece),

@@ -2,7 +2,7 @@
 
 use rustc_hash::FxHashSet;
 
-use super::phrases::{Told, did};
+use super::phrases::{Explanation, did};
 use super::words::Words;
 use super::{Story, brief};
 use crate::history::{History, NEVER, OpId, Operation, Value};
@@ -11,24 +11,24 @@ use crate::reference::{LostElements, lost_elements, out_of_bounds};
 use crate::verdict::Anomaly;
 
 /// Explains a counterexample of a collection, if it has one of the usual shapes.
-pub(super) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Option<Told> {
-    let teller = Teller {
+pub(super) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Option<Explanation> {
+    let explainer = Explainer {
         history,
         domain,
         story,
         words: Words::of(history),
     };
     match domain.collection()? {
-        Collection::Fifo | Collection::Bag => teller
+        Collection::Fifo | Collection::Bag => explainer
             .dequeued_too_often()
-            .or_else(|| teller.lost())
-            .or_else(|| teller.dequeued_late()),
-        Collection::Set => teller.set(),
-        Collection::Counter => teller.counter(),
+            .or_else(|| explainer.lost())
+            .or_else(|| explainer.dequeued_late()),
+        Collection::Set => explainer.set(),
+        Collection::Counter => explainer.counter(),
     }
 }
 
-struct Teller<'t, 'h, D> {
+struct Explainer<'t, 'h, D> {
     history: &'h History,
     domain: &'t D,
     story: &'t Story<'h>,
@@ -38,8 +38,8 @@ struct Teller<'t, 'h, D> {
 /// More operations than this are counted instead of named.
 const MOST_NAMED: usize = 5;
 
-fn told(sentence: String, anomaly: Anomaly, concerned: Vec<OpId>) -> Option<Told> {
-    Some(Told {
+fn explanation(sentence: String, anomaly: Anomaly, concerned: Vec<OpId>) -> Option<Explanation> {
+    Some(Explanation {
         sentence,
         anomaly,
         concerned,
@@ -63,7 +63,7 @@ fn dequeued(operation: Operation<'_>) -> Vec<Value> {
     }
 }
 
-/// The first of some elements that others lack.
+/// The first of `elements` that is not in `from`.
 fn first_missing<'a>(elements: &'a [Value], from: &[Value]) -> Option<&'a Value> {
     if elements.len() <= MOST_NAMED {
         return elements.iter().find(|element| !from.contains(element));
@@ -72,8 +72,8 @@ fn first_missing<'a>(elements: &'a [Value], from: &[Value]) -> Option<&'a Value>
     elements.iter().find(|element| !present.contains(element))
 }
 
-impl<'h, D: Domain> Teller<'_, 'h, D> {
-    /// By invocation.
+impl<'h, D: Domain> Explainer<'_, 'h, D> {
+    /// The counterexample's operations, in order of invocation.
     fn core(&self) -> impl Iterator<Item = Operation<'h>> {
         self.story.core.iter().map(|&op| self.history.operation(op))
     }
@@ -96,7 +96,7 @@ impl<'h, D: Domain> Teller<'_, 'h, D> {
         source.map(Operation::id).into_iter().collect()
     }
 
-    /// The initial elements, and those whose add or enqueue was invoked by a time.
+    /// The initial elements, and those whose add or enqueue was invoked before `time`.
     fn requested_by(&self, time: u32) -> Vec<Value> {
         let inserts = self.inserts().take_while(|insert| insert.record().invoked < time);
         let init = self.domain.init_value();
@@ -105,21 +105,21 @@ impl<'h, D: Domain> Teller<'_, 'h, D> {
     }
 
     /// An operation returned a value before any client asked to insert it.
-    fn unheard_of(&self, what: &str, past: &str, value: &Value) -> Option<Told> {
+    fn unheard_of(&self, what: &str, past: &str, value: &Value) -> Option<Explanation> {
         let Some(first) = self.inserts().find(|insert| insert.input() == *value) else {
             let sentence = format!("{what}, but no client ever {past} {value}");
-            return told(sentence, Anomaly::PhantomValue, Vec::new());
+            return explanation(sentence, Anomaly::PhantomValue, Vec::new());
         };
         let sentence = format!(
             "{what}, but it was first requested by process {}, {}",
             first.process(),
             self.words.earliest(first),
         );
-        told(sentence, Anomaly::ReadFromTheFuture, vec![first.id()])
+        explanation(sentence, Anomaly::ReadFromTheFuture, vec![first.id()])
     }
 
     /// One value was dequeued more often than it had been enqueued.
-    fn dequeued_too_often(&self) -> Option<Told> {
+    fn dequeued_too_often(&self) -> Option<Explanation> {
         if self.core().any(|one| role(one) == Role::Insert) {
             return None;
         }
@@ -151,11 +151,11 @@ impl<'h, D: Domain> Teller<'_, 'h, D> {
         let sources = self.inserts().filter(|enqueue| enqueue.input() == *value);
         let sources = sources.filter(|&enqueue| !precedes(last, enqueue));
         let sentence = format!("{what}, but {value} had been enqueued {times_said} by then");
-        told(sentence, Anomaly::NoOrder, sources.map(Operation::id).collect())
+        explanation(sentence, Anomaly::NoOrder, sources.map(Operation::id).collect())
     }
 
-    /// Elements that were never dequeued should have been.
-    fn lost(&self) -> Option<Told> {
+    /// Elements that should have been dequeued never were.
+    fn lost(&self) -> Option<Explanation> {
         let LostElements {
             dequeue,
             overtaking,
@@ -182,11 +182,11 @@ impl<'h, D: Domain> Teller<'_, 'h, D> {
                 ))
             ),
         };
-        told(sentence, Anomaly::LostWrite, self.source(overtaking.as_ref()))
+        explanation(sentence, Anomaly::LostWrite, self.source(overtaking.as_ref()))
     }
 
     /// An element was still in the queue when a dequeue found it empty, or returned a later element.
-    fn dequeued_late(&self) -> Option<Told> {
+    fn dequeued_late(&self) -> Option<Explanation> {
         let mut enqueues = self.core().filter(|&one| role(one) == Role::Insert);
         let enqueue = enqueues.next().filter(|_| enqueues.next().is_none())?;
         let (value, dequeues) = (
@@ -217,10 +217,10 @@ impl<'h, D: Domain> Teller<'_, 'h, D> {
             self.did(early),
             self.did(enqueue)
         );
-        told(sentence, Anomaly::NoOrder, self.source(later))
+        explanation(sentence, Anomaly::NoOrder, self.source(later))
     }
 
-    fn set(&self) -> Option<Told> {
+    fn set(&self) -> Option<Explanation> {
         match self.core().take(3).collect::<Vec<_>>()[..] {
             [read] => self.impossible_read(read),
             [one, other] => self
@@ -232,18 +232,18 @@ impl<'h, D: Domain> Teller<'_, 'h, D> {
         }
     }
 
-    fn impossible_read(&self, read: Operation<'_>) -> Option<Told> {
+    fn impossible_read(&self, read: Operation<'_>) -> Option<Explanation> {
         let (init, seen) = (self.domain.init_value(), returned(read));
         if let Some(missed) = first_missing(init.as_list().unwrap_or_default(), &seen) {
             let sentence = format!("{}, but {missed} was in the initial value", self.did(read));
-            return told(sentence, Anomaly::LostWrite, Vec::new());
+            return explanation(sentence, Anomaly::LostWrite, Vec::new());
         }
         let element = first_missing(&seen, &self.requested_by(read.record().completed))?;
         self.unheard_of(&format!("{}, with {element}", self.did(read)), "added", element)
     }
 
     /// A read lacks an element that an earlier operation added or read.
-    fn missed(&self, earlier: Operation<'_>, read: Operation<'_>) -> Option<Told> {
+    fn missed(&self, earlier: Operation<'_>, read: Operation<'_>) -> Option<Explanation> {
         if role(read) != Role::Query || !precedes(earlier, read) {
             return None;
         }
@@ -257,11 +257,11 @@ impl<'h, D: Domain> Teller<'_, 'h, D> {
             self.did(read),
             self.did(earlier)
         );
-        told(sentence, anomaly, Vec::new())
+        explanation(sentence, anomaly, Vec::new())
     }
 
     /// Each of two reads has an element that the other lacks.
-    fn incomparable(&self, one: Operation<'_>, other: Operation<'_>) -> Option<Told> {
+    fn incomparable(&self, one: Operation<'_>, other: Operation<'_>) -> Option<Explanation> {
         if role(one) != Role::Query || role(other) != Role::Query {
             return None;
         }
@@ -272,11 +272,11 @@ impl<'h, D: Domain> Teller<'_, 'h, D> {
             self.did(one),
             self.did(other)
         );
-        told(sentence, Anomaly::Divergence, Vec::new())
+        explanation(sentence, Anomaly::Divergence, Vec::new())
     }
 
     /// A read has an element, and lacks one that had been added before the add of the first began.
-    fn skipped(&self, add: Operation<'_>, read: Operation<'_>) -> Option<Told> {
+    fn skipped(&self, add: Operation<'_>, read: Operation<'_>) -> Option<Explanation> {
         let (missed, seen) = (add.input(), returned(read));
         if role(add) != Role::Insert || role(read) != Role::Query || seen.contains(&missed) {
             return None;
@@ -287,11 +287,11 @@ impl<'h, D: Domain> Teller<'_, 'h, D> {
             self.did(read),
             self.did(add)
         );
-        told(sentence, Anomaly::LostWrite, self.source(Some(later)))
+        explanation(sentence, Anomaly::LostWrite, self.source(Some(later)))
     }
 
     /// A read outside the bounds that the other operations set.
-    fn counter(&self) -> Option<Told> {
+    fn counter(&self) -> Option<Explanation> {
         let found = out_of_bounds(self.domain, self.story.known)?;
         let read = self.history.operation(found.read);
         let adds: Vec<Operation<'_>> = self.core().filter(|&one| role(one) == Role::Insert).collect();
@@ -314,6 +314,6 @@ impl<'h, D: Domain> Teller<'_, 'h, D> {
             if found.is_too_high { "at most" } else { "at least" },
             found.bound
         );
-        told(sentence, Anomaly::NoOrder, Vec::new())
+        explanation(sentence, Anomaly::NoOrder, Vec::new())
     }
 }

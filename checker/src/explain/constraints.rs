@@ -1,11 +1,11 @@
 //! Finds a cycle of operations in which each must precede the next.
 //!
-//! Some orders are plain: one operation was over before another began; a value was read that only one operation
-//! wrote. Others follow from those. While a value that is written once is there, everything between its write
-//! and the last that saw it forms a block that nothing else can come into: the value would not come back. So
-//! whatever comes before one of a block comes before all of it, and whatever comes after one after all
-//! (Gibbons & Korach, "Testing shared memories", 1997, where blocks are called clusters). Of what only grows, a
-//! read that lacks an element came before the element was added.
+//! Some edges are direct: one operation completed before another was invoked, or a read saw a value that only one
+//! operation wrote. Other edges are derived. The write of a unique value and the operations that saw it form a
+//! block that no other write can interrupt, because the value could not come back. So an operation that precedes
+//! one member of a block precedes all of them, and likewise for one that follows (Gibbons & Korach, "Testing
+//! shared memories", 1997, where blocks are called clusters). For a value that only grows, a read that lacks an
+//! element precedes the add of that element.
 
 use petgraph::algo::astar;
 use petgraph::graph::{DiGraph, NodeIndex};
@@ -16,28 +16,28 @@ use crate::history::{History, Moments, OpId, Operation, Value};
 use crate::model::{Collection, Domain, Effect, Model, appended};
 use crate::verdict::CycleEdge;
 
-/// More operations than this are too many for anybody to follow.
+/// The maximum number of operations in the graph. A larger cycle would be unreadable.
 const MOST: usize = 48;
 
 /// Why one operation must come before another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Why {
-    /// One process does one thing after another.
+    /// Process order.
     Process,
-    /// It was over before the other began.
+    /// It completed before the other was invoked.
     Time,
-    /// It alone wrote what the other saw.
+    /// It is the only writer of the value that the other saw.
     Source(Value),
-    /// The value that it saw was there before the other replaced it or saw another, as a member of the value's
-    /// block shows that came before that.
+    /// It belongs to this value's block, and the other replaced the value or saw a different one. The path shows
+    /// that some member of the block precedes the other.
     Over(Value, Vec<usize>),
-    /// It came before something that saw the value of the other, and so before the value was written.
+    /// It precedes an operation that saw the other's value, as the path shows, and so it precedes the write.
     Under(Value, Vec<usize>),
-    /// It saw the value that the other took away.
+    /// It saw the value that the other's cas replaced.
     Taken(Value),
-    /// It saw what lacks what the other added.
+    /// It did not see the element that the other added.
     Lacks(Value),
-    /// It saw less than the other, or something that the other's cannot have become.
+    /// It saw a value that cannot have grown from the one that the other saw.
     Less,
 }
 
@@ -45,20 +45,20 @@ enum Why {
 struct Node<'a> {
     operation: Operation<'a>,
     effect: Effect,
-    /// Whether its completion is known to the core.
+    /// Whether it belongs to the counterexample.
     core: bool,
 }
 
-/// Operations and what is known of their order.
+/// Operations and the known constraints on their order.
 struct Constraints<'a> {
     nodes: Vec<Node<'a>>,
     graph: DiGraph<(), Why>,
-    /// Values written once, with who wrote them: `None` for the initial value.
+    /// Each value that was written exactly once, with its writer (`None` for the initial value).
     blocks: FxHashMap<Value, Option<usize>>,
 }
 
-/// The shortest cycle among some operations, in an order that begins with the earliest; nothing if there is none
-/// that follows from what is known without trying orders.
+/// The shortest cycle among the operations, starting with the earliest. Empty if no cycle can be derived without
+/// a search.
 pub(super) fn cycle<D: Domain>(
     history: &History,
     domain: &D,
@@ -71,7 +71,7 @@ pub(super) fn cycle<D: Domain>(
     };
     loop {
         if let Some(cycle) = constraints.shortest() {
-            return constraints.told(domain, &cycle, words);
+            return constraints.edges(domain, &cycle, words);
         }
         if !constraints.derive() {
             return Vec::new();
@@ -94,7 +94,7 @@ impl<'a> Constraints<'a> {
             let call = domain.call(history.operation(op), known).ok().flatten()?;
             Some((Effect::of(domain.name(), &call), call))
         };
-        // Who may have made each value, and how often.
+        // For each value: how many operations may have written it, and the last of them.
         let mut makers: FxHashMap<Value, (usize, Option<OpId>)> = FxHashMap::default();
         makers.insert(domain.init_value(), (1, None));
         let (mut grows, mut adds) = (true, false);
@@ -118,7 +118,7 @@ impl<'a> Constraints<'a> {
             let (effect, _) = effect(op, true)?;
             constraints.add(history.operation(op), effect, true);
         }
-        // Appending may make any text, so that no value is known to be written once.
+        // Appends can build any string, so with them no value is known to be written only once.
         if !adds {
             let mut at = 0;
             while at < constraints.nodes.len() && constraints.nodes.len() <= MOST {
@@ -173,7 +173,7 @@ impl<'a> Constraints<'a> {
         new
     }
 
-    /// What follows from the history at once.
+    /// Adds the edges that follow directly from the history.
     fn plain(&mut self) {
         for from in 0..self.nodes.len() {
             for to in 0..self.nodes.len() {
@@ -208,7 +208,7 @@ impl<'a> Constraints<'a> {
         }
     }
 
-    /// What follows from what was seen of something that only grows.
+    /// Adds the edges that follow from observations of a value that only grows.
     fn growing(&mut self) {
         for from in 0..self.nodes.len() {
             for to in (0..self.nodes.len()).filter(|&to| to != from) {
@@ -223,7 +223,7 @@ impl<'a> Constraints<'a> {
         }
     }
 
-    /// Adds what follows from the blocks; false if nothing new does.
+    /// Adds the edges that follow from the blocks. Returns whether any is new.
     fn derive(&mut self) -> bool {
         let paths = self.paths();
         let mut new = Vec::new();
@@ -252,7 +252,7 @@ impl<'a> Constraints<'a> {
                 }
             }
         }
-        // The order of a map is that of its hashes; what is found must not depend on it.
+        // Sort, so that the result does not depend on hash map order.
         new.sort_by_key(|&(from, to, _)| (from, to));
         let mut grew = false;
         for (from, to, why) in new {
@@ -261,14 +261,14 @@ impl<'a> Constraints<'a> {
         grew
     }
 
-    /// Whether an operation cannot take effect while a value is there and leave it there.
+    /// Whether an operation cannot belong to the value's block: it saw or wrote another value, or ruled this one out.
     fn contradicts(&self, at: usize, value: &Value) -> bool {
         let effect = &self.nodes[at].effect;
         let another = |other: &Option<Value>| other.as_ref().is_some_and(|other| other != value);
         another(&effect.made) || another(&effect.saw) || effect.missed.as_ref() == Some(value)
     }
 
-    /// The shortest way between any two, if there is one.
+    /// The shortest path between each pair of nodes, if there is one.
     fn paths(&self) -> Vec<Vec<Option<Vec<usize>>>> {
         let count = self.nodes.len();
         let way = |from: usize, to: usize| self.way(from, to);
@@ -289,8 +289,8 @@ impl<'a> Constraints<'a> {
         (from != to).then(|| path.into_iter().map(NodeIndex::index).collect())
     }
 
-    /// The shortest cycle, as the nodes that it passes, from the earliest on. Of several the one that has the last
-    /// completion: it is about what nobody could explain.
+    /// The nodes of the shortest cycle, starting with the earliest. Ties go to a cycle that includes the last
+    /// completion, because that is the one that could not be linearized.
     fn shortest(&self) -> Option<Vec<usize>> {
         let completes = |at: usize| self.nodes[at].operation.record().completed;
         let known = (0..self.nodes.len()).filter(|&at| self.nodes[at].core);
@@ -309,7 +309,7 @@ impl<'a> Constraints<'a> {
         Some(cycle)
     }
 
-    fn told<D: Domain>(&self, domain: &D, cycle: &[usize], words: &Words) -> Vec<CycleEdge> {
+    fn edges<D: Domain>(&self, domain: &D, cycle: &[usize], words: &Words) -> Vec<CycleEdge> {
         let next = cycle.iter().cycle().skip(1);
         let edges = cycle.iter().zip(next).map(|(&from, &to)| CycleEdge {
             relation: None,
@@ -370,7 +370,7 @@ impl<'a> Constraints<'a> {
         )
     }
 
-    /// What a derived order rests on.
+    /// Describes the path that justifies a derived edge.
     fn given<D: Domain>(&self, domain: &D, path: &[usize], words: &Words) -> String {
         let steps = path.windows(2).map(|pair| {
             let (from, to) = (pair[0], pair[1]);
@@ -385,7 +385,7 @@ impl<'a> Constraints<'a> {
     }
 }
 
-/// Whether what was seen lacks what was added.
+/// Whether the observed list or string lacks the added element.
 fn lacks(saw: &Value, added: &Value) -> bool {
     match saw {
         Value::List(elements) => !elements.contains(added),
@@ -398,7 +398,7 @@ fn lacks(saw: &Value, added: &Value) -> bool {
     }
 }
 
-/// Whether growing can lead from one value to the other.
+/// Whether `one` can grow into `other` by adds or appends.
 fn may_become(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::List(less), Value::List(more)) => {

@@ -3,31 +3,31 @@
 use crate::history::{History, Moments, NEVER, OpId, Operation, Outcome, Value};
 use crate::model::{Domain, Effect, Invocation, Observed};
 
-/// One operation with what it saw and what it made.
+/// One operation with the values that it read and wrote.
 #[derive(Clone)]
 pub(super) struct Fact<'a> {
     pub(super) operation: Operation<'a>,
     pub(super) call: Invocation,
     /// The value that it saw.
     pub(super) saw: Option<Value>,
-    /// A value that it was told not to be there.
+    /// A value that it found not to be the current one.
     pub(super) missed: Option<Value>,
-    /// The value that it left behind.
+    /// The value that it wrote.
     pub(super) made: Option<Value>,
-    /// What it added to whatever was there.
+    /// The element that it added or appended.
     pub(super) added: Option<Value>,
 }
 
-/// Everything that was done to one key, by invocation: also what came long after a violation, for that tells
-/// what became of a value.
+/// All operations on one key, in order of invocation. Those after a violation are included, because they show
+/// what happened to a value.
 pub(super) struct Facts<'a> {
     all: Vec<Fact<'a>>,
-    /// What certainly did not happen.
+    /// The writes that definitely failed.
     failed: Vec<Operation<'a>>,
 }
 
 impl<'a> Fact<'a> {
-    /// Whether a cas was refused for a value that it had expected.
+    /// Whether a cas failed even though it reported its expected value as the current one.
     pub(super) fn contradicts_itself(&self) -> bool {
         let refused = self.call.f == "cas" && self.operation.outcome() == Outcome::Fail;
         let input = self.operation.input();
@@ -35,7 +35,7 @@ impl<'a> Fact<'a> {
         refused && expected.is_some() && expected == self.saw.as_ref()
     }
 
-    /// What an operation says; none if it says nothing.
+    /// The fact for an operation, or `None` if the operation carries no information.
     pub(super) fn of<D: Domain>(history: &'a History, domain: &D, op: OpId) -> Option<Fact<'a>> {
         let operation = history.operation(op);
         let complete = operation.record().completed != NEVER;
@@ -51,17 +51,17 @@ impl<'a> Fact<'a> {
         })
     }
 
-    /// What is there after it: what it made, or else what it saw.
+    /// The value after the operation: the one it wrote, or else the one it saw.
     pub(super) fn left(&self) -> Option<&Value> {
         self.made.as_ref().or(self.saw.as_ref())
     }
 
-    /// Whether it came back before another was invoked.
+    /// Whether it completed before `other` was invoked.
     pub(super) fn before(&self, other: &Fact<'_>) -> bool {
         self.operation.record().completed < other.operation.record().invoked
     }
 
-    /// Whether it is a cas that took one value away for another, or may have.
+    /// Whether it is a cas that replaced one value with a different one, or may have.
     pub(super) fn exchanged(&self) -> bool {
         self.saw.is_some() && self.made.is_some() && self.saw != self.made
     }
@@ -73,7 +73,7 @@ impl<'a> Fact<'a> {
 }
 
 impl<'a> Facts<'a> {
-    /// All of a subhistory.
+    /// Collects the facts of a subhistory.
     pub(super) fn of<D: Domain>(history: &'a History, domain: &D, moments: &Moments<'_>) -> Facts<'a> {
         let mut facts = Facts {
             all: Vec::new(),
@@ -97,15 +97,15 @@ impl<'a> Facts<'a> {
         self.all.iter()
     }
 
-    /// Who left this value behind, or may have.
+    /// The operations that wrote this value, or may have.
     pub(super) fn makers(&self, value: &Value) -> impl Iterator<Item = &Fact<'a>> {
         self.all
             .iter()
             .filter(move |fact| fact.made.as_ref() == Some(value))
     }
 
-    /// Whether something else than an append may have changed the key between these two, so that the later one need show
-    /// nothing of the earlier.
+    /// Whether a set, cas or delete may have taken effect between the two operations. If so, `later` need not
+    /// reflect `earlier`.
     pub(super) fn replaced(&self, earlier: &Fact<'a>, later: &Fact<'a>) -> bool {
         let (from, to) = (
             earlier.operation.record().invoked,
@@ -119,7 +119,8 @@ impl<'a> Facts<'a> {
         })
     }
 
-    /// That nobody wrote a value, nor was it there at first; where another one looks the same, what either is.
+    /// Explains that a value was never written and is not the initial one. If a value of another type prints the
+    /// same, names both types.
     pub(super) fn never_made(&self, value: &Value, init: &Value) -> String {
         let shown = value.to_string();
         let made = self.all.iter().filter_map(|fact| fact.made.as_ref());
@@ -141,7 +142,7 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// Who asked for this value to be written and was told that it was not: by a failure, or by a mismatch.
+    /// Finds a write of this value that was reported as failed, with an error or a cas mismatch.
     pub(super) fn refused(&self, value: &Value) -> Option<Refusal<'a>> {
         let wanted = |input: &Value| match input.as_list() {
             Some([_, new]) => new == value,
@@ -165,14 +166,14 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// Whether an operation was to write anything.
+/// Whether an operation requests a write.
 fn asks_to_change(operation: Operation<'_>) -> bool {
     !matches!(operation.f(), "get" | "read" | "r" | "dequeue")
 }
 
-/// Somebody was told that he did not write what he asked for.
+/// A write that was reported as failed.
 pub(super) struct Refusal<'a> {
     pub(super) operation: Operation<'a>,
-    /// The value that his cas met instead of the expected one, if it was refused for that and the store told.
+    /// The current value that a mismatched cas reported, if any.
     pub(super) found: Option<Value>,
 }

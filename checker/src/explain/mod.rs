@@ -26,8 +26,8 @@ use words::Words;
 
 pub use timeline::timeline;
 
-/// Explains why a subhistory is illegal, given what the search found. A model that
-/// fails at that takes nothing from the verdict.
+/// Explains why a subhistory is not linearizable, starting from what the search found. If the model panics
+/// meanwhile, the verdict stands.
 pub(crate) fn explain<D: Compile>(
     history: &History,
     domain: &D,
@@ -36,11 +36,11 @@ pub(crate) fn explain<D: Compile>(
     how: Explain,
     budget: &Budget,
 ) -> Counterexample {
-    let told = caught(|| tell(history, domain, moments, lead, how, budget));
-    told.unwrap_or_else(|ModelFailure { message }| {
-        let mut told = untold(history, domain, moments);
-        told.sentence += &format!("; the model failed while the explanation was built: {message}");
-        told
+    let counterexample = caught(|| tell(history, domain, moments, lead, how, budget));
+    counterexample.unwrap_or_else(|ModelFailure { message }| {
+        let mut counterexample = unexplained(history, domain, moments);
+        counterexample.sentence += &format!("; the model failed while the explanation was built: {message}");
+        counterexample
     })
 }
 
@@ -53,7 +53,7 @@ fn tell<D: Compile>(
     budget: &Budget,
 ) -> Counterexample {
     if how == Explain::Nothing {
-        return untold(history, domain, moments);
+        return unexplained(history, domain, moments);
     }
     let stuck = match lead {
         Lead::Stuck(op) => *op,
@@ -102,7 +102,7 @@ fn tell<D: Compile>(
     describe(history, domain, moments, &core.operations, core.minimal)
 }
 
-/// A violation of which nothing is told but the key: what could not be explained was not looked for.
+/// A counterexample that names only the key, for when no explanation is built.
 fn untold<D: Domain>(history: &History, domain: &D, moments: &Moments<'_>) -> Counterexample {
     let completed = moments.iter().filter(|&(_, completes)| completes);
     let last = completed.last().map(|(op, _)| history.operation(op));
@@ -131,7 +131,7 @@ fn untold<D: Domain>(history: &History, domain: &D, moments: &Moments<'_>) -> Co
     }
 }
 
-/// The core of a contradiction that shows without a search.
+/// The counterexample for a contradiction that can be found without a search.
 fn at_once<D: Compile>(
     history: &History,
     domain: &D,
@@ -142,11 +142,11 @@ fn at_once<D: Compile>(
     let witness = precheck::find(&problem)?;
     let witness: Vec<OpId> = witness.into_iter().map(|call| problem.call(call).op).collect();
     let core = reduced(history, domain, moments, &witness, budget)?;
-    // Not minimal says that the engine does not share the view, or had no time; then it shall look for itself.
+    // Not minimal means that the search disagreed or ran out of budget. Fall back to the full search then.
     core.minimal.then_some(core)
 }
 
-/// What a violation needs of a few operations that contradict each other.
+/// Minimizes a small set of operations that contradict each other.
 fn reduced<D: Compile>(
     history: &History,
     domain: &D,
@@ -181,11 +181,11 @@ fn counts<D: Domain>(domain: &D, operation: Operation<'_>) -> bool {
     call.is_some_and(|call| call.result != Observed::Unknown)
 }
 
-/// Everything there is to say about a core. Asks no engine: the same operations are always told alike, so that whoever
-/// checks a proof can say where its words are others.
+/// Builds the full description of a counterexample. It uses no search engine and is deterministic, so that the
+/// proof verifier can rebuild the text and compare it.
 ///
-/// The moments are those of the whole subhistory. What is needed of them ends with the core's last completion:
-/// whatever comes later could not help to explain that.
+/// `moments` covers the whole subhistory. Only the prefix up to the counterexample's last completion is needed,
+/// because later operations cannot help to linearize it.
 pub(crate) fn describe<D: Domain>(
     history: &History,
     domain: &D,
@@ -211,7 +211,7 @@ pub(crate) fn describe<D: Domain>(
         let call = domain.call(history.operation(op), true).ok().flatten();
         call.is_some_and(|call| domain.rules().only_observes(&call))
     };
-    // A core can have most operations of a long history, and a table that large is slow to look up in.
+    // A counterexample can hold most operations of a long history, and a hash set that large is slow.
     let mut in_core = vec![false; history.len()];
     core.iter().for_each(|op| in_core[op.0 as usize] = true);
     let left_out = candidates(history, domain, prefix);
@@ -220,7 +220,7 @@ pub(crate) fn describe<D: Domain>(
     let words = Words::of(history);
     let known = Moments::some(history, prefix, &needed);
     let cycle = constraints::cycle(history, domain, &known, core, &words);
-    let told = sentence::tell(
+    let explanation = sentence::tell(
         history,
         domain,
         &Story {
@@ -232,13 +232,13 @@ pub(crate) fn describe<D: Domain>(
         },
     );
     let mut listed: Vec<OpId> = core.to_vec();
-    let concerned = told.concerned.iter().copied();
+    let concerned = explanation.concerned.iter().copied();
     listed.extend(concerned.chain(cycle.iter().map(|edge| edge.from)));
     listed.sort_by_key(|op| history.operation(*op).record().invoked);
     listed.dedup();
     Counterexample {
-        sentence: told.sentence,
-        anomaly: told.anomaly,
+        sentence: explanation.sentence,
+        anomaly: explanation.anomaly,
         key: last.key(),
         init: domain.init_value(),
         operations: listed
@@ -262,15 +262,15 @@ pub(crate) fn describe<D: Domain>(
     }
 }
 
-/// Nobody follows more operations than this step by step.
+/// The maximum size of a counterexample that is explained step by step.
 const MOST_FOLLOWED: usize = 64;
 /// After more operations than this, a collection has too many states to list.
 const LONGEST_COLLECTION: usize = 2000;
 
-/// The completion with which the history becomes illegal.
+/// The first completion at which the history stops being linearizable.
 ///
-/// That is the one that the search could not explain, unless the search knew from what was still to come that
-/// it need not go on; then it is a later one.
+/// This is the completion at which the search got stuck, unless the search stopped early by looking ahead. Then
+/// it is a later one.
 fn first_illegal<D: Compile>(
     history: &History,
     domain: &D,
@@ -285,7 +285,7 @@ fn first_illegal<D: Compile>(
         .filter(|(_, (_, completes))| *completes)
         .map(|(at, _)| at)
         .collect();
-    // Nearly always it is the first, and shows close to where it is.
+    // It is almost always the first, and a short window proves it.
     let so_far = Moments::all(history, &moments.packed()[..=completions[0]]);
     let complete: FxHashSet<OpId> = so_far.completed().collect();
     let so_far = Moments::some(history, so_far.packed(), &complete);
@@ -296,7 +296,7 @@ fn first_illegal<D: Compile>(
         let prefix = &moments.packed()[..=end];
         let complete: FxHashSet<OpId> = Moments::all(history, prefix).completed().collect();
         let moments = Moments::some(history, prefix, &complete);
-        // Without an answer the longer prefix is taken, which is known to be illegal.
+        // If the check is undecided, move on to a longer prefix: the longest is known to be invalid.
         is_illegal(history, domain, &moments, &mut budget.meter()) == Some(true)
     };
     let (mut least, mut step) = (0, 1);
@@ -321,18 +321,18 @@ fn first_illegal<D: Compile>(
     completions[most]
 }
 
-/// How many moves the look for a violation close to where it was noticed may take.
+/// The budget, in search moves, for finding a violation near the point where the search got stuck.
 const NEARBY: u64 = 1 << 16;
 
-/// What a sentence is about.
+/// The inputs of an explanation.
 pub(crate) struct Story<'a> {
     /// The whole subhistory.
     pub(crate) moments: &'a Moments<'a>,
-    /// Up to the core's last completion, with only the core's completions.
+    /// The prefix up to the counterexample's last completion, with only the counterexample's completions.
     pub(crate) known: &'a Moments<'a>,
     pub(crate) core: &'a [OpId],
     pub(crate) cycle: &'a [CycleEdge],
-    /// The last of the core to complete.
+    /// The counterexample's last operation to complete.
     pub(crate) stuck: OpId,
 }
 
@@ -342,7 +342,7 @@ fn show<D: Domain>(history: &History, domain: &D, op: OpId, weakened: bool) -> C
     CoreOperation::of(operation, weakened, said(domain, operation))
 }
 
-/// What an operation did, for people.
+/// A human-readable description of an operation.
 pub(crate) fn said<D: Domain>(domain: &D, operation: Operation<'_>) -> String {
     match domain.call(operation, operation.record().completed != NEVER) {
         Ok(Some(call)) => phrase(&call, operation.key().as_ref()),
@@ -374,13 +374,13 @@ pub(crate) fn phrase(call: &Invocation, key: Option<&Value>) -> String {
             Some(key) => format!("{maybe}appended {} to {key}", call.input),
             None => format!("{maybe}appended {}", call.input),
         },
-        ("cas", Observed::Mismatch(told), Some(_)) if call.asked_rev.is_some() => {
+        ("cas", Observed::Mismatch(reported), Some(_)) if call.asked_rev.is_some() => {
             let rev = call.asked_rev.unwrap_or_default();
-            let told = match told {
+            let reported = match reported {
                 Some(current) => format!("a mismatch, with the value {current}"),
                 None => "a mismatch".to_owned(),
             };
-            format!("expected {of}revision {rev} in a cas and got {told}")
+            format!("expected {of}revision {rev} in a cas and got {reported}")
         }
         ("cas", Observed::Mismatch(Some(current)), Some((expected, _))) => {
             format!("expected {is}{expected} in a cas and got {current}")
@@ -426,7 +426,7 @@ fn brief(value: &Value) -> String {
     format!("[{first} … {last}] ({} elements)", all.len())
 }
 
-/// The faults that were on while an operation was, or the last that had been before.
+/// The faults that were active during an operation, or else the most recent ones before it.
 pub(crate) fn faults(history: &History, operation: Operation<'_>) -> Vec<String> {
     let (begun, over) = (operation.invoked_index(), operation.completed_index());
     let mut before = history::faults(history, |event| event.index);
@@ -441,17 +441,17 @@ pub(crate) fn faults(history: &History, operation: Operation<'_>) -> Vec<String>
         event.map_or(Nanos(0), |event| event.time)
     };
     let recent = &before[before.len().saturating_sub(FAULTS_SHOWN)..];
-    let told = recent.iter().map(|fault| match fault.to {
+    let descriptions = recent.iter().map(|fault| match fault.to {
         None => format!("{}, since {}", fault.said, time(fault.from)),
         Some(_) if fault.moment => format!("{} at {}", fault.said, time(fault.from)),
         Some(to) => format!("{} from {} to {}", fault.said, time(fault.from), time(to)),
     });
-    told.collect()
+    descriptions.collect()
 }
 
-/// How many faults are told with a violation.
+/// The maximum number of faults listed with a violation.
 const FAULTS_SHOWN: usize = 4;
 
-/// How many moves a violation is reduced for, a few seconds' worth at most. One about a value that was written hundreds
-/// of times needs them all, and is told as far as it was reduced by then.
+/// The budget for minimizing a violation, in search moves (a few seconds at most). A value that was written
+/// hundreds of times can exhaust it; the partly minimized counterexample is then reported.
 pub(crate) const EXPLAINING: u64 = 5_000_000;

@@ -7,16 +7,16 @@ use crate::history::{History, OpId, Operation, Value};
 use crate::model::{Domain, Invocation};
 use crate::verdict::Anomaly;
 
-/// A sentence, and which operations it concerns besides the core.
-pub(crate) struct Told {
+/// An explanation, and the operations that it involves besides the counterexample.
+pub(crate) struct Explanation {
     pub(crate) sentence: String,
     pub(crate) anomaly: Anomaly,
     pub(crate) concerned: Vec<OpId>,
 }
 
-pub(super) struct Teller<'a> {
+pub(super) struct Explainer<'a> {
     pub(super) core: Vec<Fact<'a>>,
-    /// Everything that was done to the key, in the whole history.
+    /// All operations on the key, in the whole history.
     pub(super) facts: Facts<'a>,
     pub(super) init: Value,
     /// The operations of the cycle, if there is one.
@@ -27,15 +27,15 @@ pub(super) struct Teller<'a> {
     pub(super) appends: bool,
 }
 
-impl<'a> Teller<'a> {
-    pub(super) fn new<D: Domain>(history: &'a History, domain: &D, story: &Story<'_>) -> Teller<'a> {
+impl<'a> Explainer<'a> {
+    pub(super) fn new<D: Domain>(history: &'a History, domain: &D, story: &Story<'_>) -> Explainer<'a> {
         let mut core: Vec<Fact<'a>> = story
             .core
             .iter()
             .filter_map(|&op| Fact::of(history, domain, op))
             .collect();
         core.sort_by_key(|fact| fact.operation.record().invoked);
-        Teller {
+        Explainer {
             core,
             facts: Facts::of(history, domain, story.moments),
             init: domain.init_value(),
@@ -46,7 +46,7 @@ impl<'a> Teller<'a> {
         }
     }
 
-    /// The value was there all the time.
+    /// Explains that the value was not lost, so the response was stale.
     pub(super) fn shown(&self, what: &str, later: &Fact<'_>) -> String {
         format!(
             "; {what} was not lost, since {}: the response was stale",
@@ -54,7 +54,7 @@ impl<'a> Teller<'a> {
         )
     }
 
-    /// The value is gone for good.
+    /// Explains that the value was lost.
     pub(super) fn gone(&self, what: &str, looked: usize, last: &Fact<'_>) -> String {
         format!("; {what} is lost: {}", self.agree(looked, last))
     }
@@ -66,7 +66,7 @@ impl<'a> Teller<'a> {
         }
     }
 
-    /// Two nodes hold different things for good.
+    /// Explains that two nodes have diverged permanently.
     pub(super) fn apart(&self, one: &Fact<'_>, other: &Fact<'_>) -> String {
         format!(
             "; after the last write, {}, but {}: the nodes hold different values",
@@ -115,7 +115,7 @@ pub(super) fn did(call: &Invocation, operation: Operation<'_>, words: &Words) ->
     )
 }
 
-/// A piece of a text as sentences name it: without a comma that ends it, which would read as one of the sentence.
+/// An appended piece without its trailing comma, which would read as punctuation in an explanation.
 pub(super) fn named(piece: &str) -> &str {
     piece
         .strip_suffix(',')

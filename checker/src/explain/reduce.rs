@@ -1,9 +1,9 @@
 //! Reduces a violation to a minimal counterexample.
 //!
-//! Illegality does not survive removal: without the write, a read of its value alone is illegal, too. So an
-//! operation that is not in the core is *weakened*: its completion is forgotten, which leaves it free to take
-//! effect at any time after its invocation, or never; observations then say nothing. Weakening only ever adds
-//! possibilities, so that a core that is illegal proves the history illegal.
+//! Removing operations can create a violation: without its write, a valid read becomes invalid. So an operation
+//! outside the counterexample (the *core*) is *weakened* instead, that is, treated as indeterminate. It may take
+//! effect at any time after its invocation, or never, and its result is ignored. Weakening only allows more
+//! linearizations, so an invalid core proves that the history is invalid.
 
 use rustc_hash::FxHashSet;
 
@@ -16,7 +16,7 @@ use crate::search::{Budget, Compile, is_illegal};
 #[derive(Clone, Debug)]
 pub(crate) struct Core {
     pub(crate) operations: Vec<OpId>,
-    /// Whether weakening any one of them was shown to make the rest legal.
+    /// Whether weakening any one of them was shown to make the rest linearizable.
     pub(crate) minimal: bool,
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn reduce<D: Compile>(
     if order.len() >= WORTH_A_WINDOW
         && let Some(core) = reducer.within_window(&order)
     {
-        // Nobody goes through so many one by one, and to show of each that it is needed takes far longer.
+        // A core this large is too long to read, and proving it minimal would take far longer.
         if core.len() > MOST_SHOWN {
             return Core {
                 operations: core,
@@ -48,7 +48,7 @@ pub(crate) fn reduce<D: Compile>(
 /// Reduces what the decision procedure of a collection found, which is usually minimal already.
 ///
 /// # Panics
-/// If an order explains the operations: then the procedure is wrong.
+/// If the operations are linearizable, which means that the procedure has a bug.
 pub(crate) fn reduce_violation<D: Compile>(
     history: &History,
     domain: &D,
@@ -85,20 +85,20 @@ pub(crate) fn reduce_violation<D: Compile>(
     reducer.by_halves(latest_first(history, operations), operations)
 }
 
-/// A large violation is not reduced if its operations times the moments before its end exceed this.
+/// A large violation is not reduced if its operation count times the length of its prefix exceeds this.
 const MOST_REDUCED: usize = 1 << 25;
 
-/// Whatever completed last is told about first: a violation close to where it was noticed reads best.
+/// Sorts by completion, latest first. A counterexample is clearest near the point where it was detected.
 fn latest_first(history: &History, operations: &[OpId]) -> Vec<OpId> {
     let mut order = operations.to_vec();
     order.sort_by_key(|op| std::cmp::Reverse(history.operation(*op).record().completed));
     order
 }
 
-/// With fewer operations than this every question is about all of them.
+/// With fewer candidates than this, reduction uses the whole prefix instead of a window.
 const WORTH_A_WINDOW: usize = 64;
 
-/// A core of more operations than this is not made minimal: it is about a value that was written very often.
+/// A larger core is not minimized. Such cores involve a value that was written very often.
 const MOST_SHOWN: usize = 64;
 
 struct Reducer<'a, D> {
@@ -106,7 +106,7 @@ struct Reducer<'a, D> {
     domain: &'a D,
     prefix: &'a [u32],
     budget: &'a Budget,
-    /// Moments that nearly always suffice to explain what is legal.
+    /// A subset of the prefix that is almost always enough to find a linearization, if there is one.
     nearby: Option<Vec<u32>>,
     gave_up: bool,
 }
@@ -126,7 +126,7 @@ impl<'a, D: Compile> Reducer<'a, D> {
     /// QuickXplain on the candidates, preferring those early in the order.
     fn by_halves(&mut self, order: Vec<OpId>, candidates: &[OpId]) -> Core {
         if !self.illegal(&order) {
-            // Only if the budget ran out: the engine has found these very moments illegal.
+            // Happens only if the budget ran out, because the search already found this prefix invalid.
             return Core {
                 operations: candidates.to_vec(),
                 minimal: false,
@@ -134,7 +134,7 @@ impl<'a, D: Compile> Reducer<'a, D> {
         }
         let groups: Vec<Vec<OpId>> = order.into_iter().map(|op| vec![op]).collect();
         let core = quickxplain(&mut |known| self.illegal(known), &mut Vec::new(), false, &groups);
-        // Each of them is needed unless the budget ran out somewhere; then some may still go.
+        // The core is minimal unless some check ran out of budget. Then more operations may be removable.
         if self.gave_up {
             return Core {
                 minimal: false,
@@ -147,9 +147,9 @@ impl<'a, D: Compile> Reducer<'a, D> {
         }
     }
 
-    /// Whether the prefix is illegal with only these completions known.
+    /// Whether the prefix is invalid with only these completions known.
     fn illegal(&mut self, known: &[OpId]) -> bool {
-        // What is left out nearby is of unknown outcome: it could only help to explain more.
+        // The operations that `nearby` omits are indeterminate, so if it is valid, the whole prefix is too.
         let nearby = self.nearby.as_ref().map(|nearby| self.ask(nearby, known));
         if nearby == Some(Some(false)) {
             return false;
@@ -159,7 +159,7 @@ impl<'a, D: Compile> Reducer<'a, D> {
         illegal.unwrap_or(false)
     }
 
-    /// Whether some moments are illegal with only these completions known; nothing if that takes too long.
+    /// Whether `moments` is invalid with only these completions known. `None` if the budget runs out.
     fn ask(&self, moments: &[u32], known: &[OpId]) -> Option<bool> {
         let complete: FxHashSet<OpId> = known.iter().copied().collect();
         let moments = Moments::some(self.history, moments, &complete);
@@ -167,8 +167,8 @@ impl<'a, D: Compile> Reducer<'a, D> {
         is_illegal(self.history, self.domain, &moments, &mut meter)
     }
 
-    /// A core found by looking only at where the violation is: illegal, but perhaps not minimal. Nothing if it does
-    /// not show there.
+    /// Finds a core, not necessarily minimal, from the window around the violation. `None` if no window proves
+    /// the violation.
     fn within_window(&mut self, order: &[OpId]) -> Option<Vec<OpId>> {
         let (history, domain, prefix, budget) = (self.history, self.domain, self.prefix, self.budget);
         let all: FxHashSet<OpId> = order.iter().copied().collect();
@@ -192,7 +192,7 @@ impl<'a, D: Compile> Reducer<'a, D> {
         let groups = ground.groups.iter().rev();
         let groups = groups.filter(|group| group.some.iter().any(|op| needed.contains(op)));
         let core: Vec<OpId> = groups.flat_map(|group| &group.all).copied().collect();
-        // Asked of everything once more: what was left out makes no difference.
+        // Confirm on the whole prefix that the omitted events make no difference.
         if !shows(prefix, &core) {
             return None;
         }
@@ -203,8 +203,8 @@ impl<'a, D: Compile> Reducer<'a, D> {
         Some(core)
     }
 
-    /// Leaves out every operation without which the rest is illegal still. Minimal, if of every other one it was
-    /// shown that it is needed.
+    /// Removes each operation without which the rest is still invalid. The result is minimal if every remaining
+    /// operation was shown to be necessary.
     fn one_by_one(&mut self, mut core: Vec<OpId>) -> Core {
         self.gave_up = false;
         let mut at = 0;
@@ -226,8 +226,8 @@ impl<'a, D: Compile> Reducer<'a, D> {
     }
 }
 
-/// The operations of some groups that a violation needs besides the chosen ones, whole groups of them. `grew` says
-/// whether the chosen ones have grown since the last check, so that they may suffice.
+/// Returns the groups in `among` that the violation needs in addition to `chosen`. `grew` says whether `chosen`
+/// has grown since the last check, in which case it may already be enough.
 fn quickxplain(
     illegal: &mut impl FnMut(&[OpId]) -> bool,
     chosen: &mut Vec<OpId>,
@@ -254,8 +254,8 @@ fn quickxplain(
     needed
 }
 
-/// Moves that one check of a reduction may take; a check that takes more counts as legal, and the core as not
-/// minimal.
+/// The budget for one check during reduction, in search moves. A check that exceeds it counts as valid, and the
+/// core as not minimal.
 const PATIENCE: u64 = 400_000;
 
 #[cfg(test)]
@@ -268,8 +268,7 @@ mod tests {
     use crate::verdict::{CasFail, CheckOptions};
     use crate::{check, history::Value};
 
-    /// What is found from few moments close to a violation holds in all of the history: the core is illegal there, and
-    /// what is called minimal is.
+    /// A core found from a window is also invalid in the whole history, and minimal if it claims to be.
     #[test]
     fn cores_found_close_to_a_violation_hold_in_the_whole_history() {
         let domain = Registers {

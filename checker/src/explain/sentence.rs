@@ -1,20 +1,20 @@
-//! Chooses the explanation for a counterexample, and words those for registers.
+//! Chooses the explanation for a counterexample, and builds the explanations for registers.
 
 use rustc_hash::FxHashMap;
 
 use super::cause::{Fate, Sight};
 use super::facts::{Fact, Refusal};
-use super::phrases::{Teller, Told, did, named};
+use super::phrases::{Explainer, Explanation, did, named};
 use super::words::Words;
 use super::{Story, collections};
 use crate::history::{History, NEVER, OpId, Value};
 use crate::model::Domain;
 use crate::verdict::Anomaly;
 
-/// Says what is wrong with a core.
-pub(crate) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Told {
-    if let Some(told) = collections::tell(history, domain, story) {
-        return told;
+/// Explains a counterexample.
+pub(crate) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Explanation {
+    if let Some(explanation) = collections::tell(history, domain, story) {
+        return explanation;
     }
     if domain.collection().is_some() {
         let words = Words::of(history);
@@ -24,23 +24,28 @@ pub(crate) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) 
             story.core.len(),
         );
     }
-    let teller = Teller::new(history, domain, story);
-    let told = teller.victim().and_then(|victim| {
-        teller
+    let explainer = Explainer::new(history, domain, story);
+    let explanation = explainer.victim().and_then(|victim| {
+        explainer
             .two_cas()
-            .or_else(|| teller.torn_cas())
-            .or_else(|| teller.blind_cas())
-            .or_else(|| teller.text(victim))
-            .or_else(|| teller.alone(victim))
-            .or_else(|| teller.appended(victim))
-            .or_else(|| teller.overwritten(victim))
-            .or_else(|| teller.seen_later(victim))
+            .or_else(|| explainer.torn_cas())
+            .or_else(|| explainer.blind_cas())
+            .or_else(|| explainer.text(victim))
+            .or_else(|| explainer.alone(victim))
+            .or_else(|| explainer.appended(victim))
+            .or_else(|| explainer.overwritten(victim))
+            .or_else(|| explainer.seen_later(victim))
     });
-    told.unwrap_or_else(|| list(teller.core.iter().map(|fact| teller.did(fact)), teller.core.len()))
+    explanation.unwrap_or_else(|| {
+        list(
+            explainer.core.iter().map(|fact| explainer.did(fact)),
+            explainer.core.len(),
+        )
+    })
 }
 
-/// Names the first of so many operations, for lack of a better explanation.
-fn list(operations: impl Iterator<Item = String>, count: usize) -> Told {
+/// The fallback explanation, which lists the first few of `count` operations.
+fn list(operations: impl Iterator<Item = String>, count: usize) -> Explanation {
     let named = operations.take(LONGEST_LIST).collect::<Vec<_>>().join("; ");
     let sentence = match count {
         1 => format!("{named}, which nothing explains"),
@@ -50,16 +55,16 @@ fn list(operations: impl Iterator<Item = String>, count: usize) -> Told {
             count - LONGEST_LIST
         ),
     };
-    Told {
+    Explanation {
         sentence,
         anomaly: Anomaly::NoOrder,
         concerned: Vec::new(),
     }
 }
 
-impl<'a> Teller<'a> {
-    /// The observation that cannot be: the first of the core that saw what a write in the core had replaced; else the
-    /// last of the core to complete that saw anything.
+impl<'a> Explainer<'a> {
+    /// The impossible observation: the first in the counterexample that saw a value which another of its writes had
+    /// replaced, or else its last observation to complete.
     fn victim(&self) -> Option<&Fact<'a>> {
         let observers = || {
             self.core
@@ -94,8 +99,8 @@ impl<'a> Teller<'a> {
         })
     }
 
-    /// Two cas took the same value away, although it was there once.
-    fn two_cas(&self) -> Option<Told> {
+    /// Two cas operations both replaced a value that was written only once.
+    fn two_cas(&self) -> Option<Explanation> {
         for (at, second) in self.core.iter().enumerate().filter(|(_, fact)| fact.exchanged()) {
             let first = self.core[..at].iter().filter(|fact| fact.exchanged());
             let Some(first) = first.into_iter().find(|first| first.saw == second.saw) else {
@@ -111,7 +116,7 @@ impl<'a> Teller<'a> {
                 None => format!("{value} was the initial value and no client wrote it again"),
                 Some(maker) => format!("{value} was written only once, by {}", self.who(maker)),
             };
-            // One after the other, the second may have compared well, with a store that had lost what the first wrote.
+            // If they did not overlap, the second may have compared correctly after the first write was lost.
             let (anomaly, meaning) = match first.before(second) {
                 false => (Anomaly::NonAtomicCas, String::new()),
                 true => self.became(second, first, value, Anomaly::LostWrite),
@@ -122,7 +127,7 @@ impl<'a> Teller<'a> {
                 self.did(second)
             );
             let concerned = makers.iter().map(|maker| maker.operation.id()).collect();
-            return Some(Told {
+            return Some(Explanation {
                 sentence,
                 anomaly,
                 concerned,
@@ -131,9 +136,9 @@ impl<'a> Teller<'a> {
         None
     }
 
-    /// A cas that overlapped another change, and everything else could be explained if it had not compared.
-    fn blind_cas(&self) -> Option<Told> {
-        // It need not be in the core: there it stands for whoever may have written what was seen.
+    /// A cas overlapped another write, and the operations would be linearizable if it had not compared.
+    fn blind_cas(&self) -> Option<Explanation> {
+        // The cas need not be in the counterexample: it may only be the writer of an observed value.
         let seen = |value: &Value| self.core.iter().any(|fact| fact.saw.as_ref() == Some(value));
         let concerned = |fact: &&Fact<'a>| {
             let core = self
@@ -175,16 +180,16 @@ impl<'a> Teller<'a> {
             self.did(cas),
             self.did(other)
         );
-        Some(Told {
+        Some(Explanation {
             sentence,
             anomaly: Anomaly::NonAtomicCas,
             concerned: Vec::new(),
         })
     }
 
-    /// A cas and a write that each would have to come before the other: the value that the cas found had been
-    /// replaced when it wrote.
-    fn torn_cas(&self) -> Option<Told> {
+    /// A cas and a write must each precede the other: the value that the cas compared had already been replaced
+    /// when it wrote.
+    fn torn_cas(&self) -> Option<Explanation> {
         let [one, two] = self.cycle[..] else { return None };
         let fact = |op: OpId| {
             let mut facts = self.core.iter().chain(self.facts.iter());
@@ -196,7 +201,7 @@ impl<'a> Teller<'a> {
             (_, true) if one.made.is_some() && one.saw != two.saw => (two, one),
             _ => return None,
         };
-        // One after the other they would be a stale read, or a cas that found what was gone.
+        // Without overlap, this is a stale read or a cas that matched an old value.
         if cas.before(other) || other.before(cas) {
             return None;
         }
@@ -207,7 +212,7 @@ impl<'a> Teller<'a> {
             self.did(cas),
             self.did(other)
         );
-        Some(Told {
+        Some(Explanation {
             sentence,
             anomaly: Anomaly::NonAtomicCas,
             concerned: Vec::new(),
@@ -215,14 +220,14 @@ impl<'a> Teller<'a> {
     }
 
     /// One observation that is impossible by itself.
-    fn alone(&self, victim: &Fact<'a>) -> Option<Told> {
+    fn alone(&self, victim: &Fact<'a>) -> Option<Explanation> {
         if self.core.len() > 1 {
             return None;
         }
         let what = self.did(victim);
         if let Some(missed) = &victim.missed {
             let sentence = format!("{what}, but nothing had written anything but {missed} by then");
-            return Some(Told {
+            return Some(Explanation {
                 sentence,
                 anomaly: Anomaly::WrongMismatch,
                 concerned: Vec::new(),
@@ -230,7 +235,7 @@ impl<'a> Teller<'a> {
         }
         let value = victim.saw.as_ref()?;
         if victim.contradicts_itself() {
-            return Some(Told {
+            return Some(Explanation {
                 sentence: format!("{what}, which is what it had expected"),
                 anomaly: Anomaly::WrongMismatch,
                 concerned: Vec::new(),
@@ -241,13 +246,13 @@ impl<'a> Teller<'a> {
         Some(match (first, self.facts.refused(value)) {
             (None, Some(refused)) => self.wrote_although_refused(&what, value, &refused),
             (None, None) => {
-                // What is appended to grows into values that nobody wrote whole.
+                // Appends build values that no single operation wrote.
                 let why = match self.facts.iter().any(|fact| fact.added.is_some()) {
                     true => format!("no operations invoked by then can produce {value}"),
                     false => self.facts.never_made(value, &self.init),
                 };
                 let sentence = format!("{what}, but {why}");
-                Told {
+                Explanation {
                     sentence,
                     anomaly: Anomaly::PhantomValue,
                     concerned: Vec::new(),
@@ -259,7 +264,7 @@ impl<'a> Teller<'a> {
                     maker.operation.process(),
                     self.words.earliest(maker.operation)
                 );
-                Told {
+                Explanation {
                     sentence,
                     anomaly: Anomaly::ReadFromTheFuture,
                     concerned: vec![maker.operation.id()],
@@ -269,11 +274,11 @@ impl<'a> Teller<'a> {
         })
     }
 
-    /// A value was seen although whoever asked for it had been refused.
-    fn wrote_although_refused(&self, what: &str, value: &Value, refused: &Refusal<'a>) -> Told {
+    /// A value was observed even though its write was reported as failed.
+    fn wrote_although_refused(&self, what: &str, value: &Value, refused: &Refusal<'a>) -> Explanation {
         let (who, when) = (refused.operation.process(), self.when(refused.operation));
-        // A cas that met its own value was carried out twice, and the second time was told. One that met another was
-        // refused by a node with that value, and done by one with the expected one.
+        // A cas that reports its own new value ran twice and returned the second result. One that reports another
+        // value failed on a node with that value, and succeeded on a node with the expected one.
         let (sentence, anomaly) = match &refused.found {
             Some(found) if found != value => (
                 format!(
@@ -290,15 +295,15 @@ impl<'a> Teller<'a> {
                 Anomaly::FailedWriteVisible,
             ),
         };
-        Told {
+        Explanation {
             sentence,
             anomaly,
             concerned: vec![refused.operation.id()],
         }
     }
 
-    /// A text that was read lacks what had been appended, or does not begin with what had been read.
-    fn appended(&self, victim: &Fact<'a>) -> Option<Told> {
+    /// A string that was read lacks an earlier append, or does not extend an earlier read.
+    fn appended(&self, victim: &Fact<'a>) -> Option<Explanation> {
         let text = |value: &Value| match value {
             Value::Nil => Some(String::new()),
             other => other.as_str().map(str::to_owned),
@@ -321,7 +326,7 @@ impl<'a> Teller<'a> {
                 named(&piece),
                 self.did(lost)
             );
-            return Some(Told {
+            return Some(Explanation {
                 sentence,
                 anomaly: Anomaly::LostWrite,
                 concerned: Vec::new(),
@@ -361,15 +366,15 @@ impl<'a> Teller<'a> {
             }
             _ => sentence,
         };
-        Some(Told {
+        Some(Explanation {
             sentence,
             anomaly,
             concerned: Vec::new(),
         })
     }
 
-    /// Something else was there before the observation began, and nothing brought the value back.
-    fn overwritten(&self, victim: &Fact<'a>) -> Option<Told> {
+    /// The observed value had been replaced before the observation began, and nothing wrote it again.
+    fn overwritten(&self, victim: &Fact<'a>) -> Option<Explanation> {
         let began = victim.operation.record().invoked;
         let earlier = |fact: &&Fact<'a>| fact.operation.record().completed < began;
         let Some(value) = &victim.saw else {
@@ -379,7 +384,7 @@ impl<'a> Teller<'a> {
         let blocker = blockers
             .filter(|fact| fact.left().is_some_and(|left| left != value))
             .max_by_key(|fact| (fact.made.is_some(), fact.operation.record().completed))?;
-        // The sentence is true only if nobody could have brought the value back.
+        // The explanation holds only if no write could have restored the value.
         let back =
             |maker: &&Fact<'a>| maker.operation.record().completed > blocker.operation.record().invoked;
         if self
@@ -410,14 +415,14 @@ impl<'a> Teller<'a> {
         let sentence = format!(
             "{what}, but {other}, before the former began, and nothing wrote {value} after it{before}{meaning}"
         );
-        Some(Told {
+        Some(Explanation {
             sentence,
             anomaly,
             concerned: self.ids_of_makers(value),
         })
     }
 
-    /// What became of that which `blocker` left, when `victim` still saw `old`: the name of it and what to say.
+    /// Classifies and explains what happened to the value of `blocker`, given that `victim` still saw `old`.
     fn became(
         &self,
         victim: &Fact<'a>,
@@ -444,7 +449,7 @@ impl<'a> Teller<'a> {
         let again = self.facts.makers(old).chain(self.facts.makers(new));
         let again = again.map(|maker| maker.operation.record().invoked);
         let until = again.filter(|&invoked| invoked > end).min().unwrap_or(NEVER);
-        // What the victim itself wrote, if it was a cas, stands on the old value.
+        // If the victim is a cas, the value that it wrote derives from the old one.
         let ours = victim.made.as_ref();
         let fate = self.facts.fate(blocker, victim, until, |value| {
             if value == new {
@@ -480,8 +485,8 @@ impl<'a> Teller<'a> {
         }
     }
 
-    /// A cas was told that the value is another, but it can only have been that one.
-    fn never_another(&self, victim: &Fact<'a>) -> Option<Told> {
+    /// A cas reported a mismatch, but the register can only have held the expected value.
+    fn never_another(&self, victim: &Fact<'a>) -> Option<Explanation> {
         let missed = victim.missed.as_ref()?;
         let began = victim.operation.record().invoked;
         let before = self
@@ -496,15 +501,15 @@ impl<'a> Teller<'a> {
             self.did(victim),
             self.did(maker)
         );
-        Some(Told {
+        Some(Explanation {
             sentence,
             anomaly: Anomaly::WrongMismatch,
             concerned: Vec::new(),
         })
     }
 
-    /// The value of an observation was replaced by one that was seen, whatever the order of what overlapped.
-    fn seen_later(&self, victim: &Fact<'a>) -> Option<Told> {
+    /// The observed value had been replaced by another observed value, in any order of the concurrent operations.
+    fn seen_later(&self, victim: &Fact<'a>) -> Option<Explanation> {
         let value = victim.saw.as_ref()?;
         let began = victim.operation.record().invoked;
         let between = self.core.iter().filter(|fact| {
@@ -528,28 +533,28 @@ impl<'a> Teller<'a> {
             self.did(victim),
             self.did(witness)
         );
-        Some(Told {
+        Some(Explanation {
             sentence,
             anomaly,
             concerned: self.ids_of_makers(value),
         })
     }
 
-    /// What else must be known, joined by `and that`; of many, the first and how many more there are.
+    /// Joins further conditions with `and that`. A long list is cut short and ends with a count.
     fn given<'f>(&'f self, facts: impl Iterator<Item = &'f Fact<'a>>) -> String {
         let facts: Vec<&Fact<'a>> = facts.collect();
-        let told = match facts.len() {
+        let count = match facts.len() {
             0..=MOST_GIVEN => facts.len(),
             _ => MOST_GIVEN - 1,
         };
-        let mut parts: Vec<String> = facts[..told].iter().map(|fact| self.did(fact)).collect();
-        if facts.len() > told {
-            parts.push(format!("{} other operations ran as listed", facts.len() - told));
+        let mut parts: Vec<String> = facts[..count].iter().map(|fact| self.did(fact)).collect();
+        if facts.len() > count {
+            parts.push(format!("{} other operations ran as listed", facts.len() - count));
         }
         parts.join(", and that ")
     }
 
-    /// How the value was there before.
+    /// Describes where the value came from.
     fn before(&self, value: &Value) -> String {
         let known = self.core.iter().filter(|fact| fact.made.as_ref() == Some(value));
         match known.max_by_key(|fact| fact.operation.record().completed) {
@@ -559,7 +564,7 @@ impl<'a> Teller<'a> {
         }
     }
 
-    /// Who wrote the value that an operation saw, while that could still be seen.
+    /// The writes of this value that were invoked before its last observation in the counterexample completed.
     fn ids_of_makers(&self, value: &Value) -> Vec<OpId> {
         let seen = self.core.iter().filter(|fact| fact.saw.as_ref() == Some(value));
         let last = seen.map(|fact| fact.operation.record().completed).max();
@@ -572,16 +577,16 @@ impl<'a> Teller<'a> {
     }
 }
 
-/// Where more operations than this wrote what was seen, no cas is singled out.
+/// If more operations than this are involved, no single cas is blamed.
 const CONCERNED: usize = 64;
-/// A sentence holds no more conditions than this.
+/// The maximum number of conditions in an explanation.
 const MOST_GIVEN: usize = 3;
-/// Longer lists are cut in sentences; the counterexample has them whole.
+/// Explanations truncate longer lists. The counterexample still has every operation.
 const LONGEST_LIST: usize = 8;
 /// How many writes of the same value are listed beside the core.
 const MAKERS_SHOWN: usize = 16;
 
-/// A value for a sentence; that nothing is there is a value too.
+/// Formats a value for an explanation, with nil as a deletion.
 fn shown(value: &Value) -> String {
     match value {
         Value::Nil => "that it had been deleted".to_owned(),

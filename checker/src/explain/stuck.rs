@@ -5,18 +5,18 @@ use crate::history::{History, Moments, OpId};
 use crate::model::{Domain, Model, Role};
 use crate::reference::{Ruling, Standstill, UNSEEN, judge};
 
-/// Steps that may be spent on this; a core that takes more is not one for a person to follow step by step.
+/// The step budget. A counterexample that needs more is too complex to explain step by step.
 const STEPS: u64 = 20_000;
-/// How many operations, and how many states for each, are told.
+/// The maximum numbers of operations, and of states per operation, that are listed.
 const SHOWN: usize = 6;
 const STATES_SHOWN: usize = 3;
 
 /// One line for each operation that had to take effect and could not.
 ///
-/// The moments are those of a core. Nothing if they are too many for the plain judge.
+/// `moments` are those of a counterexample. The result is empty if they are too many for the reference search.
 ///
 /// # Panics
-/// If the plain judge finds an order after all: then an engine is wrong.
+/// If the reference search finds a linearization, which means that a search engine has a bug.
 pub(super) fn reasons<D: Domain>(
     history: &History,
     domain: &D,
@@ -26,7 +26,7 @@ pub(super) fn reasons<D: Domain>(
     let standstill = match judge(domain, moments, STEPS) {
         Ruling::Illegal(standstill) => standstill,
         Ruling::TooLarge => return Vec::new(),
-        // The second opinion on every core that is small enough: nobody is accused by one search alone.
+        // This cross-checks every small counterexample, so that no false positive rests on one search alone.
         Ruling::Legal => panic!("the engines call operations illegal that the plain search explains"),
     };
     let mut open = standstill.open.clone();
@@ -46,7 +46,7 @@ fn reason<D: Domain>(
 ) -> Option<String> {
     let call = domain.call(history.operation(op), true).ok().flatten()?;
     if domain.collection().is_some() && Role::named(&call.f) == Role::Drain {
-        // It does not go at once.
+        // A drain is not a single atomic step.
         return None;
     }
     let name = words.name(domain, history.operation(op));
@@ -79,7 +79,7 @@ fn note(states: &mut Vec<String>, state: String) {
     }
 }
 
-/// `the value is 5`, or of several `the value is 5, 7, or one that nobody here saw`: what all begin with is said once.
+/// `the value is 5`, or for several states `the value is 5, 7, or ...`, with the common prefix only once.
 fn listed(states: &[String]) -> String {
     let shown = &states[..states.len().min(STATES_SHOWN)];
     let begins = |words: &&&str| states.iter().all(|state| state.starts_with(**words));
@@ -98,5 +98,5 @@ fn listed(states: &[String]) -> String {
     }
 }
 
-/// What descriptions of states begin with.
+/// The common prefixes of state descriptions.
 const COMMON: [&str; 3] = ["the value is ", "the queue is ", "the count is "];

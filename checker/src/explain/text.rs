@@ -4,49 +4,49 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::cause::{Fate, Sight};
 use super::facts::Fact;
-use super::phrases::{Teller, Told, named};
+use super::phrases::{Explainer, Explanation, named};
 use crate::history::{NEVER, Value};
 use crate::verdict::Anomaly;
 
-/// The pieces that were ever asked to be appended to a key, with the operations that did.
+/// The pieces that clients tried to append to a key, with their operations.
 struct Pieces<'f, 'a> {
     by: FxHashMap<&'f str, Vec<&'f Fact<'a>>>,
     longest: usize,
-    /// What was there before anything was appended.
+    /// The key's initial string.
     start: &'f str,
-    /// The longest text that was read, without the start, and what it is made of. Nearly every other one is a
-    /// beginning of it, and need not be taken apart again.
+    /// The longest string that was read, without `start`, and its pieces. Almost every other read is a prefix of
+    /// it and need not be split again.
     spine: &'f str,
     spine_pieces: Vec<&'f str>,
-    /// Where each of those ends.
+    /// The end offset of each piece of the spine.
     ends: Vec<usize>,
-    /// Where each piece stands first among those.
+    /// The index of each piece's first occurrence in the spine.
     places: FxHashMap<&'f str, usize>,
 }
 
-/// A text taken apart: so many pieces of the spine, and more behind them.
+/// A string split into pieces: the first `shared` pieces of the spine, followed by `rest`.
 struct Parts<'t> {
     shared: usize,
     rest: Vec<&'t str>,
 }
 
-/// What was seen in a text, in order, and to be asked for.
+/// The pieces of an observed string, as a list and as a set.
 struct Seen<'f> {
     list: Vec<&'f str>,
     all: FxHashSet<&'f str>,
-    /// How many of them are those of the spine.
+    /// The length of the prefix shared with the spine, in pieces.
     shared: usize,
 }
 
 impl<'f, 'a> Pieces<'f, 'a> {
-    /// None where something else than `append` changes the key.
-    fn of(teller: &'f Teller<'a>) -> Option<Self> {
+    /// Returns `None` if anything other than `append` changes the key.
+    fn of(explainer: &'f Explainer<'a>) -> Option<Self> {
         let mut by: FxHashMap<&'f str, Vec<&'f Fact<'a>>> = FxHashMap::default();
-        for fact in teller.facts.iter().filter(|fact| fact.changes()) {
+        for fact in explainer.facts.iter().filter(|fact| fact.changes()) {
             by.entry(fact.added.as_ref()?.as_str()?).or_default().push(fact);
         }
-        let start = whole(teller.init())?;
-        let texts = teller.facts.iter().filter_map(|fact| fact.saw.as_ref());
+        let start = whole(explainer.init())?;
+        let texts = explainer.facts.iter().filter_map(|fact| fact.saw.as_ref());
         Self::new(by, start, texts)
     }
 
@@ -77,8 +77,8 @@ impl<'f, 'a> Pieces<'f, 'a> {
         Some(pieces)
     }
 
-    /// A text as the pieces that it is made of, the longest that fits first; what nobody appended is given whole,
-    /// up to the next comma.
+    /// Splits a string into pieces, taking the longest match first. Text that matches no piece is taken up to the
+    /// next comma.
     fn greedily<'t>(&self, text: &'t str) -> Vec<&'t str> {
         let mut pieces = Vec::new();
         let mut rest = text;
@@ -97,7 +97,7 @@ impl<'f, 'a> Pieces<'f, 'a> {
         pieces
     }
 
-    /// In how many ways a text is made of pieces that were appended; more than one count as two.
+    /// The number of ways to split a string into appended pieces, capped at two.
     fn ways(&self, text: &str) -> u8 {
         let mut lengths: Vec<usize> = self.by.keys().map(|piece| piece.len()).collect();
         lengths.sort_unstable();
@@ -119,7 +119,7 @@ impl<'f, 'a> Pieces<'f, 'a> {
         ways[text.len()]
     }
 
-    /// Whether what was seen can only be made of the pieces in which it was taken apart, or of none that are known.
+    /// Whether the split in `seen` is the only one into known pieces, or no such split exists.
     fn is_certain(&self, seen: &Seen<'_>) -> bool {
         match self.ways(&seen.list.concat()) {
             0 => true,
@@ -128,8 +128,8 @@ impl<'f, 'a> Pieces<'f, 'a> {
         }
     }
 
-    /// The same, of what was read, as far as possible from what is known of the spine. Nothing for what is no text,
-    /// or does not begin as the key did.
+    /// Like `greedily`, but reuses the split of the spine as far as possible. `None` if the value is not a string or
+    /// does not begin with `start`.
     fn split<'t>(&self, text: &'t Value) -> Option<Parts<'t>> {
         let grown = whole(text)?.strip_prefix(self.start)?;
         let common = match self.spine.starts_with(grown) {
@@ -139,7 +139,7 @@ impl<'f, 'a> Pieces<'f, 'a> {
                 pairs.take_while(|(one, other)| one == other).count()
             }
         };
-        // A piece is the same if all that was looked at to find it is: as much as the longest piece, and itself.
+        // A piece of the spine can be reused if all bytes examined to match it are in the common prefix.
         let within = |at: usize| {
             let begins = at.checked_sub(1).map_or(0, |before| self.ends[before]);
             begins + self.longest <= common && self.ends[at] <= common
@@ -155,7 +155,7 @@ impl<'f, 'a> Pieces<'f, 'a> {
         })
     }
 
-    /// All pieces of a text.
+    /// All pieces of a string.
     fn list(&self, text: &'f Value) -> Option<Vec<&'f str>> {
         let parts = self.split(text)?;
         let mut list = self.spine_pieces[..parts.shared].to_vec();
@@ -173,13 +173,13 @@ impl<'f, 'a> Pieces<'f, 'a> {
         })
     }
 
-    /// Whether a piece stands in a text.
+    /// Whether a string contains a piece.
     fn hold(&self, parts: &Parts<'_>, piece: &str) -> bool {
         let there = self.places.get(piece).is_some_and(|&at| at < parts.shared);
         there || parts.rest.contains(&piece)
     }
 
-    /// Whether any of what was seen stands behind a piece in a text. `behind` is where it does in the spine.
+    /// Whether a piece in `seen` comes after `piece` in a string. `behind` is the first such index in the spine.
     fn follows(&self, parts: &Parts<'_>, piece: &str, behind: Option<usize>, seen: &Seen<'_>) -> bool {
         if self.places.get(piece).is_some_and(|&at| at < parts.shared) {
             return behind.is_some_and(|at| at < parts.shared)
@@ -189,7 +189,7 @@ impl<'f, 'a> Pieces<'f, 'a> {
         rest.any(|piece| seen.all.contains(piece))
     }
 
-    /// Where in the spine something stands behind a piece that was seen elsewhere.
+    /// The first index in the spine, from `piece` on, of a piece that is in `seen`.
     fn behind(&self, piece: &str, seen: &Seen<'_>) -> Option<usize> {
         let from = *self.places.get(piece)?;
         let behind = self.spine_pieces[from..].iter();
@@ -197,8 +197,7 @@ impl<'f, 'a> Pieces<'f, 'a> {
         at.map(|(at, _)| from + at)
     }
 
-    /// The first place at which what was seen and another text hold different pieces; nothing if one begins with the
-    /// other.
+    /// The first pair of pieces in which the two strings differ. `None` if one is a prefix of the other.
     fn parting<'t>(&'t self, seen: &'t Seen<'_>, parts: &'t Parts<'_>) -> Option<(&'t str, &'t str)> {
         let same = seen.shared.min(parts.shared);
         let spine = self.spine_pieces[same..parts.shared].iter();
@@ -210,9 +209,9 @@ impl<'f, 'a> Pieces<'f, 'a> {
     }
 }
 
-impl<'a> Teller<'a> {
-    /// What is wrong with texts, where a key is only appended to.
-    pub(super) fn text(&self, victim: &Fact<'a>) -> Option<Told> {
+impl<'a> Explainer<'a> {
+    /// Explains a violation on an append-only key.
+    pub(super) fn text(&self, victim: &Fact<'a>) -> Option<Explanation> {
         let texts = self.facts.iter().filter_map(|fact| fact.saw.as_ref()?.as_str());
         if texts.map(str::len).sum::<usize>() > LONGEST {
             return None;
@@ -224,8 +223,8 @@ impl<'a> Teller<'a> {
             .or_else(|| self.disordered(victim, &seen, &pieces))
     }
 
-    /// A piece that stands there more often than it was appended.
-    fn unasked(&self, victim: &Fact<'a>, seen: &Seen<'_>, pieces: &Pieces<'_, 'a>) -> Option<Told> {
+    /// A piece occurs more often than it was appended.
+    fn unasked(&self, victim: &Fact<'a>, seen: &Seen<'_>, pieces: &Pieces<'_, 'a>) -> Option<Explanation> {
         let end = victim.operation.record().completed;
         let mut times: FxHashMap<&str, usize> = FxHashMap::default();
         for &piece in &seen.list {
@@ -245,8 +244,8 @@ impl<'a> Teller<'a> {
                 return None;
             }
             let what = self.did(victim);
-            let told = match (&asked[..], self.facts.refused(&Value::from(piece))) {
-                ([], Some(refused)) => Told {
+            let explanation = match (&asked[..], self.facts.refused(&Value::from(piece))) {
+                ([], Some(refused)) => Explanation {
                     sentence: format!(
                         "{what}, which contains {piece}, but the append by process {} {} was reported as \
                          failed",
@@ -256,14 +255,14 @@ impl<'a> Teller<'a> {
                     anomaly: Anomaly::FailedWriteVisible,
                     concerned: vec![refused.operation.id()],
                 },
-                ([], None) => Told {
+                ([], None) => Explanation {
                     sentence: format!(
                         "{what}, which contains {piece}, but no client had appended {piece} by then"
                     ),
                     anomaly: Anomaly::PhantomValue,
                     concerned: Vec::new(),
                 },
-                (several, _) => Told {
+                (several, _) => Explanation {
                     sentence: format!(
                         "{what}, which contains {piece} {}, but it was appended {}, {}: the write took \
                          effect again",
@@ -279,14 +278,14 @@ impl<'a> Teller<'a> {
                     concerned: several.iter().map(|fact| fact.operation.id()).collect(),
                 },
             };
-            return Some(told);
+            return Some(explanation);
         }
         None
     }
 
-    /// A text lacks what had been appended, or read, before it was read.
-    fn lacking(&self, victim: &Fact<'a>, seen: &Seen<'_>, pieces: &Pieces<'_, 'a>) -> Option<Told> {
-        // The one that lacks something is the later of the two, or a core of two reads that overlap may be told
+    /// A read lacks a piece that had been appended or read before it began.
+    fn lacking(&self, victim: &Fact<'a>, seen: &Seen<'_>, pieces: &Pieces<'_, 'a>) -> Option<Explanation> {
+        // Only operations that completed before the victim began count: two concurrent reads could be explained
         // either way.
         let earlier = self
             .core
@@ -315,7 +314,7 @@ impl<'a> Teller<'a> {
             let there = pieces.hold(&pieces.split(text)?, missing);
             Some(if there { Sight::There } else { Sight::Missing })
         });
-        // Whatever stands behind the missing piece elsewhere stands here without it: no moment of the past.
+        // If another read has the missing piece before one that this read has, this read is not merely stale.
         let behind = pieces.behind(missing, seen);
         let gap = self.facts.iter().find(|other| {
             let parts = other.saw.as_ref().and_then(|text| pieces.split(text));
@@ -347,7 +346,7 @@ impl<'a> Teller<'a> {
             Some(_) => "",
             None => ", with it,",
         };
-        Some(Told {
+        Some(Explanation {
             sentence: format!(
                 "{}, which lacks {named}, but {}{longer} before the former began{meaning}",
                 self.did(victim),
@@ -358,8 +357,8 @@ impl<'a> Teller<'a> {
         })
     }
 
-    /// Two texts of which neither can have grown into the other.
-    fn disordered(&self, victim: &Fact<'a>, seen: &Seen<'_>, pieces: &Pieces<'_, 'a>) -> Option<Told> {
+    /// Two strings were read, and neither is a prefix of the other.
+    fn disordered(&self, victim: &Fact<'a>, seen: &Seen<'_>, pieces: &Pieces<'_, 'a>) -> Option<Explanation> {
         let mut others = self
             .facts
             .iter()
@@ -373,7 +372,7 @@ impl<'a> Teller<'a> {
         let (anomaly, meaning) = match (seen.all.contains(&*there), has_ours) {
             // Each has what the other lacks, or both have both, in another order.
             (false, false) | (true, true) => (Anomaly::Divergence, String::new()),
-            // The one that lacks something is told apart by what is seen later.
+            // Only one read lacks a piece. Later observations show whether that piece was lost.
             (has_theirs, _) => {
                 let lost = if has_theirs { &here } else { &there };
                 let (first, last) = match victim.before(other) {
@@ -395,7 +394,7 @@ impl<'a> Teller<'a> {
             true => ": the nodes applied different writes".to_owned(),
             false => meaning,
         };
-        Some(Told {
+        Some(Explanation {
             sentence: format!(
                 "{}, but {}, and neither is a prefix of the other: their common prefix is followed by {} \
                  in one and {} in the other{meaning}",
@@ -410,10 +409,10 @@ impl<'a> Teller<'a> {
     }
 }
 
-/// Texts of more bytes in all are not taken apart.
+/// If the observed strings total more bytes than this, they are not split.
 const LONGEST: usize = 4 << 20;
 
-/// A value as a text; nothing is the empty one.
+/// A value as a string, with nil as the empty string.
 fn whole(value: &Value) -> Option<&str> {
     match value {
         Value::Nil => Some(""),
@@ -436,8 +435,8 @@ mod tests {
 
     use super::*;
 
-    /// Texts of a few pieces, some of which begin with others, and of what nobody appended, are the same pieces whether
-    /// they are taken from the longest text or not.
+    /// Splitting gives the same pieces with and without the spine, even if some pieces are prefixes of others or
+    /// were never appended.
     #[test]
     fn texts_fall_apart_alike_with_the_longest_and_without() {
         let mut random = ChaCha8Rng::seed_from_u64(7);
@@ -492,8 +491,8 @@ mod tests {
                     for piece in ["a", "b", "x"] {
                         let mut behind = plain.iter().skip_while(|other| **other != piece);
                         let follows = behind.any(|piece| seen.all.contains(piece));
-                        let told = apart.follows(&parts, piece, apart.behind(piece, &seen), &seen);
-                        assert_eq!(told, follows, "case {case}: {piece} in {whole:?}, of {other:?}");
+                        let actual = apart.follows(&parts, piece, apart.behind(piece, &seen), &seen);
+                        assert_eq!(actual, follows, "case {case}: {piece} in {whole:?}, of {other:?}");
                     }
                 }
             }

@@ -3,14 +3,14 @@
 use crate::history::{History, Outcome};
 use crate::verdict::{CoreOperation, Counterexample};
 
-/// How wide the bars may get, in characters.
+/// The maximum width of the bars, in characters.
 const WIDTH: usize = 64;
-/// How much of what an operation did is shown beside its bar.
+/// The maximum length of the description beside a bar, in characters.
 const SAID: usize = 36;
 
-/// One row an operation, in the order of their invocations: `|-----|` from its invocation to its completion, and
-/// `|----->` for what may have taken effect at any time from there on, or never. The order of all ends is exact,
-/// distances are not.
+/// Draws one row per operation, in order of invocation. `|-----|` spans invocation to completion, and `|----->`
+/// marks an operation that may take effect at any later time, or never. The order of the endpoints is exact, but
+/// distances are not to scale.
 pub fn timeline(history: &History, found: &Counterexample) -> String {
     let start = |operation: &CoreOperation| history.operation(operation.id).record().invoked;
     let end = |operation: &CoreOperation| {

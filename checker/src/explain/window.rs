@@ -1,7 +1,7 @@
 //! Locates the window of a history that contains its violation.
 //!
-//! The engine can show of a stretch of moments that nothing explains them whatever came before. What is known of
-//! the operations before that stretch then hardly matters, and the proof costs what the stretch costs.
+//! The search can prove that a range of events is not linearizable, whatever came before it. Earlier operations
+//! then hardly matter, and the cost of the proof depends only on the length of that range.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -10,21 +10,20 @@ use crate::search::{
     CallId, ClassId, Compile, MOMENTS_PER_MOVE, Machine, Meter, Moment, Need, PLENTY, Problem, Shape, refute,
 };
 
-/// A stretch up to the last of some moments that nothing explains.
+/// A suffix of a subhistory that is not linearizable from any starting state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Window {
-    /// The place in the history's order with which it begins.
+    /// The position of its first event in the history.
     from: u32,
 }
 
-/// A proof may try so many configurations at one completion.
+/// The maximum number of configurations that a proof may try at one completion.
 const TRIES: usize = 4096;
-/// The shortest stretch, in moments.
+/// The minimum window length, in events.
 const SHORTEST: usize = 8;
 
 impl Window {
-    /// The shortest stretch, of those each twice as long as the one before, that shows some moments to be illegal.
-    /// Nothing if none does, which says nothing.
+    /// Doubles the window until it proves `moments` invalid. `None` if no window does, which is inconclusive.
     pub(crate) fn find<D: Compile>(
         history: &History,
         domain: &D,
@@ -48,7 +47,7 @@ impl Window {
         None
     }
 
-    /// Whether these moments are shown to be illegal by the same stretch.
+    /// Whether this window also proves these `moments` invalid.
     pub(crate) fn shows<D: Compile>(
         self,
         history: &History,
@@ -61,17 +60,17 @@ impl Window {
         }
         let mut problem = domain.compile(history, moments);
         let mut places = 0..problem.moments.len();
-        // Moments are in the order of their places.
+        // Events are sorted by position.
         let from = places.find(|&at| place(history, &problem, at) >= self.from);
         let Some(from) = from else { return false };
         matches!(refute(&mut problem, from, TRIES, meter), Ok(Some(_)))
     }
 
-    /// What of some moments the stretch hangs on.
+    /// The part of `moments` that the window's proof depends on.
     ///
-    /// What is done before it does not say what was seen there: only which states there may be, what is open, and how
-    /// many operations of unknown outcome there are of each kind. More of a kind than can be open at once, or than
-    /// are counted, are as good as any number, so that few moments do for all.
+    /// Operations before the window matter only through the possible states, the open operations, and the number
+    /// of indeterminate operations in each class. Beyond the number that can be open at once or that the search
+    /// counts, more operations of a class make no difference, so a few events can represent them all.
     pub(crate) fn ground<D: Compile>(self, history: &History, domain: &D, moments: &Moments<'_>) -> Ground {
         let problem = domain.compile(history, moments);
         let most = problem.slots().1.max(PLENTY as usize);
@@ -97,7 +96,7 @@ impl Window {
             }
         }
         for group in &mut before {
-            // The earliest are of the most use to others.
+            // Keep the earliest, which can explain the most other operations.
             let surplus = group.all.len().saturating_sub(most);
             group.some = group.all[surplus..].to_vec();
         }
@@ -111,7 +110,7 @@ impl Window {
                 needed.insert(call.op);
             }
         }
-        // Within one instant one operation may hang on another.
+        // With equal timestamps, one operation's order may depend on another, so keep all events.
         let all = moments.has_ties();
         let kept = moments.packed().iter().copied();
         Ground {
@@ -123,11 +122,11 @@ impl Window {
     }
 }
 
-/// The operations that a reduction need look at, and moments enough to ask about them.
+/// The operations that a reduction must consider, and the events needed to check them.
 pub(crate) struct Ground {
-    /// As [`Moments`] has them.
+    /// The events, packed as in [`Moments`].
     pub(crate) moments: Vec<u32>,
-    /// Each operation that completes within the stretch, the latest first; and of those before it what does the same.
+    /// One group per operation that completes in the window, latest first, then one per class of earlier operations.
     pub(crate) groups: Vec<Group>,
 }
 
@@ -135,16 +134,16 @@ pub(crate) struct Ground {
 #[derive(Default)]
 pub(crate) struct Group {
     pub(crate) all: Vec<OpId>,
-    /// So many of them that more make no difference.
+    /// A subset large enough that the others make no difference.
     pub(crate) some: Vec<OpId>,
 }
 
-/// Pays for making moments ready; says whether there is enough left for that.
+/// Charges the meter for compiling `moments`. Returns whether the budget allows it.
 fn prepare(moments: &Moments<'_>, meter: &mut Meter<'_>) -> bool {
     meter.prepare(moments.packed().len() as u64 / MOMENTS_PER_MOVE)
 }
 
-/// The place of a moment in the order of the history.
+/// The position of an event in the history.
 fn place<M: Machine>(history: &History, problem: &Problem<M>, at: usize) -> u32 {
     let record = |call: CallId| history.operation(problem.call(call).op).record();
     match problem.moments[at].moment() {

@@ -4,11 +4,11 @@ use super::brief;
 use crate::history::{History, NEVER, Operation, Value};
 use crate::model::{Domain, Invocation, Observed};
 
-/// How a history is told: by its times, or by its lines if it has none.
+/// How explanations refer to events: by time, or by line number if the history has no times.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Words {
     timed: bool,
-    /// Whether operations ask for revisions, so that it matters who made which.
+    /// Whether any operation names a revision, so that explanations must show the revisions of writes.
     revisions: bool,
 }
 
@@ -20,7 +20,7 @@ impl Words {
         }
     }
 
-    /// ` as revision 7`, of a write that says so, where others ask for revisions.
+    /// ` as revision 7`, for a write that reports its revision in a history that uses revisions.
     pub(crate) fn revision(&self, call: &Invocation) -> String {
         match call.result {
             Observed::Ok(_, Some(rev)) if self.revisions && call.f != "get" => format!(" as revision {rev}"),
@@ -38,7 +38,7 @@ impl Words {
         format!("{what} by process {}", operation.process())
     }
 
-    /// ` (12.200 s)`, when something came back.
+    /// The completion time, as in ` (12.200 s)`.
     pub(crate) fn end(&self, operation: Operation<'_>) -> String {
         match operation.completed_at() {
             Some(end) if self.timed => format!(" ({end})"),

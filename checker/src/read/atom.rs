@@ -2,7 +2,7 @@
 
 use crate::history::{Real, Value};
 
-/// The literal or number that a word is; `None` for a symbol. Unless `keeps_floats`, `5.0` and `5.00M` are `5`,
+/// Parses a word as a literal or number; `None` for a symbol. Unless `keeps_floats`, `5.0` and `5.00M` are `5`,
 /// because a database driver may return either for the integer that was written.
 pub(super) fn atom(word: &str, keeps_floats: bool) -> Option<Value> {
     match word {
@@ -24,7 +24,7 @@ pub(super) fn atom(word: &str, keeps_floats: bool) -> Option<Value> {
     if keeps_floats {
         return Some(float);
     }
-    // From the digits where possible: a decimal may have more of them than a float.
+    // Parse the digits directly if possible, because a decimal may be more precise than a float.
     let (units, fraction) = decimal.split_once('.').unwrap_or((decimal, ""));
     let exact = fraction
         .bytes()

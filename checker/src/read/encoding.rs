@@ -61,7 +61,7 @@ const UNSUPPORTED: [(usize, &[u8], &str, &str); 21] = [
 ];
 
 impl Encoding {
-    /// The encoding of a text that begins so, and the length of its byte order mark.
+    /// Detects the encoding from the first bytes. Also returns the length of the byte order mark.
     pub(super) fn of(first: &[u8]) -> io::Result<(Encoding, usize)> {
         let has =
             |offset: usize, magic: &[u8]| first.get(offset..).is_some_and(|rest| rest.starts_with(magic));
@@ -86,12 +86,12 @@ impl Encoding {
 pub(super) struct Utf16<R> {
     from: BufReader<R>,
     big_endian: bool,
-    /// What is decoded and not read yet, from `at` on.
+    /// Decoded text. The part from `at` on has not been read yet.
     decoded: String,
     at: usize,
 }
 
-/// So many characters are decoded at once.
+/// The number of characters decoded at a time.
 const CHARACTERS: usize = 4096;
 
 impl<R: Read> Utf16<R> {

@@ -43,7 +43,7 @@ pub(super) fn locate(path: &Path) -> io::Result<PathBuf> {
     Err(io::Error::new(io::ErrorKind::IsADirectory, problem))
 }
 
-/// Jepsen leaves `history.edn` empty if it is killed while saving.
+/// The first non-empty history file. Jepsen leaves `history.edn` empty if it is killed while saving.
 fn history_in(folder: &Path) -> Option<PathBuf> {
     let names = HISTORIES.iter();
     let mut files =

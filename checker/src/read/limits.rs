@@ -8,13 +8,13 @@ pub(super) const DEEPEST: usize = 128;
 /// The most values in one event. Each takes 32 bytes or more, though its text may take two.
 pub(super) const MOST_VALUES: usize = 8_000_000;
 pub(super) const TOO_MANY_VALUES: &str = "the event exceeds the limit of 8 million values";
-/// The most lines in a row of a log or a table that hold no operation.
+/// The maximum number of consecutive lines without an operation in a log or a table.
 pub(super) const MOST_SKIPPED: u64 = 10_000_000;
 pub(super) const TOO_MANY_SKIPPED: &str =
     "10 million lines in a row have no operation, which is the limit; remove them";
-/// A compressed file may expand to so many bytes, whatever its size.
+/// A compressed file may always expand to this many bytes, whatever its size.
 pub(super) const ALWAYS_EXPANDED: u64 = 256 << 20;
-/// Beyond that, it may expand to so many times its size. Recorded histories expand 10 to 50 times.
+/// Beyond that, it may expand to this multiple of its size. Recorded histories expand 10 to 50 times.
 pub(super) const MOST_EXPANSION: u64 = 200;
-/// A history of so many bytes is read under any memory limit: the readers' buffers take as much.
+/// The minimum memory limit for reading, in bytes. The readers' buffers alone take this much.
 pub(super) const LEAST_MEMORY: u64 = 1 << 20;

@@ -23,18 +23,18 @@ pub(crate) use jsonl::{Clock, JsonLines, Sink, event_of};
 pub use renames::Renames;
 pub(crate) use source::Source;
 
-/// What a reader must be told because the file does not say it.
+/// Options for what a reader cannot tell from the file.
 #[derive(Clone, Debug, Default)]
 pub struct ReadOptions {
     /// Whether the values of an EDN history are pairs of a key and a value.
     pub tuples: Tuples,
 }
 
-/// What a value of two elements is, in a history without keys.
+/// How to interpret a two-element value in a history without keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Tuples {
-    /// A value like any other, unless the first read asks for a key without its value (`[7 nil]`): who asks for a
-    /// register asks with nothing.
+    /// As an ordinary value, unless the first read is invoked with a pair such as `[7 nil]`. A read of a single
+    /// register is invoked with nil, so that pair must hold a key.
     #[default]
     Values,
     /// A key and a value, as `jepsen.independent` writes them: the history splits by key.
@@ -48,7 +48,7 @@ impl History {
     ///
     /// # Errors
     /// [`HistoryError::Unreadable`] if there is no such file, [`HistoryError::Malformed`] with the line if it is
-    /// no history.
+    /// not a history.
     pub fn open(path: impl AsRef<Path>, options: &ReadOptions) -> Result<History, HistoryError> {
         History::open_within(path, options, Some(u64::MAX))
     }
@@ -66,7 +66,7 @@ impl History {
         History::open_renamed(path, options, memory_limit, &Renames::default())
     }
 
-    /// Like [`History::open_within`], and gives functions other names while it reads.
+    /// Like [`History::open_within`], but renames functions while reading.
     ///
     /// # Errors
     /// Those of [`History::open_within`].
@@ -101,7 +101,7 @@ impl History {
     /// Reads a history from memory; `name` is what error messages call it.
     ///
     /// # Errors
-    /// [`HistoryError::Malformed`] with the line if it is no history.
+    /// [`HistoryError::Malformed`] with the line if it is not a history.
     pub fn read(bytes: &[u8], name: Option<String>, options: &ReadOptions) -> Result<History, HistoryError> {
         History::read_from(bytes, name, options)
     }
@@ -109,7 +109,7 @@ impl History {
     /// Reads a history from anything that can be read; `name` is what error messages call it.
     ///
     /// # Errors
-    /// [`HistoryError::Unreadable`] if reading fails, [`HistoryError::Malformed`] with the line if it is no
+    /// [`HistoryError::Unreadable`] if reading fails, [`HistoryError::Malformed`] with the line if it is not a
     /// history.
     pub fn read_from(
         from: impl Read + Send,
@@ -121,7 +121,7 @@ impl History {
     }
 }
 
-/// What error messages call a file.
+/// A file's name in error messages.
 pub(crate) fn name_of(path: &Path) -> String {
     if path.as_os_str() == STANDARD_INPUT {
         "standard input".to_owned()
@@ -147,7 +147,7 @@ fn from_source(
         Tuples::Values if keyed(first.map_err(|error| unreadable(name.as_deref(), error))?) => {
             Tuples::Independent
         }
-        told => told,
+        other => other,
     };
     let history = match shape {
         Shape::Empty => Err(nothing(name.as_deref())),
@@ -170,20 +170,20 @@ fn from_source(
     }
 }
 
-/// A download that failed, or a run that never began, must not pass for a history without a flaw.
+/// The error for empty input. A failed download or a run that never started must not pass as a valid history.
 pub(crate) fn nothing(name: Option<&str>) -> HistoryError {
     malformed(name, 1, Flaw::Syntax("the history is empty".to_owned()))
 }
 
-/// Whether a read asks for a key without its value, as those of `jepsen.independent` do; nothing of what is no
-/// read that begins.
+/// Whether a read is invoked with `[key nil]`, as in `jepsen.independent`. `None` if the event is not the
+/// invocation of a read.
 fn is_keyed_read(begins: bool, f: &str, value: &Value) -> Option<bool> {
     let reads = begins && matches!(f, "read" | "get");
     reads.then(|| matches!(value.as_list(), Some([key, Value::Nil]) if key.as_list().is_none()))
 }
 
-/// Refuses a read that asks for a key without its value where values are not split: what comes before the first read may be
-/// longer than what was looked at.
+/// Rejects a read invoked with `[key nil]` when values are not being split. This happens if the first read comes
+/// after the prefix that was used to detect the format.
 fn refuse_unsplit(tuples: Tuples, begins: bool, f: &str, value: &Value) -> Result<(), Flaw> {
     match tuples == Tuples::Values && is_keyed_read(begins, f, value) == Some(true) {
         true => Err(Flaw::Field(
@@ -193,10 +193,10 @@ fn refuse_unsplit(tuples: Tuples, begins: bool, f: &str, value: &Value) -> Resul
     }
 }
 
-/// The form of a history is told from so many bytes.
+/// The number of leading bytes used to detect the format.
 const LOOKED_AT: usize = 256 * 1024;
 
-/// What the first bytes look like.
+/// The format detected from the first bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
     Empty,
@@ -212,7 +212,7 @@ pub(crate) enum Shape {
 }
 
 impl Shape {
-    /// Looks at a source, and leaves it as UTF-8 without a byte order mark.
+    /// Detects the format of a source, and sets it to decode to UTF-8 without a byte order mark.
     pub(crate) fn of_source(source: &mut Source<'_>, name: Option<&str>) -> Result<Shape, HistoryError> {
         source
             .decode(LOOKED_AT)

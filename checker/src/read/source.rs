@@ -19,23 +19,23 @@ use super::{Renames, folder};
 /// The path that stands for standard input.
 pub(crate) const STANDARD_INPUT: &str = "-";
 
-/// The bytes of a history, unpacked.
+/// The decompressed bytes of a history.
 pub(crate) struct Source<'a> {
     bytes: Box<dyn Read + Send + 'a>,
-    /// What was looked at and is still to be read, from `at` on.
+    /// Peeked bytes. Those from `at` on have not been read yet.
     head: Vec<u8>,
     at: usize,
-    /// The most bytes that the history may take once it is read.
+    /// The memory limit for the loaded history, in bytes.
     pub(super) memory_limit: u64,
     pub(super) renames: Renames,
 }
 
-/// A file is read in pieces of so many bytes.
+/// The size of the read buffer, in bytes.
 const PIECE: usize = 128 * 1024;
-/// The first bytes of gzip, and of zstd.
+/// The magic numbers of gzip and zstd.
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 const ZSTD: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
-/// Frames of zstd that carry no content begin with a byte from 0x50 to 0x5f and these.
+/// A skippable zstd frame begins with a byte from 0x50 to 0x5f, followed by these.
 const ZSTD_SKIPPED: [u8; 3] = [0x2a, 0x4d, 0x18];
 
 impl Source<'static> {
@@ -49,7 +49,7 @@ impl Source<'static> {
 }
 
 impl<'a> Source<'a> {
-    /// Whatever can be read, unpacked if it is packed.
+    /// Wraps a reader, and decompresses it if it is compressed.
     pub(crate) fn new(mut bytes: impl Read + Send + 'a) -> io::Result<Source<'a>> {
         let mut first = Vec::with_capacity(ZSTD.len());
         bytes.by_ref().take(ZSTD.len() as u64).read_to_end(&mut first)?;
@@ -75,8 +75,8 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Makes the rest UTF-8 without a byte order mark, and carriage returns line feeds if there are no others in the
-    /// first `count` bytes. An encoding or archive that cannot be read is an error that names it.
+    /// Decodes the rest as UTF-8 without a byte order mark. If the first `count` bytes have carriage returns but no
+    /// line feeds, converts those too. An unsupported encoding or archive is an error that names it.
     pub(super) fn decode(&mut self, count: usize) -> io::Result<()> {
         let (encoding, mark) = Encoding::of(self.peek(count)?)?;
         self.pass(mark);
@@ -97,14 +97,14 @@ impl<'a> Source<'a> {
         self.bytes = filter(rest);
     }
 
-    /// Looks at the first bytes, so many if there are.
+    /// Returns at least the next `count` bytes, or all that remain, without consuming them.
     pub(crate) fn peek(&mut self, count: usize) -> io::Result<&[u8]> {
         let missing = count.saturating_sub(self.head.len() - self.at) as u64;
         self.bytes.by_ref().take(missing).read_to_end(&mut self.head)?;
         Ok(&self.head[self.at..])
     }
 
-    /// Passes over bytes that were looked at.
+    /// Consumes peeked bytes.
     fn pass(&mut self, count: usize) {
         self.at += count.min(self.head.len() - self.at);
     }
@@ -131,7 +131,7 @@ impl std::fmt::Debug for Source<'_> {
     }
 }
 
-/// A decoder that stops when it has produced far more than any history does from so few bytes.
+/// A decoder that fails on an implausible expansion ratio, to guard against decompression bombs.
 struct Expansion<D> {
     decoder: D,
     consumed: Arc<AtomicU64>,
@@ -186,7 +186,7 @@ fn is_zstd(first: &[u8]) -> bool {
     first == ZSTD || skipped
 }
 
-/// One frame of zstd after another, as `cat a.zst b.zst` or a parallel compressor makes them.
+/// Decodes consecutive zstd frames, as `cat a.zst b.zst` or a parallel compressor produces them.
 struct Frames<R> {
     packed: R,
     decoder: FrameDecoder,
@@ -202,7 +202,7 @@ impl<R: BufRead> Frames<R> {
         }
     }
 
-    /// Goes to the next frame that has content; says whether there is one.
+    /// Advances to the next frame that has content. Returns whether there is one.
     fn next_frame(&mut self) -> io::Result<bool> {
         while !self.packed.fill_buf()?.is_empty() {
             match self.decoder.init(&mut self.packed) {
@@ -238,8 +238,8 @@ impl<R: BufRead> Read for Frames<R> {
                 return Ok(count);
             }
             if self.decoder.is_finished() {
-                let told = self.decoder.get_checksum_from_data();
-                if told.is_some() && told != self.decoder.get_calculated_checksum() {
+                let stored = self.decoder.get_checksum_from_data();
+                if stored.is_some() && stored != self.decoder.get_calculated_checksum() {
                     return Err(damaged("checksum mismatch"));
                 }
                 self.within = false;

@@ -22,7 +22,7 @@ impl Unit {
     /// The unit of integer times.
     pub(super) const NANOSECONDS: Unit = Unit(BILLION);
 
-    /// The unit of times that have fractions and are about this large: the longest one in which they fit 64 bits.
+    /// The unit for fractional times of about this size: the longest for which their nanoseconds fit in 64 bits.
     pub(super) fn of_fractional(stamp: Stamp) -> Unit {
         let fits = |unit: &i128| stamp.0.abs() / unit < 10 * BILLION * BILLION;
         Unit([1, 1_000, 1_000_000].into_iter().find(fits).unwrap_or(BILLION))
@@ -48,7 +48,7 @@ impl Stamp {
     }
 
     fn of_text(text: &str) -> Option<Stamp> {
-        // From the digits where possible: a float cannot hold the nanoseconds of seconds since 1970.
+        // Parse the digits directly if possible: a float cannot hold Unix time with nanosecond precision.
         if let Some((units, fraction)) = text.split_once('.')
             && let Ok(units) = units.parse::<u64>()
             && fraction.bytes().all(|digit| digit.is_ascii_digit())

@@ -6,37 +6,37 @@ use thiserror::Error;
 use crate::history::{History, OpId, Value};
 use crate::verdict::{Analysis, Validity};
 
-/// Why what was found cannot be drawn beside a history.
+/// Why results cannot be drawn with a history.
 #[derive(Debug, Error)]
 pub enum RenderError {
-    /// The results are not what a check writes.
+    /// The results are not the output of a check.
     #[error("{0}; expected the output of `checker check --json` for one history, or a run's results.json")]
     Results(String),
-    /// The results speak of operations that the history does not have.
+    /// The results refer to operations that the history does not have.
     #[error(
         "the results refer to {told}, but the history has {held} operations: they belong to another history"
     )]
     Another {
-        /// What they speak of.
+        /// A description of what the results refer to.
         told: String,
-        /// How many operations there are.
+        /// The number of operations in the history.
         held: usize,
     },
 }
 
-/// What a check found about a history, ready to be drawn beside it.
+/// The results of a check, ready to be drawn with their history.
 #[derive(Clone, Debug)]
 pub struct Found {
     pub(super) valid: Option<Validity>,
     pub(super) model: Option<String>,
-    /// For a person: what is wrong, or what ran out.
+    /// The explanation of the violation, or the limit that was reached.
     pub(super) sentence: Option<String>,
     pub(super) anomaly: Option<String>,
     pub(super) key: Option<Value>,
     pub(super) core: Vec<Core>,
     pub(super) cycle: Vec<Edge>,
     pub(super) orders: Vec<Vec<OpId>>,
-    /// The event with which the history becomes illegal.
+    /// The index of the event at which the history becomes invalid.
     pub(super) last_index: Option<u64>,
     pub(super) stuck: Vec<String>,
 }
@@ -61,7 +61,7 @@ pub(super) struct Edge {
 }
 
 impl Found {
-    /// Nothing: the history alone is drawn.
+    /// No results, so only the history is drawn.
     pub fn nothing() -> Found {
         Found {
             valid: None,
@@ -77,7 +77,7 @@ impl Found {
         }
     }
 
-    /// What an analysis of this history found.
+    /// The results of an analysis of this history.
     ///
     /// # Errors
     /// [`RenderError::Another`] if it is the analysis of another history.
@@ -86,7 +86,7 @@ impl Found {
         Found::read(json, history)
     }
 
-    /// What results say: one line of `checker check --json`, or the `results.json` of a run.
+    /// Parses results: one line of `checker check --json`, or a run's `results.json`.
     ///
     /// # Errors
     /// [`RenderError`] if they are something else, or belong to another history.
@@ -104,10 +104,10 @@ impl Found {
 
     fn read(json: serde_json::Value, history: &History) -> Result<Found, RenderError> {
         let wrong = |error: serde_json::Error| RenderError::Results(error.to_string());
-        // The results of a run hold the analysis beside what else was looked at.
+        // A run's results nest the check under `analysis`.
         let inner = json.get("analysis").filter(|inner| inner.is_object()).cloned();
-        let told: Told = serde_json::from_value(inner.unwrap_or(json)).map_err(wrong)?;
-        let valid = match &told.valid {
+        let results: Told = serde_json::from_value(inner.unwrap_or(json)).map_err(wrong)?;
+        let valid = match &results.valid {
             serde_json::Value::Bool(true) => Validity::True,
             serde_json::Value::Bool(false) => Validity::False,
             serde_json::Value::String(word) if word == "unknown" => Validity::Unknown,
@@ -115,9 +115,9 @@ impl Found {
         };
         let mut found = Found {
             valid: Some(valid),
-            model: told.model,
-            sentence: told.sentence,
-            orders: told.witness.map_or_else(Vec::new, |witness| {
+            model: results.model,
+            sentence: results.sentence,
+            orders: results.witness.map_or_else(Vec::new, |witness| {
                 let orders = witness.orders.into_iter();
                 orders
                     .map(|order| order.order.into_iter().map(OpId).collect())
@@ -125,12 +125,12 @@ impl Found {
             }),
             ..Found::nothing()
         };
-        let worst = told
+        let worst = results
             .anomalies
             .into_iter()
             .find(|kind| kind.forbidden)
             .and_then(|kind| Some((kind.kind, kind.cases.into_iter().next()?)));
-        if let Some(counterexample) = told.counterexample {
+        if let Some(counterexample) = results.counterexample {
             found.take(counterexample);
         } else if let Some((kind, case)) = worst {
             found.anomaly = Some(kind);
@@ -139,12 +139,12 @@ impl Found {
             found.cycle = case.cycle;
         }
         if valid == Validity::Unknown && found.sentence.is_none() {
-            found.sentence = told.unknown.map(|limit| match limit {
+            found.sentence = results.unknown.map(|limit| match limit {
                 serde_json::Value::String(text) => text,
                 other => format!("no verdict: {other}"),
             });
         }
-        found.belongs_to(history, told.operations, told.streamed)?;
+        found.belongs_to(history, results.operations, results.streamed)?;
         Ok(found)
     }
 
@@ -158,7 +158,8 @@ impl Found {
         self.stuck = counterexample.stuck;
     }
 
-    /// Whoever judges a stream ends with the first violation, and may have read less than there is.
+    /// Checks that the results match the history. A streamed check stops at the first violation, so it may have
+    /// counted fewer operations.
     fn belongs_to(
         &self,
         history: &History,
@@ -181,7 +182,7 @@ impl Found {
     }
 }
 
-/// What of results is read.
+/// The fields of the results that the page uses.
 #[derive(Deserialize)]
 struct Told {
     valid: serde_json::Value,

@@ -16,14 +16,14 @@ use crate::history::{Fault, History, OpId, faults};
 use crate::verdict::Validity;
 
 const STYLE: &str = include_str!("page.css");
-/// One script in three chapters: what was packed, how it is drawn, what the reader does.
+/// The page's script, in three parts: decoding the data, drawing, and user interaction.
 const SCRIPT: &str = concat!(
     include_str!("data.js"),
     include_str!("draw.js"),
     include_str!("page.js")
 );
 
-/// What the script is told beside the rows.
+/// The metadata that the script gets in addition to the rows.
 #[derive(Serialize)]
 struct Meta<'a> {
     operations: usize,
@@ -33,7 +33,7 @@ struct Meta<'a> {
     texts: Vec<String>,
     nodes: &'a [String],
     errors: &'a [String],
-    /// Ids as text: a script's numbers are not exact beyond 2^53.
+    /// Process ids as strings, because JavaScript numbers are not exact beyond 2^53.
     processes: Vec<String>,
     lanes: Vec<u32>,
     faults: Vec<Fault>,
@@ -41,7 +41,7 @@ struct Meta<'a> {
     core: Vec<(u32, bool, &'a str)>,
     cycle: Vec<(u32, u32, &'a str)>,
     key: Option<String>,
-    /// Where the history becomes illegal.
+    /// The position on the axis at which the history becomes invalid.
     illegal_from: Option<u64>,
 }
 
@@ -89,7 +89,7 @@ pub(super) fn page(history: &History, found: &Found) -> String {
     page.push_str(TOOLS);
     core_table(&mut page, history, found);
     page.push_str(HELP);
-    // Within a script element only `<` could end it, or begin what changes how it is read.
+    // Escaping `<` is enough: no other character can end a script element or change how it is parsed.
     let _ = writeln!(
         page,
         "<script type=\"application/json\" id=\"meta\">{}</script>\n\
@@ -129,7 +129,7 @@ fn head(page: &mut String, history: &History, found: &Found) {
     );
 }
 
-/// What a policy allows: the hash of exactly this text.
+/// The content security policy source that allows exactly this text.
 fn hash_source(text: &str) -> String {
     format!("sha256-{}", STANDARD.encode(Sha256::digest(text.as_bytes())))
 }
@@ -199,7 +199,7 @@ const HELP: &str = "<dialog id=\"help\"><h2>Keyboard and mouse</h2><table><tbody
     <tr><td><kbd>t</kbd></td><td>light or dark</td></tr>\
     <tr><td><kbd>Esc</kbd></td><td>clear the selection, then the key filter</td></tr></tbody></table></dialog>\n";
 
-/// The counterexample in words: readable without the script, and a way to the bars with it.
+/// Writes the counterexample as a table. It is readable without the script, and links to the bars with it.
 fn core_table(page: &mut String, history: &History, found: &Found) {
     if found.core.is_empty() && found.stuck.is_empty() {
         return;
@@ -248,7 +248,7 @@ fn core_table(page: &mut String, history: &History, found: &Found) {
     page.push_str("</section>\n");
 }
 
-/// Text that stands for itself in HTML, in elements and in attributes.
+/// Text that is escaped for HTML elements and attributes.
 struct Escaped<'a>(&'a str);
 
 impl Display for Escaped<'_> {

@@ -10,12 +10,12 @@ use crate::history::{History, OpId, Outcome, ProcessId};
 /// The processes of a history with their lanes.
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
-    /// Every process, by its first operation.
+    /// Every process, in the order of its first operation.
     pub(super) processes: Vec<ProcessId>,
-    /// The lane of each: a process that retired with an unknown outcome hands its lane on to the next fresh one,
-    /// as its worker goes on under a fresh id.
+    /// The lane of each process. One that retires after an indeterminate operation passes its lane to the next new
+    /// process, because its worker continues under a new id.
     pub(super) lane_of: Vec<u32>,
-    /// The process of each operation, as its place in `processes`.
+    /// The process of each operation, as an index into `processes`.
     pub(super) process_of: Vec<u32>,
 }
 
@@ -27,7 +27,7 @@ impl Lanes {
         }
         let mut lanes = Lanes::default();
         let mut numbers: FxHashMap<ProcessId, u32> = FxHashMap::default();
-        // Lanes that become free, by the event with which they do.
+        // Released lanes, ordered by the index of the event that releases them.
         let mut free: BinaryHeap<Reverse<(u64, u32)>> = BinaryHeap::new();
         let mut count = 0;
         for operation in history.operations() {

@@ -1,12 +1,12 @@
 //! Renders a history as an interactive HTML timeline.
 //!
-//! One lane per client and per fault, one bar per operation from its invocation to its completion, the moment at
-//! which a witness lets it take effect, and the operations of a counterexample with the cycle between them. The
-//! page refers to nothing outside itself: what it draws is packed into it (`pack`), and a canvas draws only
-//! what can be seen, so that a hundred thousand operations are no slower to move through than a hundred.
+//! The page has one lane per client and per fault, and one bar per operation from invocation to completion. It marks
+//! the linearization points of a witness, or the operations and the cycle of a counterexample. The data is embedded
+//! (`pack`), so the page is self-contained. A canvas draws only the visible part, so navigating a hundred thousand
+//! operations is as fast as navigating a hundred.
 //!
-//! Times of imported forms are for display only, some go backwards; there the drawing runs along the order of
-//! events, and times are told by the way.
+//! The timestamps of imported formats are only for display, and may go backwards. For these, the axis is the order of
+//! events, and times are shown as details.
 
 mod found;
 mod html;
@@ -18,17 +18,17 @@ pub use found::{Found, RenderError};
 
 use crate::history::{Event, Form, History, OpId};
 
-/// A self-contained HTML page that draws a history and what was found about it.
+/// Renders a history and its results as a self-contained HTML page.
 pub fn page(history: &History, found: &Found) -> String {
     html::page(history, found)
 }
 
-/// What the drawing runs along.
+/// The horizontal axis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Axis {
     /// Nanoseconds of the run.
     Time,
-    /// Places of events in the order that decides verdicts.
+    /// Event indexes, whose order decides the verdict.
     Events,
 }
 
@@ -47,7 +47,7 @@ impl Axis {
         }
     }
 
-    /// Where an event of the nemesis is.
+    /// The position of a nemesis event.
     fn of_event(self, event: &Event) -> u64 {
         match self {
             Axis::Time => event.time.0,
@@ -55,7 +55,7 @@ impl Axis {
         }
     }
 
-    /// Where an operation begins.
+    /// The position of an operation's invocation.
     fn start(self, history: &History, op: OpId) -> u64 {
         let operation = history.operation(op);
         match self {
@@ -64,7 +64,7 @@ impl Axis {
         }
     }
 
-    /// Where something came back from it, if anything did.
+    /// The position of an operation's completion, if it has one.
     fn end(self, history: &History, op: OpId) -> Option<u64> {
         let operation = history.operation(op);
         match self {

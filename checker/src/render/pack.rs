@@ -1,22 +1,22 @@
 //! Encodes a history's operations compactly for the page's script.
 //!
-//! One row an operation, in the order of invocations; every number in base 128, low digits first, the high bit
-//! saying that more follow (LEB128), signed ones folded (0, -1, 1, -2, ...):
+//! There is one row per operation, in order of invocation. Every number is LEB128, and signed numbers are
+//! zigzag-encoded first (0, -1, 1, -2, ...):
 //!
 //! | number | meaning |
 //! |---|---|
-//! | start | since the start of the operation before, along the axis |
-//! | length | 0: nothing came back; else one more than the distance from start to completion |
-//! | process | place in `processes` |
-//! | kind | 4 × place in `functions` + 0 ok, 1 fail, 2 unknown, 3 mismatch (a cas that compared and found another value) |
-//! | key, argument, result | 0: none; odd: twice a folded whole number, plus one; even: twice a place in `texts` |
-//! | node, error | 0: none; else one more than the place in `nodes` or `errors` |
-//! | place | 0: not in the witness; else one more than the place in its subhistory's order |
-//! | moment | 0: none; else one more than the distance from start to the linearization point |
-//! | index | folded: index of the invocation less that of the operation before |
-//! | completed | 0: nothing came back; else the index of the completion less that of the invocation |
-//! | line | folded: line of the invocation less that of the operation before |
-//! | invoked, lasted | only along the order of events, folded nanoseconds: since the invocation before, and until the completion |
+//! | start | distance along the axis from the start of the previous operation |
+//! | length | 0: no completion; else 1 + the distance from start to completion |
+//! | process | index in `processes` |
+//! | kind | 4 × index in `functions` + 0 ok, 1 fail, 2 unknown, 3 mismatch (a cas that found another value) |
+//! | key, argument, result | 0: none; odd: 2 × a zigzag integer + 1; even: 2 × an index in `texts` |
+//! | node, error | 0: none; else 1 + the index in `nodes` or `errors` |
+//! | place | 0: not in the witness; else 1 + the position in its subhistory's linearization |
+//! | moment | 0: none; else 1 + the distance from start to the linearization point |
+//! | index | zigzag: the invocation's index minus that of the previous operation |
+//! | completed | 0: no completion; else the completion's index minus the invocation's |
+//! | line | zigzag: the invocation's line minus that of the previous operation |
+//! | invoked, lasted | only on the event axis, zigzag nanoseconds: since the previous invocation, and until the completion |
 
 use std::fmt::Write;
 
@@ -28,17 +28,17 @@ use super::lanes::Lanes;
 use super::points::Point;
 use crate::history::{History, OpId, Operation, Outcome, Value};
 
-/// What was packed.
+/// The encoded rows and their string table.
 #[derive(Debug)]
 pub(super) struct Packed {
     pub(super) bytes: Vec<u8>,
-    /// Every text that stands in the rows; the first is `nil`.
+    /// The strings that the rows refer to. The first is `nil`.
     pub(super) texts: Vec<String>,
 }
 
-/// Longer values are cut: nobody reads them on a bar, and the history has them.
+/// Longer values are truncated to this many characters. The history has them in full.
 const MOST_TEXT: usize = 400;
-/// Whole numbers beyond this are texts: the script's numbers are exact up to 2^53, and one is folded and doubled.
+/// Larger integers are stored as strings: JavaScript is exact up to 2^53, and the encoding multiplies by four.
 const MOST_NUMBER: u64 = 1 << 50;
 
 pub(super) fn pack(history: &History, axis: Axis, lanes: &Lanes, points: &[Option<Point>]) -> Packed {
@@ -60,8 +60,12 @@ pub(super) fn pack(history: &History, axis: Axis, lanes: &Lanes, points: &[Optio
         packer.put(u64::from(operation.record().f) * 4 + outcome(operation));
         packer.value(operation.key());
         packer.value(Some(operation.input()).filter(|input| !input.is_nil()));
-        let told = operation.completed_at().is_some() && operation.outcome() == Outcome::Ok;
-        packer.value(told.then(|| operation.output()).or_else(|| operation.current()));
+        let succeeded = operation.completed_at().is_some() && operation.outcome() == Outcome::Ok;
+        packer.value(
+            succeeded
+                .then(|| operation.output())
+                .or_else(|| operation.current()),
+        );
         let node = operation.node().map(|_| operation.margin().node);
         packer.put(node.map_or(0, |node| u64::from(node) + 1));
         let error = operation.error().map(|_| operation.margin().error);
@@ -136,7 +140,7 @@ impl Packer {
         }
     }
 
-    /// Nil has a place of its own: 0 is no value at all.
+    /// Adds a value to the string table and returns its index. Nil gets its own entry, because 0 means no value.
     fn add(&mut self, value: Value) -> u64 {
         let mut text = String::new();
         let _ = write!(text, "{value}");
@@ -152,7 +156,7 @@ impl Packer {
     }
 }
 
-/// The place of every operation of the drawing, for tests and for what the page says before its script runs.
+/// The range of the axis that the operations cover.
 pub(super) fn reach(history: &History, axis: Axis) -> (u64, u64) {
     let ops = || (0..history.len() as u32).map(OpId);
     let first = ops().map(|op| axis.start(history, op)).min().unwrap_or(0);

@@ -3,27 +3,27 @@
 use super::Axis;
 use crate::history::{History, OpId, Outcome};
 
-/// What a witness says of one operation.
+/// An operation's position in a witness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Point {
-    /// A moment within the operation's interval; none if the order does not keep to intervals, as that of a
-    /// sequentially consistent history need not.
+    /// The linearization point, within the operation's interval. `None` if the order does not respect real time,
+    /// as sequential consistency allows.
     pub(super) at: Option<u64>,
-    /// Its place in the order of its subhistory.
+    /// Its position in its subhistory's order.
     pub(super) place: u32,
 }
 
-/// A moment for every operation of the orders, so that moments follow the order and lie within the intervals.
+/// Picks a point for every operation, so that the points follow the order and lie within the intervals.
 ///
-/// Each operation can take effect no earlier than the latest invocation up to it in the order, and no later than
-/// the earliest completion from it on. Both bounds grow along the order, and so does the middle between them.
+/// An operation takes effect no earlier than the latest invocation up to it in the order, and no later than the
+/// earliest completion from it on. Both bounds are monotonic along the order, and so is their midpoint.
 pub(super) fn points(history: &History, orders: &[Vec<OpId>], axis: Axis) -> Vec<Option<Point>> {
     let mut points = vec![None; history.len()];
     for order in orders {
         let mut latest: Vec<u64> = Vec::with_capacity(order.len());
         let mut bound = u64::MAX;
         for &op in order.iter().rev() {
-            // What has an unknown outcome may take effect after something came back.
+            // An indeterminate operation may take effect after its completion event.
             let certain = history.operation(op).outcome() != Outcome::Info;
             let end = axis.end(history, op).filter(|_| certain);
             bound = bound.min(end.unwrap_or(u64::MAX));

@@ -1,23 +1,23 @@
-//! Every class of cause by a history made by hand, and histories that nearly are of that class.
+//! Classification of violations, with an example and near misses for each anomaly.
 
 use checker::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
 use checker::{CheckOptions, Counterexample, Proof, Verdict, check, verify};
 use serde_json::{Value as Json, json};
 
-/// An operation on the key: when, through which node, what, with what result.
+/// An operation on the key: start, end, node, function, argument and result.
 struct Did(u64, u64, &'static str, &'static str, Json, Json);
 
-/// Nothing ever came back.
+/// The result of an indeterminate operation.
 fn info() -> Json {
     json!("INFO")
 }
 
-/// It certainly did nothing.
+/// The result of an operation that definitely failed.
 fn fail() -> Json {
     json!("FAIL")
 }
 
-/// A cas found this instead.
+/// The result of a cas that found `current` instead of the expected value.
 fn found(current: Json) -> Json {
     json!({ "mismatch": current })
 }
@@ -67,7 +67,7 @@ fn history(operations: &[Did]) -> History {
 fn told(operations: &[Did]) -> Counterexample {
     let history = history(operations);
     let analysis = check(&history, &CheckOptions::default()).expect("checked");
-    // Whoever checks the proof comes to the same words.
+    // The proof verifier rebuilds the same explanation.
     let json = serde_json::to_value(&analysis).expect("plain data");
     let proof = verify(&json.to_string(), &history, &CheckOptions::default()).expect("a proof");
     assert!(matches!(proof, Proof::Holds { .. }), "{proof:?}");
@@ -77,7 +77,7 @@ fn told(operations: &[Did]) -> Counterexample {
     }
 }
 
-/// The anomaly's name, and that the sentence says this of it.
+/// Asserts the anomaly's name, and that the explanation contains `says`.
 fn is(operations: &[Did], anomaly: &str, says: &str) {
     let found = told(operations);
     let name = serde_json::to_value(found.anomaly).expect("a name");
@@ -110,7 +110,7 @@ fn an_old_answer_is_a_stale_read_when_the_new_value_turns_up_later() {
         get(6, 7, "n3", json!(5)),
     ];
     is(&stale, "stale-read", "5 was not lost");
-    // What was written over it shows as much.
+    // Reading a later write also shows that nothing was lost.
     let replaced = [
         set(0, 1, 4),
         set(2, 3, 5),
@@ -119,7 +119,7 @@ fn an_old_answer_is_a_stale_read_when_the_new_value_turns_up_later() {
         get(8, 9, "n3", json!(6)),
     ];
     is(&replaced, "stale-read", "the response was stale");
-    // A node that goes on giving old answers has lost nothing, as others know.
+    // One node keeps returning the old value, but other nodes show that the write was not lost.
     let slow = [
         set(0, 1, 4),
         set(2, 3, 5),
@@ -141,7 +141,7 @@ fn an_old_answer_is_a_lost_write_when_everybody_agrees_on_it_from_then_on() {
         get(8, 9, "n1", json!(4)),
     ];
     is(&lost, "lost-write", "5 is lost: 2 other responses agree");
-    // Seen before, and gone all the same.
+    // The value was read once and is lost afterwards.
     let seen = [
         set(0, 1, 4),
         set(2, 3, 5),
@@ -162,7 +162,7 @@ fn nodes_that_still_disagree_when_nobody_writes_have_diverged() {
         get(8, 9, "n2", json!(4)),
     ];
     is(&apart, "divergence", "the nodes hold different values");
-    // The same, but somebody writes: n2 may only be late.
+    // The same with a write in progress, so n2 may only be lagging.
     let late = [
         set(0, 1, 4),
         set(2, 3, 5),
@@ -208,7 +208,7 @@ fn two_cas_at_once_on_one_value_are_not_atomic_but_one_after_the_other_the_first
 
 #[test]
 fn a_cas_that_wrote_over_what_came_between_is_not_atomic() {
-    // 5 was there while the cas was under way, and 2 stands on 1.
+    // 5 was written during the cas, yet the cas replaced 1 with 2.
     let torn = [
         set(0, 1, 1),
         cas(2, 9, json!(1), 2),
@@ -217,7 +217,7 @@ fn a_cas_that_wrote_over_what_came_between_is_not_atomic() {
         get(10, 11, "n1", json!(2)),
     ];
     is(&torn, "non-atomic-cas", "");
-    // The cas is fine; somebody read an old value.
+    // The cas is correct; the read is stale.
     let stale = [
         set(0, 1, 1),
         cas(2, 3, json!(1), 2),
@@ -272,14 +272,14 @@ fn a_piece_that_stands_twice_was_applied_twice() {
         get(4, 5, "n1", json!("1,2,1,")),
     ];
     is(&twice, "duplicate", "contains 1, twice, but it was appended once");
-    // Of unknown outcome it may take effect whenever it likes, but once.
+    // An indeterminate append may take effect at any time, but only once.
     let unknown = [
         Did(0, 1, "n1", "append", json!("1,"), info()),
         append(2, 3, "2,"),
         get(4, 5, "n1", json!("1,2,1,")),
     ];
     is(&unknown, "duplicate", "appended once");
-    // A piece within a longer one is none.
+    // A piece does not match inside a longer one.
     let phantom = [append(0, 1, "1,"), get(2, 3, "n1", json!("1,11,"))];
     is(&phantom, "phantom-value", "no client had appended 11,");
 }
@@ -292,7 +292,7 @@ fn a_text_that_lacks_a_piece_is_stale_lost_or_of_a_node_that_went_another_way() 
     is(&stale, "stale-read", "; 2 was not lost");
     let lost = with(vec![get(4, 5, "n2", json!("1,")), get(6, 7, "n3", json!("1,"))]);
     is(&lost, "lost-write", "; 2 is lost");
-    // It lacks the first and has the second: no moment of the past looks so.
+    // The read has the second piece but not the first, so it is not merely stale.
     let gap = with(vec![get(4, 5, "n2", json!("2,")), get(6, 7, "n3", json!("1,2,"))]);
     is(&gap, "divergence", "");
     let order = with(vec![

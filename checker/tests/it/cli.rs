@@ -1,4 +1,4 @@
-//! The command: what it prints and how it exits.
+//! The command's output and exit codes.
 
 use std::path::PathBuf;
 use std::process::{Command, Output};
@@ -108,7 +108,7 @@ fn options_decide_what_a_history_leaves_unsaid() {
     );
 }
 
-/// A history of a text, for as long as its folder is there.
+/// Writes a history to a temporary directory. The file exists as long as the directory is kept.
 fn written(name: &str, history: &str) -> (tempfile::TempDir, String) {
     let folder = tempfile::tempdir().expect("a folder for a history");
     let path = folder.path().join(name);
@@ -123,7 +123,7 @@ const STALE_TRANSACTION: &str = "{:process 0 :type :invoke :f :txn :value [[:app
     {:process 1 :type :invoke :f :txn :value [[:r :x nil]]}\n\
     {:process 1 :type :ok :f :txn :value [[:r :x []]]}\n";
 
-/// Whatever decides a verdict can be told to every command that shows one.
+/// Every command that shows a verdict accepts every option that affects it.
 #[test]
 fn commands_that_judge_take_the_same_options() {
     let (_folder, cas) = written("cas.edn", FAILED_CAS);
@@ -145,7 +145,7 @@ fn commands_that_judge_take_the_same_options() {
                 "{command} {arguments:?}: {output:?}"
             );
         }
-        // What is legal has no smallest part that is not.
+        // A valid history cannot be minimized.
         let minimal = match code {
             1 => 0,
             0 => 254,
@@ -173,7 +173,7 @@ fn commands_that_judge_take_the_same_options() {
         let output = checker(&[&["follow", "--idle", "0", &read], arguments].concat());
         assert_eq!(output.status.code(), Some(code), "{output:?}");
     }
-    // Transactions, by what they are to satisfy, while they are written.
+    // `follow` checks transactions against the requested consistency model.
     let (_folder, edn) = written("stale.edn", STALE_TRANSACTION);
     let (_folder, lines) = written(
         "stale.jsonl",
@@ -192,7 +192,7 @@ fn commands_that_judge_take_the_same_options() {
     }
 }
 
-/// The last line of a file may lack its end, and its index and time, and count all the same.
+/// A last line still counts if it has no newline, index or time.
 #[test]
 fn follow_reads_what_check_reads() {
     let events = "{\"process\":0,\"type\":\"invoke\",\"f\":\"get\",\"value\":null}\n\
@@ -214,7 +214,7 @@ fn follow_reads_what_check_reads() {
     }
 }
 
-/// Elle's names, where they mean something.
+/// Elle's consistency model names are accepted where they apply.
 #[test]
 fn what_is_to_be_satisfied_fits_the_history_or_is_refused() {
     let register = own("stale-read.jsonl");
@@ -244,7 +244,7 @@ fn what_is_to_be_satisfied_fits_the_history_or_is_refused() {
     }
 }
 
-/// Whoever gives an option believes that it does something.
+/// Silently ignoring an option would mislead the user.
 #[test]
 fn options_that_play_no_part_are_refused() {
     let own = own("stale-read.jsonl");
@@ -336,7 +336,7 @@ fn follow_stops_at_the_first_violation() {
     assert_eq!(checker(&["follow", "--idle", "0", &legal]).status.code(), Some(0));
 }
 
-/// Whoever follows a history reads no further than the violation; what was found there is drawn beside all of it.
+/// `follow` stops at the violation, but its results can be rendered with the whole history.
 #[test]
 fn what_was_found_while_following_is_drawn() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -355,12 +355,12 @@ fn what_was_found_while_following_is_drawn() {
     std::fs::write(&results, &followed.stdout).expect("a file");
     let drawn = |history: &str| checker(&["render", "--results", &results, "-o", &page, history]);
     assert_eq!(drawn(&history).status.code(), Some(0), "{:?}", drawn(&history));
-    // Of a history that is shorter than what was read it cannot be.
+    // The results cannot belong to a history that is shorter than the part that was read.
     let output = drawn(&own("cut-off.jsonl"));
     assert_eq!(output.status.code(), Some(254), "{output:?}");
 }
 
-/// Where the time was over before the history there is nothing to prove, whatever was asked.
+/// If the time limit came before the end of the history, there is nothing to prove for any property.
 #[test]
 fn what_was_given_up_while_following_is_undecided() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -429,7 +429,7 @@ fn a_proof_is_checked_again() {
     );
 }
 
-/// Whoever says what was asked is not answered by the proof of something else.
+/// A proof of another property than the requested one is rejected.
 #[test]
 fn a_proof_is_of_what_was_asked() {
     let stale = own("stale-read.jsonl");
@@ -477,7 +477,7 @@ fn a_minimized_history_is_illegal_by_itself() {
     );
 }
 
-/// A read that is innocent stays so: whoever may have written what it saw is kept, though the violation can do without.
+/// A correct read stays correct: its possible writers are kept, even if the violation does not need them.
 #[test]
 fn a_minimized_history_accuses_the_same_operation() {
     let folder = tempfile::tempdir().expect("a folder for a history");
@@ -505,7 +505,7 @@ fn a_minimized_history_accuses_the_same_operation() {
     }
 }
 
-/// A process read two writes of another backwards: legal if these, too, could be in any order.
+/// A process read another's two writes in reverse order, which is invalid only because of process order.
 #[test]
 fn what_breaks_the_order_of_processes_is_told_and_minimized_with_it() {
     let mut history = "{\"ordeal\":1,\"model\":\"register\"}\n".to_owned();

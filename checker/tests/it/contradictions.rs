@@ -1,4 +1,4 @@
-//! Sets, queues and counters: what shows without a search is what the search finds, and is told by its elements.
+//! Sets, queues and counters: the rules that need no search agree with the search, and name the elements involved.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -8,7 +8,7 @@ use checker::{CheckOptions, Proof, Verdict, check, check_model, verify};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-/// The models again, as a user would write them: the rules for contradictions know nothing of these.
+/// The same models as a user would define them, so that the contradiction rules do not apply.
 struct Queue;
 struct Set;
 struct Counter;
@@ -77,7 +77,7 @@ fn list(numbers: &[i64]) -> Value {
     Value::List(numbers.iter().map(|&number| Value::Int(number)).collect())
 }
 
-/// A store that mostly does what it should, and now and then answers anything.
+/// A store that is mostly correct, but occasionally returns an arbitrary response.
 #[derive(Default)]
 struct Simulated {
     queue: VecDeque<i64>,
@@ -131,7 +131,7 @@ fn random_history(model: &'static str, seed: u64) -> History {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut store = Simulated::default();
     let mut events: Vec<Event> = Vec::new();
-    // Who runs what, and what came of it.
+    // The open operations: process, function, argument and result.
     let mut running: Vec<(u64, &'static str, Value, Option<Value>)> = Vec::new();
     let (mut left, mut next, mut time) = (rng.random_range(2..10), 0, 0);
     while left > 0 || !running.is_empty() {
@@ -214,7 +214,7 @@ fn what_shows_without_a_search_is_what_the_search_finds() {
             }
         }
         println!("{model}: {legal} legal, {told} told by their elements");
-        // Of few, as they are tried to repeat one, chance decides.
+        // With few cases, as when reproducing one, the proportions are too noisy to assert.
         assert!(
             cases < 200 || legal > cases / 10 && told as u64 > cases / 10,
             "{model}: {legal} legal, {told} told"

@@ -1,4 +1,4 @@
-//! Real histories with known verdicts: those beside the repository, where they are, and our own.
+//! Recorded histories with known verdicts: the external corpus, if present, and this repository's own.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use checker::history::History;
 use checker::{CheckOptions, ModelName, ReadOptions, Verdict, check};
 
-/// Judges every history that `expected.tsv` of a folder lists for a model that exists here.
+/// Checks every history that the folder's `expected.tsv` lists with a supported model.
 fn judge(folder: &Path) -> usize {
     let list = fs::read_to_string(folder.join("expected.tsv")).expect("the list of expected verdicts");
     let (mut judged, mut wrong) = (0, Vec::new());

@@ -1,4 +1,4 @@
-//! What the fuzz targets judge, on their seeds and on some random bytes: the gate needs no fuzzer.
+//! Runs the engine fuzz target on its seeds and on random bytes, so that CI needs no fuzzer.
 
 #[path = "../../fuzz/src/engines.rs"]
 mod judged;

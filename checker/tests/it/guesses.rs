@@ -227,7 +227,7 @@ fn a_write_that_completes_with_the_value_read_needs_a_rule() {
     assert_check(&stored, "", 254, "--written-value ok");
     assert_proven(&stored, "--written-value ok", 0);
     assert_proven(&stored, "--written-value invoke", 1);
-    // A response, and the previous value, decide nothing.
+    // A completion that holds a response or the previous value does not affect the verdict.
     assert_proven(&edn("0 do write 1 -> \"OK\"; 1 do read nil -> 1"), "", 0);
     assert_proven(
         &edn("0 do write 1 -> 0; 0 do write 2 -> 1; 1 do read nil -> 1"),
@@ -434,7 +434,7 @@ fn functions_are_renamed_in_every_format() {
         assert_check(&history, "-m lock", 254, "use --rename");
         assert_proven(&history, flags, 1);
     }
-    // The readers go by the new names: in finding keys, and in telling arguments from results.
+    // The readers use the new names to find keys and to tell arguments from results.
     for (seen, code) in [(1, 0), (2, 1)] {
         let keyed = format!("0 do store [7 1]; 0 do store [8 2]; 1 do fetch [7 nil] -> [7 {seen}]");
         for history in [edn(&keyed), log(&keyed), jsonl(&keyed)] {

@@ -1,5 +1,5 @@
-//! Whatever is found of a history its verifier accepts, whichever command, form and question it came from; and what was
-//! found of one history holds of another only if it is true of that one, too.
+//! The verifier accepts the results of every command, format and property. It accepts them for another history only if
+//! they are also true of that history.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -13,7 +13,7 @@ use serde_json::{Value as Json, json};
 
 type Question = fn(&History, &CheckOptions) -> Result<Analysis, CheckError>;
 
-/// A function with what it is asked, and what comes back: anything that might.
+/// A random function with its argument and any plausible result.
 fn did(model: &str, rng: &mut ChaCha8Rng) -> (&'static str, Json, Json) {
     let first = rng.random::<bool>();
     let (one, two) = (rng.random_range(0..3), rng.random_range(1..3));
@@ -43,7 +43,7 @@ fn did(model: &str, rng: &mut ChaCha8Rng) -> (&'static str, Json, Json) {
     }
 }
 
-/// A few operations of three processes that ended in any way.
+/// A few operations by three processes, with random outcomes.
 fn random(header: &Json, seed: u64) -> History {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let model = header["model"].as_str().expect("a model");
@@ -246,7 +246,7 @@ fn every_command_and_form_is_accepted() {
                 match proof.status.code() {
                     Some(0) => held += 1,
                     Some(2) if streams || verdict == 2 => {}
-                    // There was no time to reduce it, and what is left has too many orders.
+                    // The counterexample was not minimized in time, and is too large to verify.
                     Some(2) if context().contains(r#""minimal":false"#) => {}
                     _ => panic!("{}", context()),
                 }
@@ -273,7 +273,7 @@ fn of_several_histories_each_finds_its_results() {
         let proof = checker(&["verify-proof", &results, file]);
         assert_eq!(proof.status.code(), Some(0), "{proof:?}");
     }
-    // Elsewhere the name alone says which it is; under another name nothing does.
+    // A moved history is matched by its file name. A renamed one cannot be matched.
     let (moved, other) = (folder.path().join("moved"), place("other.jsonl"));
     std::fs::create_dir(&moved).expect("a folder");
     let moved = moved.join("2.jsonl").display().to_string();
@@ -291,7 +291,7 @@ fn an_answer_to_another_question_is_refused_where_one_is_insisted_on() {
     let folder = tempfile::tempdir().expect("a folder");
     let place = |name: &str| folder.path().join(name).display().to_string();
     let (file, results) = (place("stale.jsonl"), place("results.json"));
-    // What is read late is sequentially consistent, and not linearizable.
+    // A stale read is sequentially consistent, but not linearizable.
     let lines = [
         json!({"ordeal": 1, "model": "kv"}),
         json!({"index": 0, "time": 0, "process": 0, "type": "invoke", "f": "set", "key": "x", "value": 1}),

@@ -1,7 +1,7 @@
-//! Budgets end whatever takes too long: the verdict is unknown then, and says what ran out, where, and how to go on.
+//! Limits stop a long check. The verdict is then unknown, with the limit reached, where, and what to do next.
 //!
-//! What is judged here is far too much for any search, and for a step of one: if a loop did not look at its budget,
-//! the test would not come to an end.
+//! These histories are far too hard for any search, and even for one step of it. If a loop ignored its budget, the
+//! test would never finish.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use checker::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
 use checker::{CheckOptions, Limit, Monitor, Verdict, check, sequential};
 
-/// Events in the order of time: process, kind, function, value.
+/// An event: process, kind, function and value.
 type Told = (u64, EventKind, &'static str, Value);
 
 fn history(header: Header, told: Vec<Told>) -> History {
@@ -21,7 +21,7 @@ fn history(header: Header, told: Vec<Told>) -> History {
     History::from_events(header, events.collect()).expect("the events pair")
 }
 
-/// So many of a function open all the while, and others by further processes meanwhile; what is open ends at last.
+/// `count` calls of `f` that stay open while the events in `meanwhile` happen, and complete at the end.
 fn among_open(count: u64, f: &'static str, input: impl Fn(u64) -> Value, meanwhile: Vec<Told>) -> Vec<Told> {
     let all = |kind| {
         let told = (0..count).map(|process| (process, kind, f, input(process)));
@@ -30,7 +30,7 @@ fn among_open(count: u64, f: &'static str, input: impl Fn(u64) -> Value, meanwhi
     [all(EventKind::Invoke), meanwhile, all(EventKind::Ok)].concat()
 }
 
-/// Some that are invoked together and return these.
+/// Concurrent operations that return these results.
 fn together(first: u64, f: &'static str, answers: Vec<Value>) -> Vec<Told> {
     let asked = (first..)
         .zip(&answers)
@@ -45,15 +45,15 @@ fn numbers(which: impl Iterator<Item = u64>) -> Value {
     Value::List(which.map(|number| Value::Int(number as i64)).collect())
 }
 
-/// So many are open at once.
+/// The number of operations that are open at once.
 const OPEN: u64 = 10_000;
 
 fn number(number: u64) -> Value {
     Value::Int(number as i64)
 }
 
-/// The last of those that are being enqueued are dequeued first, all at once. Then values that were enqueued twice
-/// come out in the wrong order, which a search shows only after it has tried every subset of those dequeues.
+/// The last of the open enqueues are dequeued first, concurrently. Then values that were enqueued twice come out in
+/// the wrong order, which a search finds only after trying every subset of those dequeues.
 fn queue() -> History {
     let dequeue = |value| together(OPEN, "dequeue", vec![number(value)]);
     let enqueue =
@@ -70,7 +70,7 @@ fn queue() -> History {
     )
 }
 
-/// Two reads at once, of which neither saw anything that the other did.
+/// Two concurrent reads that return disjoint sets.
 fn set() -> History {
     let half = |odd: u64| numbers((0..OPEN / 2).map(move |at| 2 * at + odd));
     let reads = together(OPEN, "read", vec![half(0), half(1)]);
@@ -90,7 +90,7 @@ fn counter() -> History {
     history(Header::for_model("counter"), among_open(OPEN, "add", amount, sum))
 }
 
-/// What no rule sees at once: a search would have to put thousands of open operations in order.
+/// Histories that no rule decides directly: a search must order thousands of open operations.
 fn hard() -> [(&'static str, History); 2] {
     [("queue", queue()), ("counter", counter())]
 }
@@ -197,7 +197,7 @@ fn the_command_says_unknown_and_exits_2() {
     }
 }
 
-/// The same text is appended again and again, and read at last.
+/// The same string is appended many times, and read at the end.
 #[test]
 fn a_text_of_many_equal_pieces_is_put_together_in_one_go() {
     const PIECES: u64 = 100_000;
@@ -215,8 +215,7 @@ fn a_text_of_many_equal_pieces_is_put_together_in_one_go() {
     assert_eq!(word(&verdict), "legal", "{verdict:?}");
 }
 
-/// Nobody knows whether more will come: a history that is followed says so when the time is over, also where nothing
-/// comes at all.
+/// More events might still arrive, so `follow` reports unknown at the time limit, even if no input arrives at all.
 #[test]
 fn following_ends_in_time() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -256,7 +255,7 @@ fn following_ends_in_time() {
     }
 }
 
-/// A stream that is read until the time is over may hold anything behind that.
+/// If the time limit stops a stream, the unread part could hold anything.
 #[test]
 fn a_stream_ends_in_time() {
     let file = concat!(
@@ -320,7 +319,7 @@ fn long_sets_queues_and_registers_take_little_memory() {
     }
 }
 
-/// Models other than registers need everything until the end.
+/// Models other than registers must keep the whole history.
 #[test]
 fn a_stream_that_is_held_whole_ends_where_there_is_no_room() {
     let adds = (0..20_000).flat_map(|at| {

@@ -1,10 +1,10 @@
-//! What is no history is refused in one line that says where and why.
+//! Malformed input is rejected with one line that says where and why.
 
 use checker::convert::{Explicit, Target};
 use checker::history::History;
 use checker::{CheckOptions, ReadOptions, check};
 
-/// Reads and checks; the error must be this.
+/// Reads and checks a history, and asserts the error message.
 fn refused(text: &str, expected: &str) {
     let read = History::read(text.as_bytes(), Some("h".to_owned()), &ReadOptions::default());
     let said = match read {
@@ -26,7 +26,7 @@ fn line(process: u64, kind: &str, f: &str) -> String {
     )
 }
 
-/// A download that failed must not pass for a history without a flaw.
+/// A failed download must not pass as a valid history.
 #[test]
 fn nothing_at_all() {
     for text in ["", "\n \n", "\u{feff}"] {
@@ -34,7 +34,7 @@ fn nothing_at_all() {
     }
 }
 
-/// What only looks like the log of a run must not pass for one without operations, which is legal.
+/// An unrelated log must not pass as a history without operations, which would be valid.
 #[test]
 fn logs_of_others() {
     refused(
@@ -68,7 +68,7 @@ fn pairs_that_do_not() {
     );
 }
 
-/// After these nobody can know what the store was given.
+/// In these histories, the written value is ambiguous.
 #[test]
 fn writes_that_leave_open_what_was_written() {
     for (model, f, asked, told) in [
@@ -88,7 +88,7 @@ fn writes_that_leave_open_what_was_written() {
             ),
         );
     }
-    // Of an imported history the model is known only when it is judged.
+    // The model of an imported history is known only when it is checked.
     refused(
         "{:process 3 :type :invoke :f :cas :value [1 5]}\n{:process 3 :type :ok :f :cas :value [1 6]}\n",
         "h:1: process 3 completes value [1 6], but invoked value [1 5] on line 1",
@@ -103,7 +103,7 @@ fn written(model: &str, f: &str, asked: &str, told: &str) -> String {
     header + &event("invoke", asked) + &event("ok", told)
 }
 
-/// The invocation says what was written. Stores answer "OK", the new total, or the value before, and logs keep that.
+/// The invocation holds the written value. The completion may hold "OK", the new total or the previous value.
 #[test]
 fn what_a_write_was_answered_decides_nothing() {
     for (model, f, asked, right, wrong) in [
@@ -129,7 +129,7 @@ fn what_a_write_was_answered_decides_nothing() {
     }
 }
 
-/// Without a value nobody could tell a write of nothing from one whose value is said only by the `ok`.
+/// Without a value, a write of nil could not be told from one whose value is only in the `ok`.
 #[test]
 fn a_write_says_what_it_writes() {
     for f in ["set", "append"] {
@@ -142,7 +142,7 @@ fn a_write_says_what_it_writes() {
     }
 }
 
-/// Logs of others may say only in the completion what was written, and it stays said in our own form.
+/// Imported logs may give the written value only in the completion. Conversion to JSON Lines preserves it.
 #[test]
 fn what_a_log_tells_late_was_written() {
     for (seen, code) in [(5, 0), (6, 1)] {
@@ -312,7 +312,7 @@ fn deep_values_do_not_overflow_the_stack() {
     );
 }
 
-/// All of an EDN history may be on one line: then the column says where.
+/// An EDN history may be a single line, so errors give the column.
 #[test]
 fn columns_of_edn() {
     let event =
@@ -340,7 +340,7 @@ fn columns_of_edn() {
         "[{:f (1 2",
         "h:1:10: the bracket opened on line 1, column 6, is not closed by ')'",
     );
-    // Where the indexes say another order than the lines, the place is still that of the event.
+    // If the indexes reorder the events, the error still points to the event's position in the file.
     let indexed = |index: u64, process: u64, kind: &str| {
         format!("{{:index {index} :process {process} :type :{kind} :f :read :value nil}}")
     };
@@ -362,7 +362,7 @@ fn columns_of_edn() {
     );
 }
 
-/// Lines of a log are held one at a time, and those of other loggers may be whatever they like.
+/// A log is read one line at a time, and the lines of other loggers may hold anything.
 #[test]
 fn lines_of_a_log() {
     use std::io::Read;
@@ -376,14 +376,14 @@ fn lines_of_a_log() {
     let (before, after) = (said(":invoke\t:write\t5"), said(":ok\t:write\t5"));
     let (before, after) = (before.as_bytes(), after.as_bytes());
     let long = || std::io::repeat(b'x').take(100 << 20);
-    // Another logger's line may be long and need not be text, and what follows counts on.
+    // Another logger's line may be long and need not be UTF-8. Later line numbers stay correct.
     let other = || (&b"WARN  \xff"[..]).chain(long()).chain(&b"\n"[..]);
     assert_eq!(operations(before.chain(other()).chain(after)), Ok(1));
     let bad = said(":invoke\t:write\t[5");
     let told = operations(before.chain(other()).chain(after).chain(bad.as_bytes()));
     let told = told.expect_err("not closed");
     assert!(told.starts_with("h:4: "), "{told}");
-    // An operation's line may not.
+    // An operation's line must not exceed the limit.
     let endless = (&b"INFO  jepsen.util - 1 :invoke :write "[..]).chain(long());
     assert_eq!(
         operations(before.chain(endless)).expect_err("too long"),
@@ -405,7 +405,7 @@ fn an_event_of_edn_that_has_no_end_is_refused_before_it_is_held() {
     assert!(said.ends_with("the event exceeds the limit of 64 MiB"), "{said}");
 }
 
-/// What a model cannot judge must not pass for a violation.
+/// A value that the model does not support must not be reported as a violation.
 #[test]
 fn values_that_no_model_can_judge() {
     let refuses = |header: &str, operation: &str, expected: &str| {

@@ -1,5 +1,5 @@
-//! What became of the elements of sets, how stale reads were, and whether processes kept their order: by
-//! scenarios, against plainer definitions, and as the command prints it.
+//! The set-full, stale-bound and sequential checkers: scenarios, comparisons with simpler definitions, and the
+//! command's output.
 
 use std::process::{Command, Output};
 
@@ -39,7 +39,7 @@ fn every_fate_of_an_element() {
             (3, 0, Came, "add", "2"),
             (4, 0, Invoke, "add", "3"),
             (5, 0, Came, "add", "3"),
-            // Nobody learns what became of 4, and 5 certainly failed.
+            // The add of 4 is indeterminate, and the add of 5 failed.
             (6, 1, Invoke, "add", "4"),
             (7, 1, Info, "add", "4"),
             (8, 0, Invoke, "add", "5"),
@@ -68,7 +68,7 @@ fn every_fate_of_an_element() {
     assert_eq!(names(&found.lost), [("3".to_owned(), 5.0)]);
     // 2 was known at 3 ms and missed by the read of 10 ms.
     assert_eq!(names(&found.worst_stale), [("2".to_owned(), 7.0)]);
-    // 4 was asked for at 6 ms and seen by 31 ms; reads before that missed what nobody knew.
+    // The add of 4 was invoked at 6 ms and seen by 31 ms. Earlier reads that missed it are not stale.
     assert_eq!(names(&found.recovered), [("4".to_owned(), 25.0)]);
     assert_eq!(names(&found.never_read), [("6".to_owned(), 0.0)]);
     assert_eq!(
@@ -100,7 +100,7 @@ fn what_was_there_at_the_beginning_can_be_lost_too() {
         ];
         let mut header = Header::for_model("set");
         header.init = Some(Value::List(vec![Value::Int(1)]));
-        // Whoever adds it again afterwards excuses nothing.
+        // Adding the element again later does not excuse the loss.
         let again = [&steps[..], &[(6, 0, Invoke, "add", "1")]].concat();
         for steps in [&steps[..], &again] {
             let events = history("set", steps).events();
@@ -181,7 +181,7 @@ fn staleness_in_time_and_versions() {
         .iter()
         .map(|read| (read.index, read.versions, read.ms))
         .collect();
-    // Nil was replaced by 10 ms, and three writes have come since; 1 by 30 ms, and two have.
+    // Nil was replaced by 10 ms and is three writes behind; 1 was replaced by 30 ms and is two behind.
     assert_eq!(worst, [(10, 3, 70.0), (6, 2, 25.0)]);
     assert_eq!(found.valid, Validity::False, "nobody wrote 8");
 }
@@ -237,7 +237,7 @@ fn a_read_shows_that_a_write_of_unknown_outcome_took_effect() {
     }
 }
 
-/// The definition as it reads, one pair after another.
+/// A direct implementation of the definition, which compares every pair.
 fn plain_versions(history: &History, read: OpId) -> u64 {
     let read = history.operation(read);
     let value = read.output();
@@ -342,7 +342,7 @@ fn the_command_prints_tables_and_json() {
     assert_eq!(output.status.code(), Some(1));
     let json: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
     assert_eq!((&json["valid"], &json["stale"]), (&false.into(), &1.into()));
-    // What is stale may still be in each process's order.
+    // A stale read can still be sequentially consistent.
     for question in ["--checker", "--consistency"] {
         let output = command(&["check", question, "sequential", corpus]);
         assert_eq!(output.status.code(), Some(0), "{output:?}");

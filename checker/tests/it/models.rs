@@ -1,4 +1,4 @@
-//! The models one by one, on histories small enough to be judged by reading them.
+//! Each model, on histories small enough to check by reading them.
 
 use std::process::Command;
 
@@ -6,7 +6,7 @@ use checker::history::{Event, EventKind, Header, History, Nanos, ProcessId, Valu
 use checker::model::{Invocation, Model, Nondeterministic, Observed, PowerSet};
 use checker::{CheckOptions, Limit, Verdict, check, check_model};
 
-/// A history from lines of process, type, function and value; every line is a moment of its own.
+/// Builds a history from lines of process, type, function and value. Each line gets its own timestamp.
 fn history(header: &str, lines: &str) -> History {
     let header = Header::from_line(header.as_bytes())
         .expect("a header")
@@ -64,14 +64,14 @@ fn a_fifo_queue_gives_in_the_order_it_was_given() {
         &format!("{two}1 invoke dequeue null\n1 ok dequeue null\n"),
         false,
     );
-    // What overlapped came in either order.
+    // Concurrent enqueues may take effect in either order.
     let both = "0 invoke enqueue 1\n1 invoke enqueue 2\n0 ok enqueue 1\n1 ok enqueue 2\n";
     judge(
         fifo,
         &format!("{both}2 invoke dequeue null\n2 ok dequeue 2\n"),
         true,
     );
-    // A dequeue of unknown outcome may have taken the first, once.
+    // An indeterminate dequeue may have taken the first element, but only one.
     let lost = format!("{two}1 invoke dequeue null\n1 info dequeue null\n");
     judge(
         fifo,
@@ -83,7 +83,7 @@ fn a_fifo_queue_gives_in_the_order_it_was_given() {
         &format!("{lost}2 invoke dequeue null\n2 ok dequeue null\n"),
         false,
     );
-    // Nothing is given twice.
+    // No element is dequeued twice.
     let twice = "1 invoke dequeue null\n1 ok dequeue 1\n1 invoke dequeue null\n1 ok dequeue 1\n";
     judge(fifo, &format!("{two}{twice}"), false);
 }
@@ -107,7 +107,7 @@ fn a_bag_gives_in_any_order() {
         &format!("{two}1 invoke dequeue null\n1 ok dequeue null\n"),
         false,
     );
-    // Nobody knows which one the lost dequeue took, but it took one.
+    // The indeterminate dequeue took one element, though it is not known which.
     let lost = format!("{two}1 invoke dequeue null\n1 info dequeue null\n2 invoke dequeue null\n");
     judge(
         bag,
@@ -263,7 +263,7 @@ fn a_counter_adds_up() {
         &format!("{added}2 invoke read null\n2 ok read 10\n"),
         false,
     );
-    // What was seen of an unknown outcome stays.
+    // Once an indeterminate add has been observed, it stays in effect.
     let seen = format!("{added}2 invoke read null\n2 ok read 11\n2 invoke read null\n");
     judge(counter, &format!("{seen}2 ok read 12\n"), false);
 }
@@ -310,7 +310,7 @@ fn registers_that_change_together_are_read_together() {
         &format!("{wrote}1 ok txn [[\"read\",\"x\",0],[\"read\",\"y\",0]]\n"),
         false,
     );
-    // Half of a write of unknown outcome is no outcome.
+    // An indeterminate write cannot take effect partially.
     let perhaps = wrote.replacen("0 ok", "0 info", 1);
     judge(
         many,
@@ -383,7 +383,7 @@ fn a_power_set_holds_all_that_may_be() {
     );
 }
 
-/// Fails when it meets what it does not like.
+/// A model that panics on some inputs.
 struct Touchy;
 
 impl Model for Touchy {
@@ -445,7 +445,7 @@ fn what_begins_with_nothing_is_not_told_otherwise() {
     }
 }
 
-/// Accounts that are not there yet hold what the header says, until money was moved there.
+/// A missing account has the header's `untouched-balance` until a transfer involves it.
 #[test]
 fn a_bank_that_forgot_everything_does_not_add_up() {
     let bank = r#"{"ordeal":1,"model":"bank","total-amount":10,"untouched-balance":5}"#;

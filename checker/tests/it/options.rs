@@ -1,4 +1,4 @@
-//! What callers may ask for: all keys, so many threads, much or little explanation, values that hold keys.
+//! Check options: all keys, the number of threads, the level of explanation, and keys inside values.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -8,7 +8,7 @@ use checker::{
     Analysis, CheckOptions, Counterexample, Explain, ReadOptions, Tuples, Verdict, Violations, check,
 };
 
-/// `process type f key value` a line; `-` is no key, and the value is JSON.
+/// Builds a history from lines of `process type f key value`. `-` means no key, and the value is JSON.
 fn history(model: &str, lines: &str) -> String {
     let mut text = format!("{{\"ordeal\":1,\"model\":\"{model}\"}}\n");
     let lines = lines.lines().map(str::trim).filter(|line| !line.is_empty());
@@ -43,7 +43,7 @@ fn found(analysis: Analysis) -> Counterexample {
     }
 }
 
-/// The command, fed with a text.
+/// Runs the checker with `input` on standard input.
 fn piped(arguments: &[&str], input: &str) -> (String, Option<i32>) {
     let mut child = Command::new(env!("CARGO_BIN_EXE_checker"))
         .args(arguments)
@@ -62,7 +62,7 @@ fn piped(arguments: &[&str], input: &str) -> (String, Option<i32>) {
     )
 }
 
-/// Keys a and c are read stale, b is not.
+/// Keys a and c have stale reads; b does not.
 fn two_bad_keys() -> String {
     let of = |key: &str, seen: &str| {
         format!(
@@ -100,7 +100,7 @@ fn all_keys_are_judged_if_that_is_asked_for() {
     );
 }
 
-/// Whichever thread is the first to find something.
+/// The result does not depend on which thread finds a violation first.
 #[test]
 fn threads_change_nothing_of_what_is_reported() {
     let mut lines = String::new();
@@ -109,7 +109,7 @@ fn threads_change_nothing_of_what_is_reported() {
             lines += &format!(
                 "{key} invoke set k{key} {round}\n{key} ok set k{key} {round}\n{key} invoke get k{key} null\n\
                  {key} ok get k{key} {}\n",
-                // Every other key shows a stale value, each at a place of its own.
+                // Every second key has a stale read, each in a different round.
                 if key % 2 == 0 && round == 20 + key / 2 {
                     round - 1
                 } else {
@@ -164,10 +164,10 @@ fn a_violation_is_explained_as_much_as_is_asked_for() {
         (nothing.key, nothing.operations),
         (Some(Value::from("a")), Vec::new())
     );
-    // The whole key is illegal, and no more is said: the first of its completions are fine.
+    // Only the whole key is reported as invalid, although its first completions are valid.
     assert_eq!(nothing.prefix.last_index, 5);
     assert!(!nothing.minimal && nothing.cycle.is_empty() && nothing.stuck.is_empty());
-    // What contradicts without a search is told without one.
+    // A contradiction that needs no search is also explained without one.
     let lines = "0 invoke enqueue - 1\n1 invoke enqueue - 2\n0 ok enqueue - 1\n1 ok enqueue - 2\n\
                  0 invoke dequeue - null\n0 ok dequeue - 2\n1 invoke dequeue - null\n1 ok dequeue - 2\n\
                  0 invoke dequeue - null\n0 ok dequeue - 1\n";
@@ -200,7 +200,7 @@ fn values_that_hold_keys_are_split_if_a_read_shows_it_or_that_is_asked_for() {
     };
     assert_eq!(keys(text, &split), (2, 0));
     assert_eq!(keys(&stale, &split).1, 1, "nil was overwritten");
-    // A read that asks for a key shows it; without one they are values like any other, of one register.
+    // A read invoked with a key reveals the pairs. Without one, they are ordinary values of one register.
     assert_eq!(keys(text, &ReadOptions::default()), (2, 0));
     let begun = text.find("{:process 0 :type :invoke :f :read").expect("a read");
     assert_eq!(keys(&text[..begun], &ReadOptions::default()), (1, 0));
@@ -233,7 +233,7 @@ fn functions_have_other_names() {
     }
 }
 
-/// Only what stands at the top says whether a line is a header.
+/// Only top-level fields decide whether a line is a header.
 #[test]
 fn a_header_may_hold_any_word() {
     let told = r#"{"ordeal":1,"model":"kv","store":{"type":"redis"}}"#;

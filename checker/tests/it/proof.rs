@@ -1,4 +1,4 @@
-//! Proofs hold, and no proof that was tampered with does.
+//! Genuine proofs verify, and tampered ones do not.
 
 use std::fs;
 use std::path::PathBuf;
@@ -44,7 +44,7 @@ fn tampered(document: &Json, place: String, rebuild: &dyn Fn(Json) -> Json, foun
         Json::Object(fields) => {
             for name in fields.keys() {
                 let here = format!("{place}.{name}");
-                // Nil and nothing are one.
+                // A null field is equivalent to a missing one.
                 if !fields[name].is_null() {
                     let mut without = fields.clone();
                     without.remove(name);
@@ -93,7 +93,7 @@ fn every_verdict_of_the_corpus_holds() {
         let results = results(&history, &options);
         let proof = verify(&results.to_string(), &history, &options).expect("results of this history");
         assert!(matches!(proof, Proof::Holds { .. }), "{name}: {proof:?}");
-        // A run nests the same under `analysis`, beside a verdict of its own.
+        // A run nests the same results under `analysis`, next to its own verdict.
         let nested = json!({"valid": false, "test": "t", "analysis": results}).to_string();
         assert_eq!(
             verify(&nested, &history, &options).expect("results"),
@@ -103,8 +103,8 @@ fn every_verdict_of_the_corpus_holds() {
     }
 }
 
-/// Every way to tamper with what results claim, each with what was done. The orders of a long history are alike: the
-/// first of them stand for the rest.
+/// Every way to tamper with the claims in the results, each with a description. Only the first few orders of a long
+/// history are changed, because the rest are alike.
 fn forgeries(results: &Json) -> Vec<(String, Json)> {
     let parts = [
         "counterexample",
@@ -128,7 +128,7 @@ fn forgeries(results: &Json) -> Vec<(String, Json)> {
     forged
 }
 
-/// Whether only what is for people was changed: another version may tell the same in other words.
+/// Whether only human-readable text was changed, which another version may word differently.
 fn is_telling(what: &str) -> bool {
     let fields = [
         "counterexample.sentence",
@@ -143,8 +143,8 @@ fn is_telling(what: &str) -> bool {
     fields.iter().any(|field| what.contains(field)) || what == "without counterexample.cycle"
 }
 
-/// Leaving out what is listed beside the core, and that a core was shown to be minimal, is to claim less; an order of a
-/// subhistory that did nothing claims nothing.
+/// Whether the change only weakens the claim: it drops operations listed beside the counterexample, the claim of
+/// minimality, or the order of a subhistory that did nothing.
 fn claims_less(what: &str, forged: &Json, results: &Json) -> bool {
     let core = |results: &Json| {
         let listed = results["counterexample"]["operations"].as_array().cloned();
@@ -162,7 +162,7 @@ fn claims_less(what: &str, forged: &Json, results: &Json) -> bool {
 #[test]
 fn no_proof_holds_that_was_tampered_with() {
     let (mut tried, mut retold) = (0, 0);
-    // Those of transactions have tests of their own.
+    // Transactional models have their own tests.
     let of_transactions =
         |options: &CheckOptions| matches!(options.model, Some(ModelName::ListAppend | ModelName::Monotonic));
     for (name, options) in histories() {
@@ -174,7 +174,7 @@ fn no_proof_holds_that_was_tampered_with() {
         for (what, forged) in forgeries(&results) {
             let proof = verify(&forged.to_string(), &history, &options);
             match proof {
-                // Whoever reads other words than ours is told ours.
+                // If the wording differs, the verifier prints its own explanation in a note.
                 Ok(Proof::Holds { notes, .. }) if is_telling(&what) => {
                     let sentence = results["counterexample"]["sentence"]
                         .as_str()
@@ -197,7 +197,7 @@ fn no_proof_holds_that_was_tampered_with() {
     assert!(retold > 20, "only {retold} were told in other words");
 }
 
-/// Leaving an operation of unknown outcome out of an order may leave a proof.
+/// Removing an indeterminate operation from an order may leave a valid proof.
 fn reorders_alike(name: &str, what: &str) -> bool {
     name == "recorded-legal-with-unknowns.jsonl" && what.starts_with("without witness.orders")
 }
@@ -225,13 +225,13 @@ fn sequentially(history: &History) -> Json {
 #[test]
 fn what_is_said_of_sequential_consistency_is_proven() {
     let options = CheckOptions::default();
-    // Only the clock says that the first read came after the write.
+    // Only real time orders the first read after the write.
     let late = one_by_one(&[
         (0, "set", "x", json!(1)),
         (1, "get", "x", Json::Null),
         (1, "get", "x", json!(1)),
     ]);
-    // Each key by itself is as it should be. The writes of process 5 can change nothing.
+    // Each key is consistent on its own. The writes of process 5 make no difference.
     let crossed = one_by_one(&[
         (5, "set", "x", json!(7)),
         (0, "set", "x", json!(1)),
@@ -259,7 +259,7 @@ fn what_is_said_of_sequential_consistency_is_proven() {
             let may = is_telling(&what) || claims_less(&what, &forged, &results);
             assert_eq!(holds, may, "{what}: {proof:?}");
         }
-        // Asked for linearizability, the same proves nothing; not knowing what was asked is no fault of the results.
+        // The same results do not prove linearizability. Results that name no property are undecided, not wrong.
         let mut other = results.clone();
         other["question"] = json!("linearizable");
         let proof = verify(&other.to_string(), history, &options).expect("results");
@@ -276,7 +276,7 @@ fn what_is_said_of_sequential_consistency_is_proven() {
 #[test]
 fn an_order_that_breaks_only_time_proves_only_what_needs_no_clock() {
     let options = CheckOptions::default();
-    // Any order of the reads explains what they saw; two of them are of one process.
+    // Any order of the reads explains their results, but two of them belong to one process.
     let history = one_by_one(&[
         (0, "set", "x", json!(1)),
         (1, "get", "x", json!(1)),
@@ -391,7 +391,7 @@ fn an_edge_that_does_not_follow_is_named() {
     let history = open("stale-read.jsonl");
     let options = CheckOptions::default();
     let mut results = results(&history, &options);
-    // The read comes after the write in time; that it came before the older one nobody said.
+    // The read follows the write in real time, but nothing supports the edge from it to the older write.
     results["counterexample"]["cycle"] = json!([
         {"from": 2, "to": 0, "because": "so"},
         {"from": 0, "to": 2, "because": "so"},
@@ -440,7 +440,7 @@ fn what_is_no_proof_is_bad_input() {
     assert!(matches!(proof, Proof::Undecided(_)), "{proof:?}");
 }
 
-/// What was added to results is no part of what was found, and whoever reads them is told so.
+/// Fields that were added to the results are not verified, and the verifier says so.
 #[test]
 fn what_results_invent_is_named() {
     let history = one_by_one(&[(0, "set", "x", json!(1)), (1, "get", "x", Json::Null)]);

@@ -1,6 +1,6 @@
-//! The page in a real browser: it must draw what the history holds, without a word on the console.
+//! The page in a real browser: it must draw the history without any console messages.
 //!
-//! Pages and pictures stay beside the test's binary, in `render-samples/`, to be looked at.
+//! Pages and screenshots are kept in `render-samples/` in the target directory, for inspection.
 
 use std::fs;
 use std::io::BufWriter;
@@ -18,7 +18,7 @@ fn checker(arguments: &[&str]) -> i32 {
     status.code().expect("it ends by itself")
 }
 
-/// Writes a simulated history and has it drawn; gives back the page.
+/// Writes and renders a simulated history. Returns the page's path.
 fn draw(folder: &Path, name: &str, simulation: &Simulation) -> PathBuf {
     let history = folder.join(format!("{name}.jsonl"));
     let file = BufWriter::new(fs::File::create(&history).expect("created"));
@@ -42,7 +42,7 @@ fn picture(browser: &Browser, page: &Path, name: &str, scheme: Scheme) {
     browser.look(Scheme::Light);
 }
 
-/// Opens a page, runs a script of the test's own in it, and gives back what that puts into `seen`.
+/// Opens a page, runs a test script in it, and returns what the script stored in `seen`.
 fn drive(browser: &Browser, page: &Path, script: &str) -> Value {
     browser.open_file(page);
     assert_eq!(browser.console(), Vec::<String>::new(), "{}", page.display());
@@ -51,7 +51,7 @@ fn drive(browser: &Browser, page: &Path, script: &str) -> Value {
         "const seen = {{}}; const press = (key) => window.dispatchEvent(new KeyboardEvent('keydown', {{ key, cancelable: true }}));\n\
          {script}\nreturn seen;"
     ));
-    // The test itself reads pixels back, and the browser has advice about that.
+    // Ignore the browser's performance advice, which the test's own pixel reads trigger.
     let mut said = browser.console();
     said.retain(|line| !line.contains("willReadFrequently"));
     assert_eq!(said, Vec::<String>::new(), "{}", page.display());
@@ -81,7 +81,7 @@ fn pages_draw_what_histories_hold() {
     recorded(&browser, &folder);
 }
 
-/// The violation is what is seen first, and its operations can be walked.
+/// The page opens at the violation, and the user can step through its operations.
 fn illegal(browser: &Browser, folder: &Path) {
     let simulation = Simulation {
         seed: 7,
@@ -139,7 +139,7 @@ fn illegal(browser: &Browser, folder: &Path) {
     picture(browser, &page, "illegal-dark", Scheme::Dark);
 }
 
-/// Every operation that takes effect has its moment.
+/// Every operation that takes effect has a linearization point.
 fn legal(browser: &Browser, folder: &Path) {
     let simulation = Simulation {
         seed: 3,
@@ -164,7 +164,7 @@ fn legal(browser: &Browser, folder: &Path) {
     picture(browser, &page, "legal", Scheme::Light);
 }
 
-/// A hundred thousand operations, and how long frames take: told, not asserted, for it depends on the machine.
+/// Draws a hundred thousand operations. Frame times depend on the machine, so they are printed but not asserted.
 fn large(browser: &Browser, folder: &Path) {
     let simulation = Simulation {
         seed: 11,

@@ -10,7 +10,7 @@ use checker::{CheckOptions, ReadOptions};
 
 use super::measure::Measured;
 
-/// The histories at a path: itself, or the files of the folder, by name.
+/// Returns the path itself if it is a file, or else the directory's files, sorted by name.
 pub(super) fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
@@ -26,7 +26,7 @@ pub(super) fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Writes a history of any form in our own, so that every program is given the same.
+/// Converts a history to JSON Lines, so that every checker gets the same input.
 pub(super) fn convert(from: &Path, to: &Path) -> io::Result<()> {
     let history = History::open(from, &ReadOptions::default()).map_err(io::Error::other)?;
     let explicit = Explicit::of(&history, &CheckOptions::default()).map_err(io::Error::other)?;
@@ -34,8 +34,8 @@ pub(super) fn convert(from: &Path, to: &Path) -> io::Result<()> {
     explicit.write(Target::JsonLines, out).map_err(io::Error::other)
 }
 
-/// Several measures as one: times added up, and the most memory that any of them took. A legal history is explained
-/// by its verdict.
+/// Combines measurements: sums the times and takes the highest peak memory. For a valid history, the time to
+/// explain is the time to the verdict.
 pub(super) fn sum(measures: &[Measured]) -> Measured {
     let legal = measures
         .iter()

@@ -13,28 +13,28 @@ use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::{TimeVal, TimeValLike};
 use serde::{Deserialize, Serialize};
 
-/// What a run cost. Seconds and bytes.
+/// The cost of one run. Times are in seconds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Measured {
     pub(super) verdict: String,
     #[serde(default)]
     pub(super) load: f64,
-    /// From the loaded history to the verdict.
+    /// Elapsed time from the loaded history to the verdict.
     pub(super) wall: f64,
-    /// The same in time of processors, of all threads, with what the system spends on their behalf.
+    /// CPU time of all threads over the same span, user plus system.
     pub(super) processor: f64,
-    /// The same without the system's part. How the two are told apart is only sampled, their sum is exact.
+    /// User CPU time alone. The split between user and system time is sampled; only their sum is exact.
     pub(super) user: f64,
-    /// The most memory that the process ever held, history and all.
+    /// Peak resident memory of the process in bytes, including the history.
     pub(super) peak: u64,
-    /// The verdict with a violation reduced and explained, where there is one.
+    /// Elapsed time to the verdict including minimization and explanation, if there is a violation.
     #[serde(default)]
     pub(super) explained: Option<f64>,
 }
 
 impl Measured {
-    /// The lesser of each; the user's part is that of the run with less of both, since the least sample of several
-    /// would be too little.
+    /// Takes the minimum of each field. User time comes from the run with less CPU time, because it is sampled and
+    /// its minimum would be an underestimate.
     pub(super) fn fastest(self, other: Measured) -> Measured {
         let (processor, user) = if self.processor <= other.processor {
             (self.processor, self.user)
@@ -79,7 +79,7 @@ pub(super) fn here(file: &Path, time: Duration, memory: u64) -> io::Result<()> {
     };
     let (verdict, mut wall, mut used) = judge(Explain::Nothing)?;
     let peak = peak_memory();
-    // Clocks of processors tick too coarsely for what is short.
+    // The CPU clock is too coarse for short runs.
     let mut times = 1.0;
     while wall < ENOUGH {
         let (_, more_wall, more) = judge(Explain::Nothing)?;
@@ -103,10 +103,10 @@ pub(super) fn here(file: &Path, time: Duration, memory: u64) -> io::Result<()> {
     writeln!(io::stdout(), "{}", serde_json::to_string(&measured)?)
 }
 
-/// What takes less than so many seconds is repeated until it took as long, and the average told.
+/// A check shorter than this many seconds is repeated until the total reaches it, and the mean is reported.
 const ENOUGH: f64 = 0.1;
 
-/// Judges what comes in by standard input while it comes in, and prints the outcome as a line of JSON.
+/// Checks a history streamed from standard input, and prints the outcome as a line of JSON.
 pub(super) fn streamed_here(time: Duration, memory: u64) -> io::Result<()> {
     let options = CheckOptions {
         time_limit: Some(time),
@@ -128,7 +128,7 @@ pub(super) fn streamed_here(time: Duration, memory: u64) -> io::Result<()> {
     writeln!(io::stdout(), "{}", serde_json::to_string(&measured)?)
 }
 
-/// Streams a simulation into a process of its own, which judges it meanwhile: nothing holds it whole.
+/// Streams a simulation to a child process that checks it online. Neither process holds the whole history.
 pub(super) fn streamed_apart(simulation: &Simulation, time: Duration, memory: u64) -> io::Result<Measured> {
     let mut command = Command::new(std::env::current_exe()?);
     limited(command.args(["bench", "--streamed"]), time, memory);
@@ -137,7 +137,7 @@ pub(super) fn streamed_apart(simulation: &Simulation, time: Duration, memory: u6
     let fed = feed(simulation, BufWriter::with_capacity(1 << 20, input));
     let ended = child.wait_with_output()?;
     match fed {
-        // It had seen enough.
+        // The child reached its verdict before the end of the input.
         Err(problem) if problem.kind() == io::ErrorKind::BrokenPipe => {}
         fed => fed?,
     }
@@ -168,17 +168,17 @@ fn word(verdict: &Verdict) -> String {
     word.to_owned()
 }
 
-/// Has a checker measure itself in a process of its own, so that memory is this history's alone.
+/// Runs the measurement in a child process, so that the peak memory reflects only this history.
 pub(super) fn apart(checker: &Path, file: &Path, time: Duration, memory: u64) -> io::Result<Measured> {
-    told(limited(
+    read_measured(limited(
         Command::new(checker).args(["bench", "--one"]).arg(file),
         time,
         memory,
     ))
 }
 
-/// Measures `CHECKER check FILE` as a whole. A process in between starts it, because the system reports the usage of
-/// all children together.
+/// Measures `CHECKER check FILE` end to end. An intermediate process starts it, because `getrusage` reports only
+/// the total of all children.
 pub(super) fn command_apart(
     checker: &Path,
     file: &Path,
@@ -191,7 +191,7 @@ pub(super) fn command_apart(
         .arg(checker)
         .arg("--one")
         .arg(file);
-    told(limited(&mut command, time, memory))
+    read_measured(limited(&mut command, time, memory))
 }
 
 /// Runs `CHECKER check FILE` as this process's only child, and prints the outcome as a line of JSON.
@@ -229,20 +229,20 @@ fn limited(command: &mut Command, time: Duration, memory: u64) -> &mut Command {
     command.args(["--memory-limit", &memory.to_string()])
 }
 
-/// Has another program measure, which takes a file and a limit in seconds.
+/// Runs an external benchmark driver, which takes a file and a time limit in seconds.
 pub(super) fn by(program: &Path, file: &Path, time: Duration) -> io::Result<Measured> {
-    told(
+    read_measured(
         Command::new(program)
             .arg(file)
             .arg(time.as_secs_f64().to_string()),
     )
 }
 
-fn told(command: &mut Command) -> io::Result<Measured> {
+fn read_measured(command: &mut Command) -> io::Result<Measured> {
     serde_json::from_slice(&output(command)?).map_err(io::Error::other)
 }
 
-/// What a command prints, if it succeeds.
+/// Returns a command's standard output, if it succeeds.
 pub(super) fn output(command: &mut Command) -> io::Result<Vec<u8>> {
     let ended = command.output();
     let ended =
@@ -259,14 +259,14 @@ pub(super) fn output(command: &mut Command) -> io::Result<Vec<u8>> {
 
 /// Seconds of processor time, of all threads.
 struct Used {
-    /// With what the system spent on their behalf.
+    /// User plus system time.
     processor: f64,
-    /// Without.
+    /// User time only.
     user: f64,
 }
 
 impl Used {
-    /// By this process, since it began.
+    /// The CPU time of this process since it started.
     fn so_far() -> Used {
         Used::by(UsageWho::RUSAGE_SELF)
     }
@@ -282,7 +282,7 @@ impl Used {
     }
 }
 
-/// The most memory that this process has held so far, where the system tells; otherwise nothing.
+/// The peak resident memory of this process in bytes, or 0 if the system does not report it.
 fn peak_memory() -> u64 {
     let peak = fs::read_to_string("/proc/self/status").ok().and_then(|status| {
         let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;

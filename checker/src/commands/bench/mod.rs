@@ -234,7 +234,7 @@ impl Bench {
         fastest(self.repeat, || measure::apart(checker, file, time, memory))
     }
 
-    /// The same by the other checker, or by so many runs of Porcupine, if either was asked for.
+    /// Measures the other checker or Porcupine, if either was requested.
     fn measure_other(&self, file: &Path, porcupine_runs: u32) -> io::Result<Option<Measured>> {
         let by_porcupine =
             |program: &Path| fastest(porcupine_runs, || measure::by(program, file, self.limits().0));
@@ -256,7 +256,7 @@ fn fastest(repeat: u32, measure: impl Fn() -> io::Result<Measured>) -> io::Resul
     (1..repeat).try_fold(first, |best, _| Ok(best.fastest(measure()?)))
 }
 
-/// One line of the table: ours, and what the other program took beside it.
+/// Prints one row of the table, with the other program's measurements if there are any.
 fn print_row(name: &str, ours: &Measured, theirs: Option<&Measured>) -> io::Result<()> {
     let mut out = io::stdout().lock();
     write!(
@@ -287,7 +287,7 @@ fn print_row(name: &str, ours: &Measured, theirs: Option<&Measured>) -> io::Resu
     writeln!(out)
 }
 
-/// Where histories lie while they are measured.
+/// The directory that holds the histories during the benchmark.
 struct Folder {
     path: PathBuf,
     kept: bool,
@@ -324,7 +324,7 @@ impl Folder {
 impl Drop for Folder {
     fn drop(&mut self) {
         if !self.kept {
-            // Whatever is left lies among temporary files; there is nobody to tell.
+            // Best effort: this is a temporary directory, and `drop` cannot return an error.
             let _ = fs::remove_dir_all(&self.path);
         }
     }

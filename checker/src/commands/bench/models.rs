@@ -11,7 +11,7 @@ use super::{Bench, Folder, fastest, megabytes, millis, ratio};
 /// A kind of history, at two lengths.
 pub(super) struct Case {
     pub(super) name: &'static str,
-    /// For `checker generate`.
+    /// Arguments for `checker generate`.
     arguments: &'static str,
 }
 
@@ -19,7 +19,7 @@ const fn case(name: &'static str, arguments: &'static str) -> Case {
     Case { name, arguments }
 }
 
-/// The first is the baseline of the others.
+/// The benchmark cases. The first is the baseline for the others.
 #[rustfmt::skip]
 pub(super) const CASES: [Case; 14] = [
     case("kv valid", "--model kv --keys 1000"),
@@ -43,8 +43,8 @@ impl Case {
         self.arguments.contains("list-append") || self.arguments.contains("rw-register")
     }
 
-    /// Runs `checker generate`, so that its memory is not this process's. A bug shows only in the last tenth of the
-    /// history: the rest must be checked first.
+    /// Runs `checker generate` in a child, so that its memory does not count for this process. A bug occurs only in
+    /// the last tenth of the history, so the rest must be checked first.
     fn generate(&self, operations: u64, file: &Path) -> io::Result<()> {
         let own = self.arguments;
         let mut arguments = format!("generate {own} --operations {operations} --processes 20 --unknown 0.01");

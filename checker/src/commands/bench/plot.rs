@@ -9,19 +9,18 @@ use super::measure::Measured;
 
 const SIZE: (u32, u32) = (900, 560);
 
-/// What a history of some length cost.
+/// The measurements for one history length.
 pub(super) struct Point {
     pub(super) operations: u64,
     pub(super) measured: Measured,
-    /// Whether it was judged while it was read.
+    /// Whether the history was checked while it was read.
     pub(super) streamed: bool,
 }
 
-/// A measure of a run, in seconds, if it was taken.
+/// Extracts one time in seconds from a point, if it was measured.
 type Cost = fn(&Point) -> Option<f64>;
 
-/// Draws loading and checking, both axes logarithmic: a cost that grows linearly is a straight line parallel to the
-/// dashed one.
+/// Plots the time to load and to check on log-log axes. Linear growth is parallel to the dashed line.
 pub(super) fn draw(into: &Path, points: &[Point]) -> io::Result<()> {
     let area = SVGBackend::new(into, SIZE).into_drawing_area();
     let lengths = points.iter().map(|point| point.operations);
@@ -34,7 +33,7 @@ pub(super) fn draw(into: &Path, points: &[Point]) -> io::Result<()> {
         ("checking", RGBColor(214, 39, 40), |point| {
             (!point.streamed).then_some(point.measured.wall)
         }),
-        // By the clock it would be the simulated store that was measured, which cannot keep up.
+        // Elapsed time would measure the simulator, which is slower than the checker.
         ("both, streamed: CPU time", RGBColor(44, 160, 44), |point| {
             point.streamed.then_some(point.measured.processor)
         }),

@@ -1,7 +1,7 @@
 //! The reader of Jepsen's histories in EDN or JSON: a vector or list of maps, or a sequence of maps.
 //!
-//! Events go to the history one by one as they are read, so that a file takes no more memory than the history of it.
-//! Only where the indexes say that the file is not in order must events wait for the others.
+//! Events are added to the history as they are read, so the file is never held in memory. They are buffered only
+//! if their indexes show that the file is out of order.
 
 pub(super) mod parser;
 
@@ -19,10 +19,10 @@ use crate::history::{
 };
 use parser::{ODD_MAP, Parser, Spot, Stop};
 
-/// A comment that holds the header of a history that was converted from our own form.
+/// The prefix of the comment that holds the header of a history converted from Ordeal's format.
 const HEADER_COMMENT: &str = "; ordeal ";
 
-/// Whether the first operations bear keys in their values, as `jepsen.independent` writes them.
+/// Whether the first operations have `[key value]` pairs as values, as `jepsen.independent` writes them.
 pub(super) fn is_keyed(first: &[u8], renames: &Renames) -> bool {
     let mut parser = Parser::new(first);
     if let Ok(Some('[' | '(')) = parser.peek() {
@@ -52,8 +52,8 @@ pub(super) fn begins_with_event(first: &[u8]) -> bool {
 pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Result<History, HistoryError> {
     let (memory_limit, renames) = (from.memory_limit, from.renames.clone());
     let mut parser = Parser::new(from);
-    let told = |stop| stopped(&name, stop);
-    let comment = parser.first_comment().map_err(told)?;
+    let to_error = |stop| stopped(&name, stop);
+    let comment = parser.first_comment().map_err(to_error)?;
     let header = comment
         .as_deref()
         .and_then(|said| said.strip_prefix(HEADER_COMMENT));
@@ -82,9 +82,9 @@ pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Re
     line.builder.memory_limit = memory_limit;
     line.builder.irregular.allows_completions_only = !converted;
     parser.keeps_floats = converted;
-    let close = parser.open_events().map_err(told)?;
-    while let Some(spot) = parser.next_event(close).map_err(told)? {
-        let event = event(&mut parser, spot, tuples, &renames).map_err(told)?;
+    let close = parser.open_events().map_err(to_error)?;
+    while let Some(spot) = parser.next_event(close).map_err(to_error)? {
+        let event = event(&mut parser, spot, tuples, &renames).map_err(to_error)?;
         let begins = event.event.kind == EventKind::Invoke && event.event.process != Process::Nemesis;
         refuse_unsplit(tuples, begins, &event.event.f, &event.event.value)
             .map_err(|flaw| malformed(&name, spot, flaw))?;
@@ -118,24 +118,24 @@ fn malformed(name: &Option<String>, spot: Spot, flaw: Flaw) -> HistoryError {
     }
 }
 
-/// Events on their way into a history.
+/// Orders events and adds them to a history.
 struct Line<'a> {
     builder: Builder,
     name: &'a Option<String>,
     /// How many events were read.
     read: u64,
-    /// How many of the first had their number as their index.
+    /// The number of leading events whose index equals their position.
     same: u64,
     log: Log,
     order: Order,
-    /// The functions and nodes of those that wait.
+    /// The interned function and node names of buffered events.
     names: Vec<String>,
     /// The open writes whose invocation has no `:value`. Their completion must have one.
     valueless: FxHashMap<Process, Spot>,
     has_invocations: bool,
 }
 
-/// Whether a history is a key-value log, in which a key that was never written holds the empty text.
+/// Whether a history is a key-value log, in which an unwritten key holds the empty string.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Log {
     Unseen,
@@ -143,25 +143,25 @@ enum Log {
     Other,
 }
 
-/// Whether a key-value log could say this: it has texts under keys, got, put and appended. What a get saw is missing
-/// where nothing came back, or a failure.
+/// Whether an event fits a key-value log: a get, put or append of a string, with a key. Only an `ok` event must
+/// have a value.
 fn is_log_line(event: &Event) -> bool {
     let is_text = event.value.as_str().is_some();
     let says = is_text || event.value.is_nil() && event.kind != EventKind::Ok;
     says && event.key.is_some() && matches!(&*event.f, "get" | "put" | "append")
 }
 
-/// How the order of the file and that of the indexes fit together.
+/// How the order of the file relates to the order of the indexes.
 enum Order {
-    /// So far every index is the number of its event: whatever is still to come, these are in order.
+    /// So far every index equals its event's position, so these events are in order whatever follows.
     Same,
-    /// Some events have no index: the order is that of the file. With the other indexes that were given.
+    /// Some events have no index, so the file's order applies. Holds the given indexes, to detect duplicates.
     File(FxHashMap<u64, Spot>),
-    /// Every event has an index, but they are not the numbers of the events: these wait for the others.
+    /// Every event has an index, but not equal to its position. These events are buffered and sorted at the end.
     Waiting(Vec<Waiting>),
 }
 
-/// An event of which the place is not known yet.
+/// A buffered event whose position is not known yet.
 struct Waiting {
     spot: Spot,
     index: u64,
@@ -171,7 +171,7 @@ struct Waiting {
     f: u32,
     key: Word,
     value: Word,
-    /// What few events have.
+    /// The rarely used fields.
     more: Option<Box<More>>,
 }
 
@@ -201,7 +201,7 @@ impl Line<'_> {
             self.require_value(&event, has_value, spot)?;
         }
         self.log = match self.log {
-            // What the nemesis did says nothing of what the keys hold.
+            // Nemesis events do not affect the format detection.
             same if event.process == Process::Nemesis => same,
             Log::Unseen | Log::Lines if is_log_line(&event) => Log::Lines,
             _ => Log::Other,
@@ -236,7 +236,7 @@ impl Line<'_> {
         pushed.map_err(|error| at(error, spot))
     }
 
-    /// A write without a `:value` must not pass for a write of nil, nor a read without one for a read of nil.
+    /// Rejects a missing `:value` that would otherwise be mistaken for a write or read of nil.
     fn require_value(&mut self, event: &Event, has_value: bool, spot: Spot) -> Result<(), HistoryError> {
         if event.process == Process::Nemesis {
             return Ok(());
@@ -262,7 +262,7 @@ impl Line<'_> {
         malformed(self.name, spot, Flaw::Field(flaw.to_owned()))
     }
 
-    /// An index is given once.
+    /// Rejects a duplicate index.
     fn once(&mut self, index: u64, spot: Spot) -> Result<(), HistoryError> {
         let Order::File(given) = &mut self.order else {
             return Ok(());
@@ -326,7 +326,7 @@ impl Line<'_> {
         Ok(())
     }
 
-    /// Takes an event that waited.
+    /// Adds a buffered event to the history.
     fn take(&mut self, event: Waiting) -> Result<(), HistoryError> {
         let mut more = event.more;
         let name = |at: u32| self.names[at as usize].as_str();
@@ -370,7 +370,7 @@ impl Line<'_> {
         pushed.map_err(|error| at(error, event.spot))
     }
 
-    /// After the last event.
+    /// Finishes after the last event, and adds the buffered events in index order.
     fn end(mut self) -> Result<Builder, HistoryError> {
         if let Some(&spot) = self
             .valueless
@@ -400,7 +400,7 @@ impl Line<'_> {
     }
 }
 
-/// The same error, which is about the event that begins here.
+/// Adds the event's column to an error.
 fn at(error: HistoryError, spot: Spot) -> HistoryError {
     match error {
         HistoryError::Malformed { mut place, flaw } => {
@@ -420,7 +420,7 @@ struct Numbered {
     has_value: bool,
 }
 
-/// The event that begins here.
+/// Parses the event that begins at `opened`.
 fn event<R: Read>(
     parser: &mut Parser<R>,
     opened: Spot,
@@ -431,7 +431,7 @@ fn event<R: Read>(
     let (mut process, mut process_name) = (Process::Client(ProcessId(0)), None);
     let (mut kind, mut f, mut index, mut has_value) = (None, Value::Nil, None, false);
     let mut event = Event::new(0, Nanos(0), ProcessId(0), EventKind::Info, "", Value::Nil);
-    // The first inexact form in a field that decides something, unless the event turns out to be of the nemesis.
+    // The first inexact form in a field that affects the verdict. It is an error unless this is a nemesis event.
     let mut defect = None;
     parser.skip();
     while !parser.closes('}', opened, 0)? {
@@ -580,5 +580,5 @@ fn natural(what: &str, value: &Value) -> Result<u64, String> {
     }
 }
 
-/// Whether values are pairs of a key and a value: a field of the header that converted EDN begins with.
+/// The header field of converted EDN that says whether values are `[key value]` pairs.
 pub(crate) const KEYS_IN_VALUES: &str = "independent";

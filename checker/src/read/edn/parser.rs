@@ -1,8 +1,8 @@
 //! A streaming parser of EDN, of what Clojure prints beyond EDN, and of JSON.
 //!
-//! Reads EDN values from a stream, holding no more of the text than a piece. Only what histories need: keywords and
-//! symbols become text, sets become sorted lists, tags are looked through. JSON differs from EDN only in the colon after
-//! a key and in `null`, so the first key decides which of the two a text is.
+//! Only one chunk of the input is held at a time. Values are simplified to what histories need: keywords and symbols
+//! become strings, sets become sorted lists, and tags are ignored. JSON differs from EDN only in the colon after a
+//! key and in `null`, so the first key decides the syntax.
 
 use std::io::{self, Read};
 use std::num::NonZeroU32;
@@ -13,34 +13,34 @@ use crate::history::{Flaw, Value};
 use crate::read::atom::atom;
 use crate::read::limits::{DEEPEST, LONGEST, MOST_VALUES, TOO_MANY_VALUES};
 
-/// Reads values from the front of a stream and knows where it is.
+/// Parses values from a stream and tracks the line and column.
 #[derive(Debug)]
 pub(crate) struct Parser<R> {
     from: R,
-    /// What was read and not parsed yet, from `at` on.
+    /// The input buffer. The bytes from `at` on are not parsed yet.
     held: Vec<u8>,
     at: usize,
-    /// How many bytes were let go before those that are held.
+    /// The number of bytes discarded before `held`.
     passed: u64,
-    /// Where, of all bytes, the present event began.
+    /// The stream offset at which the current event began.
     began: u64,
-    /// Up to where in `held` lines and columns have been counted.
+    /// The offset in `held` up to which lines and columns have been counted.
     counted: usize,
     spot: Spot,
     ended: bool,
-    /// The last word.
+    /// The last token.
     word: String,
     /// Whether the text is JSON, once a key has shown it.
     json: Option<bool>,
-    /// Whether `5.0` and `5M` stay other values than `5`.
+    /// Whether `5.0` and `5M` stay distinct from `5`.
     pub(super) keeps_floats: bool,
-    /// How many values the present event has.
+    /// The number of values in the current event.
     values: usize,
     /// The first form that could be skipped but not read exactly.
     defect: Option<Stop>,
 }
 
-/// A place in a text: its line, and its character in that, both from 1.
+/// A position in the input: line and column, both from 1. Columns count characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Spot {
     pub(crate) line: u64,
@@ -48,7 +48,7 @@ pub(crate) struct Spot {
 }
 
 impl Spot {
-    /// The character; nothing if it is too far to be counted.
+    /// The column, or `None` if it does not fit in a `u32`.
     pub(super) fn column(self) -> Option<NonZeroU32> {
         u32::try_from(self.column).ok().and_then(NonZeroU32::new)
     }
@@ -57,13 +57,13 @@ impl Spot {
 /// Why reading stopped.
 #[derive(Debug)]
 pub(crate) enum Stop {
-    /// The text is no EDN here.
+    /// The input is malformed at this position.
     Flaw(Spot, Flaw),
-    /// No more of it can be read.
+    /// An I/O error.
     Unreadable(io::Error),
 }
 
-/// So much of a text is read at once.
+/// The size of one read, in bytes.
 const PIECE: u64 = 128 * 1024;
 
 impl From<io::Error> for Stop {
@@ -73,7 +73,7 @@ impl From<io::Error> for Stop {
 }
 
 impl Stop {
-    /// What is wrong, for a caller that parsed a part of a line and knows the place itself.
+    /// The error without its position, for a caller that parsed part of a line and tracks the position itself.
     pub(crate) fn into_flaw(self) -> Flaw {
         match self {
             Stop::Flaw(_, flaw) => flaw,
@@ -101,7 +101,7 @@ impl<R: Read> Parser<R> {
         }
     }
 
-    /// Where reading stands.
+    /// The current position.
     pub(crate) fn spot(&mut self) -> Spot {
         let passed = &self.held[self.counted..self.at];
         let line = match memchr::memrchr(b'\n', passed) {
@@ -118,12 +118,12 @@ impl<R: Read> Parser<R> {
         self.spot
     }
 
-    /// What is wrong here.
+    /// A syntax error at the current position.
     pub(super) fn wrong(&mut self, what: impl Into<String>) -> Stop {
         Stop::Flaw(self.spot(), Flaw::Syntax(what.into()))
     }
 
-    /// Notes a form that is readable only approximately. That is an error only in a field that decides something.
+    /// Records a form that can be read only approximately. This is an error only in a field that affects the verdict.
     fn defective(&mut self, spot: Spot, what: &str) {
         self.defect
             .get_or_insert_with(|| Stop::Flaw(spot, Flaw::Syntax(what.to_owned())));
@@ -134,14 +134,14 @@ impl<R: Read> Parser<R> {
         self.json == Some(true)
     }
 
-    /// An event begins here. None may be longer than [`LONGEST`]: what a small packed file unpacks to must not fill
-    /// memory.
+    /// Marks the start of an event. Events are limited to [`LONGEST`] bytes, so that a small compressed file cannot
+    /// exhaust memory.
     fn begin(&mut self) {
         self.began = self.passed + self.at as u64;
         self.values = 0;
     }
 
-    /// Reads more of the text behind what is held; says whether there was any.
+    /// Reads more input into the buffer. Returns whether there was any.
     fn fill(&mut self) -> Result<bool, Stop> {
         if self.ended {
             return Ok(false);
@@ -159,7 +159,7 @@ impl<R: Read> Parser<R> {
         Ok(!self.ended)
     }
 
-    /// The byte so many places ahead.
+    /// The byte `ahead` positions after the current one.
     #[inline(always)]
     fn byte(&mut self, ahead: usize) -> Result<Option<u8>, Stop> {
         match self.held.get(self.at + ahead) {
@@ -224,12 +224,12 @@ impl<R: Read> Parser<R> {
         }
     }
 
-    /// The next character that is neither white space, comma, comment nor discarded; still to be read.
+    /// Skips whitespace, commas, comments and discarded forms, and returns the next character without consuming it.
     pub(crate) fn peek(&mut self) -> Result<Option<char>, Stop> {
         self.peek_at(0)
     }
 
-    /// The same within a value of this depth. What is discarded counts as nested, because reading it recurses.
+    /// [`Parser::peek`] at a nesting depth. A discarded form counts as nested, because parsing it recurses.
     fn peek_at(&mut self, depth: usize) -> Result<Option<char>, Stop> {
         loop {
             let Some(next) = self.char()? else {
@@ -272,12 +272,12 @@ impl<R: Read> Parser<R> {
         Ok(())
     }
 
-    /// Reads one opening or closing character that [`Parser::peek`] has seen.
+    /// Consumes the bracket that [`Parser::peek`] returned.
     pub(crate) fn skip(&mut self) {
         self.at += 1;
     }
 
-    /// The keyword, symbol or text that comes next, if it is one; else nothing was read.
+    /// Parses the next keyword, symbol or string. Consumes nothing if another form comes next.
     pub(super) fn name(&mut self) -> Result<Option<&str>, Stop> {
         match self.peek()? {
             Some(':') => {
@@ -421,7 +421,7 @@ impl<R: Read> Parser<R> {
                         self.at += 1;
                         self.form(depth + 1)
                     }
-                    // What `*print-level*` leaves of a collection.
+                    // A collection that `*print-level*` elided.
                     _ => Ok(Value::from("#")),
                 }
             }
@@ -473,7 +473,7 @@ impl<R: Read> Parser<R> {
         Ok(Value::map(entries))
     }
 
-    /// The values between a bracket that comes next and the one that closes it.
+    /// Parses the values between the next bracket and its closing bracket.
     fn until(&mut self, close: char, depth: usize) -> Result<Vec<Value>, Stop> {
         let opened = self.spot();
         self.skip();
@@ -484,7 +484,7 @@ impl<R: Read> Parser<R> {
         Ok(values)
     }
 
-    /// Whether what was opened at this depth closes here; then that is read.
+    /// Consumes the closing bracket if it comes next, and returns whether it did.
     pub(super) fn closes(&mut self, close: char, opened: Spot, depth: usize) -> Result<bool, Stop> {
         match self.peek_at(depth)? {
             None => {
@@ -532,7 +532,7 @@ impl<R: Read> Parser<R> {
         }
     }
 
-    /// Everything up to what ends a word, into `word`.
+    /// Reads the next token into `word`.
     fn token(&mut self) -> Result<(), Stop> {
         self.word.clear();
         loop {
@@ -544,7 +544,7 @@ impl<R: Read> Parser<R> {
             match self.char()? {
                 None => return Ok(()),
                 Some(next) if next.is_ascii() && ends_word(next as u8) => return Ok(()),
-                // There is more of the text now.
+                // The buffer was refilled.
                 Some(next) if next.is_ascii() => {}
                 Some(next) if next.is_whitespace() => return Ok(()),
                 Some(next) => {
@@ -586,7 +586,7 @@ impl<R: Read> Parser<R> {
                     let escaped = self.escape()?;
                     text.extend_from_slice(escaped.encode_utf8(&mut [0; 4]).as_bytes());
                 }
-                // There is more of the text now.
+                // The buffer was refilled.
                 Some(_) => {}
             }
         }
@@ -661,7 +661,7 @@ fn ends_word(byte: u8) -> bool {
     )
 }
 
-/// What is wrong with a map that ends after a key.
+/// The message for a map that ends after a key.
 pub(super) const ODD_MAP: &str = "a map with a key that has no value";
 const EMPTY_KEYWORD: &str = "a keyword without a name";
 

@@ -16,21 +16,21 @@ pub(super) struct Columns<'a> {
     pub(super) rest: &'a str,
 }
 
-/// What a line is.
+/// The classification of a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Line<'a> {
-    /// An operation behind the name of a logger.
+    /// An operation after a logger name.
     Logged(Columns<'a>),
     /// An operation alone, as in `history.txt`.
     Bare(Columns<'a>),
-    /// The line begins like an operation and is none.
+    /// The line looks like an operation but is malformed.
     Broken(String),
     Other,
 }
 
 /// Jepsen logs operations through `jepsen.print` since 0.3.12, and through `jepsen.util` before.
 const LOGGERS: [&str; 2] = ["jepsen.util", "jepsen.print"];
-/// The logger and the type of an operation are within so many bytes of the start of its line.
+/// The logger name and the operation's type must be within this many bytes of the start of the line.
 pub(super) const PREFIX: usize = 1024;
 
 impl Line<'_> {
@@ -128,7 +128,7 @@ fn word(text: &str) -> (&str, &str) {
     (word, &rest[next.unwrap_or(rest.len())..])
 }
 
-/// The operation that a text is, nothing if it is ordinary text, or what is wrong with it.
+/// Parses the columns of an operation. `None` for ordinary text; an error for a malformed operation.
 fn columns(text: &str) -> Result<Option<Columns<'_>>, String> {
     let (mut process, mut rest) = word(text);
     let is_number = !process.is_empty() && process.bytes().all(|byte| byte.is_ascii_digit());

@@ -17,7 +17,7 @@ use crate::history::{
 };
 use line::{Columns, Line, PREFIX};
 
-/// So much of a log is read at once.
+/// The size of the read buffer, in bytes.
 const PIECE: usize = 128 * 1024;
 
 /// Whether a text begins like a log, or has an operation among its first lines.
@@ -35,7 +35,7 @@ pub(super) fn is_json_log(line: &[u8]) -> bool {
     line.starts_with(b"{\"@timestamp\"") && memmem::find(line, b"\"logger_name\"").is_some()
 }
 
-/// Whether the first operations of a log bear keys in their values, as `jepsen.independent` writes them.
+/// Whether the first operations have `[key value]` pairs as values, as `jepsen.independent` writes them.
 pub(super) fn is_keyed(first: &[u8], renames: &Renames) -> bool {
     let asked = lines(first).find_map(|line| {
         let (Line::Logged(columns) | Line::Bare(columns)) = Line::of(&line) else {
@@ -70,12 +70,12 @@ fn text(line: &[u8]) -> Cow<'_, str> {
     std::str::from_utf8(line).map_or_else(|_| String::from_utf8_lossy(line), Cow::Borrowed)
 }
 
-/// A keyword or string without its marks.
+/// Strips the colon of a keyword or the quotes of a string.
 fn name(word: &str) -> &str {
     word.strip_prefix(':').unwrap_or(word).trim_matches('"')
 }
 
-/// Reads line by line. A line that looks like an operation is read, refused or noted, and never just skipped.
+/// Reads a log. A line that looks like an operation is read, rejected or reported, never silently skipped.
 pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Result<History, HistoryError> {
     let renames = from.renames.clone();
     let mut log = Log {
@@ -113,7 +113,7 @@ pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Re
     }
 }
 
-/// Which kind of line holds the operations of a file: the kind of the first.
+/// The layout of a file's operation lines, which the first one determines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Layout {
     Logged,
@@ -125,7 +125,7 @@ struct Log<'a> {
     builder: Builder,
     tuples: Tuples,
     layout: Option<Layout>,
-    /// In a log, the first operation without a logger, and how many there are. An analysis may quote operations so.
+    /// The first line and the count of operations without a logger name in a log. An analysis may quote these.
     quoted: Option<(u64, u64)>,
     /// Whether the last operation has an error, whose text may take more lines.
     in_error: bool,
@@ -171,7 +171,7 @@ impl Log<'_> {
         self.builder.check_memory(line)
     }
 
-    /// Whether a line of `history.txt` that is no operation is a comment, empty columns, or more of an error.
+    /// Whether a non-operation line of `history.txt` is a comment, empty columns, or the continuation of an error.
     fn may_skip(&self, text: &str) -> bool {
         let mentions_type = [":invoke", ":ok\t", ":fail\t", ":info\t"]
             .iter()
@@ -213,7 +213,7 @@ impl Log<'_> {
                 .malformed(line, Flaw::Field("this write has no value".to_owned())));
         }
         let value = match self.value(rest) {
-            // The named process may turn out to be no client, and may then print anything.
+            // A named process may turn out not to be a client, and then its value can be arbitrary text.
             Err(_) if !is_numbered && kind == EventKind::Info && !writes(f) => {
                 self.builder.history.pool.add(Value::from(rest))
             }
@@ -255,7 +255,7 @@ impl Log<'_> {
         if let Some(word) = small(text) {
             return Ok(word);
         }
-        // The pair of a cas is too frequent to start a parser for.
+        // Fast path for the pair of a cas, which is very common.
         if let Some(pair) = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'))
             && let Some((first, second)) = pair.split_once(' ')
             && let (Some(first), Some(second)) = (small(first), small(second))
@@ -266,7 +266,7 @@ impl Log<'_> {
         Ok(self.builder.history.pool.add(value))
     }
 
-    /// A last line without a newline may have been cut off. It is refused if it reads the beginning of a known value.
+    /// A last line without a newline may be truncated. Rejects it if it reads a prefix of a known value.
     fn allow_missing_newline(&mut self, columns: Columns<'_>, line: u64) -> Result<(), Flaw> {
         let Columns { kind, f, rest, .. } = columns;
         let is_extension = |value: &Value| {
@@ -310,7 +310,7 @@ impl Log<'_> {
     }
 }
 
-/// What comes after the value of an operation that failed, or whose outcome is unknown.
+/// The error that follows the value of a failed or indeterminate operation.
 fn error_of(kind: EventKind, after: &str) -> Option<String> {
     if matches!(kind, EventKind::Invoke | EventKind::Ok) {
         return None;
@@ -325,7 +325,7 @@ fn error_of(kind: EventKind, after: &str) -> Option<String> {
     match parser.value(0) {
         Ok(Value::Nil) => None,
         Ok(error) => Some(error.as_str().map_or_else(|| error.to_string(), str::to_owned)),
-        // Exceptions are printed as they please.
+        // A printed exception need not be valid EDN.
         Err(_) => Some(after.to_owned()),
     }
 }

@@ -4,28 +4,28 @@ use std::io::{self, Read};
 
 use crate::read::source::Source;
 
-/// Whole lines.
+/// A block of whole lines.
 #[derive(Debug, Default)]
 pub(super) struct Block {
     pub(super) bytes: Vec<u8>,
-    /// Whether the last line has its end; only at the end of the text it may not.
+    /// Whether the last line ends with a newline. Only the last block may lack one.
     pub(super) ended: bool,
     /// The line that begins here is longer than [`LONGEST_LINE`]; the block then holds nothing else.
     pub(super) too_long: bool,
 }
 
-/// Hands out a text block by block.
+/// Reads the input block by block.
 #[derive(Debug)]
 pub(super) struct Blocks<'a> {
     source: Source<'a>,
-    /// The beginning of a line of which the end was not read yet.
+    /// The start of a line whose end has not been read yet.
     left: Vec<u8>,
     over: bool,
 }
 
-/// A block holds about so many bytes; more if a line is longer.
+/// The approximate block size in bytes. A longer line makes a larger block.
 const SIZE: usize = 256 * 1024;
-/// Longer lines are refused: memory must not follow what a broken or hostile file says.
+/// The maximum line length in bytes, so that a corrupt or hostile file cannot exhaust memory.
 const LONGEST_LINE: usize = 64 << 20;
 
 impl<'a> Blocks<'a> {
@@ -37,8 +37,8 @@ impl<'a> Blocks<'a> {
         }
     }
 
-    /// The next block, in the room of one that is not needed any more. What is in the room is written over: to clear it
-    /// would be to write it once more.
+    /// Reads the next block into the reused buffer `room`. The buffer is overwritten without being cleared, which
+    /// saves a pass over it.
     pub(super) fn next(&mut self, mut room: Vec<u8>) -> io::Result<Option<Block>> {
         let mut filled = self.left.len();
         room.resize(room.len().max(filled), 0);
@@ -78,7 +78,7 @@ impl<'a> Blocks<'a> {
     }
 }
 
-/// Reads until there is no more room or nothing more to read.
+/// Reads until the buffer is full or the input ends.
 fn fill(source: &mut Source<'_>, room: &mut [u8]) -> io::Result<usize> {
     let mut filled = 0;
     while filled < room.len() {

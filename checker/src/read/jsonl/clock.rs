@@ -14,7 +14,7 @@ pub(crate) enum Clock {
     Given,
     /// Some times have a fraction, so all of them count a longer unit.
     Fractional(Unit),
-    /// Then each event is an instant of its own.
+    /// There are no times, so each event gets its line number as a distinct time.
     Missing,
 }
 
@@ -22,7 +22,7 @@ pub(crate) enum Clock {
 const LONGEST_SAMPLE: usize = 1 << 20;
 
 impl Clock {
-    /// The clock that the first lines show. The very first time does not suffice: it is often a plain 0.
+    /// Infers the clock from the first lines. The first time alone is not enough, because it is often a plain 0.
     pub(super) fn of_first(lines: &[u8]) -> Clock {
         const FIELD: &[u8] = b"\"time\"";
         let mut parsed_until = 0;
@@ -44,7 +44,7 @@ impl Clock {
         Clock::NotSeen
     }
 
-    /// The time of the event of a line, which gives an integer or nothing.
+    /// The time of an event whose `time` field is an integer or absent.
     #[inline(always)]
     pub(super) fn time(&mut self, time: Option<u64>, line: u64) -> Result<Nanos, Flaw> {
         match (time, &*self) {
@@ -54,7 +54,7 @@ impl Clock {
         }
     }
 
-    /// The time of the event of any line: either every event has one or none has.
+    /// The time of any event. Either all events have a `time` field or none has.
     #[inline(never)]
     pub(super) fn stamp(&mut self, time: Option<Stamp>, line: u64) -> Result<Nanos, Flaw> {
         if *self == Clock::NotSeen {

@@ -1,12 +1,12 @@
 //! Scans JSON numbers and strings eight bytes at a time, giving up on anything unusual.
 //!
-//! The methods are inlined by force: a cursor whose address is taken lives in memory instead of registers, and every
-//! field of every line would pay for that.
+//! The methods are `#[inline(always)]`: a cursor whose address is taken lives in memory instead of registers, which
+//! would slow down every field of every line.
 
-/// Numbers of more digits might not fit.
+/// The maximum number of digits. Longer numbers might overflow.
 const DIGITS: usize = 18;
 
-/// A place in a block of lines.
+/// A position in a block of lines.
 #[derive(Clone, Copy)]
 pub(super) struct Cursor<'b> {
     rest: &'b [u8],
@@ -23,7 +23,7 @@ impl<'b> Cursor<'b> {
         }
     }
 
-    /// How many bytes of the block are behind it.
+    /// The offset in the block.
     #[inline(always)]
     pub(super) fn place(&self) -> usize {
         self.end - self.rest.len()
@@ -56,7 +56,7 @@ impl<'b> Cursor<'b> {
         }
     }
 
-    /// Passes over some bytes that must be next.
+    /// Consumes `wanted`, or returns `None` if it does not come next.
     #[inline(always)]
     pub(super) fn past<const N: usize>(&mut self, wanted: &[u8; N]) -> Option<&mut Self> {
         let (next, rest) = self.rest.split_first_chunk()?;
@@ -67,7 +67,7 @@ impl<'b> Cursor<'b> {
         Some(self)
     }
 
-    /// Passes over some bytes, if they are next.
+    /// Consumes `wanted` if it comes next, and returns whether it did.
     #[inline(always)]
     pub(super) fn passes<const N: usize>(&mut self, wanted: &[u8; N]) -> bool {
         self.past(wanted).is_some()
@@ -79,7 +79,7 @@ impl<'b> Cursor<'b> {
         self.rest.first_chunk() == Some(wanted)
     }
 
-    /// A text of one to eight bytes as one word, which is never zero, and the place behind it.
+    /// Parses a string of one to eight bytes into a non-zero `u64`. Also returns the cursor after it.
     #[inline(always)]
     pub(super) fn short(mut self) -> Option<(u64, Self)> {
         let ten: &[u8; 10] = self.rest.first_chunk()?;
@@ -92,7 +92,7 @@ impl<'b> Cursor<'b> {
         Some((eight << (64 - 8 * length), self))
     }
 
-    /// The name of a field, which is known by its bytes.
+    /// Parses a field name as raw bytes.
     #[inline(always)]
     pub(super) fn name(&mut self) -> Option<&'b [u8]> {
         self.take(b'"')?;
@@ -101,7 +101,7 @@ impl<'b> Cursor<'b> {
         Some(name)
     }
 
-    /// A text without escapes.
+    /// Parses a string without escapes.
     #[inline(always)]
     pub(super) fn text(&mut self) -> Option<&'b str> {
         self.take(b'"')?;
@@ -110,7 +110,7 @@ impl<'b> Cursor<'b> {
         Some(text)
     }
 
-    /// A whole number without a sign. What follows it is looked at by whoever goes on.
+    /// Parses an unsigned integer. The caller must check the byte that follows.
     #[inline(always)]
     pub(super) fn unsigned(&mut self) -> Option<u64> {
         let (number, length) = match self.rest.first_chunk().and_then(few_digits) {
@@ -133,7 +133,7 @@ impl<'b> Cursor<'b> {
             }
             [b'-', rest @ ..] => {
                 self.rest = rest;
-                // Negative zero is a fraction to some.
+                // Leave `-0` to the general parser, because some parsers read it as a float.
                 Some(-(self.unsigned()? as i64)).filter(|&number| number != 0)
             }
             _ => Some(self.unsigned()? as i64),
@@ -150,7 +150,7 @@ fn word(eight: &[u8]) -> u64 {
     u64::from_le_bytes(eight.try_into().expect("eight bytes"))
 }
 
-/// The number that one to fifteen digits are, and how many they are.
+/// Parses one to fifteen digits. Returns the number and the digit count.
 #[inline(always)]
 fn few_digits(bytes: &[u8; 16]) -> Option<(u64, usize)> {
     let (first, second) = (word(&bytes[..8]), word(&bytes[8..]));
@@ -165,7 +165,7 @@ fn few_digits(bytes: &[u8; 16]) -> Option<(u64, usize)> {
     }
 }
 
-/// The same of up to [`DIGITS`] digits, also at the very end of a block.
+/// Like `few_digits`, but for up to [`DIGITS`] digits, and also at the end of a block.
 #[inline(never)]
 fn any_digits(bytes: &[u8]) -> Option<(u64, usize)> {
     let digits = bytes.iter().take_while(|byte| byte.is_ascii_digit());
@@ -176,18 +176,18 @@ fn any_digits(bytes: &[u8]) -> Option<(u64, usize)> {
     (1..=DIGITS).contains(&length).then_some((number, length))
 }
 
-/// How many of eight bytes are digits, up to the first that is none.
+/// The number of leading ASCII digits in eight bytes.
 #[inline]
 fn digits(eight: u64) -> usize {
-    // A digit is below 10 once its upper half is gone, so that adding 118 leaves the highest bit clear. What is carried
-    // over goes to bytes after one that is no digit.
+    // After the XOR a digit is below 10, so adding 118 leaves its high bit clear. A carry only affects bytes after a
+    // non-digit.
     let values = eight ^ (ONES * 0x30);
     let others = (values | values.wrapping_add(ONES * 118)) & HIGH;
     others.trailing_zeros() as usize / 8
 }
 
-/// The number that eight digits are, of which the first ones may be missing: their bytes are zero then. Two neighbours
-/// are put together at a time (Lemire, "Quickly parsing eight digits", 2018).
+/// Converts eight digits to a number; missing leading digits are zero bytes. Each step combines adjacent pairs
+/// (Lemire, "Quickly parsing eight digits", 2018).
 #[inline]
 fn eight_digits(eight: u64) -> u64 {
     let ones = eight & (ONES * 0x0f);
@@ -196,7 +196,7 @@ fn eight_digits(eight: u64) -> u64 {
     hundreds.wrapping_mul(10_000 << 32 | 1) >> 32
 }
 
-/// How many bytes come before the closing quote; nothing if a backslash or a control character comes first.
+/// The number of bytes before the closing quote. `None` if a backslash or a control character comes first.
 #[inline]
 fn unescaped(bytes: &[u8]) -> Option<usize> {
     let mut at = 0;
@@ -215,7 +215,7 @@ fn unescaped(bytes: &[u8]) -> Option<usize> {
     (bytes[at + odd] == b'"').then_some(at + odd)
 }
 
-/// Marks the first of eight bytes that is a quote, a backslash or a control character; marks after it mean nothing.
+/// Sets the high bit of the first quote, backslash or control character in eight bytes. Later bits are unreliable.
 #[inline]
 fn odd(eight: u64) -> u64 {
     let quote = eight ^ (ONES * u64::from(b'"'));

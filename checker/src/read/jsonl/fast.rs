@@ -1,8 +1,8 @@
 //! The fast parser for a line, which handles the usual fields and values without copying.
 //!
-//! What is unusual in any way (escapes, maps, fractions, a field twice, an unknown field, an error) is left to
-//! the long way, which knows all of JSON and says what is wrong. The short way accepts nothing that the long way
-//! would not, and understands it in the same way; a test compares them.
+//! Anything unusual (escapes, maps, fractions, duplicate or unknown fields, errors) is left to the general parser,
+//! which handles all of JSON and reports errors. Every line that the fast parser accepts gives the same result in
+//! the general parser; a test compares them.
 
 use std::num::NonZeroU32;
 
@@ -10,11 +10,11 @@ use super::cursor::Cursor;
 use super::fields::must_say_value;
 use crate::history::{EventKind, Packer, Pool, Word, hash_text};
 
-/// A value that was understood without the history's pool; places are those of the [`Parsed`] it is part of.
+/// A value parsed without the history's pool. Its indexes refer to the [`Parsed`] that contains it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cell {
     Absent,
-    /// Nothing, or a small whole number.
+    /// Nil or a small integer.
     Word(Word),
     Text(u32),
     Pair(u32),
@@ -22,7 +22,7 @@ pub(super) enum Cell {
     Steps(u32),
 }
 
-/// A text without escapes.
+/// A string without escapes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Text {
     pub(super) start: u32,
@@ -30,12 +30,12 @@ pub(super) struct Text {
     pub(super) hash: u64,
 }
 
-/// The place of a name among those of its block.
+/// The index of a name in its block's name table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct NameId(u32);
 
-/// An event of a client. There are millions, and each is written here by one thread and read by another: what most
-/// do not say is apart.
+/// A client event. Millions of these pass from one thread to another, so the rare fields are stored separately to
+/// keep it small.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PlainLine {
     pub(super) index: Option<u64>,
@@ -45,11 +45,11 @@ pub(super) struct PlainLine {
     pub(super) value: Cell,
     pub(super) f: NameId,
     pub(super) kind: EventKind,
-    /// Where the rest is, if it says more.
+    /// The 1-based index of its rare fields, if it has any.
     rest: Option<NonZeroU32>,
 }
 
-/// What only some events say.
+/// The fields that only some events have.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rest {
     pub(super) error: Option<NameId>,
@@ -74,13 +74,13 @@ pub(super) struct Cells {
     pub(super) pairs: Vec<(Cell, Cell)>,
     steps: Packer,
     names: Vec<String>,
-    /// Short names by their hash, as [`Cursor::short`] has them. To search for them instead ends at a place that the
-    /// processor cannot foresee.
+    /// A hash table of short names, packed as by [`Cursor::short`]. A linear search would cause branch
+    /// mispredictions.
     short: Box<[(u64, NameId); 256]>,
     rests: Vec<Rest>,
 }
 
-/// A name is looked for among so many that came last.
+/// How many of the most recent names are searched for a match.
 const NAMES_SEARCHED: usize = 32;
 const NO_NAME: (u64, NameId) = (0, NameId(0));
 
@@ -118,7 +118,7 @@ impl Cells {
         pool.add_packed(self.steps.get(at as usize))
     }
 
-    /// What else a line says.
+    /// The rare fields of a line.
     #[inline]
     pub(super) fn rest(&self, line: &PlainLine) -> &Rest {
         match line.rest {
@@ -127,14 +127,14 @@ impl Cells {
         }
     }
 
-    /// Understands the line that begins somewhere, and says where it ends; or leaves it to the long way.
+    /// Parses the line at `start` and returns it with its end offset. `None` if it needs the general parser.
     #[inline]
     pub(super) fn line(&mut self, bytes: &[u8], start: usize) -> Option<(PlainLine, usize)> {
         let at = Cursor::new(bytes, start);
         self.as_recorded(at).or_else(|| self.in_any_order(at))
     }
 
-    /// A line as our own writer makes it: the fields in its order, and no spaces.
+    /// Parses a line in the exact layout of Ordeal's writer: fixed field order and no spaces.
     #[inline(always)]
     fn as_recorded(&mut self, mut at: Cursor<'_>) -> Option<(PlainLine, usize)> {
         let index = Some(at.past(br#"{"index":"#)?.unsigned()?);
@@ -295,8 +295,8 @@ impl Cells {
         NameId(place as u32)
     }
 
-    /// The steps of a transaction, and the place behind them. Each starts with a string and holds no deeper lists than
-    /// one that was read.
+    /// Parses the steps of a transaction, and returns the cursor after them. Each step must start with a string and
+    /// may contain only flat lists.
     #[inline(never)]
     fn transaction<'b>(&mut self, mut at: Cursor<'b>) -> Option<(Cell, Cursor<'b>)> {
         let start = u32::try_from(self.steps.end()).ok()?;
@@ -310,7 +310,7 @@ impl Cells {
         Some((Cell::Steps(start), at))
     }
 
-    /// A value that is no list of values other than two.
+    /// Parses a scalar or a pair of scalars.
     #[inline(always)]
     fn cell(&mut self, at: &mut Cursor<'_>) -> Option<Cell> {
         if !at.passes(b"[") {
@@ -385,7 +385,7 @@ fn pack_single(at: &mut Cursor<'_>, out: &mut Packer) -> Option<()> {
     Some(())
 }
 
-/// A field that is there twice is unusual.
+/// Sets a field. Returns `None` for a duplicate, which is left to the general parser.
 fn once<T>(field: &mut Option<T>, found: T) -> Option<()> {
     if field.is_some() {
         return None;
@@ -434,7 +434,7 @@ mod tests {
         }
     }
 
-    /// Whether the short way understood the line; if so, then as the long way does.
+    /// Returns whether the fast parser accepts the line. If it does, asserts that the general parser agrees.
     fn agree(line: &[u8]) -> bool {
         let mut cells = Cells::default();
         let Some((plain, end)) = cells.line(line, 0) else {

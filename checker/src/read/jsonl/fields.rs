@@ -11,7 +11,7 @@ use crate::history::{Event, EventKind, Flaw, Name, Nanos, Process, ProcessId, Re
 use crate::read::atom::whole;
 use crate::read::stamp::{Stamp, Unit};
 
-/// The fields of a line as they are met.
+/// The fields parsed from a line.
 #[derive(Debug, Default)]
 pub(super) struct Fields {
     pub(super) index: Option<u64>,
@@ -42,7 +42,7 @@ impl Fields {
         json::parse(line, FieldsReader).map_err(|error| Flaw::Syntax(json::message(&error)))
     }
 
-    /// Whether a line is the beginning of an event, as a killed run leaves it.
+    /// Whether a line is a truncated event, such as a killed run leaves.
     pub(super) fn is_truncated(line: &[u8]) -> bool {
         let ends_early = |line: &[u8]| json::parse(line, FieldsReader).is_err_and(|error| error.is_eof());
         // A number that stops after its sign or point is reported as invalid; one more digit completes it.
@@ -100,7 +100,7 @@ impl Fields {
         values.into_iter().flatten().for_each(equate);
     }
 
-    /// The event of a line that stands for itself.
+    /// Converts a standalone line, which must have an index and a time, to an event.
     pub(super) fn into_event(self) -> Result<Event, Flaw> {
         let index = self.index.ok_or_else(|| missing("index"))?;
         let time = self.time.ok_or_else(|| missing("time"))?;
@@ -109,7 +109,7 @@ impl Fields {
         self.into_event_at(index, time)
     }
 
-    /// The event, where index and time are known from elsewhere.
+    /// Converts to an event with the given index and time.
     pub(super) fn into_event_at(self, index: u64, time: Nanos) -> Result<Event, Flaw> {
         let process = self.process.ok_or_else(|| match &self.process_name {
             None => missing("process"),
@@ -151,12 +151,12 @@ impl Fields {
     }
 }
 
-/// Whether an event must have a value: of a write that said none, the `ok` might seem to say what was written.
+/// Whether an event must have a value. If a write's invocation had none, the response could be mistaken for it.
 pub(super) fn must_say_value(kind: EventKind, f: &str) -> bool {
     kind == EventKind::Invoke && writes(f)
 }
 
-/// What is wrong with a successful read that has no value, if its result seems to be in another field.
+/// The error for a successful read without a value whose result seems to be in another field.
 pub(in crate::read) fn misplaced_result(
     kind: EventKind,
     f: &str,

@@ -1,7 +1,7 @@
 //! The reader of Ordeal's JSON Lines format: a header line, then one event per line.
 //!
-//! Lines are understood in parallel, block by block, and put together in their order by one thread; so whatever
-//! is wrong is said of the same line, and in the same words, as if they had been read one by one.
+//! Blocks of lines are parsed in parallel, and one thread assembles them in order. Errors therefore have the same
+//! line and message as in a sequential read.
 
 mod blocks;
 mod clock;
@@ -29,7 +29,7 @@ use fields::Fields;
 pub(super) use fields::misplaced_result;
 use parsed::{Parsed, Said};
 
-/// Reads a whole text. A last line that was cut off in the middle, as a killed run leaves it, is left out.
+/// Reads a whole history. A truncated last line, such as a killed run leaves, is skipped.
 pub(super) fn read(source: Source<'_>, name: Option<String>) -> Result<History, HistoryError> {
     let (memory_limit, renames) = (source.memory_limit, source.renames.clone());
     let mut lines = JsonLines::new(source, name.clone());
@@ -49,12 +49,12 @@ pub(super) fn read(source: Source<'_>, name: Option<String>) -> Result<History, 
     builder.finish()
 }
 
-/// What takes events in their order.
+/// A consumer of events, which receives them in order.
 pub(crate) trait Sink: Send {
-    /// Where the values of events are put.
+    /// The pool that stores the events' values.
     fn pool(&mut self) -> &mut Pool;
 
-    /// The index of an event that says none.
+    /// The index for an event that has none.
     fn next_index(&self) -> u64;
 
     /// Takes an event of a client.
@@ -63,17 +63,17 @@ pub(crate) trait Sink: Send {
     /// Takes any event.
     fn push_event(&mut self, event: Event, line: u64) -> Result<(), HistoryError>;
 
-    /// Whether it wants no more.
+    /// Whether it needs no more events.
     fn is_done(&self) -> bool {
         false
     }
 
-    /// The process that a name stands for, if it takes named processes.
+    /// The id for a process name, if it supports named processes.
     fn process_named(&mut self, _name: &str) -> Option<ProcessId> {
         None
     }
 
-    /// Refuses to go on at this line if it holds too much.
+    /// Fails at this line if the memory limit is exceeded.
     fn check_memory(&self, _line: u64) -> Result<(), HistoryError> {
         Ok(())
     }
@@ -106,7 +106,7 @@ impl Sink for Builder {
     }
 }
 
-/// Renames the functions of clients on their way to a builder.
+/// Renames client functions before passing events to a builder.
 struct Renaming<'a>(&'a mut Builder, &'a Renames);
 
 impl Sink for Renaming<'_> {
@@ -144,27 +144,27 @@ impl Sink for Renaming<'_> {
     }
 }
 
-/// The lines of a text, on their way to a sink.
+/// Reads JSON Lines and feeds the events to a sink.
 #[derive(Debug)]
 pub(crate) struct JsonLines<'a> {
     blocks: Blocks<'a>,
     name: Option<String>,
-    /// The block that begins the text, and where its first event begins.
+    /// The first block, and the offset of its first event.
     first: Option<(Block, usize)>,
-    /// How many lines were handed on.
+    /// The number of lines consumed.
     line: u64,
     clock: Clock,
-    /// Whether the text has no header, so that another recorder wrote it.
+    /// Whether the file has no header, which means that another recorder wrote it.
     is_foreign: bool,
 }
 
-/// So many blocks are in work for each thread.
+/// The number of blocks per thread in a batch.
 const BLOCKS_PER_THREAD: usize = 3;
-/// No more blocks are read for a batch that has so many bytes, as it soon does if lines are very long.
+/// A batch stops growing at this many bytes, which matters when lines are very long.
 const BATCH_BYTES: usize = 32 << 20;
 
 impl<'a> JsonLines<'a> {
-    /// Lines of a text that error messages call `name`.
+    /// Creates a reader. `name` is used in error messages.
     pub(crate) fn new(source: Source<'a>, name: Option<String>) -> JsonLines<'a> {
         JsonLines {
             blocks: Blocks::new(source),
@@ -176,7 +176,7 @@ impl<'a> JsonLines<'a> {
         }
     }
 
-    /// The header, if the text begins with one. To be asked for once, before anything else.
+    /// Reads the header, if there is one. Must be called exactly once, before anything else.
     pub(crate) fn header(&mut self) -> Result<Option<Header>, HistoryError> {
         while let Some(block) = self.next_block(Vec::new())? {
             let mut from = 0;
@@ -217,10 +217,10 @@ impl<'a> JsonLines<'a> {
         }
     }
 
-    /// Hands every event to a sink.
+    /// Feeds every event to a sink.
     ///
     /// # Errors
-    /// The first line that is no event, or that the sink refuses.
+    /// The error of the first line that is not an event or that the sink rejects.
     pub(crate) fn feed(mut self, sink: &mut impl Sink) -> Result<(), HistoryError> {
         let Some((block, from)) = self.first.take() else {
             return Ok(());
@@ -283,7 +283,8 @@ impl<'a> JsonLines<'a> {
     }
 }
 
-/// The next blocks, understood, in their order. Each is read by the thread that understands it, so that it is near.
+/// Reads and parses the next blocks, and returns them in order. Each thread reads the block that it parses, for
+/// cache locality.
 fn next_batch(blocks: &mut Blocks<'_>, mut rooms: Vec<Parsed>) -> io::Result<Vec<Parsed>> {
     rooms.resize_with(BLOCKS_PER_THREAD * rayon::current_num_threads(), Parsed::default);
     let blocks = Mutex::new((0, blocks, 0));
@@ -316,7 +317,7 @@ struct Putting<'l> {
 }
 
 impl Putting<'_> {
-    /// Gives back the room of what was put.
+    /// Feeds a batch to the sink, and returns its buffers for reuse.
     fn all(&mut self, batch: Vec<Parsed>, sink: &mut impl Sink) -> Result<Vec<Parsed>, HistoryError> {
         let mut rooms = Vec::with_capacity(batch.len());
         for mut parsed in batch {
@@ -396,7 +397,7 @@ impl Putting<'_> {
     }
 }
 
-/// The word of a cell in a pool.
+/// Interns a cell in a pool.
 #[inline(always)]
 fn word(parsed: &Parsed, cell: Cell, pool: &mut Pool) -> Word {
     match cell {
@@ -430,11 +431,11 @@ pub(super) fn header_of(line: &[u8]) -> Result<Option<Header>, Flaw> {
     }
     let json: serde_json::Value = match serde_json::from_slice(line) {
         Ok(json) => json,
-        // Whoever reads events says what is wrong with one.
+        // Let the event parser report the error.
         Err(_) if names("\"type\"") => return Ok(None),
         Err(error) => return Err(Flaw::Syntax(format!("the header is not JSON: {error}"))),
     };
-    // Deeper down either word may mean anything.
+    // Only top-level fields count: either word may also occur inside a value.
     let is_header = json.get("ordeal").is_some() && json.get("type").is_none();
     if !is_header {
         return Ok(None);
@@ -451,16 +452,16 @@ pub(super) fn header_of(line: &[u8]) -> Result<Option<Header>, Flaw> {
         serde_json::from_value(json).map_err(|error| Flaw::Field(format!("the header: {error}")))?;
     header.other.remove("ordeal");
     if header.init.is_some() {
-        // Once more, digit by digit: serde_json rounds whole numbers beyond 64 bits.
+        // Parse `init` again exactly, because serde_json rounds integers beyond 64 bits.
         let fields = Value::from_json(&String::from_utf8_lossy(line)).map_err(Flaw::Syntax)?;
         let mut fields = fields.as_map().unwrap_or_default().iter();
-        let told = fields.find(|(name, _)| name.as_str() == Some("init"));
-        header.init = told.map(|(_, init)| init.clone());
+        let field = fields.find(|(name, _)| name.as_str() == Some("init"));
+        header.init = field.map(|(_, init)| init.clone());
     }
     Ok(Some(header))
 }
 
-/// The event of the `number`th line, with this index if it says none.
+/// Parses the event on line `number`. `index` is used if the line has none.
 pub(crate) fn event_of(line: &[u8], number: u64, index: u64, clock: &mut Clock) -> Result<Event, Flaw> {
     let fields = Fields::read(line)?;
     let time = clock.stamp(fields.time, number)?;
@@ -469,20 +470,20 @@ pub(crate) fn event_of(line: &[u8], number: u64, index: u64, clock: &mut Clock) 
 }
 
 impl Event {
-    /// Reads one line of our own form. Index and time must be given.
+    /// Parses one line of Ordeal's format, which must have an index and a time.
     ///
     /// # Errors
-    /// What is wrong with the line.
+    /// If the line is not a valid event.
     pub fn from_line(line: &[u8]) -> Result<Event, Flaw> {
         Fields::read(line)?.into_event()
     }
 }
 
 impl Header {
-    /// Reads the first line of our own form; `None` if the line is no header but, perhaps, an event.
+    /// Parses the first line of Ordeal's format. `None` if it is not a header; it may then be an event.
     ///
     /// # Errors
-    /// What is wrong with the header.
+    /// If the header is malformed.
     pub fn from_line(line: &[u8]) -> Result<Option<Header>, Flaw> {
         header_of(line)
     }

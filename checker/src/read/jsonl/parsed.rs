@@ -6,29 +6,29 @@ use super::fields::Fields;
 use crate::history::Flaw;
 use crate::read::limits::{MOST_VALUES, TOO_MANY_VALUES};
 
-/// What a line says.
+/// A parsed line.
 #[derive(Debug)]
 pub(super) enum Said {
     Plain(PlainLine),
-    /// What took the long way.
+    /// A line that needed the general parser.
     Odd(Box<Fields>),
 }
 
-/// The lines of a block that are not blank, up to the first that cannot be understood.
+/// The non-blank lines of a block, up to the first malformed one.
 #[derive(Debug, Default)]
 pub(super) struct Parsed {
     pub(super) bytes: Vec<u8>,
     /// Each line with its number, counted from 1 where the block begins.
     pub(super) lines: Vec<(u32, Said)>,
     pub(super) cells: Cells,
-    /// The line that could not be understood.
+    /// The number of the malformed line, and its error.
     pub(super) flaw: Option<(u32, Flaw)>,
-    /// How many lines there are, blank ones too.
+    /// The number of lines, including blank ones.
     pub(super) count: u64,
 }
 
 impl Parsed {
-    /// Gives the room of what is not needed any more; its bytes stay, to be written over.
+    /// Resets this block so that its buffers can be reused. `bytes` is not cleared, only overwritten later.
     pub(super) fn into_room(mut self) -> Parsed {
         self.lines.clear();
         self.cells.clear();
@@ -41,7 +41,7 @@ impl Parsed {
         }
     }
 
-    /// Understands a block from a byte on, in the room of one that is not needed any more.
+    /// Parses a block from offset `from`, reusing the buffers of `room`.
     pub(super) fn from(block: Block, from: usize, room: Parsed) -> Parsed {
         let mut parsed = Parsed {
             bytes: block.bytes,
@@ -63,9 +63,9 @@ impl Parsed {
         parsed
     }
 
-    /// Understands the line that begins here; says where it ends.
+    /// Parses the line at `start` and returns its end offset.
     fn line(&mut self, start: usize) -> usize {
-        // The count of a block of lines fits: a block has fewer bytes.
+        // The line count fits, because a block has fewer than 2^32 bytes.
         let number = self.count as u32;
         if self.bytes.len() - start > MOST_VALUES && has_too_many_values(&self.bytes[start..]) {
             self.flaw = Some((number, Flaw::TooMuch(TOO_MANY_VALUES)));
@@ -83,7 +83,7 @@ impl Parsed {
         }
         match Fields::read(bytes) {
             Ok(fields) => self.lines.push((number, Said::Odd(Box::new(fields)))),
-            // A last line that was cut off in the middle, as a killed run leaves it, is left out.
+            // Skip a truncated last line, such as a killed run leaves.
             Err(_) if ended.is_none() && Fields::is_truncated(bytes) => {}
             Err(flaw) => self.flaw = Some((number, flaw)),
         }

@@ -17,7 +17,7 @@ pub(crate) struct Table {
     pub(super) separator: u8,
 }
 
-/// The header is among so many lines that are not blank.
+/// The header must be within this many non-blank lines.
 const PREAMBLE: usize = 20;
 const MOST_COLUMNS: usize = 4096;
 
@@ -79,7 +79,7 @@ impl<R: BufRead> Rows<R> {
         (0..count).try_for_each(|_| self.from.skip_until(b'\n').map(drop))
     }
 
-    /// Adds a line to the text of the row; says whether there was one.
+    /// Appends a line to the current row. Returns whether there was one.
     fn read_line(&mut self) -> Result<bool, Stop> {
         let room = LONGEST - self.text.len() as u64;
         let read = self.from.by_ref().take(room).read_until(b'\n', &mut self.text);
@@ -190,7 +190,7 @@ impl Columns {
         self.roles.contains(&Some(role))
     }
 
-    /// The names of the columns that mean nothing here.
+    /// The names of the unrecognized columns.
     pub(super) fn ignored(&self) -> Vec<&str> {
         let columns = self.names.iter().zip(&self.roles);
         let ignored = columns.filter(|(name, role)| role.is_none() && !name.is_empty());
@@ -249,7 +249,7 @@ impl Columns {
         value(cell)
     }
 
-    /// A time or value whose meaning depends on how its mark is read. A value with a comma is text, and so has one meaning.
+    /// A time or value whose point or comma is ambiguous. A value with a comma is a string, so it is never ambiguous.
     pub(super) fn ambiguous_number(&self) -> Option<(&'static str, &str)> {
         let time = self.times.ambiguous_point(self.separator);
         match time.or_else(|| self.times.ambiguous_comma()) {

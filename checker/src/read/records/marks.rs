@@ -1,6 +1,6 @@
 //! Detects numbers in a table whose point or comma may be either a decimal mark or a thousands separator.
 
-/// The marks in the numbers of some columns.
+/// The use of points and commas in the numbers of some columns.
 #[derive(Debug, Default)]
 pub(super) struct Marks {
     has_integer: bool,

@@ -4,7 +4,7 @@ use super::roles::{Role, Row};
 use crate::history::{EventKind, Pool, Value, reads, writes};
 use crate::read::Renames;
 
-/// What a record says, without its process, key and times.
+/// The content of a record, without its process, key and times.
 #[derive(Debug)]
 pub(super) struct Meaning {
     pub(super) f: String,
@@ -16,7 +16,7 @@ pub(super) struct Meaning {
     pub(super) assumption: Option<Assumption>,
 }
 
-/// How a response was read that the recorder may have meant otherwise.
+/// An assumption about an ambiguous response, which the recorder may have meant differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Assumption {
     /// A read's error says that the key does not exist, so it returned nil.
@@ -28,7 +28,7 @@ pub(super) enum Assumption {
 }
 
 impl Assumption {
-    /// The warning about so many records, of which the first is on this line.
+    /// The warning for `count` records, the first of which is on `line`.
     pub(super) fn note(self, count: u64, line: u64) -> String {
         let which = format!("({count} in all; the first is on line {line})");
         match self {
@@ -85,8 +85,8 @@ fn means_no_response(message: &str) -> bool {
     letters == "eof" || PARTS.iter().any(|part| letters.contains(part))
 }
 
-/// Whether a register's read has an error, a status or a result that says that the key does not exist. A result that
-/// was written is a value.
+/// Whether the error, status or result of a register read says that the key does not exist. A result that an
+/// earlier record wrote counts as an ordinary value.
 fn found_no_key(row: &Row, f: &str, pool: &Pool) -> bool {
     let says_so = |role| {
         row.get(role)

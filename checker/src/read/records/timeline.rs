@@ -17,7 +17,7 @@ use crate::read::{Renames, Source};
 pub(super) struct Timeline {
     builder: Builder,
     entries: Vec<Entry>,
-    /// Functions and errors, with their numbers.
+    /// Interned function names and errors.
     texts: FxHashMap<String, u32>,
     /// Whether the entries are pairs of an invocation and its completion.
     is_paired: bool,
@@ -87,7 +87,7 @@ impl Timeline {
         self.has_return |= returned.is_some();
         let mut completion = self.entry(&mut row, line, meaning.kind, &meaning.f, meaning.output);
         completion.error = meaning.error.map(|error| self.text(&error));
-        // When an indeterminate operation returned decides nothing, and its client may have gone on before that.
+        // The return time of an indeterminate operation is irrelevant, and its client may have moved on earlier.
         completion.time = returned
             .filter(|_| meaning.kind != EventKind::Info)
             .unwrap_or(call);
@@ -238,8 +238,8 @@ impl Timeline {
         Ok(history)
     }
 
-    /// Puts the operations of each process in their order, which decides between equal times. If those of one process
-    /// overlap, the numbers stand for something else, such as connections, and each operation gets its own process.
+    /// Sorts each process's operations, whose order breaks ties between equal times. If the operations of one process
+    /// overlap, the ids must mean something else, such as connections, and each operation gets its own process.
     fn order_each_process(&mut self) {
         let (operations, _) = self.entries.as_chunks_mut::<2>();
         operations.sort_by_key(|[call, end]| (call.actor, call.time, end.time));
@@ -332,7 +332,7 @@ fn interval(row: &Row) -> Result<(Stamp, Option<Stamp>), String> {
     }
 }
 
-/// The origin and the unit of times. Those that are negative or count from 1970 begin at the first event instead.
+/// The origin and the unit of times. If they are negative or count from 1970, the origin is the first event.
 fn scale(entries: &[Entry]) -> (Stamp, Unit) {
     let times = || entries.iter().map(|entry| entry.time);
     let (first, last) = (

@@ -1,4 +1,4 @@
-//! Absurd sizes, full disks, pipes that nobody reads.
+//! Extreme sizes, full disks and closed pipes.
 
 use std::fs;
 use std::io::{self, Read, Write};
@@ -84,7 +84,7 @@ fn a_clock_that_stands_still_is_fine() {
     }
     assert_eq!(word(&read(lines.as_bytes()), &CheckOptions::default()), "legal");
 
-    // Processes that do one thing after another, all of it within one instant.
+    // Each process runs many operations in sequence, all with the same timestamp.
     let mut lines = String::from("{\"ordeal\":1,\"model\":\"register\"}\n");
     for turn in 0..2000 {
         for process in 0..3 {
@@ -209,7 +209,7 @@ fn what_fails_leaves_what_was_there() {
     ]);
     assert_eq!(run.status.code(), Some(254));
     assert_eq!(fs::read_to_string(&output).expect("there"), "as it was");
-    // What has no word in the other form shows only while writing.
+    // An operation that the target format cannot express is detected only while writing.
     let cas = r#"{"process":0,"type":"invoke","f":"set","key":"a","value":1}
 {"process":0,"type":"ok","f":"set","key":"a","value":1}
 {"process":0,"type":"invoke","f":"cas","key":"a","value":[1,2]}

@@ -1,4 +1,4 @@
-//! The commands convert, stats, cut and generate, and packed and piped input.
+//! The commands convert, stats, cut and generate, and compressed and piped input.
 
 use std::fs;
 use std::io::Write;
@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use super::{checker, own, text};
 
-/// The command with these arguments and this standard input.
+/// Runs the checker with these arguments and this standard input.
 fn piped(arguments: &[&str], input: &[u8]) -> std::process::Output {
     let mut child = Command::new(env!("CARGO_BIN_EXE_checker"))
         .args(arguments)
@@ -15,7 +15,7 @@ fn piped(arguments: &[&str], input: &[u8]) -> std::process::Output {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the command runs");
-    // It stops reading where it finds a violation.
+    // The write may fail, because the checker stops reading at a violation.
     let _ = child.stdin.take().expect("piped").write_all(input);
     child.wait_with_output().expect("it ends")
 }
@@ -179,7 +179,7 @@ fn a_stream_is_judged_like_the_whole() {
     let legal = checker(&arguments).stdout;
     let bug = [&arguments[..], &["--bug", "stale-reads", "--share", "0.001"]].concat();
     let illegal = checker(&bug).stdout;
-    // So little may be held that nearly everything is forgotten on the way.
+    // The memory limit is so low that almost all operations are dropped along the way.
     let stream = ["check", "--stream", "--memory-limit", "1M", "-"];
     for (history, code) in [(&legal, 0), (&illegal, 1)] {
         assert_eq!(piped(&["check", "-q", "-"], history).status.code(), Some(code));

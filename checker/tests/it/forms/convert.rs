@@ -1,4 +1,4 @@
-//! A history in another form is the same history.
+//! Converting a history to another format preserves its meaning.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ fn options(model: Option<ModelName>) -> CheckOptions {
     }
 }
 
-/// Writes a history in a form and reads it again.
+/// Writes a history in a format and reads it back.
 fn converted(history: &History, target: Target, options: &CheckOptions) -> History {
     let mut out = Vec::new();
     let explicit = Explicit::of(history, options).expect("a model");
@@ -26,7 +26,7 @@ fn converted(history: &History, target: Target, options: &CheckOptions) -> Histo
     read(&out)
 }
 
-/// What of a history decides its verdict, in words.
+/// The parts of a history that decide its verdict, as strings.
 fn gist(history: &History) -> Vec<String> {
     let name = |f: &str| match f {
         "get" | "read" => "get".to_owned(),
@@ -110,7 +110,7 @@ fn every_form_keeps_everything_that_decides() {
     }
 }
 
-/// As `jepsen.independent` has it; the reader is told by the header, or, where that is gone, by its options.
+/// The layout of `jepsen.independent`. The reader detects it from the header, or else needs an option.
 #[test]
 fn keys_go_into_values_and_come_out_again() {
     let keyed = simulations(13, 40)
@@ -204,7 +204,7 @@ fn strings_and_numbers_survive_edn() {
     assert_eq!(again.header().model.as_deref(), Some("kv"));
 }
 
-/// Both numbers are one 64-bit float.
+/// Both numbers round to the same 64-bit float.
 #[test]
 fn whole_numbers_keep_all_their_digits() {
     let (one, other) = ("1180591620717411303424", "1180591620717411303425");
@@ -225,12 +225,12 @@ fn whole_numbers_keep_all_their_digits() {
             assert_eq!(word(&again, &options), expected, "{target:?}");
             assert_eq!(again.header().init, history.header().init, "{target:?}");
         }
-        // Results hold of it, whichever way they are written.
+        // The results must still verify after a round trip through JSON.
         let analysis = checker::check(&history, &options).expect("judged");
         let results = serde_json::to_string(&analysis).expect("results");
         let proven = checker::verify(&results, &history, &options);
         assert!(proven.is_ok(), "{proven:?}");
-        // Without the header's word the option's is taken.
+        // Without an initial value in the header, `--init` supplies it.
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("digits.jsonl").display().to_string();
         fs::write(&file, lines.replace(&format!(",\"init\":{one}"), "")).expect("a file");
@@ -239,7 +239,7 @@ fn whole_numbers_keep_all_their_digits() {
     }
 }
 
-/// As a coarse clock has it.
+/// This happens with a coarse clock.
 #[test]
 fn a_process_may_go_on_more_than_once_within_an_instant() {
     let mut lines = "{\"ordeal\":1,\"model\":\"register\"}\n".to_owned();
@@ -284,7 +284,7 @@ fn a_key_value_log_is_what_porcupine_reads() {
     assert_eq!(word(&read(&out), &options(None)), "legal");
 }
 
-/// Every key begins with the empty text there, and everything is text.
+/// In that format, every value is a string and every key starts as the empty string.
 #[test]
 fn a_key_value_log_refuses_what_it_would_say_otherwise() {
     let told = |init: &str, values: &[&str]| {
@@ -314,7 +314,7 @@ fn a_key_value_log_refuses_what_it_would_say_otherwise() {
     }
 }
 
-/// Every history of a corpus keeps its verdict in every form.
+/// Asserts that every history of a corpus keeps its verdict in every format.
 fn keeps_verdicts(folder: &Path) -> usize {
     let list = fs::read_to_string(folder.join("expected.tsv")).expect("the list of expected verdicts");
     let mut converted_ones = 0;
@@ -325,7 +325,7 @@ fn keeps_verdicts(folder: &Path) -> usize {
         let model = model.parse::<ModelName>().expect("a model");
         let history = History::open(folder.join(path), &ReadOptions::default()).expect("a history");
         let wanted = options(Some(model));
-        // Two processes that turn around in one instant: in EDN there are no times, and no order of lines that says it.
+        // Two processes each complete and invoke at one timestamp. EDN orders only by line and cannot express that.
         let is_tied = path.contains("turns-within-an-instant");
         let targets =
             &[Target::JsonLines, Target::EdnVector, Target::EdnLines][..if is_tied { 1 } else { 3 }];

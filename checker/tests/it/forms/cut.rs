@@ -1,4 +1,4 @@
-//! A part of a legal history is legal, and a violation in a part is one of the whole.
+//! Any part of a valid history is valid, and a violation in a part is a violation of the whole.
 
 use std::collections::BTreeSet;
 

@@ -443,7 +443,7 @@ fn tables_keep_intervals_and_values() {
         )
     };
     for (rows, expected) in [
-        // Intervals are closed, except within one process; and a process that overlaps itself is none.
+        // Intervals are closed, except within one process. Process ids are ignored if a process overlaps itself.
         ("0,put,1,,1,2 1,get,,,2,3", "legal"),
         ("0,put,1,,1,2 0,get,,,2,3", "illegal"),
         ("0,put,1,,1,3 0,get,,,2,4", "legal"),

@@ -1,4 +1,4 @@
-//! What other tools write: the lines of a `jepsen.log`, keys within values, models that nothing names.
+//! Jepsen's formats: `jepsen.log` lines, keys inside values, and histories that name no model.
 
 use checker::{CasFail, CheckOptions, ModelName, model_of};
 
@@ -88,7 +88,7 @@ fn a_read_that_asks_for_a_key_gives_the_form_away() {
     assert_eq!(judged(&log(3)), (2, "illegal"));
 }
 
-/// Only a key-value log, which has nothing but texts, begins with the empty text.
+/// Only a key-value log, whose values are all strings, starts with the empty string.
 #[test]
 fn registers_with_keys_begin_as_they_show() {
     let one_by_one = |steps: &[(&str, &str, &str, &str)]| {
@@ -119,7 +119,7 @@ fn registers_with_keys_begin_as_they_show() {
     assert_eq!(one_by_one(&[append, get("\"\"")]), "illegal");
 }
 
-/// What got no answer shows no text, and the nemesis none at all: the rest is still a key-value log.
+/// Failed operations and nemesis events have no string value, but the file is still a key-value log.
 #[test]
 fn a_key_value_log_may_tell_of_failures_and_faults() {
     let log = |more: &str| {
@@ -138,7 +138,7 @@ fn a_key_value_log_may_tell_of_failures_and_faults() {
         log("{:process :nemesis, :type :info, :f :kill, :value [\"n1\"]}\n"),
         "legal"
     );
-    // A number is no text, so that this begins as other histories do.
+    // With a number as a value, this is not a key-value log, so the usual initial value applies.
     let number = "{:process 1, :type :invoke, :f :put, :key \"0\", :value 1}\n";
     assert_eq!(log(number), "illegal");
 }

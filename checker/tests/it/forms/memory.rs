@@ -9,7 +9,7 @@ use flate2::write::GzEncoder;
 
 use super::text;
 
-/// Runs the checker on a file, in an address space of so many MiB.
+/// Runs the checker on a file, with its address space limited to `mebibytes`.
 fn capped(mebibytes: u64, arguments: &[&str], history: &[u8]) -> Output {
     let file = tempfile::NamedTempFile::new().expect("a file");
     fs::write(&file, history).expect("a file");
@@ -23,7 +23,7 @@ fn capped(mebibytes: u64, arguments: &[&str], history: &[u8]) -> Output {
         .expect("the command runs")
 }
 
-/// A gzip file of a beginning and then so many MiB of a repeated text.
+/// A gzip file that holds `beginning`, followed by `mebibytes` MiB of `repeated`.
 fn bomb(beginning: &str, repeated: &str, mebibytes: usize) -> Vec<u8> {
     let gzip = |text: &str| {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::default());

@@ -1,4 +1,4 @@
-//! Forms of histories: packed, converted, cut, counted, and all that is wrong with files and pipes.
+//! History formats: compression, conversion, cutting, statistics, and errors with files and pipes.
 
 mod bad;
 mod commands;
@@ -18,7 +18,7 @@ use std::process::{Command, Output};
 use checker::history::History;
 use checker::{CheckOptions, ReadOptions, Verdict, check};
 
-/// The command with these arguments.
+/// Runs the checker with these arguments.
 fn checker(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_checker"))
         .args(arguments)

@@ -1,4 +1,4 @@
-//! Reading in parallel says the same of the same lines.
+//! Parallel reading gives the same results and errors as sequential reading.
 
 use std::io::Read;
 

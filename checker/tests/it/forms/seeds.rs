@@ -1,4 +1,4 @@
-//! Every seed of the fuzz targets, and random changes of it, through what the targets assert.
+//! Runs the fuzz targets' assertions on every seed and on random mutations of it.
 
 #[allow(unreachable_pub, reason = "public where it is a crate of its own")]
 #[path = "../../../fuzz/src/lib.rs"]
@@ -41,7 +41,7 @@ fn seeds_hold() {
     for (target, asserts) in TARGETS {
         for bytes in seeds(target) {
             asserts(&bytes);
-            // Cut off anywhere, it is still no reason to panic.
+            // Truncated input must not cause a panic either.
             for end in 0..bytes.len().min(400) {
                 asserts(&bytes[..end]);
             }
@@ -49,7 +49,7 @@ fn seeds_hold() {
     }
 }
 
-/// Pieces that some reader gives a meaning.
+/// Tokens that are significant to some reader.
 const PIECES: &str = "\" ' , ; : # #_ #< > #: ^ [ ] { } ( \\ \\u \t \n \r - . e9 M 0 -1 0.5 1e300 é \u{feff} nil null \
                       18446744073709551615 9223372036854775807 :ok :info invoke nemesis 2026-01-01T00:00:00+";
 

@@ -1,5 +1,5 @@
-//! What people do wrong first: files that are none, options that fit nothing, outputs that lead nowhere. Every command
-//! says so in one line and exits with 254.
+//! Common user mistakes: files that are not histories, options that do not apply, and unusable output paths. Every
+//! command reports these in one line and exits with 254.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -13,7 +13,7 @@ use nix::unistd::Pid;
 
 use super::{checker, own, text};
 
-/// Every command that reads a history, with what it needs beside it.
+/// Every command that reads a history, with its required arguments.
 const READING: [&[&str]; 13] = [
     &["check"],
     &["check", "--stream"],
@@ -73,7 +73,7 @@ fn a_file_that_is_no_history_is_one_line_and_254() {
     }
 }
 
-/// What nobody did is legal, and nothing in it can be shown; a file without anything in it is no history.
+/// A history without operations is valid and has no violation to show. An empty file is not a history.
 #[test]
 fn a_header_alone_is_an_empty_history() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -88,7 +88,7 @@ fn a_header_alone_is_an_empty_history() {
         let expected = match command {
             ["minimize" | "cut", ..] => 254,
             ["verify-proof", ..] => continue,
-            // Where nobody read, nothing is known of staleness.
+            // Without reads, staleness is unknown.
             [.., "stale-bound"] => 2,
             _ => 0,
         };
@@ -137,7 +137,7 @@ fn an_output_that_leads_nowhere_is_bad_input() {
     }
 }
 
-/// A recorded history cannot be had again.
+/// A recorded history cannot be reproduced.
 #[test]
 fn no_command_writes_over_the_history_that_it_reads() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -166,7 +166,7 @@ fn no_command_writes_over_the_history_that_it_reads() {
     }
 }
 
-/// Waits for a condition, for as long as a busy machine may need.
+/// Waits for a condition, with a timeout that allows for a busy machine.
 fn wait(what: &str, is_so: impl Fn() -> bool) {
     let begun = Instant::now();
     while !is_so() {
@@ -185,7 +185,7 @@ fn whoever_ends_following_is_told_what_is_known() {
     let folder = tempfile::tempdir().expect("a folder");
     let place = folder.path().join("growing.jsonl");
     let lines = fs::read_to_string(own("stale-read.jsonl")).expect("a history");
-    // Nothing is wrong with the beginning.
+    // The first lines are valid.
     let begun: String = lines.split_inclusive('\n').take(3).collect();
     fs::write(&place, begun).expect("a file");
     let mut follow = Command::new(env!("CARGO_BIN_EXE_checker"))
@@ -195,7 +195,7 @@ fn whoever_ends_following_is_told_what_is_known() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the command runs");
-    // The system says whether a process has begun to look out for Ctrl-C itself.
+    // The signal mask in /proc shows whether the process has started to handle Ctrl-C.
     let looks_out = || {
         let status = fs::read_to_string(format!("/proc/{}/status", follow.id())).expect("it runs");
         let blocked = status.lines().find_map(|line| line.strip_prefix("SigBlk:"));
@@ -214,7 +214,7 @@ fn whoever_ends_following_is_told_what_is_known() {
     assert!(said.contains("stopped before a verdict was reached"), "{said}");
 }
 
-/// A violation that was noticed is one, whether or not somebody waits until it is explained.
+/// A detected violation is reported even if the user interrupts its explanation.
 #[test]
 fn whoever_ends_the_explanation_of_a_violation_is_told_of_it() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -237,7 +237,7 @@ fn whoever_ends_the_explanation_of_a_violation_is_told_of_it() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the command runs");
-    // The system says which threads a process has.
+    // The thread names in /proc show whether the explanation has started.
     let explains = || {
         let threads = fs::read_dir(format!("/proc/{}/task", follow.id())).expect("it runs");
         let mut names =
@@ -255,13 +255,13 @@ fn whoever_ends_the_explanation_of_a_violation_is_told_of_it() {
     assert!(said.starts_with(&format!("{path}: ")), "{said}");
 }
 
-/// However a command ends in the middle, the folder is as it was.
+/// An interrupted command leaves the directory unchanged.
 #[test]
 fn nothing_is_left_of_what_was_interrupted() {
     let folder = tempfile::tempdir().expect("a folder");
     let place = folder.path().join("endless.jsonl");
     fs::write(&place, "as it was").expect("a file");
-    // Whoever starts the tests in the background may have Ctrl-C ignored, and children inherit that.
+    // Tests run in the background may have SIGINT ignored, and child processes inherit that.
     let mut child = Command::new("env")
         .args(["--default-signal=INT", env!("CARGO_BIN_EXE_checker")])
         .args(["generate", "--operations", "1000000000000"])
@@ -279,7 +279,7 @@ fn nothing_is_left_of_what_was_interrupted() {
     interrupt(&child);
     assert_eq!(child.wait().expect("it ends").code(), None, "by the signal");
     assert_eq!(fs::read_to_string(&place).expect("there"), "as it was");
-    // Not every file system has files without a name.
+    // Not every file system supports unnamed files.
     if nameless {
         assert_eq!(names(folder.path()), ["endless.jsonl"]);
     }

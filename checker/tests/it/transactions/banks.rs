@@ -1,4 +1,4 @@
-//! Banks that lose transfers or show old balances while their sums stay right, and banks that do not.
+//! Correct banks, and banks that lose transfers or return stale balances while their totals stay correct.
 
 use checker::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
 use checker::transactions::{AnomalyKind, ConsistencyModel, TransactionOptions, bank};
@@ -11,24 +11,24 @@ use super::{proof, setting};
 
 const ACCOUNTS: usize = 4;
 
-/// What is wrong with a bank.
+/// The bug to plant in a bank.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
     None,
-    /// A transfer in so many is acknowledged and not done.
+    /// One transfer in this many is acknowledged but not applied.
     Lost(u32),
-    /// A read in so many shows what was there some transfers ago.
+    /// One read in this many returns the balances from several transfers ago.
     Old(u32),
 }
 
-/// One client's operation that is under way.
+/// A client's open operation.
 struct Open {
     transfer: Option<(usize, usize, i64)>,
     read: Option<[i64; ACCOUNTS]>,
     done: bool,
 }
 
-/// Clients of a bank that does one thing after the other, at some moment between question and answer.
+/// Simulates a bank that applies each operation atomically, at some point between request and response.
 fn run(seed: u64, bug: Bug, steps: usize) -> History {
     let mut rng = ChaCha12Rng::seed_from_u64(seed);
     let mut balances = vec![[20_i64; ACCOUNTS]];
@@ -78,7 +78,7 @@ fn run(seed: u64, bug: Bug, steps: usize) -> History {
                     }
                     None => ("transfer", json!(null)),
                 };
-                // A client that hears nothing does not come back.
+                // A client that gets no response continues as a new process.
                 if under_way.transfer.is_some() && rng.random_ratio(1, 40) {
                     say(EventKind::Info, f, Value::from(value));
                     names[at] += open.len() as u64;
@@ -175,7 +175,7 @@ fn a_lost_transfer_is_shown_with_what_explains_it() {
         "{:?}",
         analysis.not
     );
-    // Nothing but time tells that it came too late.
+    // Only real time shows that the read is stale.
     let mut weaker = options();
     weaker.consistency_models = vec![ConsistencyModel::Serializable];
     assert_eq!(bank(&history, &weaker).expect("a bank").valid, Validity::True);
@@ -193,7 +193,7 @@ fn a_lost_transfer_is_shown_with_what_explains_it() {
     assert_eq!(check(&small, &asked).expect("judged").verdict.exit_code(), 1);
 }
 
-/// Key, function, question and answer.
+/// Key, function, request and response.
 type Line = (
     Option<&'static str>,
     &'static str,
@@ -216,7 +216,7 @@ fn told(lines: &[Line]) -> History {
     History::from_events(Header::for_model("bank"), events).expect("the events pair")
 }
 
-/// What is said of them by a model that keeps time and by one that does not.
+/// The verdicts under one model that respects real time and one that does not.
 fn said(lines: &[Line]) -> [Validity; 2] {
     let history = told(lines);
     [
@@ -232,7 +232,7 @@ fn said(lines: &[Line]) -> [Validity; 2] {
     })
 }
 
-/// The first balance that is read tells as well: before its transfers an account held nothing at least.
+/// The first balance read is also checked: before its transfers, an account cannot have been negative.
 #[test]
 fn no_account_begins_with_less_than_nothing() {
     let paid = (

@@ -1,4 +1,4 @@
-//! The command line: verdicts, exit codes, and what is said.
+//! The command line: verdicts, exit codes and messages.
 
 use std::process::{Command, Output};
 

@@ -1,4 +1,4 @@
-//! Histories that other tools were tried on, where they are at hand.
+//! The test histories of other tools, if they are available.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Input that cannot be judged is refused with the place and what would mend it.
+//! Input that cannot be checked is rejected with its location and a suggested fix.
 
 use checker::ReadOptions;
 use checker::history::{Event, EventKind, Header, History, HistoryError, Nanos, Process, ProcessId, Value};
@@ -97,7 +97,7 @@ fn every_model_is_known_by_both_names() {
         error.contains("serialisable") && error.contains("snapshot-isolation"),
         "{error}"
     );
-    // Those of single operations say what to ask instead.
+    // For a non-transactional consistency model, the error names the one to use instead.
     for (name, instead) in [
         ("linearizable", "strict-serializable"),
         ("sequential", "strong-session-serializable"),
@@ -190,7 +190,7 @@ fn accounts_must_add_up() {
             "transfer",
             r#"{"from": 0, "to": 1, "amount": 3}"#,
         )];
-        // It stays open: nobody knows when it happens.
+        // The write stays open, so it may take effect at any time.
         events[0].process = Process::Client(ProcessId(9));
         for read in reads {
             let next = events.len() as u64;
@@ -231,7 +231,7 @@ fn accounts_must_add_up() {
 #[test]
 fn groups_are_compared_within_themselves() {
     let kinds = |reads: &[&str]| -> usize {
-        // All at once, so that time says nothing.
+        // All reads are concurrent, so real time does not order them.
         let of_kind = |kind: EventKind| {
             let numbered = reads.iter().zip(0u64..);
             numbered.map(move |(read, process)| {
@@ -256,9 +256,9 @@ fn groups_are_compared_within_themselves() {
     );
     assert_eq!(kinds(&[first, second]), 1);
     assert_eq!(kinds(&[first, r#"[["r", 2, 1], ["r", 1, 1]]"#]), 0);
-    // Every key is written once, so one of them saw what nobody wrote.
+    // Every key is written once, so one of the reads saw a value that was never written.
     assert_eq!(kinds(&[first, r#"[["r", 2, 1], ["r", 1, 3]]"#]), 1);
-    // Other keys beside them: another group.
+    // A read of a different set of keys belongs to another group.
     assert_eq!(
         kinds(&[first, r#"[["r", 2, 1], ["r", 1, null], ["r", 3, null]]"#]),
         0

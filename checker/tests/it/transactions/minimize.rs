@@ -1,9 +1,9 @@
-//! A smaller history shows the same violation: whoever wrote what was read comes along.
+//! A minimized history shows the same violation, and keeps the writers of the values that it reads.
 
 use checker::history::History;
 use checker::{Anomaly, CheckOptions, ReadOptions, Verdict, check, minimize};
 
-/// Operations one after another, `process f key value -> value` a line; `-` is no key.
+/// Builds a serial history from lines of `process f key value -> value`. `-` means no key.
 fn told(header: &str, lines: &str) -> History {
     let mut text = header.to_owned() + "\n";
     for line in lines.lines().map(str::trim).filter(|line| !line.is_empty()) {
@@ -34,7 +34,7 @@ fn anomaly(history: &History) -> String {
     }
 }
 
-/// How many operations are left; they show what the whole history shows.
+/// Minimizes a history, asserts that it shows the same violation, and returns the number of operations left.
 fn left(history: &History) -> usize {
     let options = CheckOptions::default();
     let analysis = check(history, &options).expect("judged");
@@ -61,7 +61,7 @@ fn the_writers_of_what_was_read_are_kept() {
     assert_eq!(left(&stale), 3);
 }
 
-/// Two transactions each come before the other, by the order of their appends, which only a third one shows.
+/// Two transactions form a cycle through the order of their appends, which only a third one reveals.
 #[test]
 fn whoever_shows_the_order_of_writes_is_kept() {
     let mut lines = String::new();
@@ -82,7 +82,7 @@ fn every_model_keeps_what_it_must_know_to_find_the_same() {
         0 read - null -> {"a":4,"b":6}
         0 read - null -> {"a":4,"b":5}
     "#;
-    // The increments that were seen.
+    // The observed increments are kept.
     let numbers = r#"
         0 inc k null -> 1
         0 inc k null -> 2
@@ -92,7 +92,7 @@ fn every_model_keeps_what_it_must_know_to_find_the_same() {
         1 read k null -> 3
         1 read k null -> 2
     "#;
-    // The writes that were told.
+    // The writes that a watch reported are kept.
     let watches = r#"
         0 set x 1 -> 1
         0 set x 2 -> 2

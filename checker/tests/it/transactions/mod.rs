@@ -1,4 +1,4 @@
-//! Transactions: told scenarios, the corpus, random histories against brute force, simulated stores.
+//! Transactions: scripted scenarios, the corpus, random histories against brute force, and simulated stores.
 
 mod banks;
 mod command;

@@ -1,4 +1,4 @@
-//! Small random histories of numbers that only grow, judged by the checker and by trying every order.
+//! Compares the checker with brute force on small random histories of the monotonic model.
 
 use checker::Validity;
 use checker::history::History;
@@ -10,7 +10,7 @@ use serde_json::json;
 use super::{proof, setting, streams};
 
 const KEYS: usize = 3;
-/// Shows that revisions are of the whole store, and makes every history evidence.
+/// Shows that revisions are store-wide, and makes every history conclusive.
 const PRELUDE: &str =
     "0..1 inc p null -> ok 1 rev 1\n2..3 inc p null -> ok 2 rev 5\n4..5 read p null -> ok 2\n";
 
@@ -33,7 +33,7 @@ struct Op {
     deed: Deed,
 }
 
-/// A store that now and then shows a key one behind.
+/// Simulates a store that occasionally returns a key's previous number.
 fn simulate(seed: u64) -> Vec<Op> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let (mut numbers, count) = ([0; KEYS], rng.random_range(4..11));
@@ -72,7 +72,7 @@ fn simulate(seed: u64) -> Vec<Op> {
         }
     };
     let mut ops: Vec<Op> = (0..count).map(turn).collect();
-    // Most who were answered come again.
+    // Most processes that got a response are reused.
     ops.sort_by_key(|op| op.begin);
     let mut free: Vec<(usize, i64)> = Vec::new();
     for op in ops
@@ -110,7 +110,7 @@ fn line(
     format!("p{process} {begin}..{end} {said}\n")
 }
 
-/// Whether some order of what is left goes on from these numbers and this revision.
+/// Whether the remaining operations can be ordered, starting from these numbers and this revision.
 fn explains(left: &[&Op], numbers: [i64; KEYS], newest: i64, respects: Evidence) -> bool {
     let answered = || {
         left.iter()
@@ -194,7 +194,7 @@ fn numbers_are_illegal_if_no_order_explains_them() {
     }
 }
 
-/// By the clock either read may have come before the other's increment, but not both.
+/// By their timestamps, either read may precede the other process's increment, but not both.
 #[test]
 fn processes_that_turn_around_within_one_instant_keep_their_order() {
     let text = br#"{"ordeal":1,"model":"monotonic"}

@@ -1,4 +1,4 @@
-//! Decides by trying everything. Slow, and too simple to be wrong.
+//! A brute-force oracle: slow, but simple enough to trust.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ pub(crate) struct Txn {
     pub(crate) steps: Vec<(String, Value, Value)>,
 }
 
-/// Which orders count.
+/// The constraints that an order must respect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Respect {
     Nothing,
@@ -61,7 +61,7 @@ impl Txn {
         }
     }
 
-    /// Runs against a state; what its writes make of it, if its reads are right.
+    /// Applies the transaction to a state. Returns the new state, or `None` if a read does not match.
     fn run(&self, state: &BTreeMap<Value, Value>) -> Option<BTreeMap<Value, Value>> {
         let mut state = state.clone();
         for (f, key, value) in &self.steps {
@@ -93,14 +93,14 @@ impl Txn {
     }
 }
 
-/// Whether some order of the transactions, one after the other, explains every read.
+/// Whether some serial order of the transactions explains every read.
 pub(crate) fn serializable(transactions: &[Txn], respect: Respect) -> bool {
     let mut left: Vec<&Txn> = transactions.iter().collect();
     any_order(&BTreeMap::new(), &mut left, respect)
 }
 
 fn any_order(state: &BTreeMap<Value, Value>, left: &mut Vec<&Txn>, respect: Respect) -> bool {
-    // Those of unknown outcome may be left out.
+    // Indeterminate transactions may be omitted.
     if left.iter().all(|txn| txn.end.is_none()) {
         return true;
     }
@@ -118,9 +118,9 @@ fn any_order(state: &BTreeMap<Value, Value>, left: &mut Vec<&Txn>, respect: Resp
     false
 }
 
-/// Whether some order of commits, with a snapshot for each transaction taken at some commit before its own, and
-/// no two transactions writing one key at a time, explains every read (generalized snapshot isolation, Elnikety,
-/// Pedone & Zwaenepoel 2005).
+/// Whether some commit order explains every read, where each transaction reads a snapshot from an earlier commit and
+/// no two concurrent transactions write the same key (generalized snapshot isolation, Elnikety, Pedone & Zwaenepoel
+/// 2005).
 pub(crate) fn snapshots(transactions: &[Txn], respect: Respect) -> bool {
     let mut left: Vec<&Txn> = transactions.iter().collect();
     any_commits(&mut vec![BTreeMap::new()], &mut Vec::new(), &mut left, respect)

@@ -1,4 +1,4 @@
-//! What is said of transactions is proven by code that knows nothing of the graph; and no forged proof holds.
+//! Results for transactions are verified independently of the dependency graph, and forged proofs are rejected.
 
 use checker::history::History;
 use checker::transactions::{
@@ -26,7 +26,7 @@ pub(crate) fn proof(results: &Json, history: &History, model: &str, options: &Tr
     verify(&results.to_string(), history, &options).unwrap()
 }
 
-/// Every no is proven; a yes is where an order is to be expected.
+/// Asserts that an invalid verdict is proven, and a valid one too if it should have a witness.
 pub(crate) fn proven(
     history: &History,
     model: &str,
@@ -63,7 +63,7 @@ fn every_scenario_is_proven() {
             "{name}: {proof:?}\n{results}"
         );
         assert!(!matches!(proof, Proof::Wrong(_)), "{name}: {proof:?}\n{results}");
-        // What a run keeps is said in the terms of the other models.
+        // A run stores its results in the format that the other models use.
         let options = CheckOptions {
             model: Some(model.parse().unwrap()),
             init: options.registers.init.clone(),
@@ -79,7 +79,7 @@ fn every_scenario_is_proven() {
     }
 }
 
-/// The results with another value at a place.
+/// The results with the value at a JSON pointer replaced.
 fn with(results: &Json, place: &str, value: Json) -> Json {
     let mut forged = results.clone();
     *forged
@@ -88,7 +88,7 @@ fn with(results: &Json, place: &str, value: Json) -> Json {
     forged
 }
 
-/// Forgeries of what proves the results, each with what was done.
+/// Forged versions of the proof, each with a description of the change.
 fn forgeries(results: &Json) -> Vec<(String, Json)> {
     let mut forged = Vec::new();
     let mut put = |place: String, value: Json| {
@@ -159,10 +159,10 @@ fn no_forged_proof_holds() {
             match proof(&forged, &history, model, &options) {
                 Proof::Wrong(fault) => {
                     tried += 1;
-                    // Where only the words differ, what they tell of may well be so.
+                    // If only the wording differs, the claim itself may still be true.
                     independently += usize::from(!fault.problem.contains("but these operations give"));
                 }
-                // Without a witness a yes is none that can be checked.
+                // A valid verdict without a witness cannot be verified.
                 Proof::Undecided(_) if what.starts_with("/valid") => {}
                 other => panic!("{name}, {what}: {other:?}\n{forged}"),
             }
@@ -204,7 +204,7 @@ fn an_order_that_explains_nothing_is_found_out() {
     }
 }
 
-/// What is exactly decided is either true of a history or not, whatever it was found of.
+/// A claim that is verified exactly is true or false of a history, whichever history it came from.
 #[test]
 fn results_of_another_history_hold_only_if_they_are_true_of_it() {
     let mut alike = 0;
@@ -224,7 +224,7 @@ fn results_of_another_history_hold_only_if_they_are_true_of_it() {
                     (history, results)
                 })
                 .collect();
-            // What the results name counts where the options name nothing.
+            // If the options name no consistency model, those in the results apply.
             let unasked = TransactionOptions {
                 consistency_models: Vec::new(),
                 ..options
@@ -257,7 +257,7 @@ fn results_of_another_history_hold_only_if_they_are_true_of_it() {
     assert!(alike > 0);
 }
 
-/// What every other model's results say, too: as a run and `checker follow` write them.
+/// The results in the format common to all models, as a run and `checker follow` write them.
 fn told(history: &History, options: &TransactionOptions) -> Json {
     let options = CheckOptions {
         transactions: options.clone(),
@@ -280,7 +280,7 @@ fn a_violation_does_not_end_with_what_got_no_answer() {
 
 #[test]
 fn results_are_held_to_the_consistency_models_that_they_name() {
-    // In order only without the clock: the read comes first.
+    // Valid only if real time is ignored: the read is ordered first.
     let history = script::history("list-append", "0-1 append x 1\n2-3 r x []\n");
     let asked = |model| TransactionOptions {
         consistency_models: vec![model],
@@ -300,7 +300,7 @@ fn results_are_held_to_the_consistency_models_that_they_name() {
         matches!(&shown, Proof::Wrong(fault) if fault.place == "consistency_models"),
         "{shown:?}"
     );
-    // Nor does the same order hold for more.
+    // The same order does not prove a stronger model either.
     let forged = with(&results, "/consistency_models", json!(["strict-serializable"]));
     let shown = proof(&forged, &history, "list-append", &unasked);
     assert!(matches!(shown, Proof::Wrong(_)), "{shown:?}");
@@ -319,7 +319,7 @@ fn what_no_order_explains_is_told_with_few_transactions() {
     assert!(matches!(proof, Proof::Holds { .. }), "{proof:?}\n{results}");
 }
 
-/// T1 replaced what T0 wrote, by what it read; process 1 says so too.
+/// T1's read shows that it overwrote T0's write, and so does the order of process 1.
 #[test]
 fn a_cycle_is_told_as_no_weaker_one_than_it_is() {
     let history = script::history(

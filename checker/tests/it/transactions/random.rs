@@ -1,4 +1,4 @@
-//! Small random histories, legal and illegal, judged by the graph and by brute force.
+//! Compares the graph checker with brute force on small random histories, valid and invalid.
 
 use checker::Validity;
 use checker::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 use super::oracle::{self, Respect, Txn};
 use super::{proof, setting};
 
-/// A small history of some store: mostly one that breaks things, sometimes with one read changed by hand.
+/// A small history of a random store, usually a faulty one, and sometimes with one read altered.
 pub(crate) fn random_history(seed: u64, workload: Workload) -> History {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let stores = [
@@ -45,7 +45,7 @@ pub(crate) fn random_history(seed: u64, workload: Workload) -> History {
     }
 }
 
-/// The same with one read of a completion changed: to another version, or to something else entirely.
+/// The history with one read result changed to another version, or to an unrelated value.
 fn disturbed(history: &History, rng: &mut ChaCha8Rng) -> History {
     let victim = rng.random_range(0..history.len());
     rewritten(history, |at, value| match at == victim {
@@ -54,7 +54,7 @@ fn disturbed(history: &History, rng: &mut ChaCha8Rng) -> History {
     })
 }
 
-/// The same with other values in the `ok`s, which `change` makes from an operation's number and its value.
+/// The history with each `ok` value replaced by `change`, which gets the operation's index and its value.
 pub(crate) fn rewritten(history: &History, mut change: impl FnMut(usize, Value) -> Value) -> History {
     let mut events = Vec::new();
     for (at, operation) in history.operations().enumerate() {
@@ -149,15 +149,15 @@ fn shown(transactions: &[Txn]) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// What was counted over all cases, so that a test that never met an illegal history does not pass.
+/// Counts over all cases, so that a test that never met an invalid history fails.
 #[derive(Default, Debug)]
 struct Seen {
     legal: u64,
     illegal: u64,
 }
 
-/// How many histories are many enough that chance does not decide which shares of them are of which kind. Fewer are
-/// tried to repeat one, or for a first look.
+/// The number of cases from which the proportions of outcomes are stable enough to assert. Fewer cases are used to
+/// reproduce a failure or for a quick run.
 const MANY: u64 = 500;
 
 impl Seen {
@@ -252,7 +252,7 @@ fn lists_are_isolated_exactly_if_some_snapshots_explain_them() {
     }
 }
 
-/// All at once on few keys, at a store where every commit wins: here the order of unread appends decides.
+/// Concurrent transactions on few keys, where every commit succeeds. The order of unread appends decides the verdict.
 #[test]
 fn unread_appends_are_illegal_exactly_if_they_must_have_overlapped() {
     let (first, cases) = (setting("CHECKER_SEED", 1), setting("CHECKER_CASES", 2000));
@@ -281,7 +281,7 @@ fn unread_appends_are_illegal_exactly_if_they_must_have_overlapped() {
     assert!(cases < MANY || by_search > 0);
 }
 
-/// The store reads from a snapshot, keeps appends aside, and lets every commit win.
+/// The store reads from a snapshot, buffers appends until commit, and never aborts.
 #[test]
 fn appends_that_wait_for_their_commit_are_read_committed() {
     let mut moved = 0;
@@ -383,7 +383,7 @@ fn registers_are_strongly_isolated_exactly_if_some_snapshots_explain_them() {
     );
 }
 
-/// The oracle itself, on cases that are beyond doubt.
+/// Tests the oracle itself on obvious cases.
 #[test]
 fn brute_force_knows_skew_from_order() {
     let event = |index, process, kind, value: &str| {

@@ -1,6 +1,6 @@
-//! Told scenarios: what happened above the line, what must be said of it below.
+//! Scenario files: the history is above the separator line, and the expected output below it.
 //!
-//! `UPDATE_SCENARIOS=1` writes what is said now below the line, for a person to read before it is committed.
+//! `UPDATE_SCENARIOS=1` rewrites the expected output. Review the result before committing it.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -37,7 +37,7 @@ fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/transactions/scenarios")
 }
 
-/// Every scenario: its name and what is above the line.
+/// Every scenario's name and the text above its separator line.
 pub(crate) fn all() -> Vec<(String, String)> {
     let folder = folder();
     let files = fs::read_dir(&folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
@@ -52,7 +52,7 @@ pub(crate) fn all() -> Vec<(String, String)> {
     all
 }
 
-/// What happened, by which model, and what is to be satisfied.
+/// Parses a scenario into its history, its model and the options to check it with.
 pub(crate) fn scenario(text: &str) -> (History, &str, TransactionOptions) {
     let (above, _) = text.split_once(LINE).unwrap_or((text, ""));
     let mut options = TransactionOptions::default();

@@ -1,7 +1,7 @@
 //! Histories as a few lines of text.
 //!
-//! One transaction a line: when it was invoked and completed, how it ended if not ok, its process if it matters,
-//! and its steps.
+//! Each line is one transaction: its invocation and completion times, its outcome unless it is ok, its process if
+//! that matters, and its steps.
 //!
 //! ```text
 //! 0-3       append x 1; r y []

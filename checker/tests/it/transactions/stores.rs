@@ -1,4 +1,4 @@
-//! Runs of simulated stores: what a store guarantees is never denied, what it breaks is found by its name.
+//! Simulated stores: the models that a store guarantees always hold, and its anomalies are found and named.
 
 use checker::Validity;
 use checker::transactions::{
@@ -8,14 +8,14 @@ use checker::transactions::{
 
 use super::setting;
 
-/// What is known of a store.
+/// The expected behaviour of a store.
 struct Known {
     store: Store,
-    /// Guaranteed.
+    /// The models that it guarantees.
     keeps: &'static [ConsistencyModel],
-    /// Violated so often that every run of some length shows it.
+    /// The models that it violates in every sufficiently long run.
     breaks: &'static [ConsistencyModel],
-    /// Among what a run of lists shows.
+    /// Anomalies that a list-append run must show.
     shows: &'static [AnomalyKind],
 }
 
@@ -138,7 +138,7 @@ fn run(known: &Known, workload: Workload, seed: u64) {
             );
         }
     }
-    // Of registers the order of versions is known in part only: some violations cannot be shown.
+    // The version order of registers is only partly known, so some violations cannot be detected.
     if workload == Workload::RwRegister {
         let seen = all.valid == Validity::False;
         assert_eq!(seen, !known.breaks.is_empty(), "{name}: {:?}", all.sentence);
@@ -225,7 +225,7 @@ fn simulations_repeat() {
     }
 }
 
-/// What was not looked for is not there to be called legal.
+/// If the cycle search did not run, the history must not be reported as valid.
 #[test]
 fn without_time_cycles_are_unknown() {
     let simulation = TransactionSimulation {

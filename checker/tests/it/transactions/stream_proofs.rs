@@ -1,4 +1,4 @@
-//! What is said of watches and of numbers that only grow is derived a second time, and no forgery holds.
+//! Results for the watch and monotonic models are verified independently, and forgeries are rejected.
 
 use std::collections::BTreeSet;
 
@@ -51,7 +51,7 @@ fn proof(results: &Json, history: &History) -> Proof {
     verify(&results.to_string(), history, &CheckOptions::default()).expect("results")
 }
 
-/// As results tell an operation.
+/// An operation as it appears in results.
 fn told(operation: Operation<'_>) -> Json {
     json!({
         "id": operation.id().0,
@@ -66,7 +66,7 @@ fn told(operation: Operation<'_>) -> Json {
     })
 }
 
-/// Whether it was refused for what the history says, and not for its words.
+/// Whether the proof was rejected for its content rather than its wording.
 fn is_refused_for_what_it_says(proof: &Proof) -> bool {
     match proof {
         Proof::Wrong(fault) => !fault.problem.contains("but these operations give"),
@@ -86,7 +86,7 @@ fn a_yes_and_a_no_are_proven() {
             Proof::Holds { shown: found, .. } => assert!(found.starts_with(shown), "{found}\n{results}"),
             other => panic!("{other:?}\n{results}"),
         }
-        // As `check --json` says it, with all that is wrong and not the worst alone.
+        // The format of `check --json`, which has every anomaly and not only the worst.
         let model = results["model"]
             .as_str()
             .expect("a model")
@@ -100,7 +100,7 @@ fn a_yes_and_a_no_are_proven() {
     }
 }
 
-/// Every operation, and every two, are said to be wrong in every way.
+/// Forges every kind of anomaly for every operation and every pair of operations.
 #[test]
 fn no_accusation_of_a_legal_history_holds() {
     let mut tried = 0;
@@ -155,17 +155,17 @@ fn no_praise_of_an_illegal_history_holds() {
     }
 }
 
-/// What is found, and what else may be said of the same operations and is true.
+/// Pairs of a reported anomaly and another one that is also true of the same operations.
 const ALSO: [(&str, &str); 5] = [
-    // Told before it was written, it had its revision before the write began.
+    // A change reported before it was written had its revision before the write began.
     ("garbage-read", "revision-order"),
-    // Made a second time, after it had been seen.
+    // The number was produced a second time, after it had been observed.
     ("lost-update", "stale-read"),
-    // One process saw less than it had seen, and so did everybody.
+    // A read that goes backwards within one process also goes backwards in real time.
     ("non-monotonic", "stale-read"),
-    // Seen before it was asked for, it was made after somebody had seen it.
+    // A value read before it was requested was written after it had been observed.
     ("stale-read", "revision-order"),
-    // A cas that follows what it did not expect has found an old value.
+    // A cas that follows a value other than the expected one has read a stale value.
     ("watch-disagreement", "stale-read"),
 ];
 
@@ -211,7 +211,7 @@ fn no_operation_of_an_accusation_can_be_left_out_or_changed() {
     assert_eq!(as_true, ALSO);
 }
 
-/// Imported histories are ordered by their lines: what their clocks say decides nothing.
+/// Imported histories are ordered by line, so their timestamps do not affect the verdict.
 #[test]
 fn clocks_of_imported_histories_decide_nothing() {
     let text = |first: u64, second: u64| {
@@ -234,7 +234,7 @@ fn clocks_of_imported_histories_decide_nothing() {
             matches!(verdict, Verdict::Illegal(_)),
             "{first} {second}: {verdict:?}"
         );
-        // The read that saw nothing was asked before the number was made, whatever its clock says.
+        // The empty read was invoked before the increment, whatever its timestamp says.
         let mut lines: Vec<String> = text(first, second).lines().map(str::to_owned).collect();
         let late = lines.remove(2);
         lines.insert(0, late);

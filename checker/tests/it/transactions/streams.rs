@@ -1,10 +1,10 @@
-//! Watches and numbers that only grow: histories that are legal, and one for every way to be illegal.
+//! The watch and monotonic models: valid histories, and an invalid one for each anomaly.
 
 use checker::history::History;
 use checker::{CheckOptions, Limit, ReadOptions, Verdict, check};
 
-/// One operation a line: `[pN ]from..to f key input -> outcome output [rev N]`, with times in ms, by process N or
-/// one of its own.
+/// One operation per line: `[pN ]from..to f key input -> outcome output [rev N]`, with times in ms. Without `pN`,
+/// the operation gets its own process.
 pub(crate) fn history(model: &str, operations: &str) -> History {
     let mut events = Vec::new();
     let lines = operations.lines().map(str::trim).filter(|line| !line.is_empty());
@@ -47,7 +47,7 @@ pub(crate) fn history(model: &str, operations: &str) -> History {
     History::read(text.as_bytes(), None, &ReadOptions::default()).expect("a history")
 }
 
-/// The verdict: `legal`, the name of the anomaly, or why nobody knows.
+/// The verdict: `legal`, the name of the anomaly, or the reason why it is unknown.
 fn verdict(model: &str, operations: &str) -> String {
     let analysis = check(&history(model, operations), &CheckOptions::default()).expect("judged");
     match analysis.verdict {
@@ -72,30 +72,30 @@ pub(crate) const WRITES: &str = "
 ";
 
 pub(crate) const LEGAL_WATCHES: &[&str] = &[
-    // From the beginning, and resumed where it was cut.
+    // A watch from the beginning, and one that resumes from a later revision.
     r#"60..70 watch - {"from":0} -> ok [[5,"a",1],[7,"b",1]]
            80..90 watch - {"from":7} -> ok [[8,"a",2]]"#,
-    // A list that was set is no cas.
+    // A set of a list is not a cas.
     r#"51..52 set c 3 -> ok 3 rev 9
            53..54 set c [1,2] -> ok [1,2] rev 10
            60..70 watch - {"from":0} -> ok [[5,"a",1],[7,"b",1],[8,"a",2],[9,"c",3],[10,"c",[1,2]]]"#,
-    // It lags: nothing is left out between what it told.
+    // The watch lags, but has no gap.
     r#"60..70 watch - {"from":0} -> ok [[5,"a",1],[7,"b",1]]"#,
-    // Nothing to tell, and one that never answered.
+    // An empty watch, and one that failed.
     r#"60..70 watch - {"from":0} -> ok [[5,"a",1],[7,"b",1],[8,"a",2]]
            60..70 watch - {"from":8} -> ok []
            60..70 watch - {"from":8} -> fail null"#,
-    // It saw a change before its writer had the answer, and reads agree.
+    // The watch saw a change before its writer got the response, and the reads agree.
     r#"41..45 watch - {"from":5} -> ok [[7,"b",1],[8,"a",2]]
            46..47 get a null -> ok 2
            46..47 get b null -> ok 1"#,
-    // Nobody tells its revision, and nobody watched the one that it can have had.
+    // The write's revision is not reported, and no watch covers the only one that it can have.
     r#"51..52 set b 2 -> info 2
            53..54 get b null -> ok 2
            55..56 set a 3 -> ok 3 rev 10
            60..70 watch - {"from":5} -> ok [[7,"b",1],[8,"a",2]]
            60..70 watch - {"from":9} -> ok [[10,"a",3]]"#,
-    // Nobody told the writer, everybody saw it.
+    // The write is indeterminate, but a watch and a read saw it.
     r#"60..61 set a 3 -> info 3
            62..70 watch - {"from":5} -> ok [[7,"b",1],[8,"a",2],[9,"a",3]]
            72..73 get a null -> ok 3"#,
@@ -113,7 +113,7 @@ fn a_watch_that_tells_everything_is_legal_however_late_and_wherever_it_was_cut()
 }
 
 pub(crate) const ILLEGAL_WATCHES: &[(&str, &str)] = &[
-    // A change between others is missing: known from another watch, or from the writer alone.
+    // A watch skips a change that is known from another watch, or only from its writer.
     (
         "watch-gap",
         r#"60..70 watch - {"from":0} -> ok [[5,"a",1],[8,"a",2]]"#,
@@ -125,7 +125,7 @@ pub(crate) const ILLEGAL_WATCHES: &[(&str, &str)] = &[
                62..70 watch - {"from":5} -> ok [[7,"b",1],[8,"a",2],[9,"b",9]]
                62..70 watch - {"from":7} -> ok [[9,"b",9]]"#,
     ),
-    // Twice in one, again after it was resumed, and at another revision.
+    // A change is duplicated within one watch, after a resume, or at another revision.
     (
         "watch-duplicate",
         r#"60..70 watch - {"from":0} -> ok [[5,"a",1],[7,"b",1],[7,"b",1],[8,"a",2]]"#,
@@ -142,7 +142,7 @@ pub(crate) const ILLEGAL_WATCHES: &[(&str, &str)] = &[
         "watch-order",
         r#"60..70 watch - {"from":0} -> ok [[5,"a",1],[8,"a",2],[7,"b",1]]"#,
     ),
-    // Another value, another revision's value, and a cas after what it did not expect.
+    // A wrong value, another revision's value, and a cas that follows a value that it did not expect.
     (
         "garbage-read",
         r#"60..70 watch - {"from":0} -> ok [[5,"a",1],[7,"b",1],[8,"a",2],[9,"a",7]]"#,
@@ -157,7 +157,7 @@ pub(crate) const ILLEGAL_WATCHES: &[(&str, &str)] = &[
         r#"12..39 set a 3 -> info 3
                60..70 watch - {"from":0} -> ok [[5,"a",1],[6,"a",3],[7,"b",1],[8,"a",2]]"#,
     ),
-    // Nobody who watched saw both, but the revisions say that its value had been replaced; or nobody had written it.
+    // No watch saw both changes, but the revisions show that the cas's expected value was replaced or never written.
     (
         "watch-disagreement",
         r#"51..52 cas a [1,3] -> ok [1,3] rev 9
@@ -169,7 +169,7 @@ pub(crate) const ILLEGAL_WATCHES: &[(&str, &str)] = &[
         r#"51..52 cas a [7,3] -> ok [7,3] rev 9
                60..70 watch - {"from":0} -> ok [[5,"a",1],[7,"b",1],[8,"a",2]]"#,
     ),
-    // Told although it failed, and before it was asked for.
+    // A watch reports a write that failed, or one that was not yet invoked.
     (
         "garbage-read",
         r#"51..52 set a 3 -> fail 3
@@ -179,7 +179,7 @@ pub(crate) const ILLEGAL_WATCHES: &[(&str, &str)] = &[
         "revision-order",
         r#"31..39 watch - {"from":0} -> ok [[5,"a",1],[7,"b",1],[8,"a",2]]"#,
     ),
-    // Reads that are older than what a writer, a reader or a watcher knew before them.
+    // Reads that are older than what an earlier write, read or watch had seen.
     (
         "stale-read",
         r#"60..70 watch - {"from":0} -> ok [[5,"a",1],[7,"b",1],[8,"a",2]]
@@ -200,7 +200,7 @@ pub(crate) const ILLEGAL_WATCHES: &[(&str, &str)] = &[
         r#"60..70 watch - {"from":0} -> ok [[5,"a",1],[7,"b",1],[8,"a",2]]
                80..81 get b null -> ok 4"#,
     ),
-    // Nobody tells the revision of what was read, but it was there before all else.
+    // The revision of the value read is not reported, but it precedes all others.
     (
         "stale-read",
         r#"11..12 cas d [null,4] -> info [null,4]
@@ -208,7 +208,7 @@ pub(crate) const ILLEGAL_WATCHES: &[(&str, &str)] = &[
                60..70 watch - {"from":6} -> ok [[7,"b",1],[8,"a",2]]
                80..81 get d null -> ok 4"#,
     ),
-    // Its writer got no answer, but it was read between two changes that a watch tells one after the other.
+    // An indeterminate write was read between two changes that a watch reports as consecutive.
     (
         "watch-gap",
         r#"51..52 set b 2 -> info 2
@@ -223,7 +223,7 @@ pub(crate) const ILLEGAL_WATCHES: &[(&str, &str)] = &[
                52..53 set a 3 -> ok 3 rev 10
                54..55 get b null -> ok 1"#,
     ),
-    // Both writes may be late, but the watch shows the first before the second was asked for.
+    // Both writes may take effect late, but the watch shows the first before the second was invoked.
     (
         "stale-read",
         r#"51..52 set c 1 -> info 1
@@ -243,7 +243,7 @@ pub(crate) const ILLEGAL_WATCHES: &[(&str, &str)] = &[
         r#"51..52 cas c [7,3] -> info [7,3]
                60..70 watch - {"from":8} -> ok [[9,"c",3]]"#,
     ),
-    // No revision is told of either value, and the first comes back.
+    // Neither value has a reported revision, and the first one reappears.
     (
         "no-serial-order-realtime",
         r#"51..52 set c 1 -> ok 1
@@ -290,7 +290,7 @@ fn a_history_in_which_nobody_watched_is_no_evidence() {
     assert_eq!(verdict("watch", silent), "no write reported its revision");
 }
 
-/// Who saw it saw the second try.
+/// The read saw the retry.
 #[test]
 fn a_write_that_failed_and_was_done_when_it_was_tried_again_is_no_aborted_read() {
     let write = |outcome| format!(r#"write - [["w",1,1]] -> {outcome} [["w",1,1]]"#);
@@ -302,7 +302,7 @@ fn a_write_that_failed_and_was_done_when_it_was_tried_again_is_no_aborted_read()
     assert_eq!(verdict("long-fork", &late), "revision-order");
 }
 
-/// What others knew of it, they knew before this was asked for.
+/// A write cannot have a lower revision than a change that was observed before the write was invoked.
 #[test]
 fn nothing_is_written_before_what_somebody_has_seen() {
     for (rev, word) in [(8, "revision-order"), (10, "legal")] {
@@ -325,7 +325,7 @@ fn nothing_is_written_before_what_somebody_has_seen() {
     }
 }
 
-/// What keys, or parts of a store, count for themselves says nothing of others.
+/// Revisions that count per key or per shard imply no order between keys.
 #[test]
 fn revisions_that_are_not_of_the_whole_store_accuse_nobody() {
     // Two keys in turn.
@@ -384,12 +384,12 @@ pub(crate) const LEGAL_NUMBERS: &[&str] = &[
     r#"21..45 read - null -> ok {"a":1,"b":null}
            21..45 read - null -> ok {"a":1,"b":1}
            41..45 read - null -> ok {"a":2,"b":1}"#,
-    // The same revision comes twice: each key counts for itself, and that of one says nothing of another.
+    // The same revision occurs twice, so revisions are per key and cannot be compared across keys.
     r#"51..60 inc b null -> ok 2 rev 9
          52..61 inc a null -> ok 3 rev 10
          51..62 inc c null -> ok 1 rev 10
          53..70 read - null -> ok {"a":3,"b":1}"#,
-    // Nobody knows whether it happened: both are allowed, and the next one builds on it.
+    // An indeterminate increment: a read may or may not see it, and the next increment builds on it.
     "51..52 inc b null -> info null
          60..70 read b null -> ok 1
          71..72 inc b null -> ok 3 rev 10
@@ -429,18 +429,18 @@ pub(crate) const ILLEGAL_NUMBERS: &[(&str, &str)] = &[
         "21..29 inc b null -> ok 1 rev 6\n70..71 read b null -> ok 1",
     ),
     ("garbage-read", "60..70 read b null -> ok 2"),
-    // It was asked for only later: whoever keeps no time may explain it.
+    // The increment was invoked only later. A model that ignores real time allows this.
     ("stale-read", "31..39 read a null -> ok 2"),
     ("garbage-read", r#"60..70 read a null -> ok "~""#),
     ("garbage-read", r#"60..70 read - null -> ok {"a":2,"b":"~"}"#),
-    // Two reads that are no states of one store.
+    // Two reads that cannot both be states of one store.
     (
         "long-fork",
         r#"15..45 inc b null -> info null
                16..46 read - null -> ok {"a":2,"b":1}
                16..46 read - null -> ok {"a":1,"b":2}"#,
     ),
-    // Revisions against numbers, and a read that shows the later but not the earlier.
+    // Revisions that contradict the numbers, and a read that shows a later increment but not an earlier one.
     (
         "revision-order",
         "51..60 inc b null -> ok 2 rev 6\n70..71 read b null -> ok 2",
@@ -451,7 +451,7 @@ pub(crate) const ILLEGAL_NUMBERS: &[(&str, &str)] = &[
                               52..61 inc a null -> ok 3 rev 10
                               53..70 read - null -> ok {"a":3,"b":1}"#,
     ),
-    // It came after what it shows had been asked for, and so after what had completed before that.
+    // The read follows the invocation of the increment that it shows, and so everything completed before that.
     (
         "stale-read",
         r#"41..49 read - null -> ok {"a":2,"b":1}
@@ -470,7 +470,7 @@ fn every_way_in_which_numbers_can_be_unseen_is_found() {
     }
 }
 
-/// The one of unknown outcome began when two had been made already, and the other had made three.
+/// The indeterminate increment began after the number reached 2, and the other increment produced 3.
 #[test]
 fn a_number_that_nobody_can_have_made_is_found() {
     let increments = "1..5 inc a null -> ok 2\n4..10 inc a null -> ok 3\n";
@@ -481,7 +481,7 @@ fn a_number_that_nobody_can_have_made_is_found() {
     assert_eq!(verdict("monotonic", &in_time), "legal");
 }
 
-/// It saw the write that began last, and so came after the one that had ended before that.
+/// The read saw the later write, so it follows the write that completed before that one began.
 #[test]
 fn a_read_that_shows_a_later_write_shows_an_earlier_one() {
     let writes = r#"5..10 write - [["w",1,1]] -> ok [["w",1,1]]

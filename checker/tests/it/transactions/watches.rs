@@ -1,4 +1,4 @@
-//! Small random histories of watches, judged by the checker and by trying every order.
+//! Compares the checker with brute force on small random histories of watches.
 
 use checker::Validity;
 use checker::history::History;
@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{proof, setting, streams};
 
-/// Revisions are so far apart that all untold writes have room between any two.
+/// The gap between revisions, large enough to fit all writes without a reported revision.
 const STRIDE: i64 = 100;
 const KEYS: [&str; 2] = ["a", "b"];
 
@@ -22,14 +22,14 @@ enum Deed {
         key: usize,
         found: Option<i64>,
     },
-    /// A cas, where it expects something.
+    /// A write, which is a cas if `expects` is set.
     Write {
         key: usize,
         expects: Option<Option<i64>>,
         value: i64,
         rev: Option<i64>,
     },
-    /// A cas that failed, and does not say what it found.
+    /// A cas that failed without reporting the current value.
     Mismatch {
         key: usize,
         expects: Option<i64>,
@@ -44,12 +44,12 @@ enum Deed {
 #[derive(Clone, Debug)]
 struct Op {
     begin: i64,
-    /// Nothing if the outcome is unknown.
+    /// `None` if the operation is indeterminate.
     end: Option<i64>,
     deed: Deed,
 }
 
-/// A store that now and then answers from its past, and keeps some changes from those who watch.
+/// Simulates a store that occasionally returns stale values, and hides some changes from watches.
 fn simulate(seed: u64) -> Vec<Op> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let (mut log, mut feed): (Vec<Change>, Vec<Change>) = (Vec::new(), Vec::new());
@@ -164,7 +164,7 @@ fn revision(all: &[Op], value: i64, answered: Option<i64>, last: i64) -> Option<
     }
 }
 
-/// Whether some order of what is left goes on from these changes.
+/// Whether the remaining operations can be ordered after the changes in `log`.
 fn explains(all: &[Op], left: &[&Op], log: &[Change]) -> bool {
     let holds = |key: usize| log.iter().rfind(|change| change.1 == key).map(|change| change.2);
     let goes_on = |at: usize| {
@@ -197,7 +197,7 @@ fn explains(all: &[Op], left: &[&Op], log: &[Change]) -> bool {
     left.iter().all(|op| op.end.is_none()) || (0..left.len()).any(goes_on)
 }
 
-/// Nobody is accused whom an order explains, and nothing is missed.
+/// There are no false positives and no false negatives.
 #[test]
 fn watches_are_illegal_if_no_order_explains_them() {
     let (first, cases) = (setting("CHECKER_SEED", 1), setting("CHECKER_CASES", 30_000));
@@ -209,7 +209,7 @@ fn watches_are_illegal_if_no_order_explains_them() {
         let script = script(&ops);
         let history = streams::history("watch", &script);
         let analysis = watch(&history, &options).expect("watches");
-        // Where too little was watched, a legal history is no evidence.
+        // If too little was watched, the verdict on a valid history is unknown.
         assert_eq!(
             analysis.valid != Validity::False,
             legal,
@@ -228,7 +228,7 @@ fn watches_are_illegal_if_no_order_explains_them() {
     );
 }
 
-/// To such a cas, expecting null means any value; here it would mean none.
+/// In a cas by revision, an expected null means any value. This model would read it as no value.
 #[test]
 fn a_cas_by_revision_is_refused_and_not_misread() {
     let text = br#"{"ordeal":1,"model":"watch"}
@@ -240,7 +240,7 @@ fn a_cas_by_revision_is_refused_and_not_misread() {
     assert!(refused.to_string().contains("cas by revision"), "{refused}");
 }
 
-/// The read is looked at before the cas is known to follow revision 9.
+/// The checker processes the read before it knows that the cas follows revision 9.
 #[test]
 fn a_read_may_begin_before_the_unanswered_cas_whose_value_it_finds() {
     let script = r#"0..1 set a 1 -> ok 1 rev 4
@@ -253,10 +253,10 @@ fn a_read_may_begin_before_the_unanswered_cas_whose_value_it_finds() {
     assert_eq!(analysis.valid, Validity::True, "{:?}", analysis.sentence);
 }
 
-/// Each key is a register and no revision is out of order: only both together show it.
+/// Each key is linearizable and the revisions are in order. Only the two together show the violation.
 #[test]
 fn a_write_without_a_revision_needs_one_place_for_all_keys() {
-    // Only the set without an answer can have made the cas fail, and it would have been between revisions 20 and 30.
+    // Only the indeterminate set can have made the cas fail, which puts it between revisions 20 and 30.
     let watched_from = |from: i64| {
         let script = format!(
             r#"0..1 set c 1 -> ok 1 rev 1
@@ -293,7 +293,7 @@ fn a_write_without_a_revision_needs_one_place_for_all_keys() {
     }
 }
 
-/// A gap, which these models allow, hides nothing either.
+/// A gap, which these models allow, does not hide the violation.
 #[test]
 fn a_key_that_is_no_register_is_illegal_wherever_time_counts() {
     for told in [r#"[[7,"b",1],[8,"a",2]]"#, r#"[[8,"a",2]]"#] {

@@ -56,7 +56,7 @@ fn small_histories_of_any_store() {
     assert!(mixed >= cases / 10, "only {mixed} histories tell models apart");
 }
 
-/// Too long for the search of version orders, which a weaker model leaves more to.
+/// These histories are too long for the search over version orders, which has more to do under a weaker model.
 #[test]
 fn long_register_histories() {
     use ConsistencyModel::{Serializable, SnapshotIsolation, StrictSerializable, StrongSnapshotIsolation};
