@@ -27,8 +27,8 @@ pub use warnings::{Warning, warnings};
 /// Decides whether a history is linearizable.
 ///
 /// # Errors
-/// [`CheckError`] if the history names no known model or has operations that the model does not know; what
-/// runs out is no error but [`Verdict::Unknown`].
+/// [`CheckError`] if the history names no known model or has operations that the model does not support. Reaching a
+/// time or memory limit is not an error; it yields [`Verdict::Unknown`].
 pub fn check(history: &History, options: &CheckOptions) -> Result<Analysis, CheckError> {
     check_key_first(history, options, None)
 }
@@ -103,7 +103,7 @@ pub(crate) fn with_each_init(
     Ok(best)
 }
 
-/// A history that is to be judged, by whichever domain.
+/// A pending check of a history, which can run against any domain.
 struct Question<'a> {
     history: &'a History,
     options: &'a CheckOptions,
@@ -161,13 +161,12 @@ impl Question<'_> {
     }
 }
 
-/// Decides whether a history is linearizable by a model of the caller's own. Operations that carry a key are
-/// judged key by key; what failed counts as never done. The model and the initial value that the options name play
-/// no part.
+/// Decides whether a history is linearizable under a custom model. Operations with a key are checked per key, and
+/// failed operations are treated as having no effect. The model and initial value in `options` are ignored.
 ///
 /// # Errors
-/// [`CheckError::Threads`] if the threads that were asked for cannot be had. A model that panics makes the
-/// verdict [`Verdict::Unknown`].
+/// [`CheckError::Threads`] if the requested threads cannot be started. If the model panics, the verdict is
+/// [`Verdict::Unknown`].
 pub fn check_model<M: Model>(
     history: &History,
     model: M,
@@ -189,7 +188,7 @@ pub fn check_model<M: Model>(
         first: None,
     };
     let judged = panic::catch_unwind(AssertUnwindSafe(|| question.run(&domain, false)));
-    // States of the caller's own are compared and copied outside the model's methods.
+    // Custom states are also compared and cloned outside the model's methods, where they can panic too.
     judged.unwrap_or_else(|panicked| {
         let message = words_of(&*panicked);
         let stand = Stand {
@@ -218,7 +217,7 @@ struct Found {
     illegal_keys: Vec<Value>,
 }
 
-/// Histories with fewer moments are not worth a second thread.
+/// Histories with fewer operations than this are checked on one thread.
 const WORTH_THREADS: usize = 4096;
 
 fn judge<D: Compile>(
@@ -234,7 +233,7 @@ fn judge<D: Compile>(
     if let Some(place) = first.and_then(|_| order.iter().position(|&at| key_of(at).as_ref() == first)) {
         order[..=place].rotate_right(1);
     }
-    // The first violation by this order is reported, whichever thread finds one first.
+    // Report the first violation in this order, regardless of which thread finishes first.
     let first_illegal = AtomicUsize::new(usize::MAX);
     let one = |room: &mut Room, (place, &at): (usize, &usize)| {
         if options.violations == Violations::First && first_illegal.load(Ordering::Relaxed) < place {
@@ -243,7 +242,7 @@ fn judge<D: Compile>(
         let moments = subhistories.moments(history, at);
         let finding = caught(|| search_one(history, domain, &moments, room, &mut budget.meter()));
         let finding = finding.unwrap_or_else(|failure| {
-            // It was left in the middle of something.
+            // The panic may have left the scratch buffers inconsistent.
             *room = Room::default();
             Finding::Failed(failure)
         });
@@ -316,7 +315,7 @@ pub(crate) fn completed(history: &History) -> usize {
     records.filter(|record| record.completed != NEVER).count()
 }
 
-/// What ran out for a key that could not be followed within what may be held.
+/// The limit (time or memory) to report for a key that could not be tracked within its memory allowance.
 pub(crate) fn search_limit(options: &CheckOptions, budget: &Budget, held: u64, stand: Stand) -> Limit {
     match options.time_limit {
         Some(allowed) if budget.elapsed() > allowed => Limit::Time { allowed, stand },

@@ -1,17 +1,19 @@
 //! Extracts part of a history without introducing a violation.
 //!
-//! A part of a legal history is legal only if what was cut away is still allowed to have had its effects. So
-//! nothing that may have changed the state is removed but *weakened*: its outcome becomes unknown (`info`), so
-//! that it may have happened at any time after its invocation, or never. A violation that needs what was cut away
-//! or weakened is not found in the part; every violation that is found in it is one of the whole.
+//! A part of a valid history stays valid only if the omitted operations may still have taken effect. So an
+//! operation that may have changed the state is *weakened* instead of removed: its outcome becomes indeterminate
+//! (`info`), meaning that it may take effect at any time after its invocation, or never. Every violation found in
+//! the part is a violation of the whole history. A violation that depends on removed or weakened operations is
+//! missed.
 //!
-//! - **The end.** What was invoked later is removed. That is sound: no order has it before what had completed by
-//!   then. What was open becomes unknown.
-//! - **The beginning.** Observations that had completed before are removed, writes are weakened. A write is
-//!   removed only if another one that replaces the whole value was invoked after it had completed, and had
-//!   completed before anything that is kept was invoked.
-//! - **Keys.** Every key is judged by itself, so the others are removed; not where one operation touches several.
-//! - **Processes.** Observations of the others are removed, their writes weakened.
+//! - **End.** Operations invoked after the end are removed. This is sound because no linearization puts them before
+//!   an operation that had already completed. Operations still open at the end become indeterminate.
+//! - **Start.** Reads that completed before the start are removed, and writes are weakened. A write is removed only
+//!   if a later write that replaces the whole value was invoked after it completed, and itself completed before any
+//!   kept operation was invoked.
+//! - **Keys.** Keys are checked independently, so other keys are removed. This is not allowed for models in which
+//!   one operation touches several keys.
+//! - **Processes.** Reads by other processes are removed, and their writes are weakened.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -26,60 +28,60 @@ use crate::history::{
 use crate::model::{CheckError, Function, model_of};
 use crate::verdict::{CheckOptions, ModelName};
 
-/// What to keep; what is not said is kept whole.
+/// Selects the part of a history to keep. A field that is `None` imposes no restriction.
 #[derive(Clone, Debug, Default)]
 pub struct Cut {
-    /// From this time on.
+    /// The start of the time range to keep.
     pub from: Option<Nanos>,
-    /// Up to this time.
+    /// The end of the time range to keep.
     pub to: Option<Nanos>,
-    /// Events with these indexes.
+    /// The range of event indexes to keep.
     pub indexes: Option<RangeInclusive<u64>>,
-    /// Only these keys.
+    /// The keys to keep.
     pub keys: Option<Vec<Value>>,
-    /// Only these processes.
+    /// The processes to keep.
     pub processes: Option<BTreeSet<u64>>,
 }
 
-/// What became of a history that was cut.
+/// The result of cutting a history.
 #[derive(Clone, Debug)]
 pub struct Part {
-    /// The history that is left, in our own form.
+    /// The remaining history, in Ordeal's format.
     pub history: Explicit,
-    /// How many operations are kept as they were.
+    /// The number of operations kept unchanged.
     pub kept: usize,
-    /// How many are kept as operations of unknown outcome.
+    /// The number of operations kept but made indeterminate.
     pub weakened: usize,
-    /// How many are gone.
+    /// The number of operations removed.
     pub removed: usize,
 }
 
 /// Why a history could not be cut.
 #[derive(Debug, Error)]
 pub enum CutError {
-    /// The history cannot be judged to begin with.
+    /// The original history cannot be checked.
     #[error(transparent)]
     Check(#[from] CheckError),
-    /// The part is no history; that would be a mistake of the cutting.
+    /// The extracted part is malformed, which indicates a bug in this module.
     #[error(transparent)]
     History(#[from] HistoryError),
-    /// Such a part could not be judged.
+    /// The model does not allow this kind of cut.
     #[error("{0}")]
     Unsound(String),
 }
 
-/// What becomes of an operation.
+/// What the cut does to an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
     Kept,
-    /// It begins as it did and ends unknown.
+    /// The invocation is kept, and the outcome becomes indeterminate.
     Weakened,
-    /// It is open where the part ends, and so unknown.
+    /// The operation is still open at the end of the part, so it becomes indeterminate.
     Open,
     Removed,
 }
 
-/// The error that weakened operations tell.
+/// The `error` field of weakened operations.
 const CUT: &str = "cut";
 
 impl Cut {
@@ -161,12 +163,12 @@ impl Cut {
     }
 }
 
-/// What lies before and after the part.
+/// Decides whether an event lies before or after the part.
 struct Span<'c> {
     cut: &'c Cut,
     times: &'c FxHashMap<u64, Nanos>,
-    /// The time of the last event in the range of indexes. What is invoked in the same instant as something
-    /// completes may have come before it, so that an instant is never cut in two.
+    /// The time of the last event in the index range. An invocation may precede a completion with the same
+    /// timestamp, so events with equal times are never separated.
     last_instant: Option<Nanos>,
 }
 
@@ -192,7 +194,7 @@ impl Span<'_> {
     }
 }
 
-/// Whether an operation may have changed the state: in doubt it may.
+/// Whether an operation may have changed the state. Unknown functions are assumed to.
 fn may_change(operation: Operation<'_>) -> bool {
     if operation.outcome() == Outcome::Fail {
         return false;
@@ -213,10 +215,11 @@ fn replaces(operation: Operation<'_>, model: ModelName) -> bool {
     register && whole && operation.outcome() == Outcome::Ok
 }
 
-/// Removes what was weakened but cannot have been seen by anything that is kept.
+/// Removes weakened operations that no kept operation can have observed.
 ///
-/// Let W replace the whole value, and have completed before everything was invoked that is kept as it was. In
-/// every order all of that comes after W, so what had completed before W was invoked has left nothing behind.
+/// Suppose a write W replaces the whole value and completed before any unchanged operation was invoked. Every
+/// linearization puts those operations after W, so they cannot observe anything that completed before W was
+/// invoked.
 fn remove_replaced(history: &History, model: ModelName, fates: &mut [Fate]) {
     let place = |op: Operation<'_>| op.record().invoked;
     let mut horizons: FxHashMap<Option<Value>, u32> = FxHashMap::default();
@@ -245,7 +248,7 @@ fn remove_replaced(history: &History, model: ModelName, fates: &mut [Fate]) {
     }
 }
 
-/// The events of what is kept, with ends for what is not known any more.
+/// The events of the remaining operations. Weakened and open ones get `info` completions.
 fn kept_events(history: &History, events: Vec<Event>, span: &Span<'_>, fates: &[Fate]) -> Vec<Event> {
     let mut of: FxHashMap<u64, OpId> = FxHashMap::default();
     for operation in history.operations() {
@@ -282,7 +285,7 @@ fn kept_events(history: &History, events: Vec<Event>, span: &Span<'_>, fates: &[
         }
         kept.push(event);
     }
-    // Ends that lie behind the part come at its last moment; no event of the part comes after them.
+    // Completions beyond the end of the part are appended last, with the time of its last event.
     let last = kept
         .last()
         .map_or((0, Nanos(0)), |event| (event.index, event.time));

@@ -43,7 +43,7 @@ fn main() -> ExitCode {
     }))
 }
 
-/// What clap says of a wrong command line, in one line and without the usage.
+/// Formats a clap error as one line, without the usage text.
 fn one_line(error: &clap::Error) -> String {
     let text = error.to_string();
     let told = text
@@ -52,7 +52,7 @@ fn one_line(error: &clap::Error) -> String {
         .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more information"))
         .filter(|line| !line.is_empty());
     let line = told.collect::<Vec<_>>().join("; ");
-    // A list that clap puts on lines of its own begins with a colon.
+    // Clap introduces a multi-line list with a colon, which needs no separator after it.
     line.trim_start_matches("error: ").replace(":; ", ": ")
 }
 

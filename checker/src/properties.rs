@@ -38,21 +38,22 @@ fn number_from(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-/// How many histories each property is tried on; the nightly sets more.
+/// The number of histories per property. The nightly run sets a higher one.
 pub(crate) fn cases() -> u64 {
     number_from("CHECKER_CASES").unwrap_or(3000)
 }
 
-/// The first of a series; printed with every failure.
+/// The first seed of a series. It is printed with every failure.
 pub(crate) fn first_seed() -> u64 {
     number_from("CHECKER_SEED").unwrap_or(20_261_121)
 }
 
-/// How many cases are many enough that chance does not decide which shares of them are of which kind. Fewer are tried to
-/// repeat one, or for a first look.
+/// The minimum number of cases at which the share of each kind of case is statistically stable. Smaller runs serve
+/// to reproduce a failure or as a smoke test.
 pub(crate) const MANY: u64 = 200;
 
-/// Of many cases every kind must be more than such a part: a property that met only one of them shows little.
+/// Asserts that each kind makes up more than `1 / part` of the cases, if there are at least [`MANY`]. A property
+/// that meets only one kind of case proves little.
 pub(crate) fn each_is_common(kinds: &[u64], cases: u64, part: u64) {
     assert!(
         cases < MANY || kinds.iter().all(|&count| count > cases / part),
@@ -70,7 +71,7 @@ fn registers(init: Value) -> Registers {
     }
 }
 
-/// A simulation small enough for the oracle.
+/// A simulation small enough for brute force.
 fn small(seed: u64) -> Simulation {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let bug = match random.random_range(0..5) {
@@ -111,7 +112,8 @@ fn small(seed: u64) -> Simulation {
     }
 }
 
-/// An arbitrary sequence of events that pairs, with arbitrary results: reaches corners that no store would.
+/// A random, well-paired sequence of events with random results. It covers corner cases that no real store
+/// produces.
 fn arbitrary(seed: u64) -> History {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut open: Vec<(u64, &'static str, Value, Option<i64>)> = Vec::new();
@@ -191,7 +193,8 @@ fn whole(history: &History) -> Subhistories {
     Subhistories::whole(history)
 }
 
-/// Every engine gives the oracle's verdict; orders replay; cores are illegal and minimal.
+/// Asserts that every search agrees with brute force, that witnesses replay, and that counterexamples are invalid
+/// and minimal. Returns whether the history is linearizable.
 fn agree(history: &History, init: Value, context: &str) -> bool {
     let domain = registers(init.clone());
     domain
@@ -309,7 +312,7 @@ fn agree(history: &History, init: Value, context: &str) -> bool {
     legal
 }
 
-/// Orders close to this one are found as good or bad on words as they are on values.
+/// Asserts that replay on interned words agrees with replay on values, for `order` and some permutations of it.
 fn replays_alike(domain: &Registers, moments: &Moments<'_>, mut order: Vec<OpId>, context: &str) {
     for at in 0..order.len() {
         assert_eq!(
@@ -321,7 +324,7 @@ fn replays_alike(domain: &Registers, moments: &Moments<'_>, mut order: Vec<OpId>
     }
 }
 
-/// Judges a core by the oracle alone.
+/// Asserts, by brute force alone, that a counterexample is invalid and minimal.
 fn core_is_minimal(
     history: &History,
     domain: &Registers,
@@ -359,14 +362,14 @@ fn core_is_minimal(
     }
 }
 
-/// Operations of unknown outcome are listed beside the core, but are not part of it.
+/// Whether an operation is part of the counterexample proper. Indeterminate operations are only listed with it.
 fn counts(history: &History, domain: &Registers, op: OpId) -> bool {
     let call = domain.call(history.operation(op), true).expect("validated");
     call.is_some_and(|call| call.result != crate::model::Observed::Unknown)
 }
 
-/// Holds [`agree`] for the history of each seed from the first on; `case` makes it, and says what it is. Each verdict
-/// must be more than such a part.
+/// Runs [`agree`] for each seed from `first` on. `case` returns the history for a seed and its description. Each
+/// verdict must make up more than `1 / part` of the cases.
 fn all_agree(first: u64, init: &Value, part: u64, case: impl Fn(u64) -> (History, String)) {
     let mut verdicts = [0u64; 2];
     for seed in crate::generate::seeds(first, cases()) {
@@ -419,7 +422,7 @@ fn monitors_accuse_nobody_innocent_and_miss_nobody() {
                 break;
             }
         }
-        // More might come at the time of the last, until something later does.
+        // The monitor waits for more events with the last timestamp until a later event arrives.
         let mut later = events[last].clone();
         (later.index, later.time) = (last as u64 + 1, Nanos(later.time.0 + 1));
         later.process = crate::history::Process::Client(ProcessId(1_000_000));
@@ -446,10 +449,10 @@ fn monitors_accuse_nobody_innocent_and_miss_nobody() {
     assert!(early > 0, "no violation was noticed before the end");
 }
 
-/// Moves that one engine may make alone.
+/// The move limit for a search that runs on its own.
 const PATIENCE: u64 = 20_000;
 
-/// Histories too long for the oracle: every engine against every other.
+/// Compares the searches with each other on histories too long for brute force.
 #[test]
 fn engines_agree_with_each_other_on_longer_histories() {
     let domain = registers(Value::Nil);
@@ -523,8 +526,8 @@ fn engines_agree_with_each_other_on_longer_histories() {
     );
 }
 
-/// Of two processes, one operation is over before another begins exactly if its completion has the smaller time; of
-/// one process the order or a tie says so.
+/// Across processes, one operation precedes another exactly if its completion time is less than the other's
+/// invocation time. Within a process, the event order or a recorded tie gives the precedence.
 #[test]
 fn the_order_of_a_history_says_what_its_times_say() {
     let (mut in_order, mut tied) = (0u64, 0u64);

@@ -18,7 +18,7 @@ struct Operations<'a> {
 }
 
 impl<'a> Operations<'a> {
-    /// The fullest final read, if an add is in none of them.
+    /// The largest final read, if some acknowledged add is missing from every final read.
     fn loss(&self) -> Option<Operation<'a>> {
         let reads = self.final_reads.iter().copied();
         let survivors: FxHashSet<Value> = reads

@@ -47,8 +47,8 @@ fn a_violation_of_another_key_is_worse_than_a_model_that_fails_and_is_one_if_it_
     assert_eq!(analysis.illegal_keys, [Value::from("b")]);
 }
 
-/// Two appends of the same text. One was deleted, so that it left no trace; only the other explains what is read. To
-/// the engine they were one as good as the other, and it took the first.
+/// Two operations append the same string. One append is deleted unobserved, so only the other explains the read.
+/// The search must not treat the two as interchangeable.
 #[test]
 fn an_append_that_left_no_trace_is_not_taken_for_one_that_did() {
     let text = || Value::from("0 ");
@@ -70,8 +70,8 @@ fn an_append_that_left_no_trace_is_not_taken_for_one_that_did() {
     is_linearizable(events.map(|((process, kind, f, value), time)| (time, process, kind, f, value)));
 }
 
-/// A process answers and asks again within the instant in which another one asks: their order in the file is not that of
-/// their places.
+/// One process completes an operation and invokes the next at the same time as another process invokes one. The
+/// file order of these events then differs from their position in the checked order.
 #[test]
 fn operations_need_not_be_numbered_in_their_order() {
     is_linearizable([
@@ -83,7 +83,7 @@ fn operations_need_not_be_numbered_in_their_order() {
     ]);
 }
 
-/// Judges events of a register: time, process, what happens.
+/// Asserts that a register history is linearizable. Each event is (time, process, kind, function, value).
 fn is_linearizable(events: impl IntoIterator<Item = (u64, u64, EventKind, &'static str, Value)>) {
     let events = events.into_iter().zip(0..);
     let events = events.map(|((time, process, kind, f, value), index)| {

@@ -14,7 +14,7 @@ pub enum Warning {
     NothingSucceeded,
     /// Only writes succeeded.
     NeverRead,
-    /// Times order the events, and they are all the same.
+    /// Events are ordered by time, but all have the same time.
     EqualTimes,
 }
 

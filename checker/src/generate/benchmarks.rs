@@ -2,19 +2,19 @@
 
 use super::{Bug, Mix, Simulation, Values};
 
-/// A history to measure.
+/// A benchmark history.
 #[derive(Clone, Debug)]
 pub struct Figure {
-    /// What it is, as tables call it.
+    /// Its name in the results table.
     pub name: &'static str,
-    /// How it is made.
+    /// The simulation that generates it.
     pub simulation: Simulation,
 }
 
-/// Every history of the table.
+/// All benchmark histories in the results table.
 ///
-/// Illegal ones come of stale reads and lost updates: a value that nobody ever wrote is found at a glance and
-/// measures nothing.
+/// The invalid ones use stale reads and lost updates, because a value that was never written is found without a
+/// search and would measure nothing.
 pub fn figures() -> Vec<Figure> {
     let registers = |operations, processes| Simulation {
         operations,
@@ -99,8 +99,8 @@ pub fn figures() -> Vec<Figure> {
     ]
 }
 
-/// A history of so many operations for the plot of cost against length: fifty clients use five values, and there is a
-/// key for every thousand operations, up to a thousand keys.
+/// The history of a given length for the plot of cost against length. It has 50 clients, 5 values, and one key per
+/// 1,000 operations, up to 1,000 keys.
 pub fn of_length(operations: u64) -> Simulation {
     Simulation {
         operations,

@@ -27,13 +27,13 @@ pub enum CollectionKind {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct CollectionSimulation {
-    /// What is simulated.
+    /// The kind of collection.
     pub kind: CollectionKind,
     /// The clients and the bug; its `mix` is not used. [`Bug::LostUpdates`] loses adds and enqueues.
     /// [`Bug::StaleReads`] makes reads miss the latest adds, and dequeues return the newest element instead of the
     /// oldest, or nothing if the queue has no order. Other bugs have no effect.
     pub simulation: Simulation,
-    /// The bug shows only after so many operations.
+    /// The number of operations before the bug can first appear.
     pub correct_for: u64,
 }
 
@@ -47,7 +47,7 @@ impl CollectionSimulation {
         }
     }
 
-    /// The header of such a history.
+    /// The header of the generated history.
     pub fn header(&self) -> Header {
         let mut header = self.simulation.header();
         let model = match self.kind {
@@ -62,7 +62,7 @@ impl CollectionSimulation {
         header
     }
 
-    /// The events one after another.
+    /// An iterator over the events.
     pub fn events(&self) -> Events {
         let collections = Collections {
             kind: self.kind,
@@ -76,7 +76,7 @@ impl CollectionSimulation {
     /// The whole history.
     ///
     /// # Errors
-    /// None that a simulation makes; the constructor of histories checks all the same.
+    /// Never in practice: the events are validated, but a simulation generates only well-formed ones.
     pub fn history(&self) -> Result<History, HistoryError> {
         History::from_events(self.header(), self.events().collect())
     }
@@ -98,12 +98,12 @@ struct Contents {
     sum: i64,
 }
 
-/// A stale read misses so many adds for each client.
+/// The number of adds that a stale read misses, per client.
 const MISSED_PER_CLIENT: usize = 4;
 const LARGEST_AMOUNT: u64 = 5;
 
 impl Collections {
-    /// The `nth` operation, from 1.
+    /// Generates the `nth` request, counting from 1.
     pub(super) fn ask(&mut self, what: &Simulation, nth: u64, random: &mut ChaCha8Rng) -> Asked {
         let key = random.random_range(0..what.keys);
         let (insert, query, is_query) = match self.kind {
@@ -131,7 +131,7 @@ impl Collections {
         }
     }
 
-    /// An operation takes effect, when so many have been invoked.
+    /// Applies an operation. `invoked` is the number of operations invoked so far.
     pub(super) fn apply(
         &mut self,
         what: &Simulation,

@@ -1,7 +1,7 @@
 //! Generates seeded histories of simulated correct and buggy systems.
 //!
-//! A few processes do one operation after another; each operation takes effect at one moment between its
-//! invocation and its completion, except where a [`Bug`] has it otherwise. One seed decides everything.
+//! Each process runs one operation at a time. An operation takes effect at one instant between its invocation and
+//! its completion, unless a [`Bug`] interferes. The seed determines the whole history.
 
 pub mod benchmarks;
 mod collection;
@@ -19,10 +19,10 @@ use collection::Collections;
 
 pub use collection::{CollectionKind, CollectionSimulation};
 
-/// What to simulate.
+/// The parameters of a simulation.
 #[derive(Clone, Debug)]
 pub struct Simulation {
-    /// Decides everything that is left to chance.
+    /// The seed for all random choices.
     pub seed: u64,
     /// How many operations are invoked.
     pub operations: u64,
@@ -34,24 +34,25 @@ pub struct Simulation {
     pub values: Values,
     /// How often each function is called.
     pub mix: Mix,
-    /// The share of operations whose outcome nobody learns, from 0 to 1.
+    /// The fraction of operations that are indeterminate, from 0 to 1.
     pub unknown: f64,
-    /// The share of an operation's average time that its process rests before the next: 0 keeps all of them busy.
+    /// The mean pause between a process's operations, as a fraction of the mean latency. 0 keeps every process
+    /// busy.
     pub rest: f64,
-    /// Times are cut to multiples of so many nanoseconds.
+    /// The clock resolution in nanoseconds. Times are rounded down to multiples of it.
     pub clock: u64,
-    /// Whether a failed cas tells what it found.
+    /// Whether a failed cas reports the current value.
     pub tells_current: bool,
-    /// What is wrong with the store.
+    /// The bug in the simulated store.
     pub bug: Bug,
 }
 
 /// Which values are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Values {
-    /// One of so many, at random.
+    /// A random one of this many values.
     Few(u64),
-    /// Each only once per key.
+    /// Each value at most once per key.
     Distinct,
 }
 
@@ -70,10 +71,10 @@ pub struct Mix {
     pub delete: u32,
 }
 
-/// What is wrong with a store.
+/// A bug in a simulated store.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Bug {
-    /// Nothing.
+    /// The store is correct.
     None,
     /// This share of reads returns an older value.
     StaleReads(f64),
@@ -81,7 +82,7 @@ pub enum Bug {
     LostUpdates(f64),
     /// This share of cas compares first and writes later.
     SplitCas(f64),
-    /// This share of results is made up.
+    /// This share of results is invented.
     Noise(f64),
 }
 
@@ -109,7 +110,7 @@ impl Default for Simulation {
 }
 
 impl Simulation {
-    /// The header of such a history.
+    /// The header of the generated history.
     pub fn header(&self) -> Header {
         let mut header = Header::for_model(if self.keys > 1 { "kv" } else { "cas-register" });
         header.seed = Some(self.seed);
@@ -117,7 +118,7 @@ impl Simulation {
         header
     }
 
-    /// The events one after another; memory does not grow with their number.
+    /// An iterator over the events. Its memory use does not grow with their number.
     pub fn events(&self) -> Events {
         Events::new(self.clone(), None)
     }
@@ -125,7 +126,7 @@ impl Simulation {
     /// The whole history.
     ///
     /// # Errors
-    /// None that a simulation makes; the constructor of histories checks all the same.
+    /// Never in practice: the events are validated, but a simulation generates only well-formed ones.
     pub fn history(&self) -> Result<History, HistoryError> {
         History::from_events(self.header(), self.events().collect())
     }
@@ -138,21 +139,21 @@ pub struct Events {
     random: ChaCha8Rng,
     agenda: BinaryHeap<Reverse<(u64, u64, Due)>>,
     processes: Vec<Running>,
-    /// Effects of operations that nobody waits for any more.
+    /// Pending effects that are detached from their operation's completion.
     late: FxHashMap<u64, Asked>,
     next_late: u64,
     keys: FxHashMap<u64, Register>,
-    /// What is simulated instead of registers, if anything.
+    /// The simulated collections, or `None` for registers.
     collections: Option<Collections>,
     invoked: u64,
     next_process: u64,
     next_value: i64,
     next_index: u64,
-    /// Events of one moment, to be handed out.
+    /// Generated events that have not been returned yet.
     ready: VecDeque<Event>,
 }
 
-/// What is due; of several at one moment the first goes first.
+/// A scheduled action. The variant order breaks ties between actions with the same time and slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Due {
     Effect,
@@ -185,7 +186,7 @@ struct Came {
     current: Option<Value>,
 }
 
-/// The value of a key and some that it had.
+/// The current value of a key and its most recent earlier values.
 #[derive(Clone, Debug, Default)]
 struct Register {
     value: Value,
@@ -193,7 +194,7 @@ struct Register {
 }
 
 const OLDER_KEPT: usize = 8;
-/// The average time between invocation and completion.
+/// The mean time from invocation to completion, in nanoseconds.
 const TYPICAL: u64 = 1_000_000;
 
 impl Events {
@@ -288,7 +289,7 @@ impl Events {
         }
     }
 
-    /// The operation takes effect.
+    /// Applies an operation to the store and returns its result.
     fn apply(&mut self, asked: &Asked) -> Came {
         if let Some(collections) = &mut self.collections {
             return collections.apply(&self.what, self.invoked, asked, &mut self.random);
@@ -381,7 +382,7 @@ impl Events {
             return;
         }
         if self.chance(self.what.unknown) {
-            // Nobody learns what became of it. It takes effect now, much later, or never.
+            // The operation is indeterminate. It takes effect promptly, much later, or never.
             let event_at = at + takes;
             match self.random.random_range(0..3) {
                 0 => {}
@@ -407,7 +408,7 @@ impl Events {
         self.next_late += 1;
     }
 
-    /// Compares now, and writes later whatever is there then.
+    /// Runs a non-atomic cas, which compares now and writes later without comparing again.
     fn split(&mut self, at: u64, slot: usize, asked: &Asked, effect: u64, takes: u64) {
         let register = self.keys.entry(asked.key).or_default();
         let pair = asked.value.as_list().expect("a cas has two values");
@@ -463,7 +464,7 @@ impl Events {
         };
         self.ready.push_back(event);
         let rest = (self.what.rest * 2.0 * TYPICAL as f64) as u64;
-        // A process takes a moment between a completion and its next invocation, however busy it is.
+        // At least 1 ns passes between a completion and the process's next invocation.
         let rest = self.random.random_range(0..=rest) + 1;
         self.agenda.push(Reverse((at + rest, slot as u64, Due::Invoke)));
     }
@@ -506,7 +507,7 @@ impl Register {
     }
 }
 
-/// A number for every test or benchmark of a series, so that each can be repeated alone.
+/// Derives `count` seeds from `first`, so that each test or benchmark of a series can be repeated alone.
 pub fn seeds(first: u64, count: u64) -> impl Iterator<Item = u64> {
     let mut random = ChaCha8Rng::seed_from_u64(first);
     (0..count).map(move |_| random.next_u64())

@@ -12,7 +12,7 @@ pub(crate) struct Amount(i128);
 
 const DECIMALS: usize = 12;
 const ONE: i128 = 10_i128.pow(DECIMALS as u32);
-/// An `f64` keeps every decimal number of so many digits.
+/// The number of decimal digits that an `f64` always preserves.
 const EXACT_DIGITS: usize = 15;
 
 impl Amount {
@@ -153,7 +153,7 @@ impl Sum for Amount {
     }
 }
 
-/// Without trailing zeros: `10`, `10.5`.
+/// Formats without trailing zeros: `10`, `10.5`.
 impl fmt::Display for Amount {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let sign = if self.0 < 0 { "-" } else { "" };

@@ -33,39 +33,38 @@ pub(crate) struct RawEvent<'a> {
     pub(crate) intended: Option<Nanos>,
 }
 
-/// Takes events one by one, in the order of the history.
+/// Builds a history from its events, which must be pushed in order.
 #[derive(Debug)]
 pub(crate) struct Builder {
     pub(crate) history: History,
     pub(crate) irregular: Irregular,
     /// The most bytes that [`Builder::check_memory`] allows.
     pub(crate) memory_limit: u64,
-    /// About how many bytes are held that [`Builder::bytes`] does not count.
+    /// The approximate number of bytes in use that [`Builder::bytes`] does not count.
     pub(crate) unpooled: usize,
     open: OpenOperations,
-    /// Of each function of the history that writes, by the model that the header names, what its `ok` must not do.
+    /// Per function: for writes, the mismatch between invocation and `ok` that the header's model forbids.
     forbidden: Vec<Option<Forbidden>>,
-    /// Of each function of the history, whether its completion may be the first to say what was written.
+    /// Per function: whether the written value may appear only in the completion.
     told_late: Vec<Late>,
-    /// The operation that each process completed last, among the first `indexed` events of the present instant. Most
-    /// instants have one event, so it is filled only when somebody asks.
+    /// The last operation that each process completed among the first `indexed` events of the current instant (the
+    /// events that share the latest timestamp). It is filled lazily, because most instants have one event.
     completed_now: FxHashMap<ProcessId, OpId>,
     indexed: usize,
     last_index: Option<u64>,
     last_time: Nanos,
-    /// The events of the present instant, to be put in order when it is over: invocations first.
+    /// The events of the current instant. They are sorted, invocations first, when the instant ends.
     instant: Vec<(OpId, Side)>,
-    /// The time of the latest instant that is over.
+    /// The time of the latest instant that has ended.
     over_until: Option<Nanos>,
-    /// How many of `same_instant` are of earlier instants.
+    /// The number of entries of `same_instant` that belong to earlier instants.
     earlier_ties: usize,
     next_place: u32,
     /// The operation that was invoked or completed last.
     last: Option<OpId>,
-    /// Where the order of instants that are over is told, if anybody wants to know: each operation, and whether
-    /// it is its completion.
+    /// If enabled, the events of ended instants in their final order, as (operation, is completion).
     passed: Option<Vec<(OpId, bool)>>,
-    /// About how many bytes errors and fields of unknown meaning take.
+    /// The approximate size of error strings and unrecognized fields, in bytes.
     pub(super) words: usize,
 }
 
@@ -75,7 +74,7 @@ enum Side {
     Completion,
 }
 
-/// About how many bytes a value of unknown meaning takes.
+/// The approximate size of a JSON value in bytes.
 fn weight(value: &serde_json::Value) -> usize {
     let more = match value {
         serde_json::Value::String(text) => text.len(),
@@ -93,7 +92,7 @@ fn of_entries(entries: &serde_json::Map<String, serde_json::Value>) -> usize {
     weights.sum()
 }
 
-/// About how many bytes the unknown fields of an event take.
+/// The approximate size of an event's unrecognized fields, in bytes.
 pub(crate) fn weight_of_fields(fields: &serde_json::Map<String, serde_json::Value>) -> usize {
     if fields.is_empty() {
         0
@@ -144,13 +143,13 @@ impl Builder {
         }
     }
 
-    /// Notes from now on in which order events pass; [`Builder::passed`] tells.
+    /// Starts recording the final order of events, for [`Builder::passed`].
     pub(crate) fn note_order(&mut self) {
         self.passed = Some(Vec::new());
     }
 
-    /// What has passed since this was asked last, in its order, into a list that is emptied first. Completions of
-    /// unknown outcome do not pass.
+    /// Replaces the contents of `into` with the events ordered since the last call. Indeterminate completions are
+    /// not included.
     pub(crate) fn passed(&mut self, into: &mut Vec<(OpId, bool)>) {
         into.clear();
         if let Some(passed) = &mut self.passed {
@@ -163,30 +162,31 @@ impl Builder {
         self.last
     }
 
-    /// The time of the latest instant that is over: nothing more happens at that time.
+    /// The time of the latest instant that has ended. No more events can have that time.
     pub(crate) fn over_until(&self) -> Option<Nanos> {
         self.over_until
     }
 
-    /// The operations that have no answer yet.
+    /// The operations that have not completed yet.
     pub(crate) fn open(&self) -> impl Iterator<Item = OpId> {
         self.open.all()
     }
 
-    /// Whether the history as it stands is a beginning of whatever it becomes. What completed in the instant that is not
-    /// over does not come at the end: something may still be invoked at that time, and counts as before it.
+    /// Whether the history so far is a prefix of the final history. It may not be if the current instant has a
+    /// completion, because a later invocation with the same time would be ordered before it.
     pub(crate) fn is_beginning(&self) -> bool {
         matches!(self.instant[..], [] | [(_, Side::Invocation)])
     }
 
-    /// The operations that are open, and those that something happened to in the instant that is not over.
+    /// The operations that are open or have an event in the current instant.
     pub(super) fn in_work(&self) -> Vec<OpId> {
         let mut all: Vec<OpId> = self.open.all().collect();
         all.extend(self.instant.iter().map(|&(id, _)| id));
         all
     }
 
-    /// Operations have other numbers now; those that are gone have none.
+    /// Applies new operation ids. `ids` maps each old id to the new one, or to `NEVER` if the operation was
+    /// dropped.
     pub(super) fn renumber(&mut self, ids: &[u32]) {
         let renew = |id: &mut OpId| id.0 = ids[id.0 as usize];
         self.open.renumber(ids);
@@ -246,7 +246,7 @@ impl Builder {
         }
     }
 
-    /// Adds what the nemesis did. An index that is not above the last is replaced where the form has none.
+    /// Adds a nemesis event. Its index must be greater than that of the previous event.
     pub(crate) fn push_nemesis(&mut self, mut event: Event, line: u64) -> Result<(), HistoryError> {
         event.index = self.order(Some(event.index), event.time, line)?;
         let values = [Some(&event.value), event.key.as_ref(), event.current.as_ref()];
@@ -284,7 +284,7 @@ impl Builder {
         }
     }
 
-    /// Operations that are still open have an unknown outcome.
+    /// Finishes the history. Operations that are still open are indeterminate.
     pub(crate) fn finish(mut self) -> Result<History, HistoryError> {
         self.end_instant();
         self.irregular.resolve(self.history)
@@ -338,7 +338,7 @@ impl Builder {
         Ok(())
     }
 
-    /// Takes a completion without an invocation as a whole operation, where the history may have such.
+    /// Treats a completion without an invocation as a whole operation, if the history allows that.
     #[cold]
     #[inline(never)]
     fn complete_uninvoked(
@@ -412,7 +412,7 @@ impl Builder {
         self.put(id, Side::Invocation, event.line)
     }
 
-    /// What a process completed last, if it did so in the present instant.
+    /// The last operation that a process completed in the current instant, if any.
     fn completed_now(&mut self, process: ProcessId) -> Option<OpId> {
         for &(id, side) in &self.instant[self.indexed..] {
             if side == Side::Completion {
@@ -471,7 +471,7 @@ impl Builder {
         Ok(())
     }
 
-    /// A completion may leave out function and key; what it says must be what was asked.
+    /// Checks that a completion has the function and key of its invocation. The key may be omitted.
     #[inline(always)]
     fn same_as_invoked(&self, event: &RawEvent<'_>, id: OpId) -> Result<(), HistoryError> {
         let record = &self.history.records[id.0 as usize];
@@ -525,7 +525,7 @@ impl Builder {
         Ok(())
     }
 
-    /// Nothing more happens at the present time.
+    /// Ends the current instant: no more events will have this time.
     #[inline(always)]
     pub(crate) fn end_instant(&mut self) {
         if self.instant.len() > 1 {
@@ -539,12 +539,12 @@ impl Builder {
         self.instant.clear();
     }
 
-    /// Within one instant every invocation counts as before every completion, except that a process does one
-    /// thing after another.
+    /// Orders the events of one instant: invocations precede completions, except that each process keeps its own
+    /// order.
     ///
-    /// A process that completed `a` and invoked `b` in one instant is a tie. One tie can be put into the order
-    /// exactly: the other invocations, the completion of `a`, the invocation of `b`, the other completions. That
-    /// is nearly every tie there is; two of one instant contradict each other and stay in `same_instant`.
+    /// A *tie* is a process that completes `a` and invokes `b` in the same instant. A single tie can be ordered
+    /// exactly: the other invocations, the completion of `a`, the invocation of `b`, the other completions. This
+    /// covers nearly all cases. Several ties in one instant have no exact order, and stay in `same_instant`.
     fn sort_instant(&mut self) {
         let ties = &self.history.same_instant[self.earlier_ties..];
         let tie = if let &[tie] = ties { Some(tie) } else { None };
@@ -617,7 +617,7 @@ impl Builder {
     #[inline(always)]
     fn error(&mut self, error: Option<&str>, line: u64) -> Result<u32, HistoryError> {
         let Some(error) = error else { return Ok(NEVER) };
-        // Errors are few and come in runs; those that are all different are kept one by one.
+        // Errors are few and come in runs, so deduplicate only against recent ones.
         let recent = self.history.errors.len().saturating_sub(RECENT_ERRORS);
         let known = self.history.errors[recent..]
             .iter()
@@ -643,7 +643,7 @@ impl Builder {
     }
 }
 
-/// Whether two names are equal. Most have two to four bytes, for which a call of `memcmp` costs more than all else.
+/// Whether two names are equal. Most have two to four bytes, where a call to `memcmp` would dominate the cost.
 #[inline(always)]
 fn same(one: &str, other: &str) -> bool {
     let (one, other) = (one.as_bytes(), other.as_bytes());
@@ -656,9 +656,9 @@ fn same(one: &str, other: &str) -> bool {
         }
 }
 
-/// About how many bytes a map takes that has any entry.
+/// The approximate overhead of a non-empty map, in bytes.
 const MAP_NODE: usize = 640;
-/// How far back the same error text is looked for.
+/// The number of recent error strings searched for a duplicate.
 const RECENT_ERRORS: usize = 32;
 
 /// Which operation each process has open.

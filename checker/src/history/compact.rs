@@ -6,19 +6,19 @@ use super::operation::{Details, Margin, NEVER, Record};
 use super::pool::{Pool, Word};
 use super::{Builder, Event, OpId};
 
-/// How the numbers of operations and the words of values have changed.
+/// Maps operation ids and value words from before a compaction to those after it.
 #[derive(Debug)]
 pub(crate) struct Renumbering {
     ids: Vec<u32>,
-    /// The pool of before, if values were forgotten too.
+    /// The previous pool, if values were compacted too.
     before: Option<Pool>,
 }
 
-/// What the nemesis did is context; so much of it is kept.
+/// The number of recent nemesis events kept as context.
 const NEMESIS_KEPT: usize = 256;
-/// Values are forgotten when there are so many times more than there were after the last time.
+/// The pool is compacted when it has grown by this factor since the last compaction.
 const GROWTH: usize = 2;
-/// And not before there are so many.
+/// The minimum number of values at which growth triggers a compaction.
 const VALUES: usize = 1 << 16;
 
 impl Renumbering {
@@ -32,7 +32,7 @@ impl Renumbering {
         self.ids[op] != NEVER
     }
 
-    /// The word that stands for the same value now.
+    /// Translates a word from before the compaction.
     pub(crate) fn word(&self, pool: &mut Pool, word: Word) -> Word {
         match &self.before {
             Some(before) => pool.carry(before, word),
@@ -41,7 +41,7 @@ impl Renumbering {
     }
 }
 
-/// Leaves what has a number.
+/// Keeps the entries whose id in `ids` is not `NEVER`.
 fn retain<T>(all: &mut Vec<T>, ids: &[u32]) {
     let mut at = 0;
     all.retain(|_| {
@@ -51,7 +51,7 @@ fn retain<T>(all: &mut Vec<T>, ids: &[u32]) {
 }
 
 impl Builder {
-    /// About how many bytes the history takes by now.
+    /// The approximate size of the history so far, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         let history = &self.history;
         let each = size_of::<Record>() + size_of::<Margin>() + size_of::<Word>();
@@ -59,8 +59,8 @@ impl Builder {
         (history.len() * each + more + history.pool.bytes() + self.words) as u64
     }
 
-    /// Forgets every operation but these, the open ones, and those of the present instant. Values go with them when
-    /// they are many more than before, or `large`.
+    /// Drops every operation except those marked in `keep`, open ones, and those of the current instant. Also drops
+    /// unused values if the pool has grown enough or `large` is set.
     pub(crate) fn keep_only(
         &mut self,
         mut keep: Vec<bool>,
@@ -123,16 +123,16 @@ impl Builder {
         Renumbering { ids, before }
     }
 
-    /// Whatever a process did within one instant came one after the other, also where something in between is forgotten:
-    /// each is tied to the last one before it that is kept.
+    /// Preserves process order within an instant when operations are dropped, by tying each operation to its
+    /// nearest kept predecessor.
     fn bridge_ties(&mut self, ids: &[u32]) {
         let margins = &self.history.margins;
         let ties = &mut self.history.same_instant;
-        // Those before have been bridged already: ties are in the order of the later ones.
+        // Ties are sorted by their later operation, so earlier ties are already bridged.
         for at in 0..ties.len() {
             let before = ties[at].1;
             let margin = &margins[before.0 as usize];
-            // What came before an operation that took time is of an earlier instant.
+            // If an operation has a nonzero duration, its predecessor belongs to an earlier instant.
             if ids[before.0 as usize] == NEVER
                 && margin.invoked_at == margin.completed_at
                 && let Ok(earlier) = ties[..at].binary_search_by_key(&before, |&(later, _)| later)

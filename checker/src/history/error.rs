@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-/// Why a history could not be read. Its text is one line: where, and what is wrong.
+/// Why a history could not be read. It displays as one line with the location and the problem.
 #[derive(Debug, Error)]
 pub enum HistoryError {
     /// The file could not be read at all.
@@ -15,10 +15,10 @@ pub enum HistoryError {
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The I/O error.
         source: io::Error,
     },
-    /// The content is not a history that can be judged.
+    /// The content is not a well-formed history.
     #[error("{place}: {}", one_line(flaw))]
     Malformed {
         /// The file and line.
@@ -28,14 +28,14 @@ pub enum HistoryError {
     },
 }
 
-/// Where in a history something was said.
+/// A location in a history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Place {
     /// The file, if it came from one.
     pub file: Option<String>,
     /// The line, counted from 1; the number of the event, counted from 1, if there is no file.
     pub line: u64,
-    /// The character of that line, counted from 1, where the form says no more by its lines: in EDN.
+    /// The 1-based column in characters, for formats in which the line alone is not enough (EDN).
     pub column: Option<NonZeroU32>,
 }
 
@@ -43,23 +43,23 @@ pub struct Place {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Flaw {
-    /// The bytes are not of the form that the file began with.
+    /// The content is not valid in the file's format.
     #[error("{0}")]
     Syntax(String),
-    /// A required field is missing or holds something else.
+    /// A required field is missing or has an invalid value.
     #[error("{0}")]
     Field(String),
-    /// Something came back that nobody had asked for.
+    /// A completion has no matching invocation.
     #[error("process {process} completes {f} ({kind}), but it has no open invocation")]
     CompletionWithoutInvocation {
         /// The process.
         process: u64,
-        /// The function that came back.
+        /// The function of the completion.
         f: String,
         /// `ok`, `fail` or `info`.
         kind: &'static str,
     },
-    /// A process asked for a second thing before the first came back.
+    /// A process invoked a second operation before the first completed.
     #[error(
         "process {process} invokes {f}, but its {open_f} from line {open_line} has not completed: a \
          process can have only one open operation"
@@ -71,63 +71,63 @@ pub enum Flaw {
         f: String,
         /// The function that is still open.
         open_f: String,
-        /// Where that was invoked.
+        /// The line of the open invocation.
         open_line: u64,
     },
-    /// What came back is not what was asked.
+    /// A completion does not match its invocation.
     #[error("process {process} completes {what} {found}, but invoked {what} {invoked} on line {open_line}")]
     CompletesAnother {
         /// The process.
         process: u64,
         /// `function`, `key` or `value`.
         what: &'static str,
-        /// In the completion.
+        /// The field's value in the completion.
         found: String,
-        /// In the invocation.
+        /// The field's value in the invocation.
         invoked: String,
-        /// Where it was invoked.
+        /// The line of the invocation.
         open_line: u64,
     },
     /// The clock of the run went backwards.
     #[error("time goes backwards, from {before} to {now} ns")]
     TimeBackwards {
-        /// The time of the event before.
+        /// The time of the previous event, in nanoseconds.
         before: u64,
-        /// The time of this event.
+        /// The time of this event, in nanoseconds.
         now: u64,
     },
-    /// Events are not numbered upwards.
+    /// An event's index is lower than the previous one.
     #[error("index {now} follows index {before}: indexes must increase")]
     IndexBackwards {
-        /// The index of the event before.
+        /// The index of the previous event.
         before: u64,
         /// The index of this event.
         now: u64,
     },
-    /// Two events have one number.
+    /// Two events have the same index.
     #[error("index {0} is used by two events")]
     IndexTwice(u64),
-    /// The model does not know the function.
+    /// The model does not support the function.
     #[error("unknown function {f:?}: model {model} supports {known}; if it is one of these, use --rename")]
     UnknownFunction {
         /// The function.
         f: String,
         /// The model.
         model: String,
-        /// The functions it knows.
+        /// The functions that the model supports.
         known: String,
     },
-    /// The model knows the function but not with such a value.
+    /// The model supports the function, but not with this value.
     #[error("{f} takes {wanted}, not {found}")]
     WrongValue {
         /// The function.
         f: String,
-        /// What it takes.
+        /// A description of the expected value.
         wanted: &'static str,
-        /// What it was given.
+        /// The actual value.
         found: String,
     },
-    /// More than can be counted here.
+    /// The history exceeds a fixed capacity, such as the number of events or functions.
     #[error("{0}")]
     TooMuch(&'static str),
     /// The history up to here takes more memory than the limit, which is given in bytes.
@@ -135,7 +135,7 @@ pub enum Flaw {
     MemoryLimit(u64),
 }
 
-/// A flaw may quote a name from the file, which may have line breaks.
+/// Escapes line breaks, which names quoted from the file may contain.
 fn one_line(flaw: &Flaw) -> String {
     flaw.to_string().replace('\n', "\\n")
 }

@@ -13,27 +13,27 @@ use super::Value;
 #[serde(transparent)]
 pub struct Nanos(pub u64);
 
-/// A client process: one thing at a time, and never again after an unknown outcome.
+/// A client process. It runs one operation at a time, and retires after an indeterminate outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ProcessId(pub u64);
 
-/// Who caused an event.
+/// The source of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Process {
     /// A client of the store.
     Client(ProcessId),
-    /// The fault injector; its events are context and decide no verdict.
+    /// The fault injector. Its events are context only and do not affect the verdict.
     Nemesis,
 }
 
-/// What an event says.
+/// The type of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum EventKind {
-    /// The operation was begun: recorded before its request is written.
+    /// The operation began. Recorded before the request is sent.
     Invoke,
-    /// It happened: recorded after the whole reply was read.
+    /// The operation took effect. Recorded after the whole response was read.
     Ok,
     /// It certainly did not take effect (or, a cas with error `mismatch`, observed another value).
     Fail,
@@ -41,7 +41,7 @@ pub enum EventKind {
     Info,
 }
 
-/// A short text that is mostly one of a few constants, such as the name of a function.
+/// A short string that is usually one of a few constants, such as a function name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Name(Cow<'static, str>);
@@ -54,11 +54,11 @@ pub struct Name(Cow<'static, str>);
 pub struct Event {
     /// The number of the event in its history; grows by at least one from event to event.
     pub index: u64,
-    /// When, on the run's monotonic clock; never goes backwards in our own form.
+    /// The time on the run's monotonic clock. It never decreases in Ordeal's format.
     pub time: Nanos,
-    /// Who.
+    /// The client process or the nemesis.
     pub process: Process,
-    /// Asked, or one of the three ways to come back.
+    /// Whether this is an invocation or one of the three kinds of completion.
     pub kind: EventKind,
     /// The function: `get`, `set`, `cas`, `enqueue`, `txn`, ... or a fault for the nemesis.
     pub f: Name,
@@ -68,15 +68,15 @@ pub struct Event {
     pub value: Value,
     /// Why it failed or is unknown; `mismatch` for a cas that compared and found another value.
     pub error: Option<String>,
-    /// What a failed cas found instead, where the store told. `Some(Value::Nil)` says: no value.
+    /// The value that a failed cas found, if the store reported it. `Some(Value::Nil)` means that the key had none.
     pub current: Option<Value>,
-    /// The revision of the key: asked for in the invocation of a cas, told in a completion.
+    /// The revision of the key: the expected one in a cas invocation, the reported one in a completion.
     pub rev: Option<i64>,
-    /// The node that was asked or that answered.
+    /// The node that received the request or sent the response.
     pub node: Option<String>,
     /// When an open-loop schedule meant the operation to start; for latencies only, never for verdicts.
     pub intended: Option<Nanos>,
-    /// Everything else that the line said.
+    /// The unrecognized fields of the event.
     pub other: serde_json::Map<String, serde_json::Value>,
 }
 
@@ -107,7 +107,7 @@ impl Event {
         }
     }
 
-    /// The same of the nemesis.
+    /// A nemesis event without optional fields.
     pub(crate) fn of_nemesis(index: u64, time: Nanos, kind: EventKind, f: &str, value: Value) -> Event {
         Event {
             process: Process::Nemesis,
@@ -117,7 +117,7 @@ impl Event {
 }
 
 impl EventKind {
-    /// The word that stands for it in a history.
+    /// The name of this kind in a history file.
     pub fn as_str(self) -> &'static str {
         match self {
             EventKind::Invoke => "invoke",
@@ -127,7 +127,7 @@ impl EventKind {
         }
     }
 
-    /// The kind that a word in a history stands for.
+    /// Parses the name of a kind.
     pub fn from_word(word: &str) -> Option<EventKind> {
         match word {
             "invoke" => Some(EventKind::Invoke),
@@ -140,7 +140,7 @@ impl EventKind {
 }
 
 impl Nanos {
-    /// The time in seconds, for people.
+    /// The time in seconds.
     pub fn as_seconds(self) -> f64 {
         self.0 as f64 / 1e9
     }

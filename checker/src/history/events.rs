@@ -15,8 +15,8 @@ impl Outcome {
 }
 
 impl History {
-    /// The events that the history was made of, in the order of their indexes; those of an operation say nothing
-    /// that [`Operation`] does not. The node of an operation is told by its completion, if there is one.
+    /// The events of the history in index order. Client events are rebuilt from each [`Operation`], whose node is
+    /// given on the completion if there is one.
     pub fn events(&self) -> Vec<Event> {
         let mut events = Vec::with_capacity(self.len() * 2 + self.nemesis.len());
         for operation in self.operations() {

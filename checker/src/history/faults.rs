@@ -1,32 +1,33 @@
-//! What the fault injector did, as stretches and moments of a run.
+//! Extracts the faults of a run from its nemesis events, as intervals and instants.
 
 use serde::Serialize;
 
 use super::{Event, History, Value};
 
-/// A fault while it lasted, or something that happened at one moment.
+/// A fault with the interval during which it was active, or an instantaneous event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Fault {
-    /// Its kind: lanes are by kind.
+    /// The kind of fault. Timelines show one lane per kind.
     pub(crate) kind: String,
     pub(crate) from: u64,
-    /// When it was undone; none if it never was.
+    /// When it was undone, or `None` if it never was.
     pub(crate) to: Option<u64>,
     pub(crate) said: String,
-    /// Whether it is a moment rather than a stretch.
+    /// Whether it is instantaneous.
     pub(crate) moment: bool,
-    /// Whether it did something to the store, rather than tell how the run goes on.
+    /// Whether it affected the system under test, as opposed to only marking the progress of the run.
     #[serde(skip)]
     pub(crate) harms: bool,
 }
 
-/// Longer descriptions are cut: a fault's record may hold every link of a cluster.
+/// The maximum length of a description, in characters. A fault's record may list every link of a cluster.
 const MOST_SAID: usize = 160;
 
-/// Pairs what begins with what ends it; `moment` says when an event was.
+/// Pairs the start and end events of each fault. `moment` gives the time of an event.
 ///
-/// In our own form events carry `"event"` (`applied`, `undone`) and the `"id"` of the fault; in Jepsen's, `start`
-/// and `stop`, `start-partition` and `stop-partition`, or `partition` and `heal`, each twice: asked and done.
+/// In Ordeal's format, events carry `"event"` (`applied`, `undone`) and the fault's `"id"`. Jepsen uses `start` and
+/// `stop`, `start-partition` and `stop-partition`, or `partition` and `heal`, and logs each twice: when requested
+/// and when done.
 pub(crate) fn faults(history: &History, moment: impl Fn(&Event) -> u64) -> Vec<Fault> {
     let mut faults: Vec<Fault> = Vec::new();
     let mut open: Vec<(Opened, usize)> = Vec::new();
@@ -34,7 +35,7 @@ pub(crate) fn faults(history: &History, moment: impl Fn(&Event) -> u64) -> Vec<F
         let at = moment(event);
         match Says::of(event) {
             Says::Begins(opened) => {
-                // Asked and done are one; what is done tells more.
+                // The request and its completion are one fault. The completion has the more detailed description.
                 if let Some((_, known)) = open.iter().find(|(known, _)| *known == opened) {
                     if !event.value.is_nil() {
                         faults[*known].said = said(event);
@@ -73,14 +74,14 @@ pub(crate) fn faults(history: &History, moment: impl Fn(&Event) -> u64) -> Vec<F
     faults
 }
 
-/// What identifies a fault that lasts.
+/// The identity of an active fault.
 #[derive(Debug, PartialEq, Eq)]
 enum Opened {
     Numbered(i64),
     Named(String),
 }
 
-/// What an event ends.
+/// The faults that an event ends.
 #[derive(Debug)]
 enum Ends {
     One(Opened),
@@ -99,11 +100,11 @@ impl Ends {
 enum Says {
     Begins(Opened),
     Ends(Ends),
-    /// Something that was over at once.
+    /// An instantaneous event.
     Moment {
         harms: bool,
     },
-    /// What another event says better.
+    /// A redundant event, covered by another one.
     Nothing,
 }
 
@@ -112,7 +113,7 @@ impl Says {
         let word = field(&event.value, "event").and_then(Value::as_str);
         let id = field(&event.value, "id").and_then(Value::as_int);
         match (word, id) {
-            // A fault that is over as soon as it was done, such as a restart.
+            // An instantaneous fault, such as a restart.
             (Some("applied"), _) if field(&event.value, "over") == Some(&Value::Bool(true)) => {
                 Says::Moment { harms: true }
             }

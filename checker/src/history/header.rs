@@ -5,19 +5,19 @@ use serde::{Deserialize, Serialize};
 use super::Value;
 use super::value::exactly;
 
-/// The version of the history form that this crate writes, and the newest that it reads.
+/// The version of the history format that this crate writes, and the newest that it reads.
 pub const FORM_VERSION: u64 = 1;
 
-/// What the first line of a history says about the run. Everything is optional but the form's version.
+/// The description of a run in the first line of a history. Only the format version is required.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Header {
-    /// The model that the history is to be judged by, such as `kv`.
+    /// The model to check the history against, such as `kv`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub model: Option<String>,
-    /// The seed that decided what the generator and the fault schedule chose.
+    /// The seed of the generator and the fault schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seed: Option<u64>,
-    /// When the run began, as RFC 3339; for people.
+    /// When the run began, in RFC 3339 format. For display only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started: Option<String>,
     /// The store under test.
@@ -26,8 +26,8 @@ pub struct Header {
     /// The nodes of the cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub nodes: Vec<String>,
-    /// The value of every key before the run. `None` leaves it to the form's default; `Some(Value::Nil)` says
-    /// that there is none.
+    /// The initial value of every key. `None` selects the format's default; `Some(Value::Nil)` means that keys
+    /// start without a value.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -35,7 +35,7 @@ pub struct Header {
         serialize_with = "exactly"
     )]
     pub init: Option<Value>,
-    /// Everything else that the line said.
+    /// All other fields of the header.
     #[serde(flatten)]
     pub other: serde_json::Map<String, serde_json::Value>,
 }
@@ -50,7 +50,7 @@ impl Header {
     }
 }
 
-/// An explicit `null` is a value here, not an absence.
+/// Deserializes an explicit `null` as `Some(Value::Nil)` instead of `None`.
 fn present<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
     Value::deserialize(deserializer).map(Some)
 }

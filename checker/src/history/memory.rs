@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
 
-/// The default memory limit: a check must end as unknown rather than be killed, or push everything else out.
+/// The default memory limit in bytes. A check must end as unknown before it is killed or starves other processes.
 ///
 /// It is three quarters of what is free in the system and the container, and at most half of what `ulimit -v` and
 /// `ulimit -d` leave, because a table that grows reserves twice its size.
@@ -37,7 +37,7 @@ fn kilobytes(file: &str, field: &str) -> Option<u64> {
     Some(kilobytes * 1024)
 }
 
-/// What the tightest control group leaves, of either version; nothing if none has a limit.
+/// The bytes left under the tightest cgroup limit (v1 or v2), or `None` if there is no limit.
 fn left_in_container() -> Option<u64> {
     let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let own = own.lines().find_map(|line| line.strip_prefix("0::/"));
@@ -47,7 +47,7 @@ fn left_in_container() -> Option<u64> {
         let limit = number(group.join(limit))?;
         let told = fs::read_to_string(group.join("memory.stat")).ok()?;
         let used = told.lines().find_map(|line| line.strip_prefix(used))?;
-        // What files occupy there is given up when it is needed.
+        // The page cache is not counted, because the kernel reclaims it on demand.
         Some(limit.saturating_sub(used.trim().parse().ok()?))
     };
     let group = root.join(own.unwrap_or_default());

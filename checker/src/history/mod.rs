@@ -1,14 +1,14 @@
 //! Histories: the operations that clients invoked, their results and their times.
 //!
-//! [`Event`]s are what a recorder writes (with a [`Writer`]) and what a file holds. They become a [`History`]
-//! only through constructors that pair and validate them; whoever holds a `History` need not check again.
+//! A recorder writes [`Event`]s to a file with a [`Writer`]. They become a [`History`] only through constructors
+//! that pair and validate them, so code that has a `History` need not validate it again.
 //!
 //! Invariants of a [`History`]:
-//! - every completion follows its invocation, of the same process, function and key, and, where the function returns
-//!   nothing, with the same value;
+//! - every completion follows its invocation and has the same process, function and key (and the same value, if the
+//!   function returns nothing);
 //! - a process has at most one operation open at a time;
-//! - the order of invocations and completions that decides verdicts is total, and in our own form, where times
-//!   are exact, a completion comes after every invocation of the same instant (closed intervals).
+//! - invocations and completions are totally ordered. In Ordeal's format, where times are exact, a completion
+//!   follows every invocation with the same time (intervals are closed).
 
 mod amount;
 mod builder;
@@ -52,16 +52,15 @@ pub(crate) use value::by_name;
 pub use value::{Real, Value};
 pub use writer::Writer;
 
-/// The form a history was read from. It decides what the form leaves unsaid: the initial value, and what a
-/// failed cas means.
+/// The file format of a history. It determines the defaults for the initial value and the meaning of a failed cas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Form {
-    /// Ordered by time: our own JSON Lines, and records with call and return times.
+    /// Formats ordered by time: Ordeal's JSON Lines, and records with call and return times.
     Ordeal,
-    /// A history as Jepsen and Knossos keep it: EDN or a JSON array.
+    /// Jepsen's and Knossos's format: EDN or a JSON array.
     Edn,
-    /// EDN maps with a `:key`, one a line, that get, put and append texts, as key-value logs are written.
+    /// Key-value logs: one EDN map per line, with a `:key` and a get, put or append of strings.
     KeyValueLog,
     /// The operations in a `jepsen.log` or `history.txt`.
     JepsenLog,
@@ -73,7 +72,7 @@ pub struct History {
     pub(crate) header: Header,
     pub(crate) form: Form,
     pub(crate) file: Option<String>,
-    /// What the reader assumed or left out.
+    /// Notes on what the reader assumed or skipped.
     pub(crate) notes: Vec<String>,
     pub(crate) records: Vec<Record>,
     /// Whether the keys were split from the values after reading.
@@ -94,11 +93,11 @@ pub struct History {
 }
 
 impl History {
-    /// Pairs and validates the events of our own form.
+    /// Pairs and validates events in Ordeal's format.
     ///
     /// # Errors
-    /// [`HistoryError::Malformed`] names the first event that cannot be: a completion without an invocation,
-    /// a second open invocation of one process, a time or index that goes backwards.
+    /// [`HistoryError::Malformed`] for the first invalid event: a completion without an invocation, a second open
+    /// invocation of one process, or a time or index that goes backwards.
     pub fn from_events(header: Header, events: Vec<Event>) -> Result<History, HistoryError> {
         let mut builder = Builder::new(header, Form::Ordeal, None);
         for (at, event) in events.into_iter().enumerate() {
@@ -107,12 +106,12 @@ impl History {
         builder.finish()
     }
 
-    /// What was run.
+    /// The header, which describes the run.
     pub fn header(&self) -> &Header {
         &self.header
     }
 
-    /// The form it was read from; [`Form::Ordeal`] if it was made from events.
+    /// The format it was read from, or [`Form::Ordeal`] if it was built from events.
     pub fn form(&self) -> Form {
         self.form
     }
@@ -132,7 +131,7 @@ impl History {
         self.records.len()
     }
 
-    /// Whether no client did anything; such a history is legal.
+    /// Whether the history has no client operations. Such a history is valid.
     pub fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
@@ -156,34 +155,34 @@ impl History {
         Operation::new(self, id, &self.records[id.0 as usize])
     }
 
-    /// One operation, of which a copy of the record is nearer.
+    /// An operation backed by a copy of its record, for cache locality.
     #[inline]
     pub(crate) fn copied<'a>(&'a self, id: OpId, record: &'a Record) -> Operation<'a> {
         Operation::new(self, id, record)
     }
 
-    /// What the fault injector did, in order.
+    /// The nemesis events, in order.
     pub fn nemesis_events(&self) -> &[Event] {
         &self.nemesis
     }
 
-    /// Operations of which the process completed another one in the instant in which it invoked them, each with
-    /// that one, where the order does not say so already.
+    /// Ties that the event order does not express, as pairs (later, earlier): a process completed the earlier
+    /// operation and invoked the later one at the same time.
     pub(crate) fn turns_within_instants(&self) -> &[(OpId, OpId)] {
         &self.same_instant
     }
 
-    /// Whether some operation is of this function.
+    /// Whether any operation has this function.
     pub(crate) fn knows(&self, f: &str) -> bool {
         self.functions.iter().any(|known| *known == *f)
     }
 
-    /// The word of a value, if that can be known without the pool: nil and small numbers.
+    /// The word of a value, if it has a unique one in this history; see [`Pool::find`].
     pub(crate) fn pool_word(&self, value: &Value) -> Option<Word> {
         self.pool.find(value)
     }
 
-    /// The place of an operation's invocation, for error messages.
+    /// The location of an operation's invocation, for error messages.
     pub(crate) fn place(&self, operation: Operation<'_>) -> Place {
         Place {
             file: self.file.clone(),
@@ -192,7 +191,7 @@ impl History {
         }
     }
 
-    /// Refuses the history for what is wrong with one operation.
+    /// The error for a flaw in one operation.
     pub(crate) fn malformed(&self, op: OpId, flaw: Flaw) -> HistoryError {
         HistoryError::Malformed {
             place: self.place(self.operation(op)),

@@ -19,28 +19,28 @@ pub enum Outcome {
     Ok,
     /// It did not take effect.
     Fail,
-    /// Nobody knows; so also when nothing ever came back.
+    /// It may or may not have taken effect. This includes operations that never completed.
     Info,
 }
 
-/// What verdicts hang on, of one operation. All else is in its [`Margin`].
+/// The fields of an operation that verdicts depend on. The rest is in its [`Margin`].
 ///
-/// Those of one key lie far apart, and whoever goes through them waits for memory at every one: two of them are a
-/// line of it.
+/// The records of one key are scattered in memory, so iterating over them is dominated by cache misses. Two records
+/// fit in one cache line.
 #[derive(Clone, Copy, Debug)]
 #[repr(align(32))]
 pub(crate) struct Record {
     pub(crate) input: Word,
     pub(crate) output: Word,
-    /// Places of the two events in the order that decides verdicts: within one instant, invocations first.
+    /// The position of the invocation in the checked event order. Within one instant, invocations come first.
     pub(crate) invoked: u32,
-    /// [`NEVER`] for operations that may take effect until the end of time.
+    /// The position of the completion, or [`NEVER`] if the operation is indeterminate.
     pub(crate) completed: u32,
-    /// A place among the details, or [`NEVER`].
+    /// An index into the history's details, or [`NEVER`].
     pub(crate) details: u32,
     pub(crate) f: u8,
     pub(crate) outcome: Outcome,
-    /// Whether anything came back.
+    /// Whether it has a completion event.
     pub(crate) answered: bool,
     /// Whether it failed with the error `mismatch`.
     pub(crate) mismatched: bool,
@@ -48,26 +48,26 @@ pub(crate) struct Record {
 
 const _: () = assert!(size_of::<Record>() == 32);
 
-/// What a history keeps of one operation for people.
+/// The fields of an operation that are mainly needed for reports.
 #[derive(Clone, Debug)]
 pub(crate) struct Margin {
     pub(crate) process: ProcessId,
     pub(crate) invoked_at: Nanos,
     pub(crate) completed_at: Nanos,
     pub(crate) invoked_index: u64,
-    /// [`NO_INDEX`] if nothing came back.
+    /// [`NO_INDEX`] if there is no completion.
     pub(crate) completed_index: u64,
     pub(crate) line: u32,
     pub(crate) error: u32,
     pub(crate) node: u16,
 }
 
-/// The place of a completion that never comes, and of details that are not there.
+/// The sentinel for a missing completion position or details index.
 pub(crate) const NEVER: u32 = u32::MAX;
-/// The index of a completion that never came.
+/// The sentinel for the index of a missing completion.
 pub(crate) const NO_INDEX: u64 = u64::MAX;
 
-/// What only some operations say.
+/// Fields that only some operations have.
 #[derive(Clone, Debug)]
 pub(crate) struct Details {
     pub(crate) current: Word,
@@ -76,7 +76,7 @@ pub(crate) struct Details {
     pub(crate) intended: Option<Nanos>,
 }
 
-/// One operation of a [`History`], to be looked at.
+/// A read-only view of one operation of a [`History`].
 #[derive(Clone, Copy, Debug)]
 pub struct Operation<'a> {
     pub(crate) history: &'a History,
@@ -85,7 +85,7 @@ pub struct Operation<'a> {
 }
 
 impl<'a> Operation<'a> {
-    /// An operation of which the record, or a copy of it, is at hand.
+    /// A view backed by the operation's record or a copy of it.
     #[inline]
     pub(super) fn new(history: &'a History, id: OpId, record: &'a Record) -> Operation<'a> {
         Operation { history, id, record }
@@ -96,7 +96,7 @@ impl<'a> Operation<'a> {
         self.id
     }
 
-    /// Who asked.
+    /// The process that invoked it.
     pub fn process(self) -> ProcessId {
         self.margin().process
     }
@@ -106,7 +106,7 @@ impl<'a> Operation<'a> {
         &self.history.functions[usize::from(self.record().f)]
     }
 
-    /// The key it is about, in models that have keys.
+    /// The key, in models that have keys.
     pub fn key(self) -> Option<Value> {
         self.key_word()
             .present()
@@ -122,12 +122,12 @@ impl<'a> Operation<'a> {
         self.history.pool.value(self.record().input)
     }
 
-    /// What the completion carried; nil if there was none.
+    /// The value in the completion, or nil if there was none.
     pub fn output(self) -> Value {
         self.history.pool.value(self.record().output)
     }
 
-    /// How it ended.
+    /// The outcome.
     pub fn outcome(self) -> Outcome {
         self.record().outcome
     }
@@ -137,8 +137,7 @@ impl<'a> Operation<'a> {
         self.margin().invoked_at
     }
 
-    /// When something came back, if anything did. An operation of outcome [`Outcome::Info`] may still take
-    /// effect later.
+    /// The time of the completion, if any. An operation with outcome [`Outcome::Info`] may still take effect later.
     pub fn completed_at(self) -> Option<Nanos> {
         (self.margin().completed_index != NO_INDEX).then_some(self.margin().completed_at)
     }
@@ -158,7 +157,7 @@ impl<'a> Operation<'a> {
         u64::from(self.margin().line)
     }
 
-    /// The node that was asked or that answered.
+    /// The node that received the request or sent the response.
     pub fn node(self) -> Option<&'a str> {
         self.history
             .nodes
@@ -174,7 +173,7 @@ impl<'a> Operation<'a> {
             .map(String::as_str)
     }
 
-    /// What a failed cas found instead, where the store told; `Some(Value::Nil)` says: no value.
+    /// The value that a failed cas found, if the store reported it. `Some(Value::Nil)` means that the key had none.
     pub fn current(self) -> Option<Value> {
         self.details()?
             .current
@@ -182,12 +181,12 @@ impl<'a> Operation<'a> {
             .map(|word| self.history.pool.value(word))
     }
 
-    /// The revision that the invocation asked for.
+    /// The revision in the invocation.
     pub fn asked_rev(self) -> Option<i64> {
         self.details()?.asked_rev
     }
 
-    /// The revision that the completion told.
+    /// The revision in the completion.
     pub fn told_rev(self) -> Option<i64> {
         self.details()?.told_rev
     }
@@ -197,7 +196,7 @@ impl<'a> Operation<'a> {
         self.details()?.intended
     }
 
-    /// What its invocation says in a field that this crate does not know.
+    /// The value of an unrecognized field of the invocation.
     pub fn said(self, field: &str) -> Option<&'a serde_json::Value> {
         self.history.other.get(&self.invoked_index())?.get(field)
     }

@@ -1,8 +1,9 @@
 //! Values packed into bytes, for transactions: as trees of [`Value`]s they take twenty times the memory.
 //!
-//! Each value has exactly one encoding, so equal values have equal bytes, and a list begins with another one exactly if
-//! its elements' bytes do. The first byte is a small number or a tag. A string, list or map goes on with its element
-//! count and its size in bytes, one byte each or (with [`LONG`]) four, so that it can be skipped without being read.
+//! Each value has exactly one encoding. So equal values have equal bytes, and one list is a prefix of another
+//! exactly if its elements' bytes are. The first byte is a small number or a tag. For a string, list or map, the
+//! element count and the size in bytes follow (one byte each, or four with [`LONG`]), so that it can be skipped
+//! without being read.
 
 use std::hash::{BuildHasher, Hash, Hasher};
 
@@ -10,7 +11,7 @@ use rustc_hash::FxBuildHasher;
 
 use super::value::{Real, Value};
 
-/// Numbers below this are their own first byte.
+/// Numbers below this are encoded as a single byte.
 const SMALL: u8 = 0xe0;
 const NIL: u8 = 0xe0;
 const FALSE: u8 = 0xe1;
@@ -27,7 +28,7 @@ const LIST: u8 = 0xf4;
 const MAP: u8 = 0xf6;
 /// Added to the last four tags where the size does not fit one byte.
 const LONG: u8 = 1;
-/// The sizes of a tag with its count and size.
+/// The size in bytes of a tag with its count and size fields.
 const SHORT_HEAD: usize = 3;
 const LONG_HEAD: usize = 9;
 
@@ -211,13 +212,13 @@ impl<'a> Packed<'a> {
         (self.0[0] & !LONG == LIST).then(|| self.content())
     }
 
-    /// Whether no other value has its [fingerprint](Packed::fingerprint).
+    /// Whether the value is short enough for its [fingerprint](Packed::fingerprint) to be unique.
     #[inline]
     pub(crate) fn is_short(self) -> bool {
         self.0.len() < size_of::<u64>()
     }
 
-    /// The bytes of a short value, by which most numbers sort in their order; a hash of any other.
+    /// The bytes of a short value, or a hash of a longer one. Most numbers keep their sort order.
     #[inline]
     pub(crate) fn fingerprint(self) -> u64 {
         match self.is_short() {
@@ -226,7 +227,7 @@ impl<'a> Packed<'a> {
         }
     }
 
-    /// How many bytes after the start of `whole` this part of it starts.
+    /// The byte offset of this value within `whole`, which must contain it.
     #[inline]
     pub(crate) fn offset_in(self, whole: Packed<'_>) -> usize {
         self.0.as_ptr().addr() - whole.0.as_ptr().addr()

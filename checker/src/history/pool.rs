@@ -8,16 +8,16 @@ use rustc_hash::FxHasher;
 use super::Value;
 use super::packed::{Packed, Packer};
 
-/// A value in eight bytes: a small whole number itself, or two smaller ones, anything else a place in a [`Pool`].
+/// A value in eight bytes. Small integers and pairs of smaller ones are inline; other values refer to a [`Pool`].
 ///
-/// Words of one pool are equal exactly when their values are, except for pairs and the steps of transactions,
-/// which are not shared; compare those by their parts, or after [`Pool::settled`].
+/// Words of one pool are equal exactly when their values are, except for pairs and transaction steps, which are not
+/// interned. Compare those by their parts, or after [`Pool::settled`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Word(u64);
 
-/// What a [`Word`] stands for, taken apart.
+/// The decoded contents of a [`Word`].
 pub(crate) enum Parts<'a> {
-    /// A small whole number.
+    /// A small integer.
     Int(i64),
     /// Two values, as in the argument of a cas.
     Pair(Word, Word),
@@ -33,14 +33,14 @@ impl Word {
     /// No value at all: a missing field.
     pub(crate) const ABSENT: Word = Word(u64::MAX << 2 | PAIR);
 
-    /// The word of a whole number, if it is small enough to be its own word.
+    /// The word of an integer, if it is small enough to be stored inline.
     #[inline]
     pub(crate) fn small(number: i64) -> Option<Word> {
         let shifted = number.wrapping_shl(1);
         (shifted >> 1 == number).then_some(Word(shifted as u64 | 1))
     }
 
-    /// The word of a list of two small whole numbers, if they are small enough to be their own word together.
+    /// The word of a pair of integers, if both are small enough to be stored inline together.
     #[inline]
     pub(crate) fn pair(first: Word, second: Word) -> Option<Word> {
         let half = |word: Word| word.as_small().filter(|number| number >> HALF == 0);
@@ -48,14 +48,14 @@ impl Word {
         Some(Word((second as u64) << (HALF + 3) | (first as u64) << 3 | OWN))
     }
 
-    /// The whole number that this is the word of, if there is one and it is not negative.
+    /// The value, if it is an inline non-negative integer.
     #[inline]
     pub(crate) fn as_small(self) -> Option<usize> {
         let number = self.0 as i64 >> 1;
         (self.0 & 1 == 1 && number >= 0).then_some(number as usize)
     }
 
-    /// Whether it stands for a list of two, of which equal ones have different words, or for no value at all.
+    /// Whether the word is a pair or [`Word::ABSENT`]. Equal pairs may have different words.
     #[inline]
     pub(crate) fn is_pair(self) -> bool {
         self.0 & 0b11 == PAIR
@@ -73,19 +73,19 @@ impl Word {
     }
 }
 
-/// The low two bits of a pair; zero is a place among the shared values.
+/// The tag of a pair, in the low two bits. Tag 0 marks an index into the interned values.
 const PAIR: u64 = 0b10;
-/// The low three bits of a pair of numbers that are small enough to be their own word, as are those of
-/// [`Word::ABSENT`], of which all other bits are set. Without the third it is a place among the pairs.
+/// The tag of an inline pair, in the low three bits. [`Word::ABSENT`] has this tag with all other bits set. Without
+/// the third bit, the word is an index into the pool's pairs.
 const OWN: u64 = 0b110;
-/// Set in what would be a place among the shared values, if it is an offset among the packed ones.
+/// Marks a word with tag 0 as an offset into the packed values, instead of an index into the interned ones.
 const PACKED: u64 = 1 << 63;
-/// How many bits each of those two has; one is left over.
+/// The number of bits for each half of an inline pair. One bit of the word is unused.
 const HALF: u32 = 30;
-/// About how many bytes it takes to find a value again.
+/// The approximate size of a lookup table entry, in bytes.
 const PLACE: usize = 8;
 
-/// Every value of a history that is no small whole number.
+/// The values of a history that do not fit in a [`Word`].
 #[derive(Clone, Debug)]
 pub(crate) struct Pool {
     values: Vec<Value>,
@@ -93,7 +93,7 @@ pub(crate) struct Pool {
     pairs: Vec<(Word, Word)>,
     packed: Packer,
     packed_count: usize,
-    /// What the values take.
+    /// The approximate size of `values`, in bytes.
     bytes: usize,
 }
 
@@ -156,7 +156,7 @@ impl Pool {
         &self.packed
     }
 
-    /// The word of a text, adding it if it is new; allocates only then. The hash is what [`hash_text`] gives.
+    /// Interns a string, allocating only if it is new. `hash` must come from [`hash_text`].
     pub(crate) fn add_hashed_text(&mut self, text: &str, hash: u64) -> Word {
         match self
             .places
@@ -190,7 +190,7 @@ impl Pool {
         Word((self.pairs.len() as u64 - 1) << 3 | PAIR)
     }
 
-    /// What a word stands for. Not for [`Word::ABSENT`].
+    /// Decodes a word, which must not be [`Word::ABSENT`].
     pub(crate) fn parts(&self, word: Word) -> Parts<'_> {
         match self.pair(word) {
             Some((first, second)) => Parts::Pair(first, second),
@@ -202,7 +202,7 @@ impl Pool {
         }
     }
 
-    /// The two words of a list of two. Not for [`Word::ABSENT`].
+    /// The two halves of a pair, or `None` for other words. The word must not be [`Word::ABSENT`].
     #[inline]
     pub(crate) fn pair(&self, word: Word) -> Option<(Word, Word)> {
         let own = |number: u64| Word((number & ((1 << HALF) - 1)) << 1 | 1);
@@ -223,7 +223,7 @@ impl Pool {
         }
     }
 
-    /// The text, if the word is text.
+    /// The string, if the word is one.
     pub(crate) fn text(&self, word: Word) -> Option<&str> {
         match self.parts(word) {
             Parts::Shared(value) => value.as_str(),
@@ -231,8 +231,8 @@ impl Pool {
         }
     }
 
-    /// A word that is equal to the settled word of every equal value; differs from the argument for those that
-    /// are not shared.
+    /// The canonical word for a value, so that equal values have equal words. Interns pairs and transaction steps,
+    /// and returns other words unchanged.
     #[inline]
     pub(crate) fn settled(&mut self, word: Word) -> Word {
         if !word.is_pair() && word.as_packed().is_none() {
@@ -242,12 +242,12 @@ impl Pool {
         self.share(value)
     }
 
-    /// How many values are held.
+    /// The number of values in the pool.
     pub(crate) fn len(&self) -> usize {
         self.values.len() + self.pairs.len() + self.packed_count
     }
 
-    /// About how many bytes they take.
+    /// The approximate size of the pool, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
             + self.packed.end()
@@ -255,7 +255,7 @@ impl Pool {
             + self.pairs.len() * size_of::<(Word, Word)>()
     }
 
-    /// The word for the value of a word of another pool. Settled words stay settled.
+    /// Copies a value from another pool and returns its word in this one. Settled words stay settled.
     pub(crate) fn carry(&mut self, from: &Pool, word: Word) -> Word {
         if word == Word::ABSENT || word.0 & 1 == 1 {
             return word;
@@ -304,7 +304,7 @@ fn hash(value: &Value) -> u64 {
     }
 }
 
-/// The hash by which a pool looks for a text.
+/// The hash by which a pool looks up a string.
 pub(crate) fn hash_text(text: &str) -> u64 {
     let mut hasher = FxHasher::default();
     text.hash(&mut hasher);
@@ -315,7 +315,7 @@ pub(crate) fn hash_text(text: &str) -> u64 {
 mod tests {
     use super::*;
 
-    /// Pairs are what they were made of, whether they are their own word or not, and so in another pool.
+    /// Pairs round-trip, whether inline or not, and also after being copied to another pool.
     #[test]
     fn pairs_are_what_they_were_made_of() {
         let most = (1 << HALF) - 1;

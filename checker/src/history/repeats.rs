@@ -1,7 +1,7 @@
 //! Checks that a write's completion does not contradict the value in its invocation.
 //!
-//! The invocation says it, and the `ok` may say whatever the store answered beside: "OK", the new total, the value before.
-//! That decides nothing. Refused is an `ok` after which nobody can know what the store was given.
+//! The invocation gives the written value. The `ok` may carry any response, such as "OK", the new total or the
+//! previous value, and that is ignored. An `ok` is rejected only if it makes the written value ambiguous.
 
 use super::packed::Packed;
 use super::pool::{Parts, Pool, Word};
@@ -10,13 +10,13 @@ use super::{Flaw, Form, History, HistoryError, OpId, Outcome, Value};
 /// What the `ok` of a write must not do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Forbidden {
-    /// Say what the invocation left open: a model that goes by the invocation would take it for nothing.
+    /// Supply a value that the invocation left nil. A model that uses the invocation would treat the write as nil.
     Filling,
-    /// That, and say another pair than was asked.
+    /// Supply such a value, or report a different cas pair than the invocation.
     Exchanging,
 }
 
-/// What the `ok` of a function must not do, if it writes. Of models that are not known here nothing is asked.
+/// The restriction on the `ok` of a function, if it is a write. Unknown models have no restrictions.
 pub(super) fn forbidden(model: &str, f: &str) -> Option<Forbidden> {
     match (model, f) {
         ("register" | "cas-register" | "kv" | "watch", "cas" | "compare-and-set") => {
@@ -29,19 +29,19 @@ pub(super) fn forbidden(model: &str, f: &str) -> Option<Forbidden> {
     }
 }
 
-/// What a completion may be the first to say of what was asked for.
+/// The part of a request that may be recorded only in its completion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Late {
     /// Nothing.
     Never,
-    /// The value that a register was given.
+    /// The value written to a register.
     Value,
     /// The writes of a transaction.
     Steps,
 }
 
-/// Some logs say only in the completion what was written. In our own form the invocation of a register's write says it, and
-/// null is what it says.
+/// Some logs record the written value only in the completion. In Ordeal's format the invocation of a register write
+/// always has the value, so null there means a write of null.
 pub(super) fn told_late(form: Form, f: &str) -> Late {
     match f {
         "txn" => Late::Steps,
@@ -50,14 +50,15 @@ pub(super) fn told_late(form: Form, f: &str) -> Late {
     }
 }
 
-/// What a transaction was asked for, if its invocation leaves writes open: what its completion says, less what was read.
+/// If a transaction's invocation omits written values, rebuilds its request from the completion, with the read
+/// results removed.
 pub(super) fn asked_late(pool: &mut Pool, asked: Word, told: Word) -> Option<Word> {
     let reads = |f: &Value| matches!(f.as_str(), Some("r" | "read" | "get"));
     let is_open = |step: &Value| matches!(step.as_list(), Some([f, _, Value::Nil]) if !reads(f));
     let open = match pool.parts(asked) {
         Parts::Shared(Value::Nil) => true,
         Parts::Shared(steps) => steps.as_list()?.is_empty() || steps.as_list()?.iter().any(is_open),
-        // A step of a write is a list of three.
+        // A two-step transaction. Each write step is a list of three, so it is interned.
         Parts::Pair(one, two) => [one, two]
             .into_iter()
             .any(|step| matches!(pool.parts(step), Parts::Shared(step) if is_open(step))),
@@ -91,7 +92,7 @@ pub(crate) fn writes(f: &str) -> bool {
 }
 
 impl Forbidden {
-    /// Whether a completion does it.
+    /// Whether a completion with value `told` violates this restriction for an invocation with value `asked`.
     #[inline]
     pub(super) fn is_done(self, pool: &Pool, asked: Word, told: Word) -> bool {
         if asked == told || told == Word::NIL {
@@ -105,8 +106,8 @@ impl Forbidden {
 }
 
 impl History {
-    /// Refuses a history in which the `ok` of a write leaves open what was written, by this model. Where the header names
-    /// the model, that was done event by event.
+    /// Rejects a history in which the `ok` of a write makes the written value ambiguous under this model. If the
+    /// header names the model, the builder has already checked this.
     pub(crate) fn refuse_other_values(&self, model: &str) -> Result<(), HistoryError> {
         if self.header.model.as_deref() == Some(model) {
             return Ok(());
@@ -126,7 +127,7 @@ impl History {
         }
     }
 
-    /// What is wrong with a completion that says another value.
+    /// The flaw for a completion whose value contradicts its invocation.
     pub(super) fn other_value(&self, op: OpId, told: Word) -> Flaw {
         let operation = self.operation(op);
         Flaw::CompletesAnother {

@@ -8,7 +8,8 @@ use super::{History, NEVER, OpId, Operation, Word};
 #[derive(Debug)]
 pub(crate) struct Subhistories {
     keys: Vec<Word>,
-    /// The moments of all, one subhistory after another; bit 0 says whether it is a completion.
+    /// The events of all subhistories, concatenated. Each is an operation id shifted left, with bit 0 set for a
+    /// completion.
     moments: Vec<u32>,
     starts: Vec<usize>,
 }
@@ -100,7 +101,7 @@ impl Subhistories {
     }
 }
 
-/// Invocations and completions in the order that decides verdicts.
+/// All invocations and completions, packed, in the checked event order.
 fn in_order(history: &History) -> Vec<u32> {
     assert!(
         history.records.len() < 1 << 31,
@@ -120,17 +121,17 @@ fn in_order(history: &History) -> Vec<u32> {
     moments
 }
 
-/// Keys by their numbers, in the order in which they are met.
+/// Numbers keys in order of first appearance.
 #[derive(Debug, Default)]
 pub(crate) struct Numbers {
     keys: Vec<Word>,
-    /// The numbers of small whole numbers, where they have one.
+    /// The numbers of small integer keys, indexed by key.
     small: Vec<u32>,
-    /// Those of all else.
+    /// The numbers of all other keys.
     others: FxHashMap<Word, u32>,
 }
 
-/// Greater numbers are looked up.
+/// Integer keys from this value on go into the hash map.
 const SMALL: usize = 1 << 16;
 
 impl Numbers {
@@ -157,17 +158,18 @@ impl Numbers {
     }
 }
 
-/// Some moments of a history, in order. An operation whose completion is not among them has an unknown outcome.
+/// An ordered sequence of invocations and completions ("moments") from a history. An operation that does not count
+/// as complete is indeterminate.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Moments<'a> {
     history: &'a History,
     packed: &'a [u32],
-    /// Which operations complete; without it, those that complete in the history.
+    /// The operations that count as complete. If `None`, all that complete in the history do.
     complete: Option<&'a FxHashSet<OpId>>,
 }
 
 impl<'a> Moments<'a> {
-    /// Moments that leave some of the history's out.
+    /// Moments in which only the operations in `complete` count as complete.
     pub(crate) fn some(
         history: &'a History,
         packed: &'a [u32],
@@ -180,7 +182,7 @@ impl<'a> Moments<'a> {
         }
     }
 
-    /// Moments that leave nothing out of what is among them.
+    /// Moments in which every operation keeps its recorded outcome.
     pub(crate) fn all(history: &'a History, packed: &'a [u32]) -> Moments<'a> {
         Moments {
             history,
@@ -214,12 +216,12 @@ impl<'a> Moments<'a> {
             .collect()
     }
 
-    /// How many operations are invoked, about.
+    /// An estimate of the number of operations.
     pub(crate) fn operations(&self) -> usize {
         self.packed.len() / 2 + 1
     }
 
-    /// Each moment: which operation, and whether it is its completion.
+    /// Each moment as (operation, is completion).
     pub(crate) fn iter(&self) -> impl Iterator<Item = (OpId, bool)> + use<'a> {
         self.packed
             .iter()
@@ -234,7 +236,7 @@ impl<'a> Moments<'a> {
         self.history.operation(op)
     }
 
-    /// Each moment, and whether the operation completes at once: with nothing in between.
+    /// Each moment as (operation, is completion, next moment is this operation's completion).
     pub(crate) fn iter_with_next(&self) -> impl Iterator<Item = (OpId, bool, bool)> + use<'a> {
         let next = self.packed.iter().skip(1).copied().chain([u32::MAX]);
         let each = self.packed.iter().zip(next);
@@ -245,7 +247,7 @@ impl<'a> Moments<'a> {
         self.has_completed(self.operation(op))
     }
 
-    /// The same of an operation that is at hand.
+    /// Like `is_complete`, for an operation that was already looked up.
     #[inline]
     pub(crate) fn has_completed(&self, operation: Operation<'_>) -> bool {
         match self.complete {
@@ -258,8 +260,9 @@ impl<'a> Moments<'a> {
         !self.history.same_instant.is_empty()
     }
 
-    /// The latest operation of the same process that completed in the instant in which this one was invoked and
-    /// that counts here, where the order of moments does not say so already.
+    /// Follows the ties of `op` backwards, and returns the first result of `call` that is not `None`. This finds
+    /// the latest relevant operation that the same process completed in the instant in which it invoked `op`, if
+    /// the event order does not already express that.
     #[inline]
     pub(crate) fn after<T>(&self, op: OpId, call: impl Fn(OpId) -> Option<T>) -> Option<T> {
         let ties = &self.history.same_instant;
@@ -269,7 +272,7 @@ impl<'a> Moments<'a> {
             if let Some(call) = call(op) {
                 return Some(call);
             }
-            // Whatever came before an operation that took time is of an earlier instant.
+            // If an operation has a nonzero duration, its predecessor belongs to an earlier instant.
             let margin = self.operation(op).margin();
             if margin.invoked_at < margin.completed_at {
                 break;

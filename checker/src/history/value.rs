@@ -7,11 +7,11 @@ use serde::ser::{SerializeMap, SerializeSeq};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
-/// A key, an argument or a result, as a store spoke it.
+/// A key, an argument or a result.
 ///
-/// One type for every form of history: JSON `null`, EDN `nil` and a missing field are all [`Value::Nil`]; EDN
-/// keywords and symbols become strings, EDN sets and lists become lists. Two values are equal when they are
-/// the same kind and the same content; the order of a map's entries does not matter.
+/// All history formats share this type. JSON `null`, EDN `nil` and a missing field are all [`Value::Nil`]. EDN
+/// keywords and symbols become strings, and EDN sets and lists become lists. Two values are equal when they have
+/// the same kind and content; the order of a map's entries does not matter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Value {
     /// Nothing: a missing key, or no argument.
@@ -19,14 +19,14 @@ pub enum Value {
     Nil,
     /// True or false.
     Bool(bool),
-    /// A whole number.
+    /// An integer.
     Int(i64),
     /// A number with a fraction or an exponent.
     Float(Real),
-    /// A whole number outside the range of `i64`, by its digits (a minus before them, no zeros), so that no two of them
-    /// are confused.
+    /// An integer outside the range of `i64`, as canonical decimal digits (optional minus sign, no leading zeros),
+    /// so that no precision is lost.
     Big(Box<str>),
-    /// Text.
+    /// A string.
     Str(Box<str>),
     /// Several values in order.
     List(Vec<Value>),
@@ -39,7 +39,7 @@ pub enum Value {
 pub struct Real(pub f64);
 
 impl Value {
-    /// A map from its entries, in any order; of two entries with one key the later counts.
+    /// Builds a map from entries in any order. For duplicate keys, the last entry wins.
     pub fn map(entries: impl IntoIterator<Item = (Value, Value)>) -> Value {
         let mut sorted: Vec<(Value, Value)> = entries.into_iter().collect();
         sorted.sort_by(|one, other| one.0.cmp(&other.0));
@@ -58,7 +58,7 @@ impl Value {
         matches!(self, Value::Nil)
     }
 
-    /// The whole number, if it is one.
+    /// The integer, if it is one.
     pub fn as_int(&self) -> Option<i64> {
         match self {
             Value::Int(number) => Some(*number),
@@ -66,7 +66,7 @@ impl Value {
         }
     }
 
-    /// The text, if it is text.
+    /// The string, if it is one.
     pub fn as_str(&self) -> Option<&str> {
         match self {
             Value::Str(text) => Some(text),
@@ -90,7 +90,7 @@ impl Value {
         }
     }
 
-    /// About how many bytes it takes, with what it points to.
+    /// The approximate size in bytes, including heap data.
     pub(crate) fn bytes(&self) -> usize {
         let beside = match self {
             Value::Nil | Value::Bool(_) | Value::Int(_) | Value::Float(_) => 0,
@@ -104,8 +104,7 @@ impl Value {
         size_of::<Value>() + beside
     }
 
-    /// The JSON that stands for this value in a history. Keys of maps that are no strings become their text, and so do
-    /// whole numbers beyond 64 bits, which it cannot hold.
+    /// Converts the value to JSON. Non-string map keys become strings, and so do integers beyond 64 bits.
     pub fn to_json(&self) -> serde_json::Value {
         match self {
             Value::Nil => serde_json::Value::Null,
@@ -128,7 +127,7 @@ impl Value {
         }
     }
 
-    /// What stands for this value as a key of a JSON object.
+    /// The string that represents this value as a key of a JSON object.
     fn key_text(&self) -> String {
         match self {
             Value::Str(text) => text.to_string(),
@@ -136,7 +135,7 @@ impl Value {
         }
     }
 
-    /// The text of its JSON, with every digit of whole numbers.
+    /// The value as JSON text, with integers at full precision.
     pub fn json_text(&self) -> String {
         serde_json::to_string(&Exact(self)).expect("keys are texts")
     }
@@ -218,14 +217,14 @@ impl<A: Into<Value>, B: Into<Value>> From<(A, B)> for Value {
     }
 }
 
-/// As a person reads it in a sentence: text bare if it is one word, quoted if not.
+/// Formats a value for messages. A string is quoted unless it is a single word.
 impl fmt::Display for Value {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Value::Nil => out.write_str("nil"),
             Value::Bool(truth) => truth.fmt(out),
             Value::Int(number) => number.fmt(out),
-            // `1.0`, not `1`: it is another value than the whole number.
+            // `1.0`, not `1`, because the float and the integer are different values.
             Value::Float(Real(number)) => write!(out, "{number:?}"),
             Value::Big(digits) => out.write_str(digits),
             Value::Str(text) => {
@@ -256,7 +255,7 @@ impl fmt::Display for Value {
     }
 }
 
-/// Longer texts are cut in sentences; the history has them whole.
+/// Longer strings are truncated for display.
 const LONGEST_TEXT_SHOWN: usize = 120;
 
 impl Serialize for Value {
@@ -285,8 +284,8 @@ impl Serialize for Value {
     }
 }
 
-/// A value as a history has it, whole numbers with all their digits. Results have text in their place, as
-/// [`Value::to_json`] has: most readers of JSON would round them.
+/// Serializes a value for a history file, with big integers as JSON numbers. Results use strings for them instead,
+/// like [`Value::to_json`], because most JSON parsers would round them.
 pub(crate) struct Exact<'a>(pub(crate) &'a Value);
 
 impl Serialize for Exact<'_> {
@@ -305,12 +304,12 @@ impl Serialize for Exact<'_> {
     }
 }
 
-/// For fields that may be missing.
+/// Serializes an optional field with [`Exact`].
 pub(super) fn exactly<S: Serializer>(value: &Option<Value>, serializer: S) -> Result<S::Ok, S::Error> {
     value.as_ref().map(Exact).serialize(serializer)
 }
 
-/// Whole numbers beyond 64 bits are rounded on this way, as serde_json rounds them: [`Value::from_json`] reads them all.
+/// Integers beyond 64 bits are rounded here, as in serde_json. [`Value::from_json`] reads them exactly.
 impl<'de> Deserialize<'de> for Value {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         serde_json::Value::deserialize(deserializer).map(Value::from)
@@ -318,7 +317,7 @@ impl<'de> Deserialize<'de> for Value {
 }
 
 impl Real {
-    /// Both zeros are one number, and so are all that are not numbers.
+    /// The bits of the number, with both zeros and all NaNs canonicalized.
     pub(super) fn bits(self) -> u64 {
         match self.0 {
             0.0 => 0,
@@ -354,7 +353,7 @@ impl Ord for Real {
     }
 }
 
-/// A key as the name that it has where values are told by key: in JSON numbers are texts there.
+/// Converts an integer key to a string, because the keys of a JSON object are always strings.
 pub(crate) fn by_name(key: Value) -> Value {
     match key {
         Value::Int(number) => Value::from(number.to_string()),
@@ -366,7 +365,7 @@ pub(crate) fn by_name(key: Value) -> Value {
 mod tests {
     use super::*;
 
-    /// In the worst order there is: to put each key in its place at once would move the others 10^11 times.
+    /// Uses the worst-case order, in which insertion sort would take 10^11 moves.
     #[test]
     fn maps_are_sorted_in_one_go_and_the_later_of_two_entries_counts() {
         const KEYS: i64 = 500_000;

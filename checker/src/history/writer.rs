@@ -11,22 +11,22 @@ use super::value::Exact;
 
 /// Writes a history as it grows.
 ///
-/// Lines are buffered; [`Writer::flush`] hands them on, and a run calls it often enough that a killed run is
-/// still checkable up to its last line. The writer does not check what it writes: the reader does.
+/// Lines are buffered. Call [`Writer::flush`] regularly, so that the history of a killed run can still be checked
+/// up to its last line. The writer does not validate events; the reader does.
 #[derive(Debug)]
 pub struct Writer<W: Write> {
     out: W,
     line: Vec<u8>,
 }
 
-/// Lines that wait are handed on when they have grown to this many bytes.
+/// The buffer is written out when it reaches this many bytes.
 const BUFFER: usize = 64 * 1024;
 
 impl<W: Write> Writer<W> {
     /// Begins a history with its header.
     ///
     /// # Errors
-    /// What the underlying writer says.
+    /// Any error from the underlying writer.
     pub fn new(out: W, header: &Header) -> io::Result<Self> {
         let mut writer = Writer {
             out,
@@ -42,24 +42,24 @@ impl<W: Write> Writer<W> {
     /// Adds one event.
     ///
     /// # Errors
-    /// What the underlying writer says.
+    /// Any error from the underlying writer.
     pub fn write(&mut self, event: &Event) -> io::Result<()> {
         self.put(event)
     }
 
-    /// Hands every line written so far to the underlying writer and flushes it.
+    /// Writes all buffered lines to the underlying writer and flushes it.
     ///
     /// # Errors
-    /// What the underlying writer says; lines not handed on are kept and tried again with the next call.
+    /// Any error from the underlying writer. Unwritten data stays buffered, and the next call retries it.
     pub fn flush(&mut self) -> io::Result<()> {
         self.hand_on()?;
         self.out.flush()
     }
 
-    /// Flushes and gives the underlying writer back.
+    /// Flushes and returns the underlying writer.
     ///
     /// # Errors
-    /// What the underlying writer says.
+    /// Any error from the underlying writer.
     pub fn into_inner(mut self) -> io::Result<W> {
         self.flush()?;
         Ok(self.out)
@@ -96,7 +96,7 @@ impl<W: Write> Writer<W> {
     }
 }
 
-/// The header with the number of the form in front.
+/// The header line: the format version, then the header's fields.
 #[derive(Serialize)]
 struct Numbered<'a> {
     ordeal: u64,

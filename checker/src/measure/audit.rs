@@ -25,7 +25,7 @@ pub struct Audit {
     pub violations: Vec<String>,
 }
 
-/// Applies `rule`, which describes a violation, to each successful operation of the first of the `functions`.
+/// Applies `rule` to each successful operation of `functions[0]`. The rule returns a description of any violation.
 fn audit<'a>(
     history: &'a History,
     question: &'static str,
@@ -35,7 +35,7 @@ fn audit<'a>(
     audit_some(history, question, functions, |_| true, rule)
 }
 
-/// The same for those of the operations that are `selected`.
+/// Like [`audit`], but only for the operations that are `selected`.
 pub(super) fn audit_some<'a>(
     history: &'a History,
     question: &'static str,

@@ -68,7 +68,7 @@ impl Operation<'_> {
     }
 }
 
-/// Says of a read whether it is final.
+/// A predicate for whether a read is final.
 fn final_reads(history: &History) -> impl Fn(Operation<'_>) -> bool {
     let has_marks = history.operations().any(Operation::is_marked_final);
     let adds = history.operations().filter(|op| op.f() == "add");

@@ -2,26 +2,26 @@
 
 use serde::Serialize;
 
-/// Some quantiles of numbers, and how many there are.
+/// Quantiles of a sample, and its size.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Quantiles<T> {
-    /// How many numbers.
+    /// The sample size.
     pub count: usize,
-    /// Half of them are at most this.
+    /// The median.
     pub p50: T,
-    /// Of ten, nine are at most this.
+    /// The 90th percentile.
     pub p90: T,
-    /// Of a hundred, ninety-nine are at most this.
+    /// The 99th percentile.
     pub p99: T,
-    /// Of a thousand, all but one are at most this.
+    /// The 99.9th percentile.
     #[serde(rename = "p99.9")]
     pub p999: T,
-    /// The largest.
+    /// The maximum.
     pub max: T,
 }
 
 impl<T: Copy + PartialOrd> Quantiles<T> {
-    /// The quantiles of some numbers; none of none.
+    /// The quantiles of a sample, or `None` if it is empty.
     pub(crate) fn of(mut numbers: Vec<T>) -> Option<Quantiles<T>> {
         numbers.sort_by(|one, other| one.partial_cmp(other).expect("no number is not one"));
         let max = *numbers.last()?;

@@ -1,17 +1,19 @@
 //! Jepsen's set-full checker: classifies each element as stable, lost, stale, duplicated or never read.
 //!
-//! Linearizability says yes or no; this says how bad. The names and the rules are those of Jepsen's
-//! `checker/set-full`. An element is *known* from the completion of its add, or of the first read that saw it,
-//! whichever is earlier. Of all reads that completed after it was asked for, by their invocations:
-//! - **stable** (`ok`): the last read that saw it was invoked after the last that did not;
-//! - **lost**: the last that did not see it was invoked after it was known, and after the last that saw it;
-//! - **never-read**: neither; nobody looked after it was known.
+//! Linearizability gives only a verdict; this checker measures the damage. The names and rules are those of
+//! Jepsen's `checker/set-full`. An element is *known* from the completion of its add or of the first read that saw
+//! it, whichever is earlier. Consider the reads that completed after its add was invoked, in invocation order. The
+//! element is:
+//! - **stable** (`ok`) if the last read that saw it was invoked after the last read that missed it;
+//! - **lost** if the last read that missed it was invoked after it was known, and after the last read that saw it;
+//! - **never-read** otherwise: no read was invoked after it was known.
 //!
-//! A stable element is **stale** if a read missed it that was invoked after it was known; how long it took is the
-//! time from then to the invocation of the last read that missed it. Beside Jepsen's there are **recovered**
-//! elements, whose add had an unknown outcome and which were seen all the same, with the time from the invocation
-//! of the add until the first read that saw them had completed; and **unexpected** ones, which nobody had asked to
-//! add by then, or whose add had failed.
+//! A stable element is **stale** if a read invoked after it was known missed it. Its latency is the time from when
+//! it was known to the invocation of the last such read.
+//!
+//! Two categories go beyond Jepsen's. A **recovered** element was seen although its add was indeterminate; its
+//! latency runs from the invocation of the add to the completion of the first read that saw it. An **unexpected**
+//! element was seen although its add had failed or had not been invoked.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde::Serialize;
@@ -20,63 +22,63 @@ use super::quantiles::Quantiles;
 use crate::history::{Flaw, History, HistoryError, Nanos, OpId, Operation, Outcome, Value, Word};
 use crate::verdict::{Asked, Validity};
 
-/// What a stale element means for the verdict.
+/// How stale elements affect the verdict.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Stale {
-    /// It is only told: sets that catch up are legal.
+    /// Stale elements are only reported, so an eventually consistent set is valid.
     #[default]
     Told,
-    /// It makes the history illegal, as for a set that is to be linearizable.
+    /// Stale elements make the history invalid, as they do for a linearizable set.
     Illegal,
 }
 
-/// What became of all elements.
+/// The result of the set-full checker.
 #[derive(Clone, Debug, Serialize)]
 pub struct SetFull {
-    /// False if an element was lost, doubled or unexpected (or stale, if that is asked for); unknown if none was
-    /// stable.
+    /// False if an element was lost, duplicated or unexpected (or stale, with [`Stale::Illegal`]). Otherwise
+    /// unknown if no element was stable.
     pub valid: Validity,
-    /// What it answers: [`Asked::SetFull`].
+    /// The property that was checked: [`Asked::SetFull`].
     pub question: Asked,
-    /// How many elements were to be added.
+    /// The number of elements whose add was invoked.
     pub attempt_count: usize,
-    /// How many adds were acknowledged.
+    /// The number of elements whose add was acknowledged.
     pub acknowledged_count: usize,
-    /// How many elements are there for good.
+    /// The number of stable elements.
     pub stable_count: usize,
-    /// How many are lost.
+    /// The number of lost elements.
     pub lost_count: usize,
-    /// The lost ones, with the time from when they were known until the last read that saw them was invoked.
+    /// A sample of the lost elements, with the time from when each was known to the last read that saw it.
     pub lost: Vec<Element>,
-    /// How many were never looked for after they were known.
+    /// The number of elements for which no read was invoked after they were known.
     pub never_read_count: usize,
-    /// Some of those.
+    /// A sample of the never-read elements.
     pub never_read: Vec<Element>,
-    /// How many stable elements were missed by a read after they were known.
+    /// The number of stable elements that a read missed after they were known.
     pub stale_count: usize,
-    /// The worst of them, with the time until they were there.
+    /// The stale elements with the highest latencies.
     pub worst_stale: Vec<Element>,
-    /// How many were seen more than once in one read.
+    /// The number of elements that one read returned more than once.
     pub duplicated_count: usize,
-    /// Those, with how often.
+    /// A sample of the duplicated elements.
     pub duplicated: Vec<Duplicate>,
-    /// How many of unknown outcome were seen.
+    /// The number of elements that were seen although their add was indeterminate.
     pub recovered_count: usize,
-    /// Those that took longest, with the time until they had been seen.
+    /// The recovered elements with the highest latencies.
     pub recovered: Vec<Element>,
-    /// How many were seen that nobody had asked for by then, or whose add had failed.
+    /// The number of elements that were seen although their add had failed or had not been invoked.
     pub unexpected_count: usize,
-    /// Some of those.
+    /// A sample of the unexpected elements.
     pub unexpected: Vec<Element>,
-    /// How long stable elements took to be there, in milliseconds from when they were known.
+    /// The time until stable elements were always visible, in milliseconds from when they were known.
     pub stable_latencies: Option<Quantiles<f64>>,
-    /// How long lost elements stayed, in milliseconds from when they were known.
+    /// The time that lost elements stayed visible, in milliseconds from when they were known.
     pub lost_latencies: Option<Quantiles<f64>>,
-    /// How long recovered elements took, in milliseconds from the invocation of their add.
+    /// The time until recovered elements were first seen, in milliseconds from the invocation of their add.
     pub recovered_latencies: Option<Quantiles<f64>>,
 }
 
-/// An element with how long something took.
+/// An element of a set, with its latency.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Element {
     /// The key of the set, where there are several.
@@ -84,10 +86,10 @@ pub struct Element {
     pub key: Option<Value>,
     /// The element.
     pub element: Value,
-    /// The operation that was to add it, if there is one.
+    /// The operation that added it, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub add: Option<OpId>,
-    /// The time it took, in milliseconds.
+    /// The latency in milliseconds. Its meaning depends on the element's category.
     pub latency_ms: f64,
 }
 
@@ -99,23 +101,23 @@ pub struct Duplicate {
     pub key: Option<Value>,
     /// The element.
     pub element: Value,
-    /// How often at most.
+    /// The most times that it appeared in one read.
     pub times: usize,
-    /// The read in which.
+    /// The read in which it appeared that often.
     pub read: OpId,
 }
 
-/// Elements that are listed one by one; the counts are always of all.
+/// The maximum number of elements listed per category. The counts include all of them.
 const LISTED: usize = 32;
 
-/// Follows every element of the sets of a history.
+/// Classifies every element of the sets in a history.
 ///
 /// # Errors
 /// [`HistoryError::Malformed`] if there is an operation other than `add` (Maelstrom's `broadcast`) and `read`, or
 /// a read returned no list.
 pub fn set_full(history: &History, stale: Stale) -> Result<SetFull, HistoryError> {
     let mut sets: FxHashMap<Word, Set> = FxHashMap::default();
-    // Within one instant the file may have them in another order than that of the history.
+    // Within one instant, the file order may differ from the checked event order.
     let mut operations: Vec<Operation<'_>> = history.operations().collect();
     operations.sort_by_key(|operation| operation.record().invoked);
     for operation in operations {
@@ -150,18 +152,18 @@ pub fn set_full(history: &History, stale: Stale) -> Result<SetFull, HistoryError
 struct Set {
     numbers: FxHashMap<Value, usize>,
     elements: Vec<Followed>,
-    /// Reads that came back, by their invocations.
+    /// The successful reads, in invocation order.
     reads: Vec<OpId>,
-    /// The latest completion of the reads up to each place.
+    /// For each prefix of `reads`, its latest completion.
     reach: Vec<u32>,
 }
 
-/// What is known of one element.
+/// The adds and observations of one element.
 #[derive(Debug)]
 struct Followed {
     value: Value,
     adds: Vec<OpId>,
-    /// Places among the reads that saw it, growing.
+    /// The indexes of the reads that saw it, in ascending order.
     seen: Vec<u32>,
     most: usize,
     most_in: OpId,
@@ -226,7 +228,7 @@ impl Set {
     }
 
     fn judge(&mut self, history: &History, key: Option<Value>, init: &FxHashSet<Value>, told: &mut Told) {
-        // Also what was there and was never seen.
+        // Include initial elements that no operation mentions.
         for value in init {
             self.element(value);
         }
@@ -242,12 +244,12 @@ impl Set {
     }
 }
 
-/// One element among the reads of its set.
+/// One element, with the reads of its set.
 struct Subject<'a> {
     history: &'a History,
     set: &'a Set,
     followed: &'a Followed,
-    /// Whether it was there at the beginning: then nobody need have asked for it.
+    /// Whether it is an initial element, which needs no add.
     began_there: bool,
 }
 
@@ -288,7 +290,7 @@ impl<'a> Subject<'a> {
             .filter(|add| add.outcome() == Outcome::Ok)
             .min_by_key(|add| add.record().completed);
         told.acknowledged += usize::from(acknowledged.is_some());
-        // What was there at the beginning is known from then on, whoever adds it again.
+        // An initial element is known from the start, even if it is added again.
         let Some(asked) = asked.filter(|_| !self.began_there) else {
             let element = named(followed.adds.first().copied(), 0.0);
             match self.began_there {
@@ -334,7 +336,7 @@ impl<'a> Subject<'a> {
         }
     }
 
-    /// What was there at the beginning every read must see: nobody takes anything away.
+    /// Classifies an initial element. Every read must see it, because nothing is ever removed.
     fn judge_initial(&self, element: Element, told: &mut Told) {
         let (seen, reads) = (&self.followed.seen, self.set.reads.len());
         if seen.len() == reads {
@@ -346,11 +348,11 @@ impl<'a> Subject<'a> {
         }
     }
 
-    /// The read invoked last of those that completed after the element was asked for and did not see it.
+    /// The last-invoked read that missed the element, among those that completed after its add was invoked.
     fn last_absent(&self, asked: Operation<'_>) -> Option<Operation<'a>> {
         let mut seen = self.followed.seen.iter().rev().peekable();
         for place in (0..self.set.reads.len() as u32).rev() {
-            // Everything up to here had completed by then.
+            // All remaining reads completed before the add was invoked.
             if self.set.reach[place as usize] < asked.record().invoked {
                 return None;
             }
@@ -372,12 +374,12 @@ fn completed(operation: Operation<'_>) -> Nanos {
         .expect("what counts as an answer came back")
 }
 
-/// From one moment to another, in milliseconds; moments of imported histories may go backwards.
+/// The time between two instants in milliseconds, or 0 if time went backwards, as it may in imported histories.
 fn milliseconds(from: Nanos, to: Nanos) -> f64 {
     to.0.saturating_sub(from.0) as f64 / 1e6
 }
 
-/// What was found so far.
+/// The results accumulated so far.
 #[derive(Debug, Default)]
 struct Told {
     attempts: usize,

@@ -1,16 +1,19 @@
 //! Measures how stale reads were, in time and in versions.
 //!
-//! A read is judged by the write whose value it returned. That value was certainly replaced when a write that was
-//! invoked after it had taken effect had itself taken effect; from then until the read was invoked it is stale.
-//! A write has taken effect by its completion, or by that of the first read that returned its value, whichever
-//! is earlier. Both measures are lower bounds, the tightest that real time alone gives for a read:
+//! Each read is compared with the write whose value it returned. A write has certainly taken effect by its own
+//! completion or that of the first read of its value, whichever is earlier. Its value has certainly been replaced
+//! once another write, invoked after that point, has taken effect too. A read invoked later is stale. Both measures
+//! are lower bounds, the tightest that real time alone gives:
 //! - **time**: from the earliest moment at which the value had certainly been replaced to the read's invocation;
-//! - **versions**: how many writes had certainly come after it and had taken effect before the read was invoked.
+//! - **versions**: the number of writes that certainly followed it and took effect before the read was invoked.
 //!
-//! Reads of a linearizable store have zero of both; k versions mean that it is not (k)-atomic and t milliseconds
-//! that it is not t-atomic (Golab, Li & Shah, "Analyzing consistency properties for fun and profit", PODC 2011).
-//! A cas that succeeded is a read of what it expected and a write; one that found another value and told it, a
-//! read. Of a value that was written more than once the writer that makes the read least stale counts.
+//! Both are zero for a linearizable store. A staleness of k versions means that the store is not k-atomic, and one
+//! of t milliseconds that it is not t-atomic (Golab, Li & Shah, "Analyzing consistency properties for fun and
+//! profit", PODC 2011).
+//!
+//! A successful cas counts as a read of the expected value and a write. A failed cas that reported the current
+//! value counts as a read. If a value was written more than once, the write that makes the read least stale is
+//! used.
 
 use rustc_hash::FxHashMap;
 use serde::Serialize;
@@ -21,44 +24,44 @@ use crate::history::{History, NEVER, Nanos, OpId, Operation, Value, Word};
 use crate::model::{CheckError, Domain, Observed, Registers, registers};
 use crate::verdict::{Asked, CheckOptions, ModelName, Validity};
 
-/// How stale reads may be. Without bounds staleness is only told.
+/// Limits on the staleness of reads. Without limits, staleness is only reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct StaleLimits {
-    /// At most so many milliseconds.
+    /// The maximum staleness in milliseconds.
     pub ms: Option<f64>,
-    /// At most so many versions behind.
+    /// The maximum staleness in versions.
     pub versions: Option<u64>,
 }
 
 /// How stale the reads of a history were.
 #[derive(Clone, Debug, Serialize)]
 pub struct StaleBound {
-    /// False if a read was staler than allowed, or returned what nobody had asked to write by then; unknown if
-    /// there was no read to judge.
+    /// False if a read exceeded a limit or returned a value whose write had not been invoked. Unknown if there were
+    /// no reads.
     pub valid: Validity,
-    /// What it answers: [`Asked::StaleBound`].
+    /// The property that was checked: [`Asked::StaleBound`].
     pub question: Asked,
-    /// How many reads were judged, with cas that succeeded or told what they found.
+    /// The number of reads checked, including cas operations that succeeded or reported the current value.
     pub reads: usize,
-    /// How many of them were stale.
+    /// The number of stale reads.
     pub stale: usize,
-    /// How many returned a value that nobody ever asked to write.
+    /// The number of reads of a value that was never written.
     pub phantoms: usize,
-    /// How many returned a value before anybody asked to write it.
+    /// The number of reads that completed before the write of their value was invoked.
     pub early: usize,
-    /// How many returned a value that was written more than once.
+    /// The number of reads of a value that was written more than once.
     pub ambiguous: usize,
     /// The staleness of all reads in milliseconds.
     pub ms: Option<Quantiles<f64>>,
     /// The staleness of all reads in versions.
     pub versions: Option<Quantiles<u64>>,
-    /// The stale ones alone, in milliseconds.
+    /// The staleness of the stale reads only, in milliseconds.
     pub stale_ms: Option<Quantiles<f64>>,
-    /// The stale ones alone, in versions.
+    /// The staleness of the stale reads only, in versions.
     pub stale_versions: Option<Quantiles<u64>>,
     /// The stalest reads, those most versions behind first.
     pub worst: Vec<StaleRead>,
-    /// Some of the reads of values that nobody had asked to write by then.
+    /// A sample of the reads of values whose write had not been invoked.
     pub impossible: Vec<StaleRead>,
 }
 
@@ -69,25 +72,25 @@ pub struct StaleRead {
     pub id: OpId,
     /// The index of its invocation.
     pub index: u64,
-    /// What it did, for people.
+    /// A short description of the read.
     pub said: String,
-    /// How stale, in milliseconds.
+    /// The staleness in milliseconds.
     pub ms: f64,
-    /// How stale, in versions.
+    /// The staleness in versions.
     pub versions: u64,
-    /// The write that had replaced its value first.
+    /// The first write that certainly replaced its value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replaced_by: Option<OpId>,
 }
 
-/// Reads that are listed one by one.
+/// The maximum number of reads listed individually.
 const LISTED: usize = 16;
 
 /// Measures the staleness of the reads of a history of registers.
 ///
 /// # Errors
-/// [`CheckError`] if it is a history of something else, or has operations that registers do not know. Appends
-/// and cas by revision are refused: what they leave behind is not in the history.
+/// [`CheckError`] if the history has operations that registers do not support. Appends and cas by revision are
+/// rejected too, because the history does not record their resulting state.
 pub fn stale_bound(
     history: &History,
     options: &CheckOptions,
@@ -98,7 +101,7 @@ pub fn stale_bound(
         .validate(history)
         .map_err(|(op, flaw)| history.malformed(op, flaw))?;
     let mut keys: FxHashMap<Word, Key> = FxHashMap::default();
-    // Within one instant operations may have been told in another order than the one that decides.
+    // Within one instant, the file order may differ from the checked event order.
     let mut operations: Vec<Operation<'_>> = history.operations().collect();
     operations.sort_by_key(|operation| operation.record().invoked);
     for operation in operations {
@@ -114,7 +117,7 @@ pub fn stale_bound(
     Ok(told.conclude(history, &domain, limits))
 }
 
-/// When something had certainly happened: in the order that decides, and in time.
+/// A deadline by which something had certainly happened, as a position in the event order and as a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct By {
     place: u32,
@@ -130,10 +133,10 @@ struct Write {
     effect: Option<By>,
 }
 
-/// What was done to one key.
+/// The reads and writes of one key.
 #[derive(Debug, Default)]
 struct Key {
-    /// By their invocations.
+    /// The writes, in invocation order.
     writes: Vec<Write>,
     writers: FxHashMap<Value, Vec<usize>>,
     reads: Vec<(OpId, Value)>,
@@ -192,7 +195,8 @@ impl Key {
         });
     }
 
-    /// What a read returned had taken effect by the time the read completed, if only one write can have done it.
+    /// Tightens the deadlines of writes: a value's only write has taken effect by the time that a read of it
+    /// completes.
     fn effects_by_reads(&mut self, history: &History, init: &Value) {
         for (read, value) in self.reads.iter().filter(|(_, value)| value != init) {
             let Some([writer]) = self.writers.get(value).map(Vec::as_slice) else {
@@ -200,7 +204,7 @@ impl Key {
             };
             let read = history.operation(*read);
             let write = &mut self.writes[*writer];
-            // The read that comes with a cas is of what the cas replaced, so never of its own write.
+            // The read part of a cas observes the replaced value, never the cas's own write.
             if read.id() == write.op || read.record().completed < write.invoked {
                 continue;
             }
@@ -225,7 +229,7 @@ impl Key {
                 candidates.push(None);
             }
             let writers = self.writers.get(value).map_or(&[][..], Vec::as_slice);
-            // What a cas found is not what it wrote.
+            // A cas cannot have read its own write.
             let others = writers.iter().filter(|&&writer| self.writes[writer].op != *op);
             candidates.extend(others.map(|&writer| Some(writer)));
             told.ambiguous += usize::from(candidates.len() > 1);
@@ -244,7 +248,7 @@ impl Key {
             }
             // The writer that was replaced last, or never, makes the read least stale.
             let after = |writer: Option<usize>| match writer {
-                // The initial value is there before every write.
+                // The initial value precedes every write.
                 None => Some(0),
                 Some(writer) => {
                     let write = &self.writes[writer];
@@ -275,8 +279,8 @@ impl Key {
         self.count_versions(questions, told);
     }
 
-    /// For each question (a place in the order, a place among the writes, a read): how many writes from that place
-    /// on had taken effect before.
+    /// For each query (event position, write index, read number), counts the writes from that index on that had
+    /// taken effect before that position.
     fn count_versions(&self, mut questions: Vec<(u32, u32, usize)>, told: &mut Told) {
         questions.sort_unstable();
         let mut effects: Vec<(u32, usize)> = self
@@ -299,7 +303,7 @@ impl Key {
     }
 }
 
-/// By when the writes from each place on had replaced what was there, at the earliest.
+/// For each suffix of the writes, the one that had certainly taken effect first, with its deadline.
 struct Replaced {
     earliest: Vec<Option<(By, usize)>>,
 }
@@ -319,7 +323,7 @@ impl Replaced {
     }
 }
 
-/// How many of some places were added below a place (Fenwick 1994).
+/// A Fenwick tree (Fenwick 1994) that counts the added indexes below a given one.
 struct Counts {
     sums: Vec<u64>,
 }

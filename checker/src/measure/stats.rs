@@ -10,77 +10,78 @@ use crate::history::{EventKind, Form, History, Nanos, Operation, Outcome};
 /// Counts and times of a history.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Stats {
-    /// The form it was read from.
+    /// The format that the history was read from.
     pub form: Form,
     /// The model that its header names.
     pub model: Option<String>,
     /// How many client operations were invoked.
     pub operations: usize,
-    /// How many of them have an unknown outcome; those that never came back are among them.
+    /// The number of indeterminate operations, including those without a completion.
     pub unknown: usize,
-    /// How many never came back at all.
+    /// The number of operations without a completion.
     pub unanswered: usize,
-    /// How many keys there are; none in histories without keys.
+    /// The number of distinct keys, or 0 if the history has no keys.
     pub keys: usize,
-    /// How many process ids; one that got no answer retires, so there are more than ran at once.
+    /// The number of process ids. A process retires after an indeterminate operation, so this can exceed the
+    /// concurrency.
     pub processes: usize,
     /// Operations by function.
     pub functions: BTreeMap<String, FunctionStats>,
-    /// Operations that were open at once.
+    /// The number of operations open at once.
     pub concurrency: Concurrency,
     /// From the first event to the last, in seconds.
     pub seconds: f64,
-    /// Operations invoked per second; nothing where there was no time.
+    /// Operations invoked per second, or `None` if the duration is zero.
     pub rate: Option<f64>,
-    /// Whether the times are measured; in imported forms they are for display only.
+    /// Whether the times are exact. In imported formats they are for display only.
     pub times_are_exact: bool,
-    /// What the nemesis did, by name: how many events.
+    /// The number of nemesis events, by function name.
     pub faults: BTreeMap<String, u64>,
 }
 
-/// The operations of one function.
+/// Statistics of the operations of one function.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct FunctionStats {
-    /// That happened.
+    /// The number that succeeded.
     pub ok: u64,
-    /// That compared and found another value.
+    /// The number that failed with a mismatch.
     pub mismatch: u64,
-    /// That certainly did nothing.
+    /// The number that failed for another reason.
     pub fail: u64,
-    /// Of unknown outcome.
+    /// The number that are indeterminate.
     pub info: u64,
-    /// How long those took that were answered, in nanoseconds.
+    /// The latency of those that succeeded or failed, in nanoseconds.
     pub latency: Option<Latency>,
 }
 
-/// Latencies in nanoseconds, each one that was measured: nothing is estimated.
+/// Latency quantiles in nanoseconds. Each is a measured value, not an interpolation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Latency {
-    /// The shortest.
+    /// The minimum.
     pub min: u64,
-    /// Half took no longer.
+    /// The median.
     pub p50: u64,
-    /// Nine of ten took no longer.
+    /// The 90th percentile.
     pub p90: u64,
-    /// 99 of 100 took no longer.
+    /// The 99th percentile.
     pub p99: u64,
-    /// 999 of 1000 took no longer.
+    /// The 99.9th percentile.
     pub p999: u64,
-    /// The longest.
+    /// The maximum.
     pub max: u64,
 }
 
-/// How many operations were open at once; unknown ones count until something came back.
+/// The number of operations open at once. An indeterminate one counts until its completion event.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Concurrency {
-    /// The most.
+    /// The maximum.
     pub max: u64,
-    /// On average over time; nothing where there was no time.
+    /// The mean over time, or `None` if the duration is zero.
     pub mean: Option<f64>,
 }
 
 impl Stats {
-    /// Counts a history.
+    /// Computes the statistics of a history.
     pub fn of(history: &History) -> Stats {
         let mut functions: BTreeMap<String, (FunctionStats, Vec<u64>)> = BTreeMap::new();
         let (mut keys, mut processes) = (FxHashSet::default(), FxHashSet::default());
@@ -138,7 +139,7 @@ impl FunctionStats {
     fn with(mut self, mut latencies: Vec<u64>) -> FunctionStats {
         latencies.sort_unstable();
         let last = latencies.len().saturating_sub(1);
-        // The nearest rank: the least latency that so large a part did not exceed.
+        // Nearest rank: the smallest latency that this fraction of the operations did not exceed.
         let rank = |part: f64| latencies[((part * latencies.len() as f64).ceil() as usize).max(1) - 1];
         self.latency = (!latencies.is_empty()).then(|| Latency {
             min: latencies[0],

@@ -37,7 +37,7 @@ impl Role {
         }
     }
 
-    /// The role of each of a history's functions, by its number.
+    /// The role of each of a history's functions, indexed by function number.
     pub(crate) fn all(history: &History) -> Vec<Role> {
         history.functions.iter().map(|f| Role::named(f)).collect()
     }
@@ -70,7 +70,7 @@ pub(crate) fn dequeue(result: Option<Value>) -> Invocation {
     }
 }
 
-/// Numbers distinct values from 0, in the order in which they are met.
+/// Numbers distinct values from 0, in order of first appearance.
 #[derive(Debug)]
 pub(crate) struct Numbering<'h> {
     pool: &'h Pool,
@@ -84,7 +84,7 @@ pub(crate) struct Numbering<'h> {
 }
 
 impl<'h> Numbering<'h> {
-    /// A numbering for a subhistory of about so many operations.
+    /// A numbering for a subhistory with about `operations` operations.
     pub(crate) fn new(history: &'h History, operations: usize) -> Numbering<'h> {
         Numbering {
             pool: &history.pool,

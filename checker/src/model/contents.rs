@@ -6,7 +6,7 @@ use super::Stepped;
 use super::collection::{Collection, Numbering, Role, amount, returned, slot};
 use crate::history::{Moments, Operation, Outcome, Value, Word};
 
-/// A collection that takes one operation after another, as its model specifies.
+/// A mutable collection that applies operations in sequence, as its model specifies.
 #[derive(Debug)]
 pub(crate) struct Contents<'h> {
     numbering: Numbering<'h>,
@@ -24,7 +24,7 @@ enum State {
 
 #[derive(Debug, Default)]
 struct Members {
-    /// By element: 0 if it is absent, or else 1 more than the number of the last read that returned it.
+    /// Per element: 0 if it is absent, otherwise 1 plus the number of the last read that returned it.
     marks: Vec<u32>,
     len: usize,
     reads: u32,
@@ -33,17 +33,17 @@ struct Members {
 /// A bag in which indeterminate dequeues take only elements that no completed dequeue returns.
 #[derive(Debug, Default)]
 struct Copies {
-    /// By element, how many more copies completed dequeues need.
+    /// Per element, the number of copies that completed dequeues still need.
     wanted: Vec<u32>,
-    /// By element, how many copies are kept for them.
+    /// Per element, the number of copies reserved for completed dequeues.
     kept: Vec<u32>,
-    /// How many other elements the bag holds.
+    /// The number of unreserved elements in the bag.
     spare: usize,
     len: usize,
 }
 
 impl<'h> Contents<'h> {
-    /// The collection before the first of the moments.
+    /// The initial state of the collection for a subhistory.
     pub(crate) fn new(collection: Collection, init: &Value, moments: &Moments<'h>) -> Contents<'h> {
         let mut numbering = Numbering::new(moments.history(), moments.operations());
         let roles = Role::all(moments.history());
@@ -92,7 +92,7 @@ impl<'h> Contents<'h> {
         };
         match (possible, &self.state) {
             (true, _) => Stepped::On,
-            // Indeterminate dequeues may have taken other elements than were assumed.
+            // Indeterminate dequeues may have taken different elements than assumed here.
             (false, State::Bag(_)) => Stepped::Unsaid,
             (false, _) => Stepped::Impossible,
         }
@@ -122,7 +122,7 @@ impl State {
         }
     }
 
-    /// Whether a dequeue can return this element, or find the queue empty.
+    /// Dequeues `element`, or checks that the queue is empty if it is `None`. Returns whether that is possible.
     fn take(&mut self, element: Option<u32>) -> bool {
         match (self, element) {
             (State::Fifo(line), _) => line.pop_front() == element,
@@ -139,7 +139,7 @@ impl State {
         }
     }
 
-    /// A read or dequeue whose result is unknown.
+    /// Applies a read or dequeue whose result is unknown.
     fn take_any(&mut self) -> Stepped {
         match self {
             State::Fifo(line) => drop(line.pop_front()),

@@ -12,7 +12,7 @@ pub(crate) struct Counter {
 }
 
 impl Counter {
-    /// The domain of counters that begin with a value; nothing counts as 0.
+    /// The counter domain with the given initial value. Nil counts as 0.
     pub(crate) fn domain(init: &Value) -> Result<General<Counter>, String> {
         let init = match init {
             Value::Nil => 0,

@@ -6,18 +6,18 @@ use super::{
 use crate::history::{History, Value};
 use crate::verdict::{CasFail, ModelName};
 
-/// What a history is judged by.
+/// The model and settings against which a history is checked.
 #[derive(Clone, Debug)]
 pub(crate) struct Judged {
     pub(crate) model: ModelName,
     /// The initial value.
     pub(crate) init: Value,
-    /// What a failed cas says that does not say it itself.
+    /// How to interpret a failed cas that has no error field.
     pub(crate) cas_fail: CasFail,
 }
 
 impl Judged {
-    /// The domain of a model of registers.
+    /// The domain for a register model.
     pub(super) fn registers(&self) -> Registers {
         Registers {
             name: self.model.as_str(),
@@ -36,17 +36,17 @@ pub(crate) trait WithDomain {
 
     fn registers(self, domain: &Registers) -> Self::Output;
 
-    /// `whole` says that operations touch several keys at once, so that the history cannot be split by key.
+    /// `whole` is true if operations touch several keys at once, so that the history cannot be split by key.
     fn general<M: Model>(self, domain: &General<M>, whole: bool) -> Self::Output;
 }
 
-/// Does something with the domain of a model.
+/// Runs `what` with the domain of a model.
 ///
 /// # Errors
-/// What is wrong with the initial value.
+/// A message if the model does not accept the initial value.
 ///
 /// # Panics
-/// If the model is one of transactions, which have no domain.
+/// If the model is transactional. Such models have no domain.
 pub(crate) fn with_domain<W: WithDomain>(
     history: &History,
     by: &Judged,
@@ -71,7 +71,7 @@ pub(crate) fn with_domain<W: WithDomain>(
     })
 }
 
-/// Whether the header says that a queue has no order.
+/// Whether the header declares the queue unordered.
 fn is_bag(history: &History) -> bool {
     history
         .header()

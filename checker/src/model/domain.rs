@@ -7,21 +7,21 @@ use super::{Collection, Guarded, Invocation, Model, WordRegister};
 use crate::history::{Flaw, History, Moments, OpId, Operation, Value};
 use crate::verdict::CasFail;
 
-/// A model and the functions of histories that it judges.
+/// A model, together with the translation of a history's operations into its invocations.
 pub(crate) trait Domain: Sync {
-    /// The model in plain words, for replaying and for the oracle.
+    /// The unoptimized model, used for replay and brute force.
     type Rules: Model;
 
     fn rules(&self) -> &Self::Rules;
 
-    /// What the model is called.
+    /// The name of the model.
     fn name(&self) -> &'static str;
 
-    /// The initial value, for people.
+    /// The initial value, for display.
     fn init_value(&self) -> Value;
 
-    /// What an operation asked and saw, or `None` if it certainly did nothing and saw nothing. `complete` says
-    /// whether its completion counts.
+    /// An operation's request and result, or `None` if it certainly had no effect and observed nothing. If
+    /// `complete` is false, its completion is ignored.
     fn call(&self, operation: Operation<'_>, complete: bool) -> Result<Option<Invocation>, Flaw>;
 
     /// The atomic steps of a call, in order. Only a queue's drain has more than one.
@@ -34,18 +34,18 @@ pub(crate) trait Domain: Sync {
         None
     }
 
-    /// The rules on words, where they can be had so.
+    /// The model on interned words, if the domain has one.
     fn words<'a>(&'a self, _history: &'a History) -> Option<WordRegister<'a>> {
         None
     }
 
-    /// Whether states are values that operations only compare with those that they name.
+    /// Whether states are values that operations only compare for equality with their own arguments or results.
     fn compares_values(&self) -> bool {
         false
     }
 
-    /// A state of which nothing matters but that it is none of the values that are seen, and cannot become one
-    /// except by being replaced, as another one of which the same is true.
+    /// Canonicalizes a state that no operation observes. If the value is not in `seen` and can become such a value
+    /// only by being overwritten, it is replaced by `instead`, for which the same must hold.
     fn forget(
         &self,
         state: <Self::Rules as Model>::State,
@@ -55,12 +55,12 @@ pub(crate) trait Domain: Sync {
         state
     }
 
-    /// Refuses histories with operations that the model cannot judge; afterwards every other method may rely
-    /// on having seen none.
+    /// Rejects histories with operations that the model does not support. The other methods may assume that this
+    /// check has passed.
     fn validate(&self, history: &History) -> Result<(), (OpId, Flaw)>;
 }
 
-/// What the operations that completed had to find; see [`Model::needs`].
+/// The values that the completed operations must have found; see [`Model::needs`].
 pub(crate) fn needed<D: Domain>(domain: &D, moments: &Moments<'_>) -> FxHashSet<Value> {
     let completed = moments.invoked().filter(|&op| moments.is_complete(op));
     let calls = completed.filter_map(|op| domain.call(moments.operation(op), true).ok()?);
@@ -76,7 +76,8 @@ pub(crate) struct Registers {
 }
 
 impl Registers {
-    /// The keys of a history of watches: empty at first, and a failed cas saw something only where it says so.
+    /// The domain for keys in a watch history. Keys start as nil, and a failed cas is an observation only if it
+    /// reports a mismatch.
     pub(crate) fn watched() -> Registers {
         let rules = RegisterRules {
             init: Value::Nil,

@@ -6,22 +6,22 @@ use super::{Invocation, Observed};
 use crate::history::Value;
 use crate::verdict::ModelName;
 
-/// What an operation says about the value of its subhistory. Constraints between operations follow from it
-/// without any search.
+/// What an operation implies about the value of its subhistory. Ordering constraints between operations follow from
+/// this without a search.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Effect {
-    /// The value that it saw.
+    /// The value that the operation observed.
     pub(crate) saw: Option<Value>,
-    /// A value that it was told not to be there.
+    /// A value that the operation found not to be current.
     pub(crate) missed: Option<Value>,
-    /// The value that it left behind, if that is known without knowing the one before.
+    /// The value after the operation, if it is independent of the previous value.
     pub(crate) made: Option<Value>,
-    /// What it added to whatever was there.
+    /// What the operation appended or added to the previous value.
     pub(crate) added: Option<Value>,
 }
 
 impl Effect {
-    /// What an operation of a model says; nothing for models whose state is not one value.
+    /// The effect of an operation. It is empty for models other than registers and sets.
     pub(crate) fn of(model: &str, call: &Invocation) -> Effect {
         match ModelName::from_str(model) {
             Ok(ModelName::Register | ModelName::CasRegister | ModelName::Kv) => Effect::on_register(call),
@@ -30,7 +30,7 @@ impl Effect {
         }
     }
 
-    /// Whether it replaced the value that it saw by another.
+    /// Whether the operation replaced the value that it observed with a different one.
     pub(crate) fn exchanged(&self) -> bool {
         self.saw.is_some() && self.made.is_some() && self.saw != self.made
     }
@@ -47,16 +47,16 @@ impl Effect {
             ("delete", ..) => effect.made = Some(Value::Nil),
             ("append", ..) => effect.added = Some(call.input.clone()),
             ("cas", Observed::Mismatch(Some(current)), _) => effect.saw = Some(current.clone()),
-            // Told that the revision is another, it may well have found the value that it expected.
+            // A cas that fails on the revision may still have found the expected value.
             ("cas", Observed::Mismatch(None), Some((expected, _))) if call.asked_rev.is_none() => {
                 effect.missed = Some(expected);
             }
-            // A cas of a value to itself leaves everything as it was; of unknown outcome it says nothing.
+            // A cas from a value to itself changes nothing. If it is indeterminate, it also observes nothing.
             ("cas", result, Some((expected, new))) if expected == new && call.asked_rev.is_none() => {
                 effect.saw = matches!(result, Observed::Ok(..)).then_some(expected);
             }
             ("cas", Observed::Unknown | Observed::Ok(..), Some((expected, new))) => {
-                // A cas by revision may leave the expected value open.
+                // A cas by revision need not specify an expected value.
                 if call.asked_rev.is_none() || !expected.is_nil() {
                     effect.saw = Some(expected);
                 }

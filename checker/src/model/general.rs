@@ -3,14 +3,14 @@
 use super::{Collection, Domain, Guarded, Invocation, Model, Observed, Role, dequeue};
 use crate::history::{Flaw, History, Moments, OpId, Operation, Outcome, Value};
 
-/// Any model of which every operation is judged as it is recorded: what failed did nothing.
+/// A domain that passes operations to the model as recorded. Failed operations have no effect.
 #[derive(Clone, Debug)]
 pub(crate) struct General<M> {
     pub(crate) name: &'static str,
     pub(crate) model: Guarded<M>,
-    /// The functions that the model knows; none if it takes whatever comes.
+    /// The functions that the model supports. If empty, every function is accepted.
     pub(crate) functions: &'static [&'static str],
-    /// What is wrong with an invocation, if anything.
+    /// Validates an invocation. If it is malformed, returns a description of what was expected.
     pub(crate) flaw: fn(&Invocation) -> Option<&'static str>,
     pub(crate) init: Value,
     pub(crate) collection: Option<Collection>,
@@ -54,7 +54,7 @@ impl<M: Model> Domain for General<M> {
             let results = drained.as_list().unwrap_or_default().iter().cloned();
             return results.chain([Value::Nil]).map(Some).map(dequeue).collect();
         }
-        // It may have removed any number of elements, but only those that were certainly there matter.
+        // An indeterminate drain may have removed any number of elements, but only those certainly enqueued matter.
         let is_certain = |op: &OpId| {
             let operation = moments.operation(*op);
             operation.f() == "enqueue"

@@ -1,8 +1,8 @@
 //! A wrapper that catches a model's panics and reports them as the model's failure.
 //!
-//! The two must be told apart. A model that fails makes the verdict unknown, and says why; a broken invariant of an
-//! engine must never look like that. So a panic is marked where a model is asked, goes up past engines that know
-//! nothing of it, and is caught by whoever has something to say about the whole.
+//! A model's panic makes the verdict unknown, with a reason. A broken invariant in a search must never be mistaken
+//! for that. So a panic is tagged at the call into the model, unwinds through the search, and is caught by the code
+//! that produces the verdict.
 
 use std::any::Any;
 use std::ops::Deref;
@@ -11,22 +11,22 @@ use std::panic::{self, AssertUnwindSafe};
 use super::{Invocation, Model};
 use crate::history::Value;
 
-/// A model of which every answer is asked for with a net below.
+/// A model whose panics are tagged as [`ModelFailure`].
 #[derive(Clone, Debug)]
 pub(crate) struct Guarded<M>(M);
 
-/// What a model said when it panicked, and at what.
+/// A model's panic message, with the operation or method in which it panicked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ModelFailure {
     pub(crate) message: String,
 }
 
-/// Does something in which models are asked. Any other panic than a model's goes on.
+/// Runs `work` and catches panics of guarded models. Other panics keep unwinding.
 ///
 /// # Errors
-/// The failure of the model, if it failed.
+/// [`ModelFailure`] if a model panicked.
 pub(crate) fn caught<T>(work: impl FnOnce() -> T) -> Result<T, ModelFailure> {
-    // What was half done is not looked at any more.
+    // Unwind safety: callers discard any partially updated state.
     panic::catch_unwind(AssertUnwindSafe(work)).or_else(|panicked| {
         match panicked.downcast::<ModelFailure>() {
             Ok(failure) => Err(*failure),
@@ -35,7 +35,7 @@ pub(crate) fn caught<T>(work: impl FnOnce() -> T) -> Result<T, ModelFailure> {
     })
 }
 
-/// What somebody said who panicked.
+/// The message of a panic payload.
 pub(crate) fn words_of(panicked: &(dyn Any + Send)) -> String {
     if let Some(failure) = panicked.downcast_ref::<ModelFailure>() {
         return failure.message.clone();
@@ -45,7 +45,7 @@ pub(crate) fn words_of(panicked: &(dyn Any + Send)) -> String {
     said.unwrap_or_else(|| "no panic message".to_owned())
 }
 
-/// Marks what is panicked with as the model's.
+/// Calls the model, and rethrows a panic as a [`ModelFailure`].
 fn ask<T>(model: impl FnOnce() -> T, about: impl FnOnce() -> String) -> T {
     panic::catch_unwind(AssertUnwindSafe(model)).unwrap_or_else(|panicked| {
         let message = format!("{} ({})", words_of(&*panicked), about());
@@ -115,7 +115,7 @@ impl<M: Model> Model for Guarded<M> {
     }
 }
 
-/// A model that fails where tests want it to.
+/// A model that panics on demand, for tests.
 #[cfg(test)]
 pub(crate) mod fragile {
     use super::Guarded;
@@ -124,7 +124,7 @@ pub(crate) mod fragile {
     use crate::model::general::General;
     use crate::model::{Invocation, Model};
 
-    /// A counter, until somebody adds 13 or wants a state described.
+    /// A counter that panics when 13 is added or a state is described.
     #[derive(Clone, Debug)]
     pub(crate) struct Fragile;
 
@@ -161,7 +161,7 @@ pub(crate) mod fragile {
         }
     }
 
-    /// Operations one after the other, each on a key: what was asked, and what came back.
+    /// A sequential history. Each operation is (key, function, argument, result).
     pub(crate) fn history(operations: &[(&str, &'static str, i64, i64)]) -> History {
         let mut events = Vec::new();
         for &(key, f, asked, answered) in operations {

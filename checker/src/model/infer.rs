@@ -10,16 +10,16 @@ use super::register::Function;
 use crate::history::{History, HistoryError, Operation, Value, Word};
 use crate::verdict::{CasFail, CheckOptions, ModelName};
 
-/// Why a history could not be judged.
+/// Why a history could not be checked.
 #[derive(Debug, Error)]
 pub enum CheckError {
-    /// The model does not know an operation of the history.
+    /// The history is malformed or has an operation that the model does not support.
     #[error(transparent)]
     History(#[from] HistoryError),
     /// The history or the caller names a model that does not exist.
     #[error("{0}")]
     UnknownModel(String),
-    /// No model was named, and the functions of the history belong to none.
+    /// No model was named, and none matches the functions of the history.
     #[error(
         "cannot infer a model from the history's functions ({functions}); use --model, or --rename if they are known by other names"
     )]
@@ -27,7 +27,7 @@ pub enum CheckError {
         /// The functions of the history.
         functions: String,
     },
-    /// The initial value is none that the model can begin with.
+    /// The model does not accept the initial value.
     #[error("model {model}: {problem}")]
     Init {
         /// The model.
@@ -35,19 +35,19 @@ pub enum CheckError {
         /// What is wrong with the value.
         problem: String,
     },
-    /// The threads that were asked for cannot be had.
+    /// The requested number of threads could not be started.
     #[error("cannot start {0} threads")]
     Threads(usize),
-    /// The question makes no sense for this history: where, and why.
+    /// The requested check does not apply to this history. The message gives the location and reason.
     #[error("{0}")]
     NoMeasure(String),
 }
 
-/// The model that a history is judged by: the one that the options name, or the history, or its functions.
+/// The model for a history: taken from the options, else from the header, else inferred from its functions.
 ///
 /// # Errors
-/// [`CheckError::UnknownModel`] if the history names another one, [`CheckError::NoModel`] if nothing does, and
-/// [`CheckError::Init`] if the header names an initial value for a model that has none.
+/// [`CheckError::UnknownModel`] if the header names an unknown model, [`CheckError::NoModel`] if none can be
+/// inferred, and [`CheckError::Init`] if the header gives an initial value for a model that has none.
 pub fn model_of(history: &History, options: &CheckOptions) -> Result<ModelName, CheckError> {
     let model = named_or_suggested(history, options)?;
     if let Some(init) = &history.header().init
@@ -57,7 +57,7 @@ pub fn model_of(history: &History, options: &CheckOptions) -> Result<ModelName, 
             format!("this model has no initial value, but the header's \"init\" is {init}; remove it");
         return Err(CheckError::Init { model, problem });
     }
-    // A word that is not known must not quietly mean the usual kind.
+    // An unknown queue kind must not silently default to FIFO.
     match history.header().other.get("queue") {
         Some(kind) if model == ModelName::Queue && !matches!(kind.as_str(), Some("fifo" | "bag")) => {
             let place = history
@@ -70,8 +70,8 @@ pub fn model_of(history: &History, options: &CheckOptions) -> Result<ModelName, 
     }
 }
 
-/// Whether a history of this model can begin so. What a model does not ask for must not be passed over in silence: reads of
-/// it would be taken for values that nobody wrote.
+/// Whether the model accepts this initial value. An unsupported one must not be silently ignored, because reads of
+/// it would be reported as values that were never written.
 fn may_begin_with(model: ModelName, init: &Value) -> bool {
     let nothing = match model {
         ModelName::ListAppend => init.as_list().is_some_and(<[Value]>::is_empty),
@@ -102,7 +102,7 @@ fn named_or_suggested(history: &History, options: &CheckOptions) -> Result<Model
         })
 }
 
-/// The model that has all functions of a history.
+/// The model that supports all functions of a history.
 fn of_functions(history: &History) -> Option<ModelName> {
     let all = |names: &[&str]| history.functions.iter().all(|f| names.contains(&&**f));
     let returns_map = |op: Operation<'_>| op.output().as_map().is_some();
@@ -191,7 +191,7 @@ fn steps(value: &Value) -> impl Iterator<Item = (&str, &Value, &Value)> {
     })
 }
 
-/// What a history is judged by, where neither the caller nor the header says everything.
+/// Resolves the initial value and cas setting of a check, with defaults for what the options and header omit.
 pub(crate) fn judged_by(history: &History, options: &CheckOptions, model: ModelName) -> Judged {
     Judged {
         model,
@@ -200,7 +200,7 @@ pub(crate) fn judged_by(history: &History, options: &CheckOptions, model: ModelN
     }
 }
 
-/// The register that a history is judged by.
+/// The register domain for a history.
 pub(crate) fn registers(history: &History, options: &CheckOptions, model: ModelName) -> Registers {
     judged_by(history, options, model).registers()
 }

@@ -12,7 +12,7 @@ pub(crate) struct Init {
     pub(crate) guessed: bool,
     /// Whether the guess is nil and the history does not rule out 0.
     pub(crate) open: bool,
-    /// 0, if that is open and an operation may have observed it. Only a search can tell which value fits.
+    /// `Some(0)` if `open` is set and an operation may have observed 0. Only a search can decide which value fits.
     pub(crate) alternative: Option<Value>,
 }
 

@@ -3,15 +3,16 @@
 use super::{General, Guarded, Invocation, Model, Observed};
 use crate::history::Value;
 
-/// `acquire` and `release`; the value is the owner, since a process may retire while it holds the lock. Nil is
-/// an owner that nobody asks about, as in Knossos' mutex. `read` -> the owner, or nil where nobody has it.
+/// A lock with `acquire`, `release` and `read`. The operation's value is the owner, since a process may retire
+/// while it holds the lock. Nil is an anonymous owner, as in Knossos' mutex. `read` returns the owner, or nil if
+/// the lock is free.
 #[derive(Clone, Debug)]
 pub(crate) struct Lock {
     init: Option<Value>,
 }
 
 impl Lock {
-    /// The domain of locks that an owner holds at the beginning; nothing says that they begin free.
+    /// The lock domain with the given initial owner. Nil means that the lock starts free.
     pub(crate) fn domain(init: &Value) -> General<Lock> {
         let holder = Some(init).filter(|owner| !owner.is_nil());
         General {
@@ -28,7 +29,7 @@ impl Lock {
 }
 
 impl Model for Lock {
-    /// Who holds it, if anybody does.
+    /// The owner, or `None` if the lock is free.
     type State = Option<Value>;
 
     fn init(&self) -> Option<Value> {
@@ -36,12 +37,12 @@ impl Model for Lock {
     }
 
     fn step(&self, holder: &Option<Value>, operation: &Invocation) -> Option<Option<Value>> {
-        // Whatever the answer holds, it may be no more than an "OK".
+        // Take the owner from the request, because the response may be just "OK".
         let owner = &operation.input;
         match (&*operation.f, holder) {
             ("read", _) => match (&operation.result, holder) {
                 (Observed::Ok(seen, _), None) => seen.is_nil().then_some(None),
-                // Somebody whom nobody asked about has it: whoever that is.
+                // The owner is anonymous, so any non-nil result matches.
                 (Observed::Ok(seen, _), Some(Value::Nil)) => (!seen.is_nil()).then(|| holder.clone()),
                 (Observed::Ok(seen, _), Some(owner)) => (seen == owner).then(|| holder.clone()),
                 _ => Some(holder.clone()),

@@ -46,22 +46,22 @@ pub(crate) use register::{FUNCTIONS, Function, RegisterRules, appended, gone_at,
 pub(crate) use set::Set;
 pub(crate) use words::{Stepped, WordRegister};
 
-/// An operation as a model sees it: what was asked and what came back.
+/// An operation as a model sees it: the request and its result.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub struct Invocation {
     /// The function.
     pub f: Name,
     /// The argument.
     pub input: Value,
-    /// The revision that was asked for, in models that know revisions.
+    /// The revision in the request, for models with revisions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub asked_rev: Option<i64>,
-    /// What came back.
+    /// The result.
     pub result: Observed,
 }
 
 impl Invocation {
-    /// How much there is to compare a state with, where that may be much.
+    /// The length of the list in the result (or else the argument), as an estimate of the cost of a step.
     pub(crate) fn length(&self) -> u64 {
         let length = |value: &Value| value.as_list().map_or(0, <[Value]>::len) as u64;
         match &self.result {
@@ -71,75 +71,76 @@ impl Invocation {
     }
 }
 
-/// What came back from an operation that counts. What certainly did nothing does not.
+/// The result of an operation. Operations that certainly had no effect and observed nothing never reach a model.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Observed {
-    /// It happened, and this was the result; with the revision that the store gave it, if it told.
+    /// The operation succeeded with this result, and with this revision if the store reported one.
     Ok(Value, Option<i64>),
-    /// It compared and found another value: this one, if the store told.
+    /// A compare-and-set found a different value. Holds that value if the store reported it.
     Mismatch(Option<Value>),
-    /// Nobody knows; if it took effect, its result is not known.
+    /// The operation is indeterminate: it may have taken effect, and its result is unknown.
     Unknown,
 }
 
-/// A store that does one thing at a time.
+/// A sequential specification of the system under test.
 ///
-/// The checker decides whether an order of the operations exists that the model allows and that keeps
-/// operations apart that did not overlap.
+/// The checker decides whether some order of the operations is allowed by the model and preserves the real-time
+/// order of operations that do not overlap.
 pub trait Model: Sync {
-    /// What the store holds.
+    /// The state of the system.
     type State: Clone + Eq + Hash + fmt::Debug + Send;
 
-    /// What it holds before the first operation.
+    /// The state before the first operation.
     fn init(&self) -> Self::State;
 
-    /// What it holds after the operation, or `None` if the operation cannot end so in this state.
+    /// The state after the operation, or `None` if its result is impossible in `state`.
     ///
-    /// An operation whose result is [`Observed::Unknown`] may end in any way: the state after it must be the
-    /// same whichever.
+    /// An operation whose result is [`Observed::Unknown`] may have had any result. The next state must not depend
+    /// on which.
     fn step(&self, state: &Self::State, operation: &Invocation) -> Option<Self::State>;
 
-    /// Whether the operation is possible in every state. Saying so of one that is not makes verdicts wrong.
+    /// Whether the operation is possible in every state. Returning `true` incorrectly causes wrong verdicts.
     fn always_possible(&self, _operation: &Invocation) -> bool {
         false
     }
 
-    /// Whether the operation changes nothing *in any state*. Saying so of one that may change something makes
-    /// verdicts wrong; saying nothing makes them slow.
+    /// Whether the operation leaves *every* state unchanged. Returning `true` incorrectly causes wrong verdicts;
+    /// returning `false` only slows the search.
     fn only_observes(&self, _operation: &Invocation) -> bool {
         false
     }
 
-    /// Whether the operation, whatever comes of it, only ever adds to the state. See [`Model::outgrown`].
+    /// Whether the operation can only add to the state, whatever its outcome. See [`Model::outgrown`].
     fn only_grows(&self, _operation: &Invocation) -> bool {
         false
     }
 
-    /// Whether no growing of this state leads to one in which the operation can end as it did. Asked only where
-    /// every operation of the history [only adds](Model::only_grows) to the state.
+    /// Whether the operation's result is impossible in this state and in every state that can grow from it. Called
+    /// only if every operation of the history [only adds](Model::only_grows) to the state.
     fn outgrown(&self, _state: &Self::State, _operation: &Invocation) -> bool {
         false
     }
 
-    /// What an operation that completed had to find, as values of any kind. See [`Model::offers`].
+    /// The values (of any kind) that a completed operation must have found. See [`Model::offers`].
     fn needs(&self, _operation: &Invocation) -> Vec<Value> {
         Vec::new()
     }
 
-    /// What an operation of unknown outcome may have left for others to find, if it cannot help them in any other way:
-    /// where nobody [needs](Model::needs) any of it, the operation is left out, and need not be tried at every place.
+    /// The values that an indeterminate operation may provide to other operations, or `None` if it can also enable
+    /// them in other ways. If no operation [needs](Model::needs) any of these values, the search omits the
+    /// operation.
     fn offers(&self, _operation: &Invocation) -> Option<Vec<Value>> {
         None
     }
 
-    /// About how many bytes a state takes, with what it points to, but without what it shares with the state that it was
-    /// made from. Limits of time and memory count by it: say so of states that grow.
+    /// The approximate size of a state in bytes, including heap data but excluding data shared with its
+    /// predecessor. Time and memory limits rely on it, so override it for states that grow.
     fn size(&self, _state: &Self::State) -> usize {
         size_of::<Self::State>()
     }
 
-    /// The state for a person: `the value is 5`.
+    /// Describes a state for messages, such as `the value is 5`.
     fn describe(&self, state: &Self::State) -> String {
         format!("the state is {state:?}")
     }

@@ -4,14 +4,14 @@ use super::shared::Table;
 use super::{General, Guarded, Invocation, Model, Observed};
 use crate::history::Value;
 
-/// `txn` [["read", k, nil], ["write", k, v]...] -> the same with what was read filled in.
+/// `txn` [["read", k, nil], ["write", k, v]...] -> the same steps, with the values read filled in.
 #[derive(Clone, Debug)]
 pub(crate) struct MultiRegister {
     init: Value,
 }
 
 impl MultiRegister {
-    /// The domain of registers that all begin with one value.
+    /// The domain in which every register has the initial value `init`.
     pub(crate) fn domain(init: &Value) -> General<MultiRegister> {
         General {
             name: "multi-register",
@@ -33,7 +33,7 @@ fn flaw(operation: &Invocation) -> Option<&'static str> {
         return Some("the invoked steps, with the values read filled in");
     }
     let Some(steps) = steps(operation) else {
-        // What a read would have read, had it come back, plays no part.
+        // An indeterminate read needs no steps, because its result is irrelevant.
         let is_idle = operation.f == "read" && operation.result == Observed::Unknown;
         return (!is_idle).then_some(WANTED);
     };
@@ -45,7 +45,7 @@ fn flaw(operation: &Invocation) -> Option<&'static str> {
     (!steps.iter().all(known)).then_some(WANTED)
 }
 
-/// Whether an `ok` says the steps that were asked for.
+/// Whether the steps of an `ok` completion match those of its invocation.
 fn is_filled_in(asked: &[Value], done: &[Value]) -> bool {
     let alike = |(asked, done): (&Value, &Value)| match (asked.as_list(), done.as_list()) {
         (Some([f, key, value]), Some([g, other, written])) => {
@@ -53,7 +53,7 @@ fn is_filled_in(asked: &[Value], done: &[Value]) -> bool {
         }
         _ => asked == done,
     };
-    // Some recorders tell only then what was asked.
+    // Some recorders list the steps only in the completion.
     asked.is_empty() || asked.len() == done.len() && asked.iter().zip(done).all(alike)
 }
 
@@ -61,7 +61,7 @@ fn reads(f: &Value) -> bool {
     matches!(f.as_str(), Some("r" | "read" | "get"))
 }
 
-/// What it did, as far as it is known.
+/// The steps of an operation: from its result if that lists them, otherwise from its argument.
 fn steps(operation: &Invocation) -> Option<&[Value]> {
     match &operation.result {
         Observed::Ok(done, _) if done.as_list().is_some() => done.as_list(),
@@ -69,7 +69,7 @@ fn steps(operation: &Invocation) -> Option<&[Value]> {
     }
 }
 
-/// The keys of its steps of a kind.
+/// The keys of the steps whose function satisfies `of_kind`.
 fn keys(operation: &Invocation, of_kind: impl Fn(&Value) -> bool) -> Vec<Value> {
     let steps = steps(operation).unwrap_or_default().iter();
     let key = |step: &Value| match step.as_list()? {
@@ -80,7 +80,7 @@ fn keys(operation: &Invocation, of_kind: impl Fn(&Value) -> bool) -> Vec<Value> 
 }
 
 impl Model for MultiRegister {
-    /// What is not the initial value.
+    /// The registers that differ from the initial value.
     type State = Table;
 
     fn init(&self) -> Table {

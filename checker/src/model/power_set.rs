@@ -6,19 +6,19 @@ use std::hash::Hash;
 
 use super::{Invocation, Model};
 
-/// A store that may do one of several things, nobody knows which.
+/// A sequential specification in which an operation may have several possible next states.
 pub trait Nondeterministic: Sync {
-    /// What the store holds.
+    /// The state of the system.
     type State: Clone + Ord + Hash + fmt::Debug + Send;
 
-    /// What it holds before the first operation.
+    /// The state before the first operation.
     fn init(&self) -> Self::State;
 
-    /// Everything that it may hold after the operation; nothing if the operation cannot end so in this state.
+    /// Every possible state after the operation. Empty if its result is impossible in `state`.
     fn steps(&self, state: &Self::State, operation: &Invocation) -> Vec<Self::State>;
 
-    /// See [`Model::only_observes`]: whether it changes nothing in any state. Then `steps` gives the state itself
-    /// or nothing.
+    /// See [`Model::only_observes`]. If this returns `true`, `steps` must return only the unchanged state, or no
+    /// state.
     fn only_observes(&self, _operation: &Invocation) -> bool {
         false
     }
@@ -34,12 +34,12 @@ pub trait Nondeterministic: Sync {
     }
 }
 
-/// Such a store as a [`Model`]: its state is the set of everything it may hold.
+/// Adapts a [`Nondeterministic`] model to [`Model`]. Its state is the set of all possible states.
 ///
-/// An observation that rules some of it out changes that set, and so is no mere observation here.
+/// A read that rules out some states changes that set, so no operation counts as read-only here.
 ///
-/// Such sets may grow without bounds, within one step. More than 64 MiB of possibilities are not followed: the step
-/// panics, which makes the verdict of a check unknown.
+/// The set can grow without bound, even in one step. If it exceeds 64 MiB, the step panics and the verdict is
+/// unknown.
 #[derive(Clone, Debug)]
 pub struct PowerSet<N>(pub N);
 
@@ -81,7 +81,7 @@ impl<N: Nondeterministic> Model for PowerSet<N> {
     }
 }
 
-/// How much everything that a store may hold may take, by [`Nondeterministic::size`].
+/// The maximum size of the set of possible states, in bytes as given by [`Nondeterministic::size`].
 const MOST_BYTES: usize = 64 << 20;
-/// How many of the states that a store may hold are told.
+/// The maximum number of possible states listed in a description.
 const SHOWN: usize = 3;

@@ -6,20 +6,20 @@ use super::shared::{Elements, Line};
 use super::{Collection, General, Guarded, Invocation, Model, Observed};
 use crate::history::Value;
 
-/// `enqueue` x, `dequeue` -> x or nil if it was empty; in the order of the enqueues.
+/// A FIFO queue: `enqueue` x, `dequeue` -> the oldest element, or nil if the queue is empty.
 #[derive(Clone, Debug)]
 pub(crate) struct Fifo {
     init: Line,
 }
 
-/// `enqueue` x, `dequeue` -> any of what is there, or nil if it was empty.
+/// An unordered queue: `enqueue` x, `dequeue` -> any element, or nil if the queue is empty.
 #[derive(Clone, Debug)]
 pub(crate) struct Bag {
     init: Held,
 }
 
 impl Fifo {
-    /// The domain of queues that begin with some elements, the first in front; nothing counts as the empty queue.
+    /// The FIFO domain with the given initial elements, front first. Nil counts as the empty queue.
     pub(crate) fn domain(init: &Value) -> Result<General<Fifo>, String> {
         let elements = waiting(init)?;
         let init = elements.iter().cloned().collect();
@@ -28,7 +28,7 @@ impl Fifo {
 }
 
 impl Bag {
-    /// The same of queues without order.
+    /// The unordered domain with the given initial elements. Nil counts as the empty queue.
     pub(crate) fn domain(init: &Value) -> Result<General<Bag>, String> {
         let elements = waiting(init)?;
         let mut init = Held::default();
@@ -48,7 +48,7 @@ fn domain<M: Model>(model: M, init: &[Value], collection: Collection) -> General
     }
 }
 
-/// What waits in a queue at the beginning.
+/// The initial elements of a queue.
 fn waiting(init: &Value) -> Result<&[Value], String> {
     match init {
         Value::Nil => Ok(&[]),
@@ -57,7 +57,7 @@ fn waiting(init: &Value) -> Result<&[Value], String> {
     }
 }
 
-/// Who dequeues nothing found the queue empty, so nobody can put it there.
+/// Rejects malformed operations. Nil cannot be an element, because dequeuing nil means that the queue is empty.
 fn flaw(operation: &Invocation) -> Option<&'static str> {
     match (&*operation.f, &operation.result) {
         ("enqueue", _) if operation.input.is_nil() => {
@@ -119,22 +119,22 @@ impl Model for Fifo {
     }
 }
 
-/// What a bag holds, as far as anybody can know.
+/// The possible contents of a bag.
 ///
-/// A dequeue of which nobody knows what it returned took one of those that were there, whichever. To follow every
-/// possibility would take as many as there are ways to choose. But what matters is only how many such dequeues came
-/// after which elements: some choice of theirs explains the rest exactly if the elements that are left of each
-/// beginning suffice for those that came by then (Hall 1935; the sets that they choose from contain each other).
+/// An indeterminate dequeue removes an arbitrary element. Tracking every choice would take exponentially many
+/// states, but it is enough to record how many such dequeues followed which elements. A consistent choice exists
+/// exactly if, in every prefix, the remaining elements are at least as many as those dequeues (Hall 1935; the sets
+/// that they choose from are nested).
 ///
-/// Invariants: every era but the last has something taken, none holds nothing, and of every beginning of the eras
-/// fewer were taken than there are; what is as good as gone is gone. So nothing is held exactly if the bag is empty.
+/// Invariants: every era but the last has `taken > 0`, no era is empty, and every prefix of the eras has more
+/// elements than were taken (a fully consumed prefix is dropped). So there are no eras exactly if the bag is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Held {
     eras: Vec<Era>,
 }
 
-/// Elements that were enqueued one after another, and how many unknown ones, of these or earlier eras, were taken
-/// before anything else was enqueued.
+/// A run of consecutively enqueued elements, and the number of indeterminate dequeues before the next enqueue.
+/// These dequeues may take from this era or an earlier one.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Era {
     there: Elements,
@@ -156,8 +156,9 @@ impl Held {
         }
     }
 
-    /// Takes a value, if it can be there. Of several that are equal the latest: whatever may have been taken instead of
-    /// it may have been taken instead of an earlier one, but not the other way round.
+    /// Removes a value, and returns whether it can have been present. Among equal values it removes the latest,
+    /// which leaves indeterminate dequeues the most choice: any that could take the latest could also take an
+    /// earlier one.
     fn take(&mut self, value: &Value) -> bool {
         let Some(at) = self.eras.iter_mut().rposition(|era| era.there.take(value)) else {
             return false;
@@ -169,7 +170,7 @@ impl Held {
         self.settle()
     }
 
-    /// Takes one that nobody knows, if there is one.
+    /// Removes an unknown element, unless the bag is empty.
     fn take_any(&mut self) {
         if let Some(last) = self.eras.last_mut() {
             last.taken += 1;
@@ -177,7 +178,7 @@ impl Held {
         }
     }
 
-    /// Forgets what is certainly gone. Says whether no more was taken than there was.
+    /// Drops fully consumed eras. Returns `false` if more elements were taken than were present.
     fn settle(&mut self) -> bool {
         let (mut there, mut taken, mut gone) = (0, 0, 0);
         for (at, era) in self.eras.iter().enumerate() {
@@ -274,7 +275,7 @@ mod tests {
     use super::*;
     use crate::model::power_set::{Nondeterministic, PowerSet};
 
-    /// The bag as anybody would write it: every possibility is followed.
+    /// A naive bag that tracks every possible state.
     struct Plain;
 
     impl Nondeterministic for Plain {
@@ -367,7 +368,7 @@ mod tests {
         );
     }
 
-    /// Every possibility would be one of 10^29.
+    /// Tracking every possibility would take about 10^29 states.
     #[test]
     fn many_unknown_dequeues_are_counted() {
         let bag = empty();

@@ -6,17 +6,17 @@ use super::{Invocation, Model, Observed};
 use crate::history::{Flaw, Name, Operation, Outcome, Value};
 use crate::verdict::CasFail;
 
-/// The register in plain words. Replaying and the oracle use it; the engines use a compiled one
+/// The unoptimized register model, used for replay and brute force. The searches use a compiled version
 /// (`register_machine`), and tests compare the two.
 #[derive(Clone, Debug)]
 pub(crate) struct RegisterRules {
     /// The value before the first operation.
     pub(crate) init: Value,
-    /// What a failed cas says that does not say it itself.
+    /// How to interpret a failed cas that has no error field.
     pub(crate) cas_fail: CasFail,
 }
 
-/// The functions that the register knows, by all their names.
+/// The supported functions and their aliases, for error messages.
 pub(crate) const FUNCTIONS: &str = "get (read), set (write, put), cas (compare-and-set), append, delete";
 
 /// A function of the register.
@@ -30,7 +30,7 @@ pub(crate) enum Function {
 }
 
 impl Function {
-    /// The function that a history names so.
+    /// Parses a function name or alias.
     pub(crate) fn named(f: &str) -> Option<Function> {
         match f {
             "get" | "read" | "r" => Some(Function::Get),
@@ -43,16 +43,16 @@ impl Function {
     }
 }
 
-/// What a failed cas says: `mismatch` marks an observation in every form. One that names another error, such as a refused
-/// connection, says nothing of the value.
+/// Whether a failed cas observed a different value. The error `mismatch` means so in every format. Any other error,
+/// such as a refused connection, implies nothing about the value.
 pub(crate) fn is_mismatch(operation: Operation<'_>, rules: &RegisterRules) -> bool {
     let own = operation.history.form() == crate::history::Form::Ordeal;
     let by_form = || !own && rules.cas_fail == CasFail::Mismatch && operation.error().is_none();
     operation.record().mismatched || by_form()
 }
 
-/// What an operation asked and saw, or `None` if it certainly did nothing and saw nothing. `complete` says
-/// whether its completion counts; otherwise its outcome is unknown.
+/// An operation's request and result, or `None` if it certainly had no effect and observed nothing. If `complete`
+/// is false, the operation is treated as indeterminate.
 pub(crate) fn register_call(
     operation: Operation<'_>,
     rules: &RegisterRules,
@@ -90,7 +90,7 @@ pub(crate) fn register_call(
         }
         Outcome::Fail => return Ok(None),
     };
-    // An unknown operation that failed, seen as a cut history sees it, still did nothing.
+    // A failed operation had no effect, even if its completion lies beyond the end of the checked prefix.
     let did_nothing = result == Observed::Unknown && operation.outcome() == Outcome::Fail;
     let name = match function {
         Function::Get => "get",
@@ -107,7 +107,7 @@ pub(crate) fn register_call(
     }))
 }
 
-/// A value with its revision where that is known.
+/// A value and its revision, if known.
 pub(crate) type Versioned = (Value, Option<i64>);
 
 impl Model for RegisterRules {
@@ -178,13 +178,13 @@ impl RegisterRules {
                 let told_so = current.as_ref().is_none_or(|current| current == value);
                 (told_so && matches != Some(true)).then(|| (value.clone(), rev))
             }
-            // Where the revision is not known the store's answer is not known either; the write is what matters.
+            // If the revision is unknown, the comparison may have gone either way. Assume that the write happens.
             Observed::Ok(..) | Observed::Unknown => (matches != Some(false)).then(|| (new.clone(), told)),
         }
     }
 }
 
-/// Whether a cas finds what it expects; `None` where that hangs on a revision that nobody told.
+/// Whether a cas finds what it expects, or `None` if that depends on an unknown revision.
 fn matches_expected(value: &Value, rev: Option<i64>, expected: &Value, asked: Option<i64>) -> Option<bool> {
     match asked {
         None => Some(expected == value),
@@ -193,13 +193,13 @@ fn matches_expected(value: &Value, rev: Option<i64>, expected: &Value, asked: Op
     }
 }
 
-/// The revision of a key that a delete took away, being told this one. Below zero: what is not there has no revision that
-/// all stores agree on, but those that the key had before are over.
+/// The revision to store after a delete that reported revision `told`. It is negated: stores disagree on the
+/// revision of an absent key, but none of the key's earlier revisions can match any more.
 pub(crate) fn gone_at(told: Option<i64>) -> Option<i64> {
     told.filter(|&told| told > 0).map(|told| -told)
 }
 
-/// Whether a key of this revision is at the one that is asked for; `None` where nobody can tell.
+/// Whether a key with revision `rev` matches the requested revision, or `None` if that is unknown.
 pub(crate) fn is_at(rev: Option<i64>, asked: i64) -> Option<bool> {
     match rev? {
         gone if gone < 0 => (0 < asked && asked < -gone).then_some(false),
@@ -207,7 +207,7 @@ pub(crate) fn is_at(rev: Option<i64>, asked: i64) -> Option<bool> {
     }
 }
 
-/// A value as what appending continues.
+/// The string that an append to this value extends.
 fn as_text(value: &Value) -> Cow<'_, str> {
     match value {
         Value::Nil => Cow::Borrowed(""),
@@ -216,7 +216,7 @@ fn as_text(value: &Value) -> Cow<'_, str> {
     }
 }
 
-/// A text with another behind it. Nothing counts as the empty text; what is no text counts as its digits.
+/// Concatenates two values as strings. Nil counts as the empty string, and other values as their display form.
 pub(crate) fn appended(value: &Value, more: &Value) -> Value {
     Value::from([as_text(value), as_text(more)].concat())
 }

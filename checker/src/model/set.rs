@@ -15,7 +15,7 @@ pub(crate) struct Set {
 }
 
 impl Set {
-    /// The domain of sets that begin with some elements; nothing counts as the empty set.
+    /// The set domain with the given initial elements. Nil counts as the empty set.
     pub(crate) fn domain(init: &Value) -> Result<General<Set>, String> {
         let elements = match init {
             Value::Nil => &[][..],
@@ -64,7 +64,7 @@ impl Model for Set {
             }
             (_, Observed::Ok(seen, _)) => {
                 let seen = seen.as_list().unwrap_or_default();
-                // Most reads of another state show at the first element that is not there, or by being too short.
+                // Cheap checks first: most mismatching reads are too short or soon show an absent element.
                 let possible =
                     seen.len() >= elements.len() && seen.iter().all(|seen| elements.contains(seen));
                 let all = || seen.iter().collect::<FxHashSet<_>>().len() == elements.len();

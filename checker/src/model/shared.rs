@@ -1,8 +1,8 @@
 //! Persistent collections for model states.
 //!
-//! A search keeps every state that it meets, and a set that n elements were added to was met in n states. So a copy
-//! takes no more than what is different about it: a few nodes of a tree. Hashes are kept up to date, and two copies are
-//! compared only where they share nothing.
+//! A search keeps every state that it visits, and a set with n elements passes through n states. So copies share
+//! structure, and each change costs only a few tree nodes. Hashes are updated incrementally, and comparisons skip
+//! shared nodes.
 
 use std::fmt;
 use std::hash::{BuildHasher, Hash, Hasher};
@@ -13,39 +13,39 @@ use rustc_hash::FxBuildHasher;
 
 use crate::history::Value;
 
-/// Elements without an order, each as often as it was put there.
+/// A persistent multiset.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Elements {
-    /// The sum of what the elements say; first, since it is compared first.
+    /// The sum of the element hashes. It is the first field so that it is compared first.
     hash: u64,
     len: usize,
     counts: OrdMap<Arc<Value>, usize>,
 }
 
-/// Elements one behind the other.
+/// A persistent FIFO queue.
 #[derive(Clone, Default)]
 pub(crate) struct Line {
-    /// What the elements say, as the digits of a number to the base [`BASE`].
+    /// A polynomial hash: the element hashes as digits in base [`BASE`].
     hash: u64,
-    /// By places that follow each other.
+    /// The elements, keyed by consecutive positions.
     places: OrdMap<u64, Arc<Value>>,
 }
 
-/// Values by their names.
+/// A persistent map from names to values.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Table {
-    /// The sum of what the entries say; first, since it is compared first.
+    /// The sum of the entry hashes. It is the first field so that it is compared first.
     hash: u64,
     values: OrdMap<Arc<Value>, Arc<Value>>,
 }
 
-/// Any odd number, so that no digit is lost among the bits that are kept.
+/// The base of the polynomial hash. It is odd, so that wrapping multiplication loses no digit.
 const BASE: u64 = 0x9e37_79b9_7f4a_7c15;
-/// About how many bytes a node of a tree takes, and how many elements it leads to.
+/// The approximate size of a tree node in bytes, and (`WIDTH`) its fan-out.
 const NODE: usize = 400;
 const WIDTH: usize = 8;
 
-/// What an element adds to a hash: such that sums of them differ where the elements do.
+/// The hash of an element, mixed so that different collections are unlikely to have equal sums.
 fn said_by(value: &(impl Hash + ?Sized)) -> u64 {
     let mut said = FxBuildHasher.hash_one(value);
     for factor in [0xbf58_476d_1ce4_e5b9, 0x94d0_49bb_1331_11eb] {
@@ -54,8 +54,8 @@ fn said_by(value: &(impl Hash + ?Sized)) -> u64 {
     said ^ said >> 31
 }
 
-/// About how many bytes a copy takes beside the one that it was made from, with one element more or less: the nodes on
-/// the way to it, and the element.
+/// The approximate bytes allocated by adding or removing one element in a copy: the element and the nodes on the
+/// path to it.
 fn size_of_change(len: usize) -> usize {
     let depth = 1 + len.max(1).ilog(WIDTH) as usize;
     depth * NODE + size_of::<Value>()
@@ -74,14 +74,14 @@ impl Elements {
         self.counts.contains_key(value)
     }
 
-    /// One more of them.
+    /// Adds one copy of a value.
     pub(crate) fn put(&mut self, value: Value) {
         self.hash = self.hash.wrapping_add(said_by(&value));
         self.len += 1;
         *self.counts.entry(Arc::new(value)).or_default() += 1;
     }
 
-    /// One less, if there is one.
+    /// Removes one copy of a value, and returns whether there was one.
     pub(crate) fn take(&mut self, value: &Value) -> bool {
         let Some(&count) = self.counts.get(value) else {
             return false;
@@ -95,13 +95,13 @@ impl Elements {
         true
     }
 
-    /// Sorted.
+    /// Iterates in sorted order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Value> {
         let counts = self.counts.iter();
         counts.flat_map(|(value, count)| std::iter::repeat_n(&**value, *count))
     }
 
-    /// About how many bytes it takes beside the one that it was made from.
+    /// The approximate size in bytes, excluding what is shared with the previous version.
     pub(crate) fn size(&self) -> usize {
         size_of_change(self.counts.len())
     }
@@ -116,14 +116,14 @@ impl Line {
         self.places.is_empty()
     }
 
-    /// One more, behind all others.
+    /// Adds a value at the back.
     pub(crate) fn push(&mut self, value: Value) {
         let place = self.places.get_max().map_or(0, |(last, _)| last + 1);
         self.hash = self.hash.wrapping_mul(BASE).wrapping_add(said_by(&value));
         self.places.insert(place, Arc::new(value));
     }
 
-    /// Takes the first, if there is one.
+    /// Removes and returns the front element, if any.
     pub(crate) fn pop(&mut self) -> Option<Arc<Value>> {
         let place = self.places.get_min()?.0;
         let first = self.places.remove(&place)?;
@@ -136,7 +136,7 @@ impl Line {
         self.places.values().map(|value| &**value)
     }
 
-    /// About how many bytes it takes beside the one that it was made from.
+    /// The approximate size in bytes, excluding what is shared with the previous version.
     pub(crate) fn size(&self) -> usize {
         size_of_change(self.len())
     }
@@ -151,26 +151,26 @@ impl Table {
         self.values.get(name).map(|value| &**value)
     }
 
-    /// Takes the value of this name away, if there is one.
+    /// Removes the entry for `name`, if any.
     pub(crate) fn remove(&mut self, name: &Value) {
         if let Some(value) = self.values.remove(name) {
             self.hash = self.hash.wrapping_sub(said_by(&(name, &*value)));
         }
     }
 
-    /// Puts the value in the place of the one that had the name.
+    /// Inserts or replaces the entry for `name`.
     pub(crate) fn insert(&mut self, name: Value, value: Value) {
         self.remove(&name);
         self.hash = self.hash.wrapping_add(said_by(&(&name, &value)));
         self.values.insert(Arc::new(name), Arc::new(value));
     }
 
-    /// Sorted by names.
+    /// Iterates in order of name.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Value, &Value)> {
         self.values.iter().map(|(name, value)| (&**name, &**value))
     }
 
-    /// About how many bytes it takes beside the one that it was made from.
+    /// The approximate size in bytes, excluding what is shared with the previous version.
     pub(crate) fn size(&self) -> usize {
         size_of_change(self.values.len())
     }
@@ -180,7 +180,7 @@ impl PartialEq for Line {
     fn eq(&self, other: &Line) -> bool {
         let first = |line: &Line| line.places.get_min().map(|(place, _)| *place);
         let alike = self.hash == other.hash && self.len() == other.len();
-        // From the same place on they may share nodes, which are not gone through.
+        // Queues that start at the same position may share nodes, which map comparison skips.
         alike
             && match first(self) == first(other) {
                 true => self.places == other.places,

@@ -3,27 +3,27 @@
 use super::register::{Function, RegisterRules, is_mismatch};
 use crate::history::{History, Operation, Outcome, Word};
 
-/// A register that takes one operation after another, as [`RegisterRules`] has it.
+/// A mutable register that applies operations in sequence, as [`RegisterRules`] specifies.
 ///
-/// Values are held once in a history, so that words are equal exactly if what they stand for is. Where that is not
-/// so (lists of two are not shared), and where more than the value counts (revisions, appending), it does not say.
+/// A history interns its values, so two words are equal exactly if their values are. Pairs are not interned, and
+/// revisions and appends need more than equality. For those, a step returns [`Stepped::Unsaid`].
 #[derive(Debug)]
 pub(crate) struct WordRegister<'a> {
     history: &'a History,
     rules: &'a RegisterRules,
     functions: Vec<Option<Function>>,
-    /// The value; nothing for an initial one that no operation names.
+    /// The current value, or `None` for an initial value that no operation mentions.
     now: Option<Word>,
 }
 
-/// What became of an operation.
+/// The result of applying an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stepped {
-    /// It is possible, and was done.
+    /// The operation is possible and was applied.
     On,
-    /// It cannot have ended so in this state.
+    /// The operation's result is impossible in this state.
     Impossible,
-    /// Words do not say.
+    /// The fast model cannot decide; use the full model.
     Unsaid,
 }
 
@@ -37,14 +37,14 @@ impl<'a> WordRegister<'a> {
         }
     }
 
-    /// Takes an operation; `complete` says whether its completion counts.
+    /// Applies an operation. If `complete` is false, it is treated as indeterminate.
     #[inline]
     pub(crate) fn step(&mut self, operation: Operation<'_>, complete: bool) -> Stepped {
         let record = operation.record();
         let Some(function) = self.functions[usize::from(record.f)] else {
             return Stepped::Unsaid;
         };
-        // A revision counts only for who asks for one.
+        // Revisions matter only to operations that request one.
         let details = operation.details();
         if details.is_some_and(|details| details.asked_rev.is_some()) {
             return Stepped::Unsaid;
@@ -77,7 +77,7 @@ impl<'a> WordRegister<'a> {
         }
     }
 
-    /// The value is this.
+    /// Checks that the register holds `value`.
     #[inline]
     fn sees(&self, value: Word) -> Stepped {
         match value.is_pair() {
@@ -87,7 +87,7 @@ impl<'a> WordRegister<'a> {
         }
     }
 
-    /// The value becomes this.
+    /// Sets the register to `value`.
     #[inline]
     fn becomes(&mut self, value: Word) -> Stepped {
         if value.is_pair() {
@@ -99,7 +99,7 @@ impl<'a> WordRegister<'a> {
 }
 
 impl Stepped {
-    /// What comes of another thing, if the first was possible.
+    /// Runs `next` if this step succeeded.
     #[inline]
     fn then(self, next: impl FnOnce() -> Stepped) -> Stepped {
         match self {

@@ -18,11 +18,11 @@ use crate::search::collections::{Decision, decide};
 use crate::search::{Answer, Budget, Compile, order, search};
 use crate::verdict::{CheckOptions, Explain, Verdict};
 
-/// A store that is sometimes wrong, and the clients of one small history.
+/// A simulated collection that is sometimes wrong, and the workload of one small history.
 struct World {
     random: ChaCha8Rng,
     kind: CollectionKind,
-    /// A counter keeps its amounts.
+    /// The contents. For a counter, these are the amounts added.
     elements: VecDeque<i64>,
     faults: f64,
     repeats: bool,
@@ -35,7 +35,7 @@ struct Running {
     f: &'static str,
     input: Value,
     drained: Vec<Value>,
-    /// Once it has taken effect.
+    /// The result, once the operation has taken effect.
     result: Option<Value>,
 }
 
@@ -107,7 +107,7 @@ impl World {
     }
 }
 
-/// A history of up to so many operations, its initial value, and whether its values repeat.
+/// A history of up to `most` operations, its initial value, and whether its values repeat.
 fn simulated(kind: CollectionKind, seed: u64, most: u64, repeating: f64) -> (History, Value, bool) {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let initial = [0, 0, 0, 1, 2][random.random_range(0..5)];
@@ -194,7 +194,7 @@ fn simulated(kind: CollectionKind, seed: u64, most: u64, repeating: f64) -> (His
     (history, init, world.repeats)
 }
 
-/// With so many operations, no search reaches a limit.
+/// With at most this many operations, no search reaches a limit.
 const SMALL: usize = 8;
 
 fn ensure(holds: bool, problem: &str) -> Held<()> {
@@ -387,7 +387,7 @@ fn long_histories_get_verdicts_that_verify() {
                     "{context}: {}",
                     found.sentence
                 );
-                // Verifying that would take most of the time.
+                // Verifying minimality would take most of the test's time.
                 found.minimal = false;
             }
             let proof = verify(

@@ -15,8 +15,8 @@ use crate::monitor::{Monitor, Status};
 use crate::transactions::{Store, TransactionSimulation, Workload};
 use crate::verdict::{CheckOptions, Explain, ModelName, Verdict};
 
-/// Has a monitor look at a history after every event, holds what it says against what is said of the whole, and says
-/// whether it noticed a violation: before the last event, after it, or not at all.
+/// Feeds a history to a monitor that checks after every event, and compares its verdict with the offline checker's.
+/// Returns when the monitor noticed a violation, if it did.
 pub(super) fn noticed(history: &History, options: &CheckOptions) -> Held<Noticed> {
     let wrong = |error: &dyn std::fmt::Display| error.to_string();
     let expected = check(history, options).map_err(|error| wrong(&error))?.verdict;
@@ -24,7 +24,7 @@ pub(super) fn noticed(history: &History, options: &CheckOptions) -> Held<Noticed
     let mut monitor = Monitor::looking_always(history.header(), options).map_err(|error| wrong(&error))?;
     let mut events = history.events();
     let count = events.len();
-    // What completed last counts as soon as something comes later.
+    // The monitor processes the last completion only when a later event arrives.
     if let Some(mut later) = events.last().cloned() {
         (later.index, later.time) = (later.index + 1, Nanos(later.time.0 + 1));
         (later.process, later.kind) = (Process::Nemesis, EventKind::Info);
@@ -63,7 +63,7 @@ pub(super) enum Noticed {
     AtTheEnd,
 }
 
-/// Counts what becomes of many histories; all three must be common.
+/// Counts the outcomes of many histories. Valid ones and early detections must both be common.
 #[derive(Debug, Default)]
 struct Tally {
     legal: u64,
@@ -72,7 +72,7 @@ struct Tally {
 }
 
 impl Tally {
-    /// Judges a history, and the same with answers that come late or never.
+    /// Checks a history, and a variant of it with delayed or missing completions.
     fn add(&mut self, history: &History, seed: u64, context: &str) {
         self.add_one(history, context);
         let events = late(&history.events(), seed);
@@ -130,11 +130,11 @@ fn transactions_are_judged_while_they_come() {
     }
 }
 
-/// Numbers by their keys, at every revision that they had, and what was written to reach it.
+/// A simulated store of integers: its state at every revision, and the key that each revision wrote.
 struct Numbers {
     states: Vec<BTreeMap<i64, i64>>,
     written: Vec<i64>,
-    /// The chance that something is looked up in an older state, or left out.
+    /// The probability that a read is stale. It also scales the probability that a watch skips a change.
     broken: f64,
 }
 
@@ -159,7 +159,7 @@ impl Numbers {
     }
 }
 
-/// An operation on its way.
+/// An operation in flight.
 struct Running {
     process: u64,
     f: &'static str,
@@ -169,10 +169,10 @@ struct Running {
     result: Option<(Value, Option<i64>)>,
 }
 
-/// What may be asked next; values are never written twice.
+/// A random next request. No value is written twice.
 fn ask(model: ModelName, fresh: i64, random: &mut ChaCha8Rng) -> (&'static str, Option<i64>, Value) {
     let key = random.random_range(0..3);
-    // A fork takes two reads between the same two writes.
+    // A long fork needs two reads between the same two writes.
     let reads = random.random_bool(if model == ModelName::LongFork { 0.8 } else { 0.5 });
     let step = |f: &str, key: i64, value: Value| Value::List(vec![f.into(), key.into(), value]);
     match model {
@@ -182,7 +182,7 @@ fn ask(model: ModelName, fresh: i64, random: &mut ChaCha8Rng) -> (&'static str, 
             None,
             Value::List(vec![key.into(), ((key + 1) % 3).into()]),
         ),
-        // Two keys are a group, and each is written once; read is the last group of which both were to be written.
+        // Keys come in pairs, and each is written once. Read the last pair whose writes were both invoked.
         ModelName::LongFork if reads => {
             let group = (fresh - 2).max(0) / 2 * 2;
             let read = |key| step("r", key, Value::Nil);
@@ -259,7 +259,7 @@ fn apply(numbers: &mut Numbers, operation: &Running, random: &mut ChaCha8Rng) ->
     }
 }
 
-/// A history of a store of numbers that does one thing at a time; every other one is broken.
+/// A history of a sequential store of integers. About half of the seeds give a buggy store.
 fn of_numbers(model: ModelName, seed: u64) -> History {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let begin = match model {
@@ -342,7 +342,7 @@ fn stores_that_tell_their_order_are_judged_while_they_are_asked() {
     }
 }
 
-/// Two owners of one lock, and nobody asks: the monitor looks by itself, long before the end.
+/// With two owners of one lock, the monitor finds the violation long before the end, without an explicit `look`.
 #[test]
 fn nobody_has_to_ask_for_a_look() {
     let mut monitor = Monitor::new(&Header::for_model("lock"), &CheckOptions::default()).expect("a model");

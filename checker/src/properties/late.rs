@@ -6,18 +6,18 @@ use rustc_hash::FxHashMap;
 
 use crate::history::{Event, EventKind, Nanos, Process, ProcessId};
 
-/// The chance that an answer is another.
+/// The probability that a completion is delayed, dropped or made indeterminate.
 const OTHERWISE: f64 = 0.08;
-/// An answer is at most so many events late.
+/// The maximum delay of a completion, in events.
 const LATEST: usize = 150;
-/// So far apart events are put, to make room for what is late between two instants.
+/// The factor by which times are scaled, to leave room for delayed completions between two instants.
 const APART: u64 = 1000;
 
-/// Has some operations of a history in our own form take longer, or end without an outcome. Whatever explained the history
-/// still does: nothing ends earlier, and nothing that was left open is required.
+/// Delays some completions of a history in Ordeal's format, or makes them indeterminate. A valid history stays
+/// valid, because intervals only widen and no indeterminate operation becomes required.
 pub(crate) fn late(events: &[Event], seed: u64) -> Vec<Event> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
-    // Who waits does nothing else meanwhile, so what its process did next is done by another.
+    // A process cannot invoke while it waits, so its later operations move to a new process.
     let mut others: FxHashMap<ProcessId, ProcessId> = FxHashMap::default();
     let mut waiting: Vec<(usize, Event)> = Vec::new();
     let mut all: Vec<Event> = Vec::with_capacity(events.len());

@@ -1,8 +1,7 @@
 //! Property tests of every non-register model against brute force.
 //!
-//! Stores are simulated by the model itself: what an operation returns is whatever the model allows at the moment
-//! at which it takes effect. Broken ones answer from an older state, acknowledge what they forget, or make things
-//! up.
+//! The model itself simulates the store: an operation returns any result that the model allows when it takes
+//! effect. Buggy stores respond from an older state, lose acknowledged writes, or invent results.
 
 use rand::rngs::ChaCha8Rng;
 use rand::seq::SliceRandom;
@@ -21,19 +20,19 @@ use crate::reference::{brute_force, replay};
 use crate::search::{Answer, Blocks, Budget, Compile, decide, order, search};
 use crate::verdict::{CasFail, CheckOptions, Explain, Verdict};
 
-/// What a store does wrong.
+/// The bug of a simulated store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     None,
-    /// Answers from an older state.
+    /// Responds from an older state.
     Stale,
-    /// Forgets what it acknowledged.
+    /// Loses acknowledged writes.
     Lost,
-    /// Makes results up.
+    /// Invents results.
     Noise,
 }
 
-/// What can be asked, and what could be answered.
+/// The possible requests and responses of a model.
 struct Vocabulary {
     header: Header,
     keys: Vec<Option<Value>>,
@@ -41,13 +40,13 @@ struct Vocabulary {
     answers: fn(&str, &Value) -> Vec<Value>,
 }
 
-/// An operation on its way.
+/// An operation in flight.
 struct Running {
     process: u64,
     key: usize,
     f: &'static str,
     input: Value,
-    /// What it will return; none before it took effect.
+    /// The result, or `None` until it has taken effect.
     result: Option<Value>,
     unknown: bool,
 }
@@ -129,7 +128,7 @@ fn simulated<D: Compile>(domain: &D, words: &Vocabulary, seed: u64) -> History {
                         store.push(next);
                     }
                 }
-                // Nothing is possible now, such as a lock that another holds.
+                // No result is possible now, as when another process holds the lock.
                 None => {}
             }
             if operation.result.is_some() {
@@ -152,7 +151,7 @@ fn simulated<D: Compile>(domain: &D, words: &Vocabulary, seed: u64) -> History {
     History::from_events(words.header.clone(), events).expect("the events pair")
 }
 
-/// Every engine gives the verdict of trying every order, for each key and for the whole.
+/// Checks that every search agrees with brute force, per key and overall. Returns whether the history is valid.
 fn agree<D: Compile>(domain: &D, history: &History, init: &Value) -> Held<bool> {
     domain
         .validate(history)
@@ -209,7 +208,7 @@ fn agree<D: Compile>(domain: &D, history: &History, init: &Value) -> Held<bool> 
     Ok(all_legal)
 }
 
-/// The monitor says the same while the history grows, and often before its end.
+/// Checks that the monitor agrees with the offline checker, and returns when it noticed a violation.
 fn grows(history: &History, init: &Value) -> Held<Noticed> {
     let options = CheckOptions {
         init: Some(init.clone()),
@@ -231,7 +230,7 @@ fn same(legal: bool, said: bool, who: &str) -> Held<()> {
     }
 }
 
-/// Tries a model on its share of the cases; both verdicts must be common, or little was tested.
+/// Tests a model on its share of the cases. Both verdicts must be common, or the test proves little.
 fn try_model<D: Compile>(domain: &D, words: &Vocabulary) {
     let count = cases() / MODELS;
     let (mut verdicts, mut early) = ([0u64; 2], 0);
@@ -242,7 +241,7 @@ fn try_model<D: Compile>(domain: &D, words: &Vocabulary) {
             agree(domain, history, &domain.init_value())
         });
         verdicts[usize::from(legal)] += 1;
-        // Registers are followed event by event, which has tests of its own.
+        // The online checker for registers has its own tests.
         if domain.name() != "kv" {
             let noticed = hold(&history, &context, |history| grows(history, &domain.init_value()));
             early += u64::from(noticed == Noticed::Early);

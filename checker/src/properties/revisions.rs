@@ -10,7 +10,8 @@ use crate::model::appended;
 use crate::monitor::{Monitor, Status};
 use crate::verdict::CheckOptions;
 
-/// One key of a healthy store: every write that takes effect has the next revision; what is not there has 0.
+/// One key of a correct store. Each write that takes effect gets the next revision, and an absent key has revision
+/// 0.
 #[derive(Default)]
 struct Numbered {
     value: Value,
@@ -19,7 +20,7 @@ struct Numbered {
 }
 
 impl Numbered {
-    /// What the store answers: the kind of the completion, its value and its revision.
+    /// Applies an operation, and returns the kind, value and revision of its completion.
     fn apply(&mut self, f: &str, input: &Value, asked: Option<i64>) -> (EventKind, Value, Option<i64>) {
         let value = match (f, input) {
             ("get", _) => return (EventKind::Ok, self.value.clone(), Some(self.rev)),
@@ -44,7 +45,7 @@ impl Numbered {
     }
 }
 
-/// An operation on its way, and its answer as soon as it took effect.
+/// An operation in flight, with its response once it has taken effect.
 struct Running {
     process: u64,
     f: &'static str,

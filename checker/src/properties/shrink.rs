@@ -4,10 +4,10 @@ use std::panic::{self, AssertUnwindSafe};
 
 use crate::history::{Event, EventKind, Header, History, Nanos, Operation, Outcome, Writer};
 
-/// What a test asks of a history: what it says of it, or what is wrong.
+/// The result of testing a property on a history: a value, or a description of the failure.
 pub(super) type Held<T> = Result<T, String>;
 
-/// Asks, and if something is wrong panics with the smallest history on which something still is.
+/// Tests a property. If it fails, shrinks the history and panics with the smallest one that still fails.
 pub(super) fn hold<T>(history: &History, context: &str, ask: impl Fn(&History) -> Held<T>) -> T {
     let guarded = |history: &History| {
         let asked = panic::catch_unwind(AssertUnwindSafe(|| ask(history)));
@@ -30,8 +30,8 @@ pub(super) fn hold<T>(history: &History, context: &str, ask: impl Fn(&History) -
     }
 }
 
-/// The smallest history on which something is still wrong: by leaving out operations, forgetting completions, and
-/// parting what happened in one instant, until nothing of that can be done any more.
+/// Shrinks a failing history until no step applies. A step removes an operation, drops a completion, or gives
+/// simultaneous events distinct times.
 fn smallest(history: &History, wrong: impl Fn(&History) -> bool) -> History {
     let mut smallest = history.clone();
     loop {
@@ -69,18 +69,18 @@ fn times(history: &History) -> Vec<(Nanos, Option<Nanos>)> {
     times.collect()
 }
 
-/// An operation as its events.
+/// The events of one operation.
 #[derive(Clone)]
 struct Piece {
     invocation: Event,
     completion: Option<Event>,
 }
 
-/// What becomes of times.
+/// How to assign times when a history is reassembled.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Clock {
     Kept,
-    /// Every event has an instant of its own.
+    /// Every event gets a distinct time.
     Apart,
 }
 
@@ -121,7 +121,8 @@ fn piece(operation: Operation<'_>) -> Piece {
     }
 }
 
-/// The pieces as a history, if they pair: who forgets a completion may leave its process with two operations open.
+/// Builds a history from the pieces, if they pair. Dropping a completion may leave a process with two open
+/// operations.
 fn assembled(header: &Header, pieces: &[Piece], clock: Clock) -> Option<History> {
     let mut events: Vec<Event> = pieces.iter().map(|piece| piece.invocation.clone()).collect();
     events.extend(pieces.iter().filter_map(|piece| piece.completion.clone()));
@@ -160,7 +161,7 @@ fn what_fails_is_made_small() {
     let history = simulation.history().expect("valid");
     let sets = |history: &History| history.operations().filter(|op| op.f() == "set").count();
     assert!(sets(&history) > 5);
-    // Three sets are wrong, if one of them is still open.
+    // The test property fails if there are three sets and one of them is still open.
     let wrong = |history: &History| {
         let open = history
             .operations()

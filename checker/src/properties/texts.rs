@@ -11,7 +11,7 @@ use crate::history::{
 use crate::reference::brute_force;
 use crate::search::precheck::texts;
 
-/// A store that mostly appends and tells what is there, and now and then something else.
+/// A history of an append-only store that occasionally loses an append or returns a wrong string.
 fn history(random: &mut ChaCha8Rng, init: &Value) -> History {
     let pieces: &[&str] = match random.random_range(0..3) {
         0 => &["a,", "b,", "c,", "d,", "e,"],
@@ -86,7 +86,7 @@ fn history(random: &mut ChaCha8Rng, init: &Value) -> History {
     History::from_events(Header::for_model("register"), events).expect("the events pair")
 }
 
-/// A read that ends within a piece of the longest one, which is no contradiction by itself.
+/// Regression seed: a read ends inside a piece of the longest read, which by itself is not a contradiction.
 const FOUND_SOMETHING: [u64; 1] = [3_503_005_790_356_951_149];
 
 #[test]

@@ -20,11 +20,11 @@ fn coarse(history: &History, tick: u64) -> Vec<Event> {
     events
 }
 
-/// The same events; those of one instant in another order, but each process's in its own.
+/// Shuffles the events within each instant, preserving the order of each process.
 fn shuffled(events: &[Event], random: &mut ChaCha8Rng) -> Vec<Event> {
     let mut all: Vec<Event> = Vec::new();
     for instant in events.chunk_by(|one, other| one.time == other.time) {
-        // Who comes next; each then does what it did next.
+        // Shuffle the sequence of processes, then give each one its next event.
         let mut who: Vec<Process> = instant.iter().map(|event| event.process).collect();
         who.shuffle(random);
         let mut left: Vec<&Event> = instant.iter().collect();
@@ -42,7 +42,7 @@ fn shuffled(events: &[Event], random: &mut ChaCha8Rng) -> Vec<Event> {
     all
 }
 
-/// One operation as its times alone tell it.
+/// An operation described only by its times and process.
 struct Timed {
     call: Invocation,
     process: u64,
@@ -52,13 +52,13 @@ struct Timed {
     completed: Option<Nanos>,
 }
 
-/// Whether one must come before another: it was over before that began, or its process did it first.
+/// Whether `one` must precede `other`: it completed before `other` began, or the same process ran it earlier.
 fn before(one: &Timed, other: &Timed) -> bool {
     let own = one.process == other.process && one.turn < other.turn;
     one.completed.is_some_and(|end| end < other.invoked || own)
 }
 
-/// Tries every order that times and processes allow, knowing nothing of places.
+/// Tries every order that the times and processes allow, without using the history's event positions.
 fn explained(rules: &RegisterRules, state: &<RegisterRules as Model>::State, left: &[&Timed]) -> bool {
     if left.iter().all(|one| one.call.result == Observed::Unknown) {
         return true;

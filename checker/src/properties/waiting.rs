@@ -9,10 +9,11 @@ use crate::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value}
 use crate::search::{Answer, Budget, Compile, refute, search, search_in_breadth, search_in_depth};
 use crate::verdict::{CheckOptions, Verdict};
 
-/// How many may wait at once.
+/// The maximum number of cas operations open at once.
 const MOST: usize = 7;
 
-/// A legal history of one client who reads and writes, beside others whose cas take effect when their value comes by.
+/// A valid history in which one client reads and writes, while other clients' cas operations stay open until the
+/// register holds their expected value.
 fn waiting(seed: u64) -> History {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut events: Vec<Event> = Vec::new();
@@ -27,7 +28,7 @@ fn waiting(seed: u64) -> History {
             value,
         ));
     };
-    // By process: what it expects, what it writes, and whether it has done so.
+    // The open cas operations, as (process, expected, new, has taken effect).
     let mut open: Vec<(u64, i64, i64, bool)> = Vec::new();
     let (mut state, mut next) = (0, 1);
     let mut left = random.random_range(20..60);
@@ -58,7 +59,7 @@ fn waiting(seed: u64) -> History {
                 open.swap_remove(at);
             }
         } else if dice < 8 {
-            // Towards the end only what somebody waits for.
+            // Towards the end, write only values that an open cas expects.
             let wanted = open.iter().find(|one| !one.3).map(|one| one.1);
             state = wanted
                 .filter(|_| left < 0)

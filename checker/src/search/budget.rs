@@ -6,23 +6,23 @@ use std::time::{Duration, Instant};
 use super::progress::{Progress, Reporter};
 pub(crate) use crate::history::available;
 
-/// What ran out.
+/// Why a search stopped without a verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exhausted {
     Time,
     Memory,
-    /// Somebody else has the answer.
+    /// Another search has already decided the verdict.
     Stopped,
 }
 
-/// What all searches of one check share.
+/// The limits shared by all searches of one check.
 #[derive(Debug)]
 pub(crate) struct Budget {
     began: Instant,
     time: Option<Duration>,
     memory: u64,
     held: AtomicU64,
-    /// Moves that all searches may still make together, where that is limited.
+    /// The remaining moves, shared by all searches. `None` is unlimited.
     moves: Option<AtomicU64>,
     reporter: Option<Reporter>,
 }
@@ -48,15 +48,15 @@ impl Budget {
         self.began.elapsed()
     }
 
-    /// Whether the time is up, or the moves are.
+    /// Whether the time limit or the move limit has been reached.
     pub(crate) fn is_over(&self) -> bool {
         let made = self.moves.as_ref();
         made.is_some_and(|left| left.load(Ordering::Relaxed) == 0)
             || self.time.is_some_and(|time| self.elapsed() > time)
     }
 
-    /// A budget for something less important: so many moves at most, in the time that is left. Moves and not time,
-    /// so that the same question ends alike on every machine, however busy it is.
+    /// A budget for secondary work, limited to `moves` moves and the remaining time. Limiting moves makes the
+    /// result independent of the machine and its load.
     pub(crate) fn at_most(&self, moves: u64) -> Budget {
         Budget {
             began: Instant::now(),
@@ -68,7 +68,7 @@ impl Budget {
         }
     }
 
-    /// Counts moves that no search makes, and says whether there were so many left.
+    /// Charges moves for work outside a search. Returns whether the budget had that many left.
     pub(crate) fn pay(&self, moves: u64) -> bool {
         let Some(left) = &self.moves else { return true };
         let paid = |left: u64| Some(left.saturating_sub(moves));
@@ -87,19 +87,19 @@ impl Budget {
     }
 }
 
-/// What one search holds; gives it back when it ends.
+/// Tracks one search's use of the budget. Releases its memory share when dropped.
 #[derive(Debug)]
 pub(crate) struct Meter<'a> {
     budget: &'a Budget,
     own: u64,
     /// How many moves the search may still make.
     moves: u64,
-    /// Of a search that reports it.
+    /// The progress, if this search reports it.
     progress: Option<Progress>,
 }
 
 impl Meter<'_> {
-    /// A meter that also gives up after so many moves.
+    /// Also limits this search to `moves` moves.
     pub(crate) fn patient(mut self, moves: u64) -> Self {
         self.moves = moves;
         self
@@ -110,20 +110,21 @@ impl Meter<'_> {
         self.progress = Some(Progress { percent: 0, advice });
     }
 
-    /// Notes how far the search has come at best.
+    /// Records the furthest progress of the search.
     pub(crate) fn reached(&mut self, done: usize, of: usize) {
         if let Some(progress) = &mut self.progress {
             progress.percent = 100 * done / of.max(1);
         }
     }
 
-    /// Counts moves that are made before the search begins; says whether there were so many left. They do not try
-    /// its own patience.
+    /// Charges setup work to the shared budget, but not to this search's own move limit. Returns whether the budget
+    /// had that many moves left.
     pub(crate) fn prepare(&mut self, moves: u64) -> bool {
         self.budget.pay(moves)
     }
 
-    /// Whether the search may go on, holding so many bytes and having made so many moves since it last asked.
+    /// Checks the limits, given the search's current memory use in `bytes` and the `moves` made since the last
+    /// call.
     pub(crate) fn allow(&mut self, bytes: u64, moves: u64) -> Result<(), Exhausted> {
         if self.moves < moves || !self.budget.pay(moves) {
             self.moves = 0;
@@ -153,7 +154,7 @@ impl Drop for Meter<'_> {
     }
 }
 
-/// How many moves a search makes between two questions.
+/// The number of moves between two checks of the limits.
 pub(crate) const MOVES_PER_LOOK: u64 = 2048;
 
 #[cfg(test)]
@@ -190,7 +191,7 @@ mod tests {
         assert_eq!(one.allow(0, 40), Ok(()));
         assert_eq!(two.allow(0, 40), Ok(()));
         assert!(!some.is_over());
-        // The patience of one is over, not the budget of all.
+        // The second meter reaches its own limit, but the shared budget has moves left.
         assert_eq!(two.allow(0, 40), Err(Exhausted::Time));
         assert!(some.pay(20));
         assert!(some.is_over());

@@ -38,16 +38,16 @@ pub(crate) fn try_fast_path<D: Compile>(
     Some(order)
 }
 
-/// What became of one subhistory.
+/// The result of searching one subhistory.
 pub(crate) enum Finding {
     Legal(Vec<OpId>),
     Illegal(Lead),
     Exhausted(Exhausted, Stand),
-    /// The model failed.
+    /// The model panicked.
     Failed(ModelFailure),
 }
 
-/// Where the explanation of a violation begins.
+/// The starting point for explaining a violation.
 pub(crate) enum Lead {
     /// The completion of this operation cannot be explained.
     Stuck(OpId),
@@ -84,7 +84,7 @@ pub(crate) fn search_one<D: Compile>(
         }
         Decision::Undecided => {}
     }
-    // Most histories are legal and show it at once.
+    // Most histories are valid, and the fast path finds their linearization.
     if let Some(order) = try_fast_path(domain, moments, room) {
         return Finding::Legal(order);
     }
@@ -103,7 +103,7 @@ pub(crate) fn search_one<D: Compile>(
             assert_eq!(replayed, Ok(()), "the order of blocks must replay");
             return Finding::Legal(order);
         }
-        // Where the violation is, its explanation finds out.
+        // The explanation will locate the violation.
         Blocks::Illegal => return Finding::Illegal(Lead::Stuck(first_completed(&problem))),
         Blocks::NotApplicable => {}
     }
@@ -113,7 +113,7 @@ pub(crate) fn search_one<D: Compile>(
         assert_eq!(replayed, Ok(()), "the engine's own order must replay");
         Finding::Legal(order)
     };
-    // Many of the others are legal, too.
+    // Many of the remaining histories are valid too, so try a short search first.
     if let Some(steps) = dfs::search_briefly(&mut problem, meter) {
         return found(&mut problem, &steps);
     }
@@ -125,7 +125,7 @@ pub(crate) fn search_one<D: Compile>(
     if let Some(witness) = precheck::find(&problem) {
         let witness: FxHashSet<OpId> = witness.into_iter().map(|call| problem.call(call).op).collect();
         let alone = Moments::some(history, moments.packed(), &witness);
-        // A second opinion, on a question that is easy by now. The explanation finds the rest again.
+        // Confirm the reduced problem with a search, which is now cheap. The explanation rediscovers the details.
         if is_illegal(history, domain, &alone, meter) == Some(true) {
             let last = witness
                 .into_iter()
@@ -143,7 +143,7 @@ pub(crate) fn search_one<D: Compile>(
     }
 }
 
-/// How far a search came that stood, at best, at this place of the moments.
+/// The progress of a search whose furthest position in the moments was `furthest`.
 fn stand<M: Machine>(problem: &Problem<M>, furthest: usize) -> Stand {
     let completed = |moments: &[Packed]| {
         let moments = moments.iter().map(|packed| packed.moment());
@@ -158,12 +158,12 @@ fn stand<M: Machine>(problem: &Problem<M>, furthest: usize) -> Stand {
     }
 }
 
-/// So many moments that are made ready for a search take as long as a move of it.
+/// The number of moments whose compilation takes as long as one move of a search.
 pub(crate) const MOMENTS_PER_MOVE: u64 = 4;
 /// The same for the decision procedure of a collection.
 const COLLECTION_MOMENTS_PER_MOVE: u64 = 12;
 
-/// Whether some moments are illegal; `None` if the budget ran out.
+/// Whether the moments are not linearizable, or `None` if the budget ran out.
 pub(crate) fn is_illegal<D: Compile>(
     history: &History,
     domain: &D,
@@ -185,7 +185,7 @@ pub(crate) fn is_illegal<D: Compile>(
     found.map(|found| found.is_none())
 }
 
-/// An order that explains some moments, and nothing in its place if there is none; `None` if the budget ran out.
+/// A linearization of the moments, `Some(None)` if there is none, or `None` if the budget ran out.
 pub(crate) fn explanation<D: Compile>(
     history: &History,
     domain: &D,
@@ -198,7 +198,7 @@ pub(crate) fn explanation<D: Compile>(
     })
 }
 
-/// An explanation as the engines tell it.
+/// A linearization in the representation of the search that found it.
 enum Way {
     Blocks(Vec<CallId>),
     Steps(Vec<dfs::Step>),

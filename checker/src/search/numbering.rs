@@ -5,20 +5,20 @@ use rustc_hash::FxHashMap;
 use super::problem::CallId;
 use crate::history::{Moments, OpId};
 
-/// Which call an operation that has not completed became.
+/// Maps each open operation to its call.
 ///
-/// What is open at once was nearly always invoked close together: those find room by their number, the few that
-/// do not are looked up.
+/// Operations that are open at once nearly always have nearby ids, so they are stored in a direct-mapped table. The
+/// few that collide go into a hash map.
 #[derive(Debug)]
 pub(crate) struct Numbering {
-    /// As many as a power of two.
+    /// The direct-mapped table. Its length is a power of two.
     recent: Vec<(OpId, CallId)>,
     others: FxHashMap<OpId, CallId>,
 }
 
 const RECENT: usize = 256;
 
-/// Long histories are worth more room, as long as it stays in the nearest cache.
+/// The maximum table size. Long histories get a larger table, as long as it fits in the L1 cache.
 const MOST_RECENT: usize = 2048;
 
 const NOBODY: OpId = OpId(u32::MAX);
@@ -30,7 +30,7 @@ impl Default for Numbering {
 }
 
 impl Numbering {
-    /// Room for the calls of these moments by their operations.
+    /// An empty map, sized for these moments.
     pub(crate) fn of(moments: &Moments<'_>) -> Numbering {
         Numbering::with_room(
             (moments.len() / RECENT)
@@ -52,7 +52,7 @@ impl Numbering {
         &mut self.recent[at]
     }
 
-    /// Forgets whatever has not completed.
+    /// Removes all entries.
     pub(crate) fn clear(&mut self) {
         self.recent.fill((NOBODY, CallId(0)));
         self.others.clear();
@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn whatever_is_open_is_found_once() {
         let mut numbering = Numbering::default();
-        // Far more than have room by their number, and some of them of one remainder.
+        // Far more than the table holds, with several that map to the same entry.
         let open: Vec<u32> = (0..700).chain([RECENT as u32 * 9, RECENT as u32 * 10]).collect();
         for &op in &open {
             numbering.put(OpId(op), CallId(op + 1));

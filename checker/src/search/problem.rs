@@ -8,7 +8,7 @@ use crate::history::OpId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct CallId(pub(crate) u32);
 
-/// An operation that counts: it must take effect, or may.
+/// An operation that matters to the search, because it must or may take effect.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Call {
     pub(crate) op: OpId,
@@ -21,13 +21,13 @@ pub(crate) struct Call {
 /// Whether an operation must have taken effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Need {
-    /// Between its invocation and its completion.
+    /// It took effect between its invocation and its completion.
     Required,
-    /// At any time from its invocation on, or never.
+    /// It may take effect at any time after its invocation, or never.
     Optional,
 }
 
-/// Something that happens in the order that decides verdicts.
+/// An invocation or completion in the checked event order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Moment {
     Invoked(CallId),
@@ -58,7 +58,7 @@ impl Packed {
     }
 }
 
-/// When a call was invoked and completed: places of the moments.
+/// The positions of a call's invocation and completion in the moments.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Span {
     pub(crate) invoked: u32,
@@ -127,29 +127,29 @@ impl<M: Machine> Problem<M> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct StateId(pub(crate) u32);
 
-/// Operations that do the same: the same function, argument and result.
+/// A class of interchangeable operations, with the same function, argument and result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct ClassId(pub(crate) u32);
 
-/// What the engines may assume about the operations of a class. Wrong assumptions give wrong verdicts; when in
-/// doubt, [`Shape::General`] assumes nothing.
+/// What the searches may assume about the operations of a class. A wrong shape causes wrong verdicts.
+/// [`Shape::General`] assumes nothing and is always safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Shape {
-    /// Changes no state whatever, in whatever state it is possible.
+    /// Never changes the state.
     Observation,
-    /// Possible in every state, and leads to this one from all.
+    /// Possible in every state, and always leads to this one.
     Overwrite(StateId),
-    /// Possible only in the first state, and leads from it to the second, another one.
+    /// Possible only in the first state, and leads to the second, which is different.
     Exchange(StateId, StateId),
     /// Possible in every state.
     Total,
-    /// Anything.
+    /// No assumptions.
     General,
 }
 
-/// A compiled model. Takes `&mut self` where states are numbered as they are met.
+/// A compiled model. `step` takes `&mut self` because states may be interned on demand.
 pub(crate) trait Machine: Debug {
-    /// Whether searches are worth a version for every width of concurrency.
+    /// Whether the search is worth monomorphizing for each mask width.
     const COMMON: bool = false;
 
     fn init(&self) -> StateId;
@@ -159,12 +159,12 @@ pub(crate) trait Machine: Debug {
 
     fn shape(&self, class: ClassId) -> Shape;
 
-    /// What an observation says, where that is simple.
+    /// What an observation implies about the state, if that is a simple equality or inequality.
     fn observes(&self, _observation: ClassId) -> Option<Observes> {
         None
     }
 
-    /// Decides a problem in which a state only grows, where that is simple.
+    /// Decides an append-only problem without a search, if possible.
     fn decide_growing(_problem: &Problem<Self>) -> Blocks
     where
         Self: Sized,
@@ -172,35 +172,35 @@ pub(crate) trait Machine: Debug {
         Blocks::NotApplicable
     }
 
-    /// Whether this state can only be left by an overwrite: observations that need a state are impossible in it,
-    /// exchanges too, and operations possible in every state stay in it.
+    /// Whether only an overwrite can leave this state. In a lost state, exchanges and observations of a particular
+    /// state are impossible, and total operations leave it unchanged.
     fn is_lost(&self, _state: StateId) -> bool {
         false
     }
 
-    /// Whether a configuration that is in this state with everything before this event explained can certainly
-    /// not explain the rest. `false` is always right, and slower.
+    /// Whether the moments from this event on certainly cannot be linearized from this state. Returning `false` is
+    /// always correct, but slower.
     fn hopeless(&self, _state: StateId, _event: usize) -> bool {
         false
     }
 
-    /// Whether an observation that is open will never be possible again once this state was reached.
+    /// Whether an open observation can never become possible again after this state.
     fn missed(&self, _state: StateId, _observation: ClassId) -> bool {
         false
     }
 
-    /// About how many bytes the states take that were met.
+    /// The approximate size of the interned states, in bytes.
     fn bytes(&self) -> u64 {
         0
     }
 
-    /// What the steps have taken so far, in words of memory gone through; nothing where a step is a look-up.
+    /// The work done by steps so far, in words of memory processed. Zero if a step is a table lookup.
     fn effort(&self) -> u64 {
         0
     }
 }
 
-/// A machine behind a pointer, which has no constants of its own.
+/// The dyn-compatible subset of [`Machine`].
 pub(crate) trait DynMachine: Debug {
     /// See [`Machine::init`].
     fn dyn_init(&self) -> StateId;
@@ -214,7 +214,7 @@ pub(crate) trait DynMachine: Debug {
     fn dyn_effort(&self) -> u64;
 }
 
-/// Models other than the register share one engine: there are many of them.
+/// All models other than the register share one instance of the search, to limit code size.
 impl Machine for Box<dyn DynMachine + '_> {
     fn init(&self) -> StateId {
         self.as_ref().dyn_init()
@@ -237,22 +237,22 @@ impl Machine for Box<dyn DynMachine + '_> {
     }
 }
 
-/// What the polynomial path found.
+/// The result of a polynomial-time algorithm.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Blocks {
-    /// This order explains everything.
+    /// A linearization.
     Legal(Vec<CallId>),
-    /// Nothing does.
+    /// There is no linearization.
     Illegal,
-    /// Values are not written once each, or failed cas need a search.
+    /// The algorithm cannot decide: a value is written more than once, or failed cas operations need a search.
     NotApplicable,
 }
 
-/// What an observation says of the state.
+/// What an observation implies about the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Observes {
-    /// It is this one.
+    /// The state is this one.
     Is(StateId),
-    /// It is any but this one.
+    /// The state is not this one.
     IsNot(StateId),
 }

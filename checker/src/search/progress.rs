@@ -8,7 +8,7 @@ use crate::model::{Collection, Domain};
 
 static REPORT: OnceLock<fn(&str)> = OnceLock::new();
 
-/// Seconds before the first report. Each further one comes after twice the time.
+/// The seconds before the first report. Each later report comes when the elapsed time has doubled.
 const FIRST_REPORT: u64 = 10;
 
 /// Makes every later check in this process report a search that has run for 10 seconds, and again whenever that time has
@@ -28,7 +28,7 @@ pub(super) struct Progress {
 #[derive(Debug)]
 pub(super) struct Reporter {
     report: fn(&str),
-    /// In seconds since the check began.
+    /// The time of the next report, in seconds since the check began.
     due: AtomicU64,
 }
 

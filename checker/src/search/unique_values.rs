@@ -1,19 +1,19 @@
 //! The polynomial algorithm for registers in which no value is written twice.
 //!
-//! Then every read says which write it saw, and a successful exchange which one it replaced. A write, the reads
-//! of its value, the exchange of that value, the reads of the new one, and so on, form a *block* that nothing
-//! else can come into: the value would not come back. So an order of the operations is an order of the blocks.
-//! With `f` the first completion in a block and `s` the last invocation, block A must come before block B exactly
-//! if f(A) < s(B) (zones, after Gibbons & Korach, "Testing shared memories", 1997). Sorted by min(f, s), blocks
-//! are in such an order if there is one:
+//! Each read then identifies the write that it saw, and each successful exchange the write that it replaced. A
+//! write, the reads of its value, the exchange of that value, the reads of the new value, and so on, form a
+//! *block*. No other write can come in between, because the value would not return. So a linearization is an order
+//! of the blocks. Let `f` be the first completion in a block and `s` the last invocation. Block A must precede
+//! block B exactly if f(A) < s(B) (zones, after Gibbons & Korach, "Testing shared memories", 1997). Sorting by
+//! min(f, s) gives a valid order if one exists:
 //!
-//! - A before B is required, so f(A) < s(B); and B before A is not, so s(A) <= f(B).
+//! - Suppose A must precede B, so f(A) < s(B), and B need not precede A, so s(A) <= f(B).
 //! - If s(A) <= f(A), then s(A) <= f(A) < s(B) and s(A) <= f(B), so min(A) < min(B).
 //! - Otherwise f(A) < s(A) <= f(B) and f(A) < s(B), so min(A) < min(B).
 //!
-//! Operations of unknown outcome count only if their value was seen. A failed cas saw that some value was not
-//! there; those are put into the order afterwards. Where one finds no place, blocks close by are moved, as far as
-//! they may be, until it does; where that fails the search decides.
+//! Indeterminate operations are included only if their value was observed. A failed cas observes that the register
+//! does not hold some value; these are inserted into the order afterwards. If one does not fit, nearby blocks are
+//! moved within their constraints until it does. If that fails, the general search decides.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -23,21 +23,21 @@ use rustc_hash::FxHashMap;
 
 use super::problem::{Blocks, CallId, Machine, NEVER, Need, Observes, Problem, Shape, Span, StateId};
 
-/// What is known of one value. There are as many as values: it is kept small.
+/// The operations on one value. There is one cluster per value, so it is kept small.
 #[derive(Clone, Debug)]
 struct Cluster {
-    /// Who made it; nobody if it was there from the beginning.
+    /// The call that wrote it, or `NOBODY` for the initial value.
     maker: CallId,
-    /// What it was made from, if an exchange made it.
+    /// The value that it replaced, if an exchange wrote it.
     from: StateId,
-    /// What the exchange made of it that took it away.
+    /// The value that replaced it, if an exchange did.
     next: StateId,
-    /// Who saw it first and last: what is between is in [`Clusters::next_reader`].
+    /// The first and last of its readers, which [`Clusters::next_reader`] links.
     first_reader: CallId,
     last_reader: CallId,
-    /// Whether anybody made it, or it was there.
+    /// Whether it is the initial value or has a writer.
     made: bool,
-    /// Whether it must have been there.
+    /// Whether the register must have held it.
     seen: bool,
 }
 
@@ -92,7 +92,7 @@ pub(crate) fn decide<M: Machine>(problem: &Problem<M>) -> Blocks {
     let mut order = Order::with_room(calls.len());
     for repair in 0..REPAIRS {
         if !order.lay_out(&clusters, &blocks, &calls) {
-            // Sorted, they are in time if they can be.
+            // If the sorted order violates real time, every order does. A repaired order proves nothing.
             return if repair == 0 {
                 Blocks::Illegal
             } else {
@@ -118,7 +118,7 @@ pub(crate) fn decide<M: Machine>(problem: &Problem<M>) -> Blocks {
     Blocks::NotApplicable
 }
 
-/// Where among the blocks room must be made for each of these, which come in the order of their gaps.
+/// Finds the block near each observation that did not fit. `homeless` must be sorted by gap.
 fn rooms(blocks: &[Block], homeless: Vec<Homeless>) -> Vec<Room> {
     let (mut near, mut start) = (0, 0);
     let room = |Homeless { differs, value, gap }| {
@@ -131,30 +131,30 @@ fn rooms(blocks: &[Block], homeless: Vec<Homeless>) -> Vec<Room> {
     homeless.into_iter().map(room).collect()
 }
 
-/// How often blocks are moved to make room for all observations that found none.
+/// The maximum number of rounds of moving blocks to fit the remaining observations.
 const REPAIRS: usize = 8;
-/// How far a block is moved for that.
+/// The maximum distance that a block is moved, in blocks.
 const MOVED: usize = 12;
-/// Windows of so many calls are gone through as often as it takes.
+/// Windows of up to this many calls are scanned without limit.
 const FEW: usize = 1024;
-/// Of larger ones, so many calls in all, and some more for each call that there is.
+/// The limit on calls scanned in larger windows: a base, plus (`PATIENCE_PER_CALL`) an allowance per call.
 const PATIENCE: usize = 1 << 22;
 const PATIENCE_PER_CALL: usize = 8;
 
-/// What moving blocks has taken so far.
+/// The resources used for moving blocks.
 struct Repairs {
-    /// How many writes of unknown outcome that nobody saw have helped.
+    /// The number of unobserved indeterminate writes used so far.
     used: usize,
-    /// How many calls of large windows may still be gone through.
+    /// The number of calls in large windows that may still be scanned.
     patience: usize,
 }
 
-/// When a value was there for certain.
+/// The interval in which the register certainly held a value.
 #[derive(Clone, Copy)]
 struct Held {
-    /// From this completion on: the first of those that made or saw it. Nothing: from the beginning.
+    /// The first completion of a call that wrote or observed it, or `None` for the initial value.
     from: Option<u32>,
-    /// Until this invocation: the last of those that saw it, or took it away.
+    /// The last invocation of a call that wrote, observed or replaced it.
     to: u32,
 }
 
@@ -167,35 +167,35 @@ impl Held {
 struct Clusters {
     of: Vec<Cluster>,
     spans: Vec<Span>,
-    /// Per call that saw a value, who saw the same one next.
+    /// For each read, the next read of the same value.
     next_reader: Vec<CallId>,
     init: StateId,
-    /// Exchanges of unknown outcome: from, and to.
+    /// The indeterminate exchanges, as (from, to).
     maybe: Vec<(StateId, StateId)>,
-    /// Observations that some value was not there.
+    /// The observations that the register did not hold some value.
     differs: Vec<(CallId, StateId)>,
-    /// Writes of unknown outcome that nobody saw, by invocation.
+    /// The indeterminate writes whose values were never observed, in invocation order.
     unseen: Vec<CallId>,
     moments: usize,
 }
 
-/// A call in the order, and the value that it leaves behind.
+/// A call in the order, and the value after it.
 #[derive(Clone, Copy)]
 struct Placed {
     call: CallId,
     value: StateId,
 }
 
-/// A run of calls that nothing else can come into.
+/// A run of calls that no other write can interrupt.
 #[derive(Clone)]
 struct Block {
-    /// Where they are among the calls of all blocks.
+    /// Its range in the list of the calls of all blocks.
     calls: Range<u32>,
-    /// min(f, s), shifted to make room for the block that was there from the beginning.
+    /// The sort key: min(f, s) + 1, or 0 for the block of the initial value.
     place: u32,
-    /// f
+    /// The first completion in the block (`f`).
     first_completed: u32,
-    /// s
+    /// The last invocation in the block (`s`).
     last_invoked: u32,
 }
 
@@ -205,7 +205,7 @@ impl Block {
     }
 }
 
-/// What must be made room for: an observation that this value was not there, at a block of this number.
+/// A request to fit `differs`, an observation that the register did not hold `value`, near block number `near`.
 struct Room {
     differs: CallId,
     value: StateId,
@@ -215,7 +215,7 @@ struct Room {
 impl Clusters {
     fn new<M: Machine>(problem: &Problem<M>) -> Option<Clusters> {
         let init = problem.machine.init();
-        // Room that is not used costs nothing.
+        // Reserve the maximum: untouched capacity is free.
         let most = problem.calls.len() + 1;
         let mut clusters = Clusters {
             of: Vec::with_capacity(most),
@@ -253,12 +253,12 @@ impl Clusters {
                 Shape::Total | Shape::General => return None,
             }
         }
-        // Most histories write values twice: that shows before this is worth its time.
+        // Computed last, because most histories write some value twice and return early.
         clusters.spans = problem.spans();
         Some(clusters)
     }
 
-    /// Notes who saw a value.
+    /// Records a read of a value.
     fn read(&mut self, value: StateId, by: CallId) {
         let cluster = self.cluster(value);
         cluster.seen = true;
@@ -271,7 +271,7 @@ impl Clusters {
         self.next_reader.resize(by.0 as usize + 1, NOBODY);
     }
 
-    /// Who saw a value, by invocation.
+    /// The reads of a value, in invocation order.
     fn readers(&self, cluster: &Cluster) -> impl Iterator<Item = CallId> + Clone {
         let first = Some(cluster.first_reader).filter(|first| *first != NOBODY);
         std::iter::successors(first, |reader| {
@@ -287,7 +287,7 @@ impl Clusters {
         &mut self.of[at]
     }
 
-    /// Nothing if the value is made twice.
+    /// Records the writer of a value. Returns `None` if the value already has one.
     fn made(&mut self, value: StateId, from: StateId, by: CallId, need: Need) -> Option<()> {
         let cluster = self.cluster(value);
         if cluster.made {
@@ -298,8 +298,8 @@ impl Clusters {
         Some(())
     }
 
-    /// Finds which operations of unknown outcome must have happened, and which exchange took each value away.
-    /// Nothing if two did, or if a value was seen that nobody made.
+    /// Determines which indeterminate operations must have taken effect, and which exchange replaced each value.
+    /// Returns `None` if two exchanges replaced one value, or if an observed value was never written.
     fn with_seen(mut self) -> Option<Clusters> {
         let mut queue: Vec<StateId> = Vec::new();
         for &(from, to) in &self.maybe {
@@ -311,7 +311,7 @@ impl Clusters {
             let cluster = self.of.get_mut(from.0 as usize)?;
             if !cluster.seen {
                 cluster.seen = true;
-                // Whatever made it is of unknown outcome, or it would count as seen.
+                // Its writer is indeterminate, or the value would already be marked as seen.
                 queue.extend(cluster.from());
             }
         }
@@ -337,7 +337,7 @@ impl Clusters {
         Some(self)
     }
 
-    /// Every block and the calls of all; nothing if one contradicts itself.
+    /// All blocks and their calls, or `None` if a block contradicts itself.
     fn blocks(&self) -> Option<(Vec<Block>, Vec<Placed>)> {
         let seen = self.of.iter().filter(|cluster| cluster.seen).count();
         let (mut blocks, mut calls) = (Vec::with_capacity(seen), Vec::with_capacity(self.spans.len()));
@@ -358,7 +358,7 @@ impl Clusters {
                 let made = calls.len();
                 calls.extend(self.readers(cluster).map(|call| Placed { call, value }));
                 for part in [begins..made, made..calls.len()] {
-                    // Whatever comes later must not have completed before something earlier was invoked.
+                    // A call must not have completed before an earlier call of the block was invoked.
                     let spans = || calls[part.clone()].iter().map(|placed| self.span(placed.call));
                     if spans().any(|span| span.completed < last_invoked) {
                         return None;
@@ -384,7 +384,7 @@ impl Clusters {
                 });
             }
         }
-        // Exchanges that only lead to one another begin nowhere.
+        // Unvisited values form a cycle of exchanges, which no write can start.
         (visited == seen).then_some((blocks, calls))
     }
 
@@ -392,7 +392,7 @@ impl Clusters {
         self.spans[call.0 as usize]
     }
 
-    /// When a value was there for certain, if it must have been.
+    /// The interval in which the register certainly held a value, or `None` if it need not have held it.
     fn held(&self, value: StateId) -> Option<Held> {
         let cluster = self.of.get(value.0 as usize).filter(|cluster| cluster.seen)?;
         let there = || cluster.maker().into_iter().chain(self.readers(cluster));
@@ -405,8 +405,8 @@ impl Clusters {
         })
     }
 
-    /// Moves a block so that an observation finds a place where the value is another. Says whether that did it, as
-    /// far as can be seen from close by.
+    /// Moves a block so that an observation fits at a point where the register holds another value. Returns whether
+    /// that succeeded, judging only by the nearby blocks.
     fn make_room<M: Machine>(
         &self,
         problem: &Problem<M>,
@@ -437,7 +437,7 @@ impl Clusters {
         if self.has_place(problem, window, calls, differs, value) {
             return true;
         }
-        // A write of unknown outcome that nobody saw may have ended it.
+        // An unobserved indeterminate write may have replaced the value.
         let block = &mut window[at];
         let mut last_first = block.of(calls).iter().rev();
         let ends_with = last_first.find_map(|placed| self.makes(problem, placed.call));
@@ -460,7 +460,7 @@ impl Clusters {
             }
             window[at].calls = alone;
         }
-        // The block itself, later or earlier; or one that comes after it, to right behind it.
+        // Try moving the block later or earlier, or moving a later block to directly after it.
         for distance in 1..=MOVED {
             let later = (at + distance < window.len()).then(|| (at, at + distance));
             let earlier = (distance <= at).then(|| (at, at - distance));
@@ -485,7 +485,7 @@ impl Clusters {
         }
     }
 
-    /// Whether a block may come to another place, past all between.
+    /// Whether real time allows moving a block from index `old` to `new`.
     fn may_move(&self, blocks: &[Block], old: usize, new: usize) -> bool {
         let must_come_before = |one: &Block, other: &Block| one.first_completed < other.last_invoked;
         let moved = &blocks[old];
@@ -501,7 +501,7 @@ impl Clusters {
         }
     }
 
-    /// Whether an observation has a place among these blocks.
+    /// Whether the observation `differs` fits somewhere among these blocks.
     fn has_place<M: Machine>(
         &self,
         problem: &Problem<M>,
@@ -534,13 +534,13 @@ impl Clusters {
     }
 }
 
-/// Sorts blocks by their places, of which no two are the same.
+/// Sorts blocks by `place`, which must be unique.
 fn sort(blocks: &mut Vec<Block>, moments: usize) {
     if blocks.len() < moments / SPARSE {
         blocks.sort_unstable_by_key(|block| block.place);
         return;
     }
-    // A bit for each place; a block comes after as many as there are bits before its own.
+    // Set a bit for each key. A block's rank is the number of set bits before its own.
     let mut taken = vec![(0u64, 0u32); moments / 64 + 1];
     for block in &*blocks {
         taken[block.place as usize / 64].0 |= 1 << (block.place % 64);
@@ -560,10 +560,10 @@ fn sort(blocks: &mut Vec<Block>, moments: usize) {
     *blocks = sorted;
 }
 
-/// With fewer blocks for each moment than one in so many, comparing them is quicker than going through all places.
+/// With more moments per block than this, a comparison sort is faster than the bitmap.
 const SPARSE: usize = 32;
 
-/// Takes something out of its place and puts it into another.
+/// Moves an element from index `old` to `new`.
 fn turn<T>(things: &mut [T], old: usize, new: usize) {
     if old < new {
         things[old..=new].rotate_left(1);
@@ -572,16 +572,16 @@ fn turn<T>(things: &mut [T], old: usize, new: usize) {
     }
 }
 
-/// Calls in an order. Gap g is before the g-th of them. It is laid out again after every repair, in the same room.
+/// A sequence of calls, where gap g precedes call g. It is rebuilt in the same buffers after each repair.
 struct Order {
     calls: Vec<Placed>,
     /// For each gap the latest invocation before it.
     latest: Vec<u32>,
-    /// For each gap the earliest completion behind it.
+    /// For each gap, the earliest completion after it.
     earliest: Vec<u32>,
 }
 
-/// An observation that a value was not there, which found no place from this gap on.
+/// An observation that the register did not hold `value`, which fits into no gap from `gap` on.
 struct Homeless {
     differs: CallId,
     value: StateId,
@@ -597,7 +597,7 @@ impl Order {
         }
     }
 
-    /// Becomes that of these blocks. False if something had completed before something earlier was invoked.
+    /// Rebuilds the order from these blocks. Returns `false` if it violates real time.
     fn lay_out(&mut self, clusters: &Clusters, blocks: &[Block], calls: &[Placed]) -> bool {
         self.calls.clear();
         self.latest.clear();
@@ -625,7 +625,8 @@ impl Order {
         true
     }
 
-    /// All calls, with the observations that a value was not there put where it was not; or those that have no place.
+    /// Inserts each failed cas where the register holds another value. Returns the full order, or those that do not
+    /// fit.
     fn with_differs(&self, clusters: &Clusters) -> Result<Vec<CallId>, Vec<Homeless>> {
         let value_in = |gap: usize| {
             gap.checked_sub(1)
@@ -633,10 +634,10 @@ impl Order {
         };
         let mut placed: Vec<(u32, CallId)> = Vec::with_capacity(clusters.differs.len());
         let mut homeless = Vec::new();
-        // They come by invocation, so these gaps only grow: the first behind all that had completed, the last that an
-        // observation took which had completed, and the next in which the value changes.
+        // Observations come in invocation order, so three gaps only move forward: the first after all completed
+        // calls, the last one taken by a completed observation, and the next at which the value changes.
         let (mut least, mut after_done, mut change) = (0, 0, 0);
-        // Those that had to wait for a change: whoever is invoked after them must not come before.
+        // Observations that were delayed until the value changed. Those invoked after them must not precede them.
         let mut waiting = BinaryHeap::new();
         for &(differs, value) in &clusters.differs {
             let span = clusters.span(differs);
@@ -658,7 +659,7 @@ impl Order {
                 }
                 gap = change;
             }
-            // And before everything that was invoked after it had completed.
+            // It must also precede every call that was invoked after it completed.
             if self.latest.get(gap).is_none_or(|&latest| latest > span.completed) {
                 homeless.push(Homeless {
                     differs,

@@ -6,44 +6,44 @@ use serde::{Serialize, Serializer};
 
 /// One kind of violation.
 ///
-/// The cycles are Adya's phenomena (Adya 1999, "Weak Consistency", chapter 3); the others are those that Elle
-/// (Kingsbury & Alvaro, VLDB 2020, section 5) finds without a graph, and what bank, long-fork, watch and monotonic
-/// histories show.
+/// The cycles are Adya's phenomena (Adya 1999, "Weak Consistency", chapter 3). The other kinds are those that Elle
+/// (Kingsbury & Alvaro, VLDB 2020, section 5) finds without a graph, and those specific to bank, long-fork, watch
+/// and monotonic histories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum AnomalyKind {
-    /// A read returned what nobody ever wrote.
+    /// A read returned a value that was never written.
     GarbageRead,
     /// A list holds one element twice although it was appended once.
     DuplicateElements,
-    /// The versions of a register that were inferred come before themselves.
+    /// The inferred version order of a register has a cycle.
     CyclicVersions,
-    /// Two reads of one list of which neither continues the other.
+    /// Neither of two reads of a list is a prefix of the other.
     IncompatibleOrder,
     /// A committed transaction read what an aborted one wrote.
     G1a,
-    /// A transaction read what another one wrote and then replaced itself.
+    /// A transaction read an intermediate value, which its writer later overwrote in the same transaction.
     G1b,
     /// A committed write built on the write of an aborted transaction.
     DirtyUpdate,
-    /// A transaction read what it would write only later.
+    /// A transaction read a value that it wrote only later.
     FutureRead,
-    /// A transaction contradicts its own earlier reads and writes, or what it appended is there in another order.
+    /// A transaction contradicts its own earlier reads and writes, or its appends appear out of order.
     Internal,
-    /// A transaction read two versions of a register that others had written: whichever of them was the later, it missed
-    /// that at first or again.
+    /// A transaction read two different versions of a register, both written by others. Whichever version is newer,
+    /// one of the two reads missed it.
     NonRepeatableRead,
     /// Two transactions read one version and both replaced it.
     LostUpdate,
-    /// Dependencies that lead back to where they began.
+    /// A cycle of dependencies.
     Cycle(Shape, Evidence),
-    /// No order of the transactions, one after the other, explains what they read, whichever order the versions that
-    /// nobody relates had: each closes a cycle, though not the same one.
+    /// No serial order of the transactions explains their reads. Every way of ordering the unordered versions
+    /// creates a cycle, though not always the same one.
     NoSerialOrder(Evidence),
-    /// No snapshots explain what the transactions read, whichever order the versions that nobody relates had.
+    /// No assignment of snapshots explains the reads, however the unordered versions are ordered.
     NoSnapshotOrder(Evidence),
     /// Two reads each saw a write that the other one missed.
     LongFork,
-    /// The accounts do not add up to what they began with.
+    /// The balances do not add up to the initial total.
     WrongTotal,
     /// An account fell below zero.
     NegativeValue,
@@ -51,53 +51,53 @@ pub enum AnomalyKind {
     NilBalance,
     /// A read showed an account that does not exist, or missed one that does.
     UnexpectedKey,
-    /// A watch left out a change between others that it told.
+    /// A watch skipped a change between two that it delivered.
     WatchGap,
-    /// A watch told a change twice, or one from before the place that it went on from.
+    /// A watch delivered a change twice, or delivered one from before its resume point.
     WatchDuplicate,
-    /// A watch told a change after a later one.
+    /// A watch delivered a change after a later one.
     WatchOrder,
-    /// A watch told something else than another one, or than the write itself.
+    /// A watch delivered a change that contradicts another watch or the write itself.
     WatchDisagreement,
-    /// A process saw less than it had seen before.
+    /// A process observed an older state than it had observed before.
     NonMonotonic,
-    /// A read missed what had completed before it was invoked.
+    /// A read missed a write that completed before the read was invoked.
     StaleRead,
-    /// The order of revisions is not that of time, or of what was made.
+    /// The order of revisions contradicts real time or the values written.
     RevisionOrder,
 }
 
-/// Which dependencies a cycle is made of, beside the order of processes or of time.
+/// The data dependencies in a cycle, ignoring process and real-time edges.
 ///
-/// The order is Elle's: of `G0 < G1c` and of `G-single < G-nonadjacent < G2-item`, whatever forbids the later
-/// forbids the earlier.
+/// The order is Elle's. Within `G0 < G1c` and within `G-single < G-nonadjacent < G2-item`, a model that forbids a
+/// later shape also forbids the earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Shape {
-    /// Writes over writes (ww) only: dirty write.
+    /// Only write-write (ww) edges: dirty write.
     G0,
-    /// Also reads of writes (wr): circular information flow.
+    /// Write-write and write-read (wr) edges: circular information flow.
     G1c,
-    /// Exactly one write over what was read (rw): read skew.
+    /// Exactly one read-write (rw) edge: read skew.
     GSingle,
-    /// Several of those, none next to another: not even snapshots (Cerone & Gotsman 2018).
+    /// Several rw edges, none adjacent. Snapshot isolation forbids this (Cerone & Gotsman 2018).
     GNonadjacent,
-    /// Several of those, some next to each other: write skew.
+    /// Several rw edges, some adjacent: write skew.
     G2Item,
 }
 
-/// What a dependency rests on besides what transactions read and wrote; the weakest evidence is the least.
+/// The ordering information that a dependency relies on, from weakest to strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Evidence {
-    /// On reads and writes alone.
+    /// Reads and writes alone.
     Data,
-    /// Also on one process doing one thing after the other.
+    /// Also the order of operations within a process.
     Process,
-    /// Also on one transaction having ended before another one began.
+    /// Also real-time order: one transaction completed before another was invoked.
     Realtime,
 }
 
 impl Shape {
-    /// Every shape, those that forbid most first.
+    /// Every shape, most severe first.
     pub(crate) const ALL: [Shape; 5] = [
         Shape::G0,
         Shape::G1c,
@@ -138,7 +138,7 @@ impl Evidence {
         }
     }
 
-    /// What an order respects that may contradict none of this.
+    /// The name of the ordering that a serial order must respect at this level.
     pub(crate) fn respected(self) -> &'static str {
         match self {
             Evidence::Data => "nothing",
@@ -149,7 +149,7 @@ impl Evidence {
 }
 
 impl AnomalyKind {
-    /// Every kind there is.
+    /// Every kind of anomaly.
     pub(crate) fn all() -> impl Iterator<Item = AnomalyKind> {
         let plain = [
             AnomalyKind::GarbageRead,
@@ -243,7 +243,7 @@ impl AnomalyKind {
         }
     }
 
-    /// One line for a person who has never read Adya.
+    /// A one-line description that assumes no knowledge of Adya's terms.
     pub fn meaning(self) -> &'static str {
         match self {
             AnomalyKind::GarbageRead => "a read returned a value that was never written",
@@ -348,15 +348,15 @@ impl Serialize for AnomalyKind {
 /// Why one transaction precedes another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Relation {
-    /// It wrote the version that the other one's write replaced, directly or not.
+    /// The later transaction overwrote, directly or indirectly, a version that the earlier one wrote.
     Ww,
-    /// It wrote the version that the other one read.
+    /// The later transaction read a version that the earlier one wrote.
     Wr,
-    /// It read a version that the other one's write replaced, directly or not.
+    /// The later transaction overwrote, directly or indirectly, a version that the earlier one read.
     Rw,
-    /// The same process did it before the other one.
+    /// The same process ran both, in this order.
     Process,
-    /// It had ended before the other one began.
+    /// The earlier transaction completed before the later one was invoked.
     Realtime,
 }
 

@@ -10,20 +10,21 @@ use super::anomaly::{AnomalyKind as Kind, Shape};
 
 /// A consistency model of transactions, by Elle's names.
 ///
-/// Each has a canonical name (`PL-SI`) and most have a friendly one (`snapshot-isolation`); both are understood,
-/// the friendly one is written. Sources: Adya 1999 for the PL levels, Bailis et al. 2014 for atomic views,
-/// Cerone, Bernardi & Gotsman 2015 for read atomic, causal, prefix and parallel snapshot isolation, Daudjee &
-/// Salem 2006 for the strong (real-time) and strong session (per process) variants.
+/// Each has a canonical name (`PL-SI`), and most have a friendly one (`snapshot-isolation`). Both are parsed, and
+/// the friendly one is printed. Sources: Adya 1999 for the PL levels, Bailis et al. 2014 for atomic views, Cerone,
+/// Bernardi & Gotsman 2015 for read atomic, causal, prefix and parallel snapshot isolation, Daudjee & Salem 2006
+/// for the strong (real-time) and strong session (per process) variants.
 ///
-/// Histories show what clients saw, and clients see whether some serial order explains it, not by which conflicts or
-/// on how many copies: view serializability and one-copy serializability (1SR, Bernstein et al. 1987) are other names
-/// of serializability here, and session serializability (Zuikeviciute & Pedone 2008) of its strong session variant.
+/// Clients can observe whether some serial order explains their results, but not the conflicts or replicas behind
+/// it. So view serializability and one-copy serializability (1SR, Bernstein et al. 1987) are aliases of
+/// serializability here, and session serializability (Zuikeviciute & Pedone 2008) is an alias of its strong session
+/// variant.
 ///
-/// What a model forbids is what can be seen in these histories. For monotonic view, monotonic snapshot read,
-/// forward consistent view, update serializable and Cerone's models that is less than their definitions forbid:
-/// a history that passes them here may still violate them, one that fails does not satisfy them. Of registers, whose
-/// versions are in an order that is known in part, the same holds for every model between read uncommitted and consistent
-/// view; snapshot isolation and what is stronger are decided by looking for an order.
+/// A model here forbids only anomalies that these histories can reveal. For monotonic view, monotonic snapshot
+/// read, forward consistent view, update serializable and Cerone's models, that is less than their definitions
+/// forbid: a failing history violates the model, but a passing one may violate it too. For registers, whose version
+/// order is only partly known, the same holds for every model between read uncommitted and consistent view.
+/// Snapshot isolation and stronger models are decided by searching for an order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[allow(missing_docs, reason = "the names are those of the papers above")]
 pub enum ConsistencyModel {
@@ -56,14 +57,14 @@ pub enum ConsistencyModel {
 
 use ConsistencyModel as M;
 
-/// What is known of one model.
+/// The definition of a consistency model.
 struct Rules {
     name: &'static str,
-    /// Other names that are understood; the first is the canonical one.
+    /// Other accepted names. The first is the canonical one.
     aliases: &'static [&'static str],
-    /// Models that every history of this model satisfies too, the nearest ones.
+    /// The weaker models that this one directly implies.
     implies: &'static [ConsistencyModel],
-    /// What it forbids beyond those.
+    /// The anomalies that it forbids in addition to those of the implied models.
     forbids: &'static [Kind],
 }
 
@@ -114,8 +115,8 @@ impl ConsistencyModel {
             || rules.implies.iter().any(|weaker| weaker.forbids(found))
     }
 
-    /// What a history satisfies of which an order explains every read, if that order respects so much: one of whole
-    /// transactions, or one of their snapshots and commits.
+    /// The model that a history satisfies if some order explains every read and respects `respects`. The order is
+    /// of whole transactions or, if `snapshots` is set, of their snapshots and commits.
     pub(crate) fn of_order(respects: Evidence, snapshots: bool) -> ConsistencyModel {
         match (respects, snapshots) {
             (Data, false) => M::Serializable,
@@ -133,7 +134,8 @@ impl ConsistencyModel {
                 "read-uncommitted",
                 &["PL-1"],
                 &[],
-                // Histories with the other three are none in Adya's sense: versions are written once and ordered.
+                // The last three are not histories in Adya's sense, where versions are written once and are
+                // ordered.
                 &[
                     Kind::Cycle(Shape::G0, Data),
                     Kind::DuplicateElements,
@@ -181,7 +183,7 @@ impl ConsistencyModel {
                 "parallel-snapshot-isolation",
                 &["PSI"],
                 &[M::Causal, M::UpdateAtomic],
-                // Transfers are visible whole or not at all, and none is lost: the sum stays what it was.
+                // Transfers are atomically visible and never lost, so the total stays constant.
                 &[
                     Kind::WrongTotal,
                     Kind::NegativeValue,
@@ -270,7 +272,7 @@ impl ConsistencyModel {
                 &[M::StrongSessionSerializable, M::StrongSnapshotIsolation],
                 &[
                     Kind::Cycle(Shape::G2Item, Realtime),
-                    // No model of transactions speaks of watches; who asks for the strongest asks for these too.
+                    // No transactional model covers watches, so they are checked under the strongest one.
                     Kind::WatchGap,
                     Kind::WatchDuplicate,
                     Kind::WatchOrder,
@@ -287,13 +289,13 @@ impl ConsistencyModel {
     }
 }
 
-/// Models of single operations, each with what asks the same where every transaction is one operation on one object.
+/// Single-operation models, each with its equivalent when every transaction is one operation on one object.
 const OF_OPERATIONS: [(&str, M); 2] = [
     ("linearizable", M::StrictSerializable),
     ("sequential", M::StrongSessionSerializable),
 ];
 
-/// Models of single reads and writes that Elle knows by name. Nothing that it finds rules them out either.
+/// Single-operation models that Elle accepts by name but never rules out. They are not supported here.
 const NOT_JUDGED: [&str; 6] = [
     "causal",
     "PRAM",
@@ -303,8 +305,8 @@ const NOT_JUDGED: [&str; 6] = [
     "writes-follow-reads",
 ];
 
-/// The models that anomalies rule out, the weakest ones apart: whoever satisfies none of those satisfies none
-/// of the others.
+/// The models that these anomalies rule out, split into the weakest ones and the rest. Each of the rest implies one
+/// of the weakest.
 pub(crate) fn boundary(found: &[Kind]) -> (Vec<ConsistencyModel>, Vec<ConsistencyModel>) {
     let ruled_out: Vec<M> = M::ALL
         .iter()

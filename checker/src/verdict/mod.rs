@@ -21,21 +21,22 @@ pub(crate) use transaction_options::{Criteria, OwnAppends};
 
 /// Whether a history is linearizable.
 ///
-/// Verdicts merge: illegal beats unknown beats linearizable. Unknown is never success.
+/// When verdicts are merged, invalid takes precedence over unknown, and unknown over valid. Unknown never counts as
+/// success.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
-    /// It is, and this order shows it.
+    /// The history is linearizable, as the witness shows.
     Linearizable(Witness),
-    /// It is not, and these few operations already are not.
+    /// The history is not linearizable, as the counterexample shows.
     Illegal(Box<Counterexample>),
-    /// Nobody knows: something ran out, or the evidence is none.
+    /// There is no verdict: a limit was reached, or the history has too little evidence.
     Unknown(Limit),
 }
 
-/// One order for every key in which the operations, taking effect at once, explain all results.
+/// One linearization per key: an order in which the operations, taking effect atomically, explain all results.
 ///
-/// Operations of unknown outcome that an order leaves out did not take effect.
+/// Indeterminate operations that an order omits did not take effect.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Witness {
     /// One order per subhistory.
@@ -52,10 +53,10 @@ pub struct Linearization {
     pub order: Vec<OpId>,
 }
 
-/// Why a history is illegal, as small as it gets.
+/// A violation, reduced to as few operations as possible.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Counterexample {
-    /// For a person: who saw what, and what makes that impossible.
+    /// A human-readable explanation of what was observed and why it is impossible.
     pub sentence: String,
     /// The kind of violation, such as `stale-read`.
     pub anomaly: Anomaly,
@@ -64,73 +65,73 @@ pub struct Counterexample {
     pub key: Option<Value>,
     /// The initial value that was assumed.
     pub init: Value,
-    /// The core: operations that contradict each other, by invocation. Weakening or dropping any one that is
-    /// not marked as weakened leaves a legal history. Weakened ones are listed where they concern the same
-    /// values, as what could have helped and did not.
+    /// The operations that contradict each other, in invocation order. Weakening or dropping any one that is not
+    /// marked as weakened leaves a valid history. Weakened operations on the same values are listed too, to show
+    /// that they cannot resolve the contradiction.
     pub operations: Vec<CoreOperation>,
-    /// The history up to the completion at this place is already illegal.
+    /// The prefix of the history that is already invalid.
     pub prefix: Prefix,
-    /// How many operations that could change the state were weakened: they may take effect at any time after
-    /// their invocation, or never, and the rest is still illegal. Of sequential consistency: at their place in their
-    /// process's order, or never.
+    /// The number of state-changing operations that were weakened, that is, treated as indeterminate. The violation
+    /// holds whether they take effect at any time after their invocation or never. For sequential consistency, they
+    /// take effect at their position in process order or never.
     pub weakened: usize,
-    /// How many operations that only observe were left out.
+    /// The number of read-only operations that were omitted.
     pub dropped: usize,
-    /// Whether it was shown that nothing more can be weakened or left out. Where that would take more than a fixed
-    /// number of moves it is not shown: the same on every machine, unless a time limit is over before.
+    /// Whether it was proved that no further operation can be weakened or omitted. The proof has a fixed move
+    /// budget, so the result is the same on every machine unless a time limit expires first.
     pub minimal: bool,
-    /// The latest things that the nemesis had done by then, for people.
+    /// Descriptions of the most recent nemesis events before the violation.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<String>,
-    /// Where there is one: a cycle of operations, each of which must come before the next.
+    /// A cycle of operations, each of which must precede the next. Empty if there is none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cycle: Vec<CycleEdge>,
-    /// Why none of the operations that were open could take effect next, where the search stood last.
+    /// Why none of the open operations could take effect next, at the point where the search stopped.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stuck: Vec<String>,
 }
 
-/// How far into the history a violation reaches.
+/// The end of the history prefix that contains a violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Prefix {
     /// The index of the last event needed.
     pub last_index: u64,
-    /// Its time.
+    /// The time of that event.
     pub last_time: Nanos,
 }
 
-/// One operation of a core.
+/// One operation of a counterexample.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct CoreOperation {
     /// Its number in the history.
     pub id: OpId,
     /// The index of its invocation.
     pub index: u64,
-    /// Who did it.
+    /// The process that invoked it.
     pub process: ProcessId,
     /// The function.
     pub f: String,
-    /// What was asked.
+    /// The argument.
     pub input: Value,
-    /// What came back; nil if nothing did.
+    /// The result, or nil if there was none.
     pub output: Value,
     /// When it was invoked.
     pub invoked_at: Nanos,
-    /// When something came back.
+    /// When it completed, if it did.
     pub completed_at: Option<Nanos>,
-    /// How it ended.
+    /// The outcome.
     pub outcome: Outcome,
-    /// Counted as of unknown outcome, although the history knows better: the violation does not need it.
+    /// Whether it is treated as indeterminate, because the violation does not depend on its recorded outcome.
     pub weakened: bool,
-    /// The node that was asked or that answered.
+    /// The node that received the request or sent the response.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// What it did, for people: `write 5`, `read 4`, `cas 4 to 5`.
+    /// A short description, such as `write 5`, `read 4` or `cas 4 to 5`.
     pub said: String,
 }
 
 impl CoreOperation {
-    /// An operation of the history, with the words for it.
+    /// Builds the entry for an operation, with its description.
     pub(crate) fn of(operation: Operation<'_>, weakened: bool, said: String) -> CoreOperation {
         CoreOperation {
             id: operation.id(),
@@ -158,12 +159,12 @@ pub struct CycleEdge {
     pub to: OpId,
     /// Why: `completed before it was invoked`, `wrote what it read`, ...
     pub because: String,
-    /// Of transactions, in which way the later one depends on the earlier one.
+    /// For transactions, the kind of dependency of the later one on the earlier one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub relation: Option<Relation>,
 }
 
-/// Kinds of violations, by what a person would call them.
+/// Kinds of violation, by their common names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -172,19 +173,19 @@ pub enum Anomaly {
     StaleRead,
     /// A later read returned an older value than an earlier read.
     ReadsGoBackwards,
-    /// A value was read that nobody had written by then.
+    /// A read returned a value that had not been written.
     PhantomValue,
-    /// A read returned a value before anybody asked to write it.
+    /// A read returned a value before its write was invoked.
     ReadFromTheFuture,
-    /// A write that was acknowledged, or that had been seen, is gone although nothing replaced it.
+    /// A write that was acknowledged or observed has disappeared, although nothing overwrote it.
     LostWrite,
-    /// A write that was asked for once took effect more than once.
+    /// A write that was requested once took effect more than once.
     Duplicate,
-    /// A value that had been deleted or replaced is there again, for good.
+    /// A deleted or overwritten value reappeared permanently.
     ResurrectedValue,
-    /// A value was seen although whoever asked for it had been told that it was not written.
+    /// A value was observed although its write was reported as failed.
     FailedWriteVisible,
-    /// Nodes that went through different changes: their answers cannot be moments of one past.
+    /// Nodes applied different changes, so their responses cannot come from a single sequence of states.
     Divergence,
     /// Two cas succeeded on one value.
     NonAtomicCas,
@@ -194,74 +195,74 @@ pub enum Anomaly {
     WrongMismatch,
     /// None of the above: no order explains these operations.
     NoOrder,
-    /// A violation of the isolation of transactions, by its name.
+    /// A transaction isolation anomaly.
     #[serde(untagged)]
     Isolation(AnomalyKind),
 }
 
-/// What ran out, and where the search stood.
+/// Why a check ended without a verdict, and how far it got.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(tag = "limit", rename_all = "kebab-case")]
 pub enum Limit {
-    /// The time that [`crate::CheckOptions::time_limit`] allows.
+    /// [`crate::CheckOptions::time_limit`] was reached.
     Time {
-        /// How long was allowed.
+        /// The time limit.
         #[serde(serialize_with = "seconds")]
         allowed: Duration,
-        /// Where it stood.
+        /// The progress of the search.
         stand: Stand,
     },
-    /// The memory that [`crate::CheckOptions::memory_limit`] allows.
+    /// [`crate::CheckOptions::memory_limit`] was reached.
     Memory {
-        /// How many bytes were allowed.
+        /// The memory limit in bytes.
         allowed: u64,
-        /// Where it stood.
+        /// The progress of the search.
         stand: Stand,
     },
-    /// The model itself failed.
+    /// The model panicked.
     ModelPanicked {
-        /// What it said.
+        /// The panic message.
         message: String,
-        /// Where it stood.
+        /// The progress of the search.
         stand: Stand,
     },
-    /// The history shows too little to be judged.
+    /// The history has too little evidence for a verdict.
     NoEvidence {
-        /// What is missing, for a person.
+        /// A description of what is missing.
         why: String,
     },
-    /// A part of the question was given up.
+    /// Part of the check was abandoned.
     GivenUp {
-        /// Which, why, and how to go on.
+        /// Which part, why, and what to do about it.
         why: String,
     },
-    /// The question was given up because another one was already answered.
+    /// The search was cancelled because another search had already decided the verdict.
     Stopped,
 }
 
-/// Where a search stood when it ended without an answer.
+/// The progress of a search that ended without a verdict.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Stand {
     /// The key of the subhistory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<Value>,
-    /// How many operations of the subhistory that completed had been explained. What never came back need not be.
+    /// The number of completed operations linearized so far. Indeterminate operations are not counted.
     pub explained: usize,
-    /// Of how many that completed.
+    /// The total number of completed operations in the subhistory.
     pub of: usize,
 }
 
-/// What was asked of a history: what a yes means.
+/// The property that was checked, which determines what a valid verdict means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Asked {
-    /// Is there an order of the operations of every key that keeps to time?
+    /// Does each key have a valid order of operations that respects real time?
     Linearizable,
-    /// Is there one order of all operations that keeps to each process's own?
+    /// Is there one valid order of all operations that respects each process's order?
     Sequential,
     /// Do transactions satisfy certain consistency models?
     Transactions,
-    /// What became of every element of a set?
+    /// Was any element of a set lost?
     SetFull,
     /// How stale were the reads?
     StaleBound,
@@ -279,40 +280,40 @@ impl fmt::Display for Asked {
     }
 }
 
-/// Everything that one check found out.
+/// The result of a check.
 #[derive(Clone, Debug, Serialize)]
 pub struct Analysis {
     /// The verdict with its proof.
     #[serde(flatten, serialize_with = "verdict_fields")]
     pub verdict: Verdict,
-    /// What it answers.
+    /// The property that was checked.
     pub question: Asked,
-    /// The consistency models that transactions were to satisfy. There are none where it answers something else.
+    /// The consistency models that transactions were checked against. Empty for other checks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub consistency_models: Vec<ConsistencyModel>,
-    /// The model that judged.
+    /// The name of the model.
     pub model: String,
     /// The initial value that was assumed.
     pub init: Value,
-    /// Whether the initial value was guessed from the history, which a person should be told.
+    /// Whether the initial value was guessed from the history. Reports should mention this.
     pub init_guessed: bool,
     /// How many client operations the history has.
     pub operations: usize,
-    /// How many subhistories were judged apart (one per key).
+    /// The number of independently checked subhistories (one per key).
     pub subhistories: usize,
-    /// Judged while it was read, and more was to come or what had passed was forgotten: then only what was read counts
-    /// here, and a violation is told from a moment on at which the value was certain.
+    /// Whether the history was checked as a stream, and was either not read to the end or partly discarded. If so,
+    /// the result covers only what was read, and a counterexample starts at a point where the value was known.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub streamed: bool,
-    /// The keys of every violation found, if more than the first was asked for.
+    /// The keys with violations, if [`Violations::All`] was requested.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub illegal_keys: Vec<Value>,
-    /// How long it took.
+    /// The duration of the check.
     #[serde(rename = "seconds", serialize_with = "seconds")]
     pub elapsed: Duration,
 }
 
-/// What ran out, where, and how to go on.
+/// States the limit, the progress made, and what to do next.
 impl fmt::Display for Limit {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (what, how, stand) = match self {
@@ -346,7 +347,7 @@ impl fmt::Display for Limit {
 }
 
 impl Verdict {
-    /// What `results.json` says under `valid`.
+    /// The `valid` field of `results.json`.
     pub fn valid(&self) -> Validity {
         match self {
             Verdict::Linearizable(_) => Validity::True,
@@ -355,7 +356,7 @@ impl Verdict {
         }
     }
 
-    /// The exit code of every binary: 0 valid, 1 illegal, 2 unknown.
+    /// The exit code of every binary: 0 valid, 1 invalid, 2 unknown.
     pub fn exit_code(&self) -> u8 {
         match self {
             Verdict::Linearizable(_) => 0,
@@ -364,7 +365,7 @@ impl Verdict {
         }
     }
 
-    /// The worse of two: illegal beats unknown beats linearizable; of two linearizable ones both orders count.
+    /// The worse of two verdicts: invalid, then unknown, then valid. Two valid verdicts combine their witnesses.
     pub fn merge(self, other: Verdict) -> Verdict {
         match (self, other) {
             (Verdict::Linearizable(mut one), Verdict::Linearizable(two)) => {
@@ -382,11 +383,11 @@ impl Verdict {
 /// `true`, `false` or `"unknown"`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Validity {
-    /// Linearizable.
+    /// The history is valid.
     True,
-    /// Illegal.
+    /// The history is invalid.
     False,
-    /// Neither is known.
+    /// There is no verdict.
     Unknown,
 }
 
@@ -400,7 +401,7 @@ impl Serialize for Validity {
     }
 }
 
-/// `valid` first, then whichever proof there is.
+/// Serializes `valid`, followed by the witness, counterexample or limit.
 fn verdict_fields<S: Serializer>(verdict: &Verdict, serializer: S) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
     struct Fields<'a> {

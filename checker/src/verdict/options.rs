@@ -12,9 +12,9 @@ use crate::history::{History, Value};
 /// How to check. The default takes everything from the history and has no limits.
 #[derive(Clone, Debug, Default)]
 pub struct CheckOptions {
-    /// The model; otherwise the one that the header names, otherwise the one that the functions suggest.
+    /// The model. Default: the one named in the header, else one inferred from the functions.
     pub model: Option<ModelName>,
-    /// The value of every key before the run; otherwise the header's, otherwise nil, or 0 if an imported history needs it.
+    /// The initial value of every key. Default: the header's, else nil, or 0 if an imported history requires it.
     pub init: Option<Value>,
     /// What a failed cas without an error means in an imported history. Default: [`CasFail::Noop`], as in Jepsen.
     pub cas_fail: Option<CasFail>,
@@ -22,18 +22,18 @@ pub struct CheckOptions {
     pub time_limit: Option<Duration>,
     /// Give up when the search holds more than this many bytes.
     pub memory_limit: Option<u64>,
-    /// How many threads to use; otherwise as many as there are processors.
+    /// The number of threads. Default: one per processor.
     pub threads: Option<usize>,
-    /// Whether to go on after the first violation.
+    /// Whether to continue after the first violation.
     pub violations: Violations,
-    /// Whether to make a violation small and explain it.
+    /// How far to minimize and explain a violation.
     pub explain: Explain,
-    /// What transactions are to satisfy, in the models of transactions.
+    /// Options for the transactional models.
     pub transactions: TransactionOptions,
 }
 
 impl CheckOptions {
-    /// What every key held before the run, in models of transactions: what the caller or the header says, or nil.
+    /// The initial value of every key in transactional models: from the options, else the header, else nil.
     pub(crate) fn init_of(&self, history: &History) -> Value {
         let told = self.init.clone().or_else(|| history.header().init.clone());
         told.unwrap_or_default()
@@ -58,35 +58,34 @@ pub enum Violations {
     /// Stop at the first one.
     #[default]
     First,
-    /// Judge every subhistory.
+    /// Check every subhistory.
     All,
 }
 
 /// What to do with a violation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Explain {
-    /// Reduce it to a minimal core and say in a sentence what is wrong.
+    /// Reduce it to a minimal counterexample and explain it.
     #[default]
     Minimal,
-    /// Say only by which completion it is illegal, with what is known to contradict by then: a few operations, if that
-    /// shows without a search, or all.
+    /// Report only the completion at which the history becomes invalid. The counterexample has a few operations if
+    /// the contradiction is evident without a search, and all of them otherwise.
     Prefix,
-    /// Say only that it is one, and on which key. No proof, and nothing to show to people: for who asks about many
-    /// histories and wants the verdicts.
+    /// Report only the verdict and the key, without proof or explanation. For callers that check many histories.
     Nothing,
 }
 
-/// What a cas that failed says.
+/// How to interpret a failed cas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum CasFail {
     /// The store compared and found another value: an observation.
     Mismatch,
-    /// The request did nothing; what the value was is not known.
+    /// The request had no effect and reveals nothing about the value.
     Noop,
 }
 
-/// The models that judge histories.
+/// The built-in models.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -95,13 +94,13 @@ pub enum ModelName {
     Register,
     /// One value, read, written, compared and set.
     CasRegister,
-    /// Such a value per key.
+    /// One compare-and-set register per key.
     Kv,
     /// A set that is added to and read.
     Set,
     /// A number that is added to and read.
     Counter,
-    /// A queue; the header's `queue` says whether `fifo` (the default) or `bag`.
+    /// A queue. The header's `queue` field selects `fifo` (the default) or `bag`.
     Queue,
     /// A lock.
     Lock,
@@ -122,7 +121,7 @@ pub enum ModelName {
 }
 
 impl ModelName {
-    /// Every model, in the order in which they are listed to people.
+    /// Every model, in display order.
     pub const ALL: &'static [ModelName] = &[
         ModelName::Register,
         ModelName::CasRegister,
@@ -140,7 +139,7 @@ impl ModelName {
         ModelName::Monotonic,
     ];
 
-    /// Whether operations are transactions, judged by [`crate::transactions`].
+    /// Whether operations are transactions, checked by [`crate::transactions`].
     pub fn is_transactional(self) -> bool {
         use ModelName::{Bank, ListAppend, LongFork, Monotonic, RwRegister, Watch};
         matches!(

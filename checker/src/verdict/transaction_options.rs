@@ -6,18 +6,18 @@ use super::anomaly::{AnomalyKind, Evidence, Shape};
 use super::consistency::ConsistencyModel;
 use crate::history::{Form, History, Value};
 
-/// What a history of transactions is to satisfy.
+/// Options for checking a history of transactions.
 #[derive(Clone, Debug)]
 pub struct TransactionOptions {
-    /// The consistency models; their anomalies make a history illegal, others are only reported.
+    /// The consistency models. Anomalies that they forbid make a history invalid; others are only reported.
     pub consistency_models: Vec<ConsistencyModel>,
-    /// What is assumed of registers; lists need no assumptions.
+    /// Assumptions about registers. Lists need none.
     pub registers: RegisterOptions,
-    /// What is known of banks.
+    /// Options for bank histories.
     pub bank: BankOptions,
-    /// Stop looking for cycles after so long, from the beginning of the check.
+    /// Stop searching for cycles this long after the start of the check.
     pub time_limit: Option<Duration>,
-    /// Give up when the dependencies would take more than so many bytes.
+    /// Give up if the dependencies would take more than this many bytes.
     pub memory_limit: Option<u64>,
 }
 
@@ -40,7 +40,8 @@ impl TransactionOptions {
     }
 }
 
-/// What makes a history of transactions invalid: the anomalies of the consistency models, and those named one by one.
+/// What makes a history of transactions invalid: the anomalies that the consistency models forbid, and individually
+/// named ones.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Criteria<'a> {
     pub(crate) options: &'a TransactionOptions,
@@ -60,14 +61,14 @@ impl<'a> Criteria<'a> {
         self.options.forbids(kind) || self.anomalies.iter().any(|&named| kind.implies(named))
     }
 
-    /// Whether every history of this model is valid.
+    /// Whether every history that satisfies `model` meets these criteria.
     pub(crate) fn are_met_by(self, model: ConsistencyModel) -> bool {
         let models = &self.options.consistency_models;
         models.iter().all(|&weaker| model.implies(weaker))
             && self.anomalies.iter().all(|&kind| model.forbids(kind))
     }
 
-    /// What a transaction's reads of its own appends show.
+    /// How to interpret a transaction's reads of its own appends.
     pub(crate) fn own_appends(self) -> OwnAppends {
         match self.forbids(AnomalyKind::LostUpdate) {
             true => OwnAppends::Placed,
@@ -88,22 +89,23 @@ impl<'a> Criteria<'a> {
     }
 }
 
-/// What it says that a transaction reads what it has appended and not yet committed.
+/// How to interpret a transaction's read of its own uncommitted appends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OwnAppends {
-    /// They stay where it saw them: to let another transaction's come before them would be a lost update.
+    /// The appends keep the position at which they were read. Placing another transaction's appends before them
+    /// would be a lost update.
     Placed,
-    /// Nothing: only what comes before them is a version of the list.
+    /// Their position is not final. Only the elements before them form a version of the list.
     Pending,
 }
 
-/// What is assumed of registers.
+/// Assumptions about registers.
 #[derive(Clone, Debug, Default)]
 pub struct RegisterOptions {
-    /// The value of every key before the run; otherwise the header's, otherwise nil.
+    /// The initial value of every key. Default: the header's, else nil.
     pub init: Option<Value>,
-    /// What to make of values that no transaction wrote; otherwise [`Unwritten::Garbage`] in our own form and
-    /// [`Unwritten::Outside`] in imported ones, which may be excerpts.
+    /// How to treat values that no transaction wrote. Default: [`Unwritten::Garbage`] in Ordeal's format, and
+    /// [`Unwritten::Outside`] in imported histories, which may be excerpts.
     pub unwritten: Option<Unwritten>,
     /// Assume that each key alone is sequentially consistent: processes see its versions in order.
     pub sequential_keys: bool,
@@ -119,17 +121,17 @@ impl RegisterOptions {
     }
 }
 
-/// Where a value comes from that no transaction of the history wrote.
+/// How to treat a value that no transaction in the history wrote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unwritten {
-    /// From nowhere: reading it is an anomaly.
+    /// Reading it is an anomaly.
     Garbage,
-    /// From before the run: it is one version of its key, which precedes every write.
+    /// It was written before the run, so it is a version of its key that precedes every write.
     Outside,
 }
 
 impl Unwritten {
-    /// Where such values come from in this history: what the caller says, or the header, or else what is usual in its form.
+    /// The setting for this history: the caller's, else the header's, else the default for its format.
     pub(crate) fn of(history: &History, told: Option<Unwritten>) -> Unwritten {
         let header = history
             .header()
@@ -143,7 +145,7 @@ impl Unwritten {
         })
     }
 
-    /// What the header records of it when a history is rewritten.
+    /// The setting as it is written to the header of a rewritten history.
     pub(crate) fn said_of(history: &History, told: Option<Unwritten>) -> &'static str {
         match Unwritten::of(history, told) {
             Unwritten::Garbage => "garbage",
@@ -152,10 +154,10 @@ impl Unwritten {
     }
 }
 
-/// What is known of a bank.
+/// Options for bank histories.
 #[derive(Clone, Debug, Default)]
 pub struct BankOptions {
-    /// The sum of all balances; otherwise the header's `total-amount`, otherwise that of the first read.
+    /// The sum of all balances. Default: the header's `total-amount`, else the sum in the first read.
     pub total: Option<i64>,
     /// Whether an account may fall below zero.
     pub allow_negative_balances: bool,

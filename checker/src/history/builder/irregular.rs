@@ -12,14 +12,14 @@ use crate::history::{
     Event, EventKind, Flaw, History, HistoryError, Nanos, OpId, Operation, Outcome, Process, ProcessId,
 };
 
-/// What a builder accepts beyond Ordeal's own rules, and what it has met of that.
+/// The deviations from Ordeal's format that a builder accepts, and those that it has encountered.
 #[derive(Debug, Default)]
 pub(crate) struct Irregular {
     /// Whether the history may consist of completions only.
     pub(crate) allows_completions_only: bool,
-    /// What decides the order if times go backwards. `None` refuses that.
+    /// How to order events if time goes backwards. `None` rejects such histories.
     pub(crate) order: Option<OrderBy>,
-    /// Named processes count down from `u64::MAX` until the history is complete.
+    /// The provisional ids of named processes, counting down from `u64::MAX`.
     names: FxHashMap<Box<str>, ProcessId>,
     /// How many completions had no invocation.
     uninvoked: usize,
@@ -36,7 +36,7 @@ pub(crate) enum OrderBy {
     Time,
 }
 
-/// An event of the history that is built again.
+/// An event of the history being rebuilt.
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     index: u64,
@@ -51,7 +51,7 @@ enum What {
     Nemesis(usize),
 }
 
-/// A note lists at most so many process names.
+/// The maximum number of process names listed in a note.
 const NAMES_SHOWN: usize = 6;
 
 /// Whether a function takes no argument and returns what it saw.
@@ -93,7 +93,7 @@ pub(crate) fn request_of(pool: &mut Pool, f: &str, result: Word) -> Word {
     if reads(f) { Word::NIL } else { result }
 }
 
-/// The builder gives an invocation that it made up the index of its completion.
+/// Whether the operation had no invocation. A synthesized invocation has the index of its completion.
 fn is_uninvoked(operation: Operation<'_>) -> bool {
     operation.completed_index() == Some(operation.invoked_index())
 }
@@ -120,7 +120,7 @@ impl Builder {
 }
 
 impl Irregular {
-    /// Counts a completion without an invocation, unless it is certain already that the history cannot have one.
+    /// Counts a completion without an invocation. Returns `false` if the history is already known not to allow one.
     pub(super) fn takes_uninvoked(&mut self, operations: usize) -> bool {
         let takes = !self.names.is_empty() || self.allows_completions_only && operations == self.uninvoked;
         self.uninvoked += usize::from(takes);
@@ -154,7 +154,7 @@ impl Irregular {
         }
     }
 
-    /// The history as it is to be checked, with a note on every assumption that this takes.
+    /// Normalizes the history for checking, and adds a note for every assumption made.
     pub(super) fn resolve(&self, mut history: History) -> Result<History, HistoryError> {
         if self.names.is_empty() && self.uninvoked == 0 && self.backwards.is_none() {
             return Ok(history);
@@ -179,8 +179,8 @@ impl Irregular {
         rebuild(history, &entries, renumber)
     }
 
-    /// For each operation, whether a client did it. Jepsen ignores every process that is not a number. Here a named
-    /// process is ignored only where it does what no client does.
+    /// For each operation, whether a client performed it. Jepsen ignores every non-numeric process. Here a named
+    /// process's operation is ignored only if it does not look like a client operation.
     fn clients(&self, history: &History) -> Vec<bool> {
         let is_named = |operation: Operation<'_>| self.is_named(operation.process());
         let is_remark =
@@ -202,7 +202,8 @@ impl Irregular {
         history.operations().map(is_client).collect()
     }
 
-    /// Whether no client invoked anything. If some did, a completion without an invocation is an error.
+    /// Whether clients recorded only completions. If they recorded any invocation, a completion without one is an
+    /// error.
     fn has_completions_only(&self, history: &History, is_client: &[bool]) -> Result<bool, HistoryError> {
         let clients = || history.operations().filter(|op| is_client[op.id().0 as usize]);
         let Some(first) = clients().find(|&operation| is_uninvoked(operation)) else {
@@ -311,7 +312,7 @@ impl Irregular {
     }
 }
 
-/// The events that the file has, in the order of their indexes.
+/// The events recorded in the file, in index order.
 fn entries(history: &History, is_client: &[bool]) -> Vec<Entry> {
     let mut entries = Vec::with_capacity(history.len() * 2 + history.nemesis.len());
     let mut add = |index, time, what| entries.push(Entry { index, time, what });
@@ -334,7 +335,7 @@ fn entries(history: &History, is_client: &[bool]) -> Vec<Entry> {
     entries
 }
 
-/// Puts an invocation for each completion as early as its process allows, which claims no order that the file lacks.
+/// Adds an invocation for each completion, as early as its process allows, so that no ordering is invented.
 fn with_invocations(history: &History, completions: &[Entry]) -> Vec<Entry> {
     let invocation = |op, at: &Entry| Entry {
         index: u64::MAX,
@@ -358,7 +359,7 @@ fn with_invocations(history: &History, completions: &[Entry]) -> Vec<Entry> {
     entries
 }
 
-/// A history of these events in this order.
+/// Builds a new history from `entries`, in that order.
 fn rebuild(mut old: History, entries: &[Entry], renumber: bool) -> Result<History, HistoryError> {
     let mut builder = Builder::new(old.header.clone(), old.form, old.file.clone());
     builder.history.pool = std::mem::take(&mut old.pool);

@@ -1,8 +1,8 @@
 //! Decision procedures for sets, queues and counters, tried before the general search.
 //!
-//! Each works on intervals alone. Operations of one process that touch within one instant are ordered although their
-//! intervals overlap, so a history with such ties is tried twice: with narrower intervals, where a linearization
-//! counts, and with its own, where a violation counts.
+//! Each works on intervals alone. If a process completes one operation and invokes the next in the same instant (a
+//! tie), the two are ordered although their intervals overlap. A history with ties is therefore tried twice: with
+//! narrowed intervals, where only a linearization is conclusive, and with the original ones, where a violation is.
 
 mod counter;
 mod queue;
@@ -20,7 +20,7 @@ use timeline::Timeline;
 pub(crate) enum Decision {
     Legal(Vec<OpId>),
     Illegal(Violation),
-    /// A limit was reached, with so many completed operations linearized.
+    /// A limit was reached. Holds the number of completed operations linearized.
     Exhausted(Exhausted, usize),
     /// The general search must decide.
     Undecided,
@@ -30,7 +30,7 @@ pub(crate) enum Decision {
 #[derive(Clone, Debug)]
 pub(crate) struct Violation {
     pub(crate) operations: Vec<OpId>,
-    /// The violation is minimal if it needs each of these. It is known to need the others then.
+    /// The operations not yet known to be necessary. If each of them is, the violation is minimal.
     pub(crate) doubtful: Vec<OpId>,
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn decide<D: Domain>(domain: &D, moments: &Moments<'_>, meter: &mut M
     }
 }
 
-/// The operations by their linearization points. Those with equal points keep their order.
+/// Sorts operations by linearization point. The sort is stable.
 fn by_points<P: Ord + Copy>(mut points: Vec<(P, OpId)>) -> Vec<OpId> {
     points.sort_by_key(|&(point, _)| point);
     points.into_iter().map(|(_, op)| op).collect()

@@ -10,14 +10,14 @@ use crate::model::{Numbering, Role, returned, slot};
 
 struct Read {
     interval: Interval,
-    /// Without repetitions.
+    /// The distinct elements returned.
     elements: Vec<u32>,
 }
 
 struct Set {
     /// The initial elements have the numbers below this.
     initial: u32,
-    /// By invocation, each with its element.
+    /// The adds in invocation order, each with its element.
     adds: Vec<(Interval, u32)>,
     /// By element, when its first add was invoked: 0 for initial elements, [`NEVER`] if there is none.
     requested: Vec<u32>,
@@ -122,7 +122,7 @@ impl Set {
         // By element, how many reads come before it.
         let unseen = self.reads.len() as u32;
         let mut levels = vec![unseen; self.requested.len()];
-        // After each number of reads: the earliest possible time, and the read that makes it so late.
+        // For each number of reads: the earliest possible time after them, and the read that forces that time.
         let mut earliest = vec![(0, OpId(0))];
         let mut points = Vec::with_capacity(self.adds.len() + self.reads.len());
         for (level, read) in self.reads.iter().enumerate() {

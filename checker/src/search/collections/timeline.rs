@@ -3,7 +3,7 @@
 use crate::history::{History, Moments, NEVER, OpId, Operation, Outcome};
 use crate::model::Role;
 
-/// An operation that took effect between two times, or may have after the first.
+/// The interval in which an operation took effect. An indeterminate one may take effect at any time after it began.
 ///
 /// No two ends of intervals have the same time. A linearization point `t` is just after the end that has time `t`.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +29,7 @@ pub(super) struct Timeline<'h> {
 }
 
 impl<'h> Timeline<'h> {
-    /// Leaves time 0 free, and two more times for each initial element.
+    /// The timeline of a subhistory. Reserves time 0, and two more times for each of the `initial` elements.
     pub(super) fn of(moments: &Moments<'h>, initial: usize) -> Timeline<'h> {
         let history = moments.history();
         let roles = Role::all(history);

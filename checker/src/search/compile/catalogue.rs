@@ -5,11 +5,11 @@ use std::hash::{BuildHasher, Hash};
 use hashbrown::HashTable;
 use rustc_hash::FxBuildHasher;
 
-/// Things, numbered as they are met. Each is held once, however large it is.
+/// Numbers values in order of first appearance, and stores each only once.
 #[derive(Debug)]
 pub(crate) struct Catalogue<T> {
     things: Vec<T>,
-    /// With its hash, since a thing may be long.
+    /// Entries are (hash, number). The hash is cached because values may be large.
     numbers: HashTable<(u64, u32)>,
 }
 
@@ -21,7 +21,7 @@ impl<T: Eq + Hash> Catalogue<T> {
         }
     }
 
-    /// The number of a thing: the next one, if it was not met before.
+    /// The number of a value. A new value gets the next number.
     pub(crate) fn of(&mut self, thing: T) -> u32 {
         let hash = FxBuildHasher.hash_one(&thing);
         let is_known = |&(of, number): &(u64, u32)| of == hash && self.things[number as usize] == thing;
@@ -35,7 +35,7 @@ impl<T: Eq + Hash> Catalogue<T> {
         number
     }
 
-    /// All of them, in the order of their numbers.
+    /// All values, indexed by number.
     pub(crate) fn things(&self) -> &[T] {
         &self.things
     }

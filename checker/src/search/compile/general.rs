@@ -76,7 +76,7 @@ impl<M: Model> Compile for General<M> {
 }
 
 impl<M: Model> General<M> {
-    /// Whether nobody needs what an operation of unknown outcome may have done.
+    /// Whether an indeterminate operation can be omitted, because no operation needs a value that it offers.
     fn is_in_vain(
         &self,
         unknown: &Invocation,
@@ -87,22 +87,22 @@ impl<M: Model> General<M> {
     }
 }
 
-/// A model, with the states that were met and the steps that were taken.
+/// A model with interned states and memoized steps.
 pub(crate) struct Interned<'m, M: Model> {
     model: &'m M,
     states: Catalogue<M::State>,
     operations: Vec<Invocation>,
     steps: FxHashMap<(StateId, ClassId), Option<StateId>>,
-    /// About how many bytes the states take.
+    /// The approximate size of the states, in bytes.
     bytes: u64,
-    /// How many words were gone through by steps.
+    /// The work done by steps, in machine words processed.
     effort: u64,
 }
 
-/// How many bytes a word takes.
+/// The size of a machine word, in bytes.
 const WORD: u64 = size_of::<usize>() as u64;
 
-/// How many bytes a step takes that is remembered.
+/// The size of a memoized step, in bytes.
 const STEP: u64 = 2 * size_of::<((StateId, ClassId), Option<StateId>)>() as u64;
 
 impl<'m, M: Model> Interned<'m, M> {

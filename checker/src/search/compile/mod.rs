@@ -17,12 +17,12 @@ use register_machine::RegisterMachine;
 
 /// A domain that can be searched.
 pub(crate) trait Compile: Domain {
-    /// The model compiled.
+    /// The compiled model.
     type Compiled<'a>: Machine
     where
         Self: 'a;
 
-    /// Some moments as a problem for an engine.
+    /// Compiles a subhistory into a search problem.
     fn compile<'a>(&'a self, history: &'a History, moments: &Moments<'a>) -> Problem<Self::Compiled<'a>>;
 
     /// A linearization, if the fast path finds one. `None` proves nothing.

@@ -9,47 +9,47 @@ use crate::model::{Function, RegisterRules, appended, gone_at, is_mismatch};
 use crate::search::numbering::Numbering;
 use crate::search::problem::{Call, CallId, ClassId, Moment, Need, Packed, Problem, StateId};
 
-/// Numbers for values and classes while a subhistory is compiled.
+/// Assigns numbers to values and classes while a subhistory is compiled.
 struct Compiler<'h> {
     history: &'h History,
     rules: &'h RegisterRules,
-    /// What each function of the history is here.
+    /// The register function for each function of the history.
     functions: Vec<Option<Function>>,
-    /// The numbers of small whole numbers, where they have one.
+    /// The state ids of small integers, indexed by value.
     small: Vec<StateId>,
-    /// No whole number above this is looked for in `small`.
+    /// The largest integer stored in `small`.
     most_small: usize,
-    /// The numbers of all else.
+    /// The state ids of other interned values.
     values: FxHashMap<Word, StateId>,
     pairs: FxHashMap<Value, StateId>,
     next_value: u32,
     effects: Vec<Effect>,
     versioned: Vec<Versioned>,
     versions: FxHashMap<Versioned, u32>,
-    /// The classes that are about each value.
+    /// The classes that involve each value.
     about: Vec<About>,
-    /// The classes of exchanges, linked by the value that they take away.
+    /// The classes of exchanges, in one linked list per expected value.
     exchanges: Vec<Exchange>,
-    /// The classes of all else.
+    /// The classes of all other effects.
     classes: FxHashMap<Effect, ClassId>,
     pieces: Vec<Piece>,
     piece_numbers: FxHashMap<Word, u32>,
     texts: Texts,
     spine: Spine<'h>,
-    /// Whether values must be known as texts, because some operation appends.
+    /// Whether some operation appends, so that values must be tracked as strings.
     appends: bool,
     revisions: bool,
-    /// Whether the key is only appended to and read, so far as was seen.
+    /// Whether all operations so far only append or read.
     grows: bool,
 }
 
-/// Which classes are about a value, where there are such.
+/// The classes that involve one value, or `NO_CLASS` for each that does not exist.
 #[derive(Clone, Copy)]
 struct About {
     reads: ClassId,
     differs: ClassId,
     writes: ClassId,
-    /// The exchange of it that was met last, and how many are linked.
+    /// The head of the list of exchanges from this value. `linked` is its length.
     exchanges: u32,
     linked: u32,
 }
@@ -62,10 +62,10 @@ struct Exchange {
 
 const NO_STATE: StateId = StateId(u32::MAX);
 const NO_CLASS: ClassId = ClassId(u32::MAX);
-/// More exchanges of a value than this are looked up.
+/// The maximum length of a value's list of exchanges. Further ones go into the hash map.
 const LINKED: u32 = 8;
 
-/// What is known, or from now on the next.
+/// Returns the class, after setting it to `next` if it is unassigned.
 fn known_or(class: &mut ClassId, next: ClassId) -> ClassId {
     if *class == NO_CLASS {
         *class = next;
@@ -73,10 +73,10 @@ fn known_or(class: &mut ClassId, next: ClassId) -> ClassId {
     *class
 }
 
-/// Whole numbers up to here are looked for in a table however few moments there are.
+/// The minimum range of integers in the direct lookup table, however short the subhistory.
 const LEAST_SMALL: usize = 64;
 
-/// A subhistory as a problem for the register.
+/// Compiles a register subhistory into a search problem.
 pub(crate) fn compile_register(
     history: &History,
     rules: &RegisterRules,
@@ -160,7 +160,7 @@ impl<'h> Compiler<'h> {
         };
         let texts = appends.then(|| moments.invoked().filter_map(seen));
         let longest = texts.and_then(|texts| texts.max_by_key(|text| text.len()));
-        // What is not used of it costs nothing; to move it while it grows would.
+        // Reserve the maximum: untouched capacity is free, but reallocation is not.
         let most = moments.operations();
         Compiler {
             history,
@@ -187,7 +187,8 @@ impl<'h> Compiler<'h> {
         }
     }
 
-    /// What an operation does, and whether it must have; nothing if it certainly did nothing and saw nothing.
+    /// An operation's effect and whether it is required, or `None` if it certainly had no effect and observed
+    /// nothing.
     fn effect(&mut self, operation: Operation<'_>, complete: bool) -> Option<(Effect, Need)> {
         let record = operation.record();
         let known = complete && record.outcome != Outcome::Info;
@@ -307,7 +308,7 @@ impl<'h> Compiler<'h> {
         class
     }
 
-    /// The class of an exchange: the one that is known, or the next.
+    /// The class of an exchange, or `next` if it is new.
     fn exchange(&mut self, from: StateId, to: StateId, next: ClassId) -> ClassId {
         let About {
             exchanges, linked, ..
@@ -385,7 +386,8 @@ impl<'h> Compiler<'h> {
         }
     }
 
-    /// Pairs are not shared in the pool, and the initial value may not be in it: those go by their content.
+    /// Numbers a value. Pairs are not interned and the initial value may not be in the pool, so those are keyed by
+    /// content.
     fn value(&mut self, word: Option<Word>, value: &Value) -> StateId {
         let by_content = word.is_none() || matches!(value, Value::List(elements) if elements.len() == 2);
         if by_content && let Some(&known) = self.pairs.get(value) {
@@ -399,7 +401,7 @@ impl<'h> Compiler<'h> {
         if self.appends {
             let text = appended(value, &Value::Nil);
             let text = text.as_str().expect("appending makes a text");
-            // Nothing and the empty text differ when read; appending makes texts only.
+            // Nil and the empty string read differently, and an append can only produce a string.
             let hash = self.spine.hash(text);
             if value.as_str().is_some() {
                 self.texts.insert(hash, number);
@@ -422,7 +424,7 @@ impl<'h> Compiler<'h> {
         number
     }
 
-    /// Every text that can still become one that somebody saw or expected.
+    /// Every prefix of a string that some operation observed or expected.
     fn beginnings(&mut self) -> Beginnings {
         if !self.appends {
             return Beginnings::default();
@@ -463,7 +465,7 @@ impl<'h> Compiler<'h> {
         beginnings
     }
 
-    /// The longest text among those that were read.
+    /// The longest string that the subhistory mentions.
     fn longest(&self) -> Option<Box<str>> {
         let texts = self
             .values
@@ -473,7 +475,7 @@ impl<'h> Compiler<'h> {
         Some(longest.into())
     }
 
-    /// What bounds a text that only grows.
+    /// The length bounds for an append-only key, or `None` if the key is also overwritten.
     fn growth(&self, calls: &[Call], moments: &[Packed]) -> Option<Growth> {
         if !self.grows {
             return None;

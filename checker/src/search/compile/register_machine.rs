@@ -8,45 +8,45 @@ use super::text::{Beginnings, Growth, Piece, TextHash, Texts};
 use crate::model::is_at;
 use crate::search::problem::{Blocks, ClassId, Machine, Observes, Problem, Shape, StateId};
 
-/// What the operations of a class do. Values are states unless revisions are known; then a state is a value
-/// with a revision.
+/// The effect of the operations of a class. A state is a value, or a value and a revision if revisions are tracked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Effect {
-    /// The value is this.
+    /// Observes this value.
     Reads(StateId),
-    /// The value is another.
+    /// Observes that the register does not hold this value.
     Differs(StateId),
-    /// It cannot have been: a mismatch that found what was expected.
+    /// An impossible result: a mismatch that found the expected value.
     Impossible,
-    /// The value becomes this.
+    /// Writes this value.
     Writes(StateId),
-    /// The first value becomes the second.
+    /// Replaces the first value with the second.
     Exchanges(StateId, StateId),
-    /// The text grows by this piece.
+    /// Appends the piece with this index.
     Appends(u32),
-    /// Revisions are known, and this is what the operation does to them: a place among the versioned.
+    /// An effect with revisions, as an index into `versioned`.
     Versioned(u32),
 }
 
-/// What an operation does where revisions are known. Apart, since few histories know any and effects are many.
+/// An effect with revisions. It is stored separately to keep [`Effect`] small, since few histories have revisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Versioned {
-    /// The value becomes this; with a revision, if one was told.
+    /// Writes this value, with the reported revision if any.
     Writes(StateId, Option<i64>),
-    /// If the value is the first (where given) and the revision is `asked` (where it was), the second.
+    /// Writes `to` at revision `told`, if the value is `from` and the revision is `asked` (each only if given).
     Exchanges {
         from: Option<StateId>,
         asked: Option<i64>,
         to: StateId,
         told: Option<i64>,
     },
-    /// The revision is another, or the value is (where given); and the value is `current` where that was told.
+    /// A failed cas: the revision is not `asked`, or the value is not `from` (if given). The value is `current`, if
+    /// reported.
     Differs {
         from: Option<StateId>,
         asked: i64,
         current: Option<StateId>,
     },
-    /// The text grows by a piece.
+    /// Appends a piece, with the reported revision if any.
     Appends { piece: u32, told: Option<i64> },
 }
 
@@ -58,26 +58,26 @@ pub(crate) struct RegisterMachine {
     pub(super) init: StateId,
     pub(super) pieces: Vec<Piece>,
     pub(super) texts: Texts,
-    /// The next number for a value that only appending makes.
+    /// The next state id for a value that only an append produces.
     pub(super) next_value: u32,
     pub(super) beginnings: Beginnings,
     pub(super) growth: Option<Growth>,
     pub(super) revisions: Option<Revisions>,
-    /// The longest text that was read, where the key is only appended to and read.
+    /// The longest string read, if the key is append-only.
     pub(super) longest: Option<Box<str>>,
 }
 
-/// What an operation does to a text that is only appended to and read.
+/// The effect of an operation on an append-only string.
 pub(crate) enum Grown {
     Read(StateId, TextHash),
     Append(TextHash),
     Otherwise,
 }
 
-/// Every text that nobody ever saw, nor anything that begins with it.
+/// The single state for all strings that are not a prefix of any observed string.
 const LOST: StateId = StateId(u32::MAX);
 
-/// States with revisions, numbered as they are met.
+/// Interns (value, revision) pairs as states.
 #[derive(Debug, Default)]
 pub(super) struct Revisions {
     states: Vec<(StateId, Option<i64>)>,
@@ -171,12 +171,12 @@ impl Machine for RegisterMachine {
 }
 
 impl RegisterMachine {
-    /// The longest text that was read, where the key is only appended to and read.
+    /// The longest string read, if the key is append-only.
     pub(crate) fn longest(&self) -> Option<&str> {
         self.longest.as_deref()
     }
 
-    /// What the text was at first.
+    /// The hash of the initial string.
     pub(crate) fn begins_with(&self) -> TextHash {
         self.text(self.init)
     }

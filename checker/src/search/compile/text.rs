@@ -4,8 +4,8 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::search::problem::StateId;
 
-/// A polynomial hash modulo the prime 2^61 - 1, twice, with two bases: texts of one length that differ collide
-/// with a chance of about length / 2^122.
+/// Two polynomial hashes modulo the prime 2^61 - 1, with different bases. Different strings of equal length collide
+/// with a probability of about length / 2^122.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct TextHash {
     length: u64,
@@ -13,7 +13,7 @@ pub(crate) struct TextHash {
 }
 
 const PRIME: u64 = (1 << 61) - 1;
-/// Digits of pi and e, so that nobody need believe they were chosen.
+/// Digits of pi and e ("nothing up my sleeve" numbers).
 const BASES: [u64; 2] = [314_159_265_358_979_323, 271_828_182_845_904_523];
 
 /// A piece of text to append, with the powers of the bases that its length needs.
@@ -48,7 +48,7 @@ impl TextHash {
         self.length
     }
 
-    /// The hash of the text with these bytes behind it.
+    /// The hash of this string followed by `bytes`.
     pub(crate) fn then(mut self, bytes: impl Iterator<Item = u8>) -> TextHash {
         for byte in bytes {
             for (hash, base) in self.hash.iter_mut().zip(BASES) {
@@ -59,7 +59,7 @@ impl TextHash {
         self
     }
 
-    /// The hash of so many last bytes of this text, given that of the bytes before them.
+    /// The hash of the last `length` bytes of this string, given the hash of the prefix before them.
     pub(crate) fn after(self, before: TextHash, length: usize) -> TextHash {
         let mut hash = self.hash;
         for ((hash, first), base) in hash.iter_mut().zip(before.hash).zip(BASES) {
@@ -72,7 +72,7 @@ impl TextHash {
         }
     }
 
-    /// The hash of the text with a piece behind it.
+    /// The hash of this string followed by `piece`.
     pub(crate) fn append(self, piece: &Piece) -> TextHash {
         let mut hash = self.hash;
         for ((hash, power), more) in hash.iter_mut().zip(piece.powers).zip(piece.hash.hash) {
@@ -105,7 +105,7 @@ impl Piece {
     }
 }
 
-/// The states of a subhistory that are texts.
+/// Maps between the string states of a subhistory and their hashes.
 #[derive(Debug, Default)]
 pub(crate) struct Texts {
     states: FxHashMap<TextHash, StateId>,
@@ -118,7 +118,7 @@ impl Texts {
         self.hashes.insert(state, hash);
     }
 
-    /// A state that appending continues as this text, but does not lead to.
+    /// Registers a non-string state that appends extend as this string, but can never produce.
     pub(crate) fn name(&mut self, state: StateId, hash: TextHash) {
         self.hashes.insert(state, hash);
     }
@@ -132,12 +132,12 @@ impl Texts {
     }
 }
 
-/// The longest text that was seen. Of what only grows nearly every other one is a beginning, and need not be gone
-/// through byte by byte to be known.
+/// The longest observed string, with its prefix hashes. In an append-only key nearly every other string is a prefix
+/// of it, and so need not be hashed again.
 #[derive(Debug)]
 pub(crate) struct Spine<'h> {
     text: &'h str,
-    /// The hash of its beginning of each length.
+    /// The hash of each prefix, indexed by length.
     hashes: Vec<TextHash>,
 }
 
@@ -162,16 +162,16 @@ impl<'h> Spine<'h> {
     }
 }
 
-/// The texts that can still become one that somebody saw: every beginning of each of those.
+/// The prefixes of all observed strings, that is, the strings that can still grow into an observed one.
 #[derive(Debug, Default)]
 pub(crate) struct Beginnings {
-    /// Those of the longest, by length.
+    /// The prefixes of the longest string, indexed by length.
     longest: Vec<TextHash>,
     hashes: FxHashSet<TextHash>,
 }
 
 impl Beginnings {
-    /// Every beginning of the longest text.
+    /// The prefixes of the longest string.
     pub(crate) fn of(spine: Spine<'_>) -> Beginnings {
         Beginnings {
             longest: spine.hashes,
@@ -179,8 +179,8 @@ impl Beginnings {
         }
     }
 
-    /// Adds every beginning of a text, given its hash. Texts that come in the order of their lengths, longest first,
-    /// cost little where one is the beginning of another.
+    /// Adds every prefix of a string, given its hash. Add strings longest first, so that those that are prefixes of
+    /// earlier ones are skipped.
     pub(crate) fn add(&mut self, text: &str, hash: TextHash) {
         if self.contain(hash) {
             return;
@@ -198,10 +198,9 @@ impl Beginnings {
     }
 }
 
-/// What is known of a key that is only appended to and read: no read that is still to come can be shorter than
-/// what is there.
+/// Bounds for an append-only key: no later read can be shorter than the current value.
 #[derive(Debug)]
 pub(crate) struct Growth {
-    /// Per moment, the shortest text that is read by an operation invoked from then on.
+    /// For each moment, the length of the shortest string returned by a read invoked from then on.
     pub(crate) shortest: Vec<u64>,
 }

@@ -1,13 +1,12 @@
 //! The beam search, which advances a bounded set of configurations from completion to completion.
 //!
-//! Where the depth-first engine took a wrong turn early it tries everything behind it first. Keeping several
-//! configurations side by side gets past that. What survives to the end is an explanation, however many were
-//! given up on the way; that none survives says something only if none was given up.
+//! After an early wrong choice, the depth-first search exhausts everything that follows it. Keeping several
+//! configurations at once avoids that. A configuration that survives to the end is a linearization, even if others
+//! were discarded. If none survives, that proves a violation only if none was discarded.
 //!
-//! How many are kept follows the trouble. A few suffice nearly everywhere. Where all of them fail, the engine goes
-//! back to a checkpoint and comes again with more, further back and with more every time; past the trouble a few
-//! suffice again. So the cost of a long history is that of its hard places, not of the hardest place times the
-//! length.
+//! The beam width adapts. A few configurations suffice nearly everywhere. When all of them fail, the search returns
+//! to a checkpoint and retries with a wider beam, going further back and wider each time. Past the hard spot, it
+//! narrows again. So a long history costs the sum of its hard spots, not the hardest spot times its length.
 
 use std::cmp::Reverse;
 use std::mem;
@@ -21,7 +20,7 @@ use super::{Answer, Search, Step, Taken};
 use crate::search::budget::{Exhausted, Meter};
 use crate::search::problem::{ClassId, Machine, Moment, Need, StateId};
 
-/// A configuration and how it came about.
+/// A configuration in the beam, with the trail of steps that led to it.
 #[derive(Clone, Debug)]
 struct Kept<B> {
     here: Configuration<B>,
@@ -29,7 +28,7 @@ struct Kept<B> {
     trail: u32,
 }
 
-/// A step and the one before it.
+/// A step in a trail, with the index of the previous link.
 #[derive(Clone, Copy, Debug)]
 struct Link {
     step: Step,
@@ -38,31 +37,31 @@ struct Link {
 
 const START: u32 = u32::MAX;
 
-/// Configurations of one place.
+/// The configurations at one position in the moments.
 #[derive(Clone, Debug)]
 struct Level<B> {
-    /// Moments before this one are explained.
+    /// The moments before this one have been processed.
     at: usize,
     kept: Vec<Kept<B>>,
-    /// Whether none was given up so far.
+    /// Whether no configuration has been discarded so far.
     exact: bool,
-    /// The trail of one of those that were kept last.
+    /// The trail of one of the most recently kept configurations.
     trail: u32,
-    /// Calls that are open since before the first level, where that was not the beginning.
+    /// The calls that were already open at the first level, if the run started in mid-history.
     loose: B,
 }
 
-/// How many configurations the engine may keep and try.
+/// Limits on the number of configurations kept and tried.
 #[derive(Clone, Copy, Debug)]
 struct Breadth {
-    /// Kept at every completion.
+    /// The number kept at each completion.
     kept: usize,
-    /// Tried at every completion, for each that is kept.
+    /// The number tried at each completion.
     tries: usize,
 }
 
 impl Breadth {
-    /// Gives up no configuration but everything, if more than so many must be tried at one completion.
+    /// An exhaustive search, which keeps every configuration and aborts if one completion needs more than `tries`.
     fn all(tries: usize) -> Breadth {
         Breadth {
             kept: usize::MAX,
@@ -78,84 +77,83 @@ impl Breadth {
     }
 }
 
-/// Where every configuration failed, and what is tried against it.
+/// A hard spot, where every configuration failed, and the state of the retries.
 #[derive(Clone, Copy, Debug)]
 struct Trouble {
     /// The furthest completion at which all failed.
     at: usize,
-    /// How often they did.
+    /// The number of failures.
     tried: usize,
-    /// How many are kept now.
+    /// The current beam width.
     kept: usize,
 }
 
-/// Where the engine stands between two turns.
+/// The state of the beam search, saved between two turns.
 #[derive(Debug)]
 pub(super) struct Standing<B> {
     frontier: Frontier<B>,
     level: Level<B>,
     trouble: Trouble,
-    /// How many are kept where there is no trouble.
+    /// The beam width outside hard spots.
     calm: usize,
 }
 
-/// How a run of the engine ended.
+/// How a run of the beam search ended.
 enum Run {
-    /// It came to where it was to come.
+    /// It reached the target position.
     There,
-    /// None survived this completion.
+    /// No configuration survived this completion.
     Died(usize),
-    /// Some were given up where none may be.
+    /// An exhaustive run would have had to discard configurations.
     GaveUp,
     Exhausted(Exhausted),
 }
 
 /// How many configurations may be tried for each that is kept.
 const TRIES: usize = 24;
-/// So many configurations are compared one by one.
+/// Up to this many configurations are compared pairwise. More are grouped by hash first.
 const FEW: usize = 16;
-/// And no more of those that agree in what must be equal: to miss that one covers another costs time, never the
-/// verdict.
+/// The maximum number of comparisons within a group. A missed subsumption costs time but never changes the verdict.
 const LONGEST_GROUP: usize = 64;
-/// How many configurations are kept where there is no trouble.
+/// The beam width outside hard spots.
 const CALM: usize = 4;
-/// By how much more are kept when the engine comes again.
+/// The factor by which the beam widens on each retry.
 const MORE: usize = 2;
-/// How many configurations may be tried at a completion to prove that nothing can explain it, at first.
+/// The base number of configurations that a refutation may try at one completion.
 const PROOF: usize = 256;
-/// How many are kept to see whether some get through before that is tried.
+/// The width of the trial run that precedes an exhaustive refutation.
 const SCOUTS: usize = 8;
-/// Nothing is doubled more often than this.
+/// The maximum number of doublings of any limit.
 const FURTHEST: usize = 40;
-/// From how many failures on a proof is tried that nothing else is possible.
+/// The number of failures from which on a refutation is attempted.
 const DOUBTFUL: usize = 2;
-/// After how many failures the cause is looked for far back.
+/// The number of failures after which the cause is sought further back.
 const LOCAL: usize = 3;
-/// How far back the engine goes at least: in moments, for each turn.
+/// The minimum unit by which the search backs up, in moments.
 const LEAST_SPAN: usize = 8;
 /// Checkpoints are thinned out when there are more than this.
 const CHECKPOINTS: usize = 128;
-/// A meter is asked once in so many configurations tried.
+/// The number of configurations tried between two checks of the limits.
 const TRIED_PER_LOOK: usize = 512;
-/// And each counts for so many moves.
+/// The cost of trying one configuration, in moves.
 const MOVES_PER_TRY: usize = 4;
-/// Links are cleared of dead ones when there are more than this.
+/// The minimum number of links at which dead ones are collected.
 const LINKS: usize = 1 << 16;
 
-/// A run of the engine over a problem.
+/// The trails, checkpoints and buffers of one beam search.
 #[derive(Debug)]
 struct Frontier<B> {
     links: Vec<Link>,
-    /// Links are cleared when there are so many.
+    /// The number of links that triggers the next collection.
     full: usize,
     checkpoints: Vec<Level<B>>,
     tried: usize,
-    /// Bytes that are held beside this.
+    /// The bytes in use elsewhere, which also count against the memory limit.
     beside: u64,
     bench: Bench<B>,
 }
 
-/// Room to work in, empty between two completions, so that it need not be asked for at each.
+/// Scratch buffers, reused from one completion to the next to avoid allocations.
 #[derive(Debug)]
 struct Bench<B> {
     passed: Vec<Kept<B>>,
@@ -174,8 +172,8 @@ impl<B> Default for Bench<B> {
 }
 
 impl<M: Machine, B: Mask> Search<'_, M, B> {
-    /// Looks for an explanation, with more and more configurations where few do not suffice. Nothing after so many
-    /// failures; then it can be called again with what it has stood with.
+    /// Runs the beam search, widening the beam where a narrow one fails. Returns `None` after `failures` failures,
+    /// and saves its state in `standing` so that a later call can resume.
     pub(super) fn breadth_first(
         &mut self,
         meter: &mut Meter<'_>,
@@ -245,7 +243,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         }
     }
 
-    /// Where the engine begins, keeping so many configurations where there is no trouble.
+    /// The initial state of a beam search whose width outside hard spots is `calm`.
     pub(super) fn stand(&self, calm: usize) -> Standing<B> {
         Standing {
             frontier: Frontier::new(),
@@ -260,7 +258,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         Answer::Exhausted { limit, furthest }
     }
 
-    /// The place of the state that the call needs which completes here.
+    /// The supply index of the state that the call completing at `at` needs.
     fn needed_at(&self, at: usize) -> Option<usize> {
         let Moment::Completed(call) = self.problem.moments[at].moment() else {
             return None;
@@ -271,8 +269,8 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
             .needed_by(self.problem.call(call).class)
     }
 
-    /// The last operation of unknown outcome on a trail that led to a state which is missing now, and where it was
-    /// used.
+    /// The class and position of the last indeterminate operation on a trail that produced a state which is now
+    /// lacking.
     fn wasted(&self, frontier: &Frontier<B>, mut trail: u32) -> Option<(ClassId, usize)> {
         let classes = self.lessons.wanted(self.window.supply.as_ref()?);
         while let Some(link) = frontier.links.get(trail as usize) {
@@ -286,12 +284,12 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         None
     }
 
-    /// Whether nothing at all can explain the moments between two places, whatever came before. Says at which
-    /// completion that is certain.
+    /// Tries to prove that the moments from `from` to `to` are not linearizable, whatever preceded them. Returns
+    /// the completion at which that is certain.
     ///
-    /// Begins in every state that there can be by then, with everything that is open perhaps linearized already,
-    /// perhaps not, and no operation of unknown outcome used: that covers every configuration that any
-    /// explanation of what came before can end in. So a violation is proved where it is, and not from the beginning.
+    /// It starts from every state possible at `from`, with each open call optionally linearized already and no
+    /// indeterminate operation used. This subsumes every configuration that a linearization of the prefix can end
+    /// in, so a violation is proved locally, without a search from the beginning.
     pub(super) fn refute(
         &mut self,
         from: usize,
@@ -308,7 +306,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
             beside,
             ..Frontier::new()
         };
-        // Where a few get through there is no proof, and no need to follow all of them.
+        // Try a narrow beam first. If it gets through, no refutation exists and the exhaustive run is unnecessary.
         let mut few = level.clone();
         let mut run = self.run(&mut proof(), &mut few, to, Breadth::of(SCOUTS), meter);
         if matches!(run, Run::Died(_)) && !few.exact {
@@ -323,7 +321,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         }
     }
 
-    /// Configurations that cover whatever can be at a place; nothing if states are not known beforehand.
+    /// Configurations that subsume every possible one at `at`, or `None` if the states are not known in advance.
     fn any_level(&mut self, at: usize) -> Option<Level<B>> {
         self.window.go_to(self.problem, at);
         if at == 0 {
@@ -368,7 +366,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         }
     }
 
-    /// Goes on to a place, or as far as it gets.
+    /// Advances the level to position `until`, or as far as possible.
     fn run(
         &mut self,
         frontier: &mut Frontier<B>,
@@ -427,7 +425,8 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         Run::There
     }
 
-    /// Leaves every configuration in which the demanded call is linearized, or as many as may be tried.
+    /// Replaces the level's configurations with their successors in which the call in `slot` is linearized, within
+    /// the limit on tries.
     fn pass(
         &mut self,
         frontier: &mut Frontier<B>,
@@ -478,7 +477,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
                 }
                 self.moves.clear();
                 self.find_moves(&kept.here, meter)?;
-                // The best moves are last; they are to be passed on first, and tried on first.
+                // The best moves come last, so their results are popped from `waiting` first.
                 for at in 0..self.moves.len() {
                     self.steps.clear();
                     let Some(here) = self.take(kept.here.clone(), self.moves[at]) else {
@@ -507,7 +506,8 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         Ok(())
     }
 
-    /// Leaves the best, without those that others cover. Says whether none was given up.
+    /// Keeps the best `width` configurations that no other subsumes. Returns whether none was discarded for lack of
+    /// room.
     fn choose(&self, level: &mut Level<B>, width: usize) -> bool {
         if level.kept.len() < 2 {
             return true;
@@ -516,7 +516,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
             .kept
             .sort_by_cached_key(|kept| Reverse(self.promise(&kept.here)));
         let mut chosen: Vec<Kept<B>> = Vec::with_capacity(width.min(level.kept.len()));
-        // One that covers another agrees with it in this.
+        // A configuration can subsume another only if both have the same key here.
         let fixed = |here: &Configuration<B>| {
             let mut fixed = here.done.without(&self.window.traceless);
             fixed.take_all(&level.loose);
@@ -553,8 +553,8 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         complete
     }
 
-    /// How much is left open to a configuration: what is settled and what is spare counts for it, what was used
-    /// of the operations of unknown outcome against it.
+    /// Scores a configuration by its remaining freedom. Linearized and spare calls raise the score, and used
+    /// indeterminate operations lower it.
     fn promise(&self, here: &Configuration<B>) -> i64 {
         let settled = here.done.without(&self.window.traceless).slots().count() as i64;
         let written = here.done.common(&self.window.traceless).slots().count() as i64;
@@ -580,14 +580,14 @@ impl Trouble {
         }
     }
 
-    /// Every configuration failed here.
+    /// Records that every configuration failed at `at`, and widens the beam.
     fn again(&mut self, at: usize) {
         self.at = self.at.max(at);
         self.tried += 1;
         self.kept = self.kept.saturating_mul(MORE);
     }
 
-    /// The cause is far back: what lies between is gone through as if there had been no trouble.
+    /// Moves the hard spot back to its suspected cause at `at`, and restarts the retries from a narrow beam.
     fn elsewhere(&mut self, at: usize, calm: usize) {
         (self.at, self.tried, self.kept) = (at, 1, calm.saturating_mul(MORE));
     }
@@ -612,7 +612,7 @@ impl<B: Mask> Frontier<B> {
         }
     }
 
-    /// Remembers a level, to go back to. The further back, the fewer are remembered.
+    /// Saves a level as a checkpoint. Older checkpoints are thinned out.
     fn keep(&mut self, level: &mut Level<B>) {
         if self.links.len() >= self.full {
             self.clear(level);
@@ -627,7 +627,7 @@ impl<B: Mask> Frontier<B> {
         self.checkpoints.push(level.clone());
     }
 
-    /// The last level that was remembered before a place; forgets those behind it.
+    /// Returns the last checkpoint at or before `to`, and drops the later ones.
     fn rewind(&mut self, to: usize) -> Option<Level<B>> {
         while self.checkpoints.last().is_some_and(|last| last.at > to) {
             self.checkpoints.pop();
@@ -635,7 +635,7 @@ impl<B: Mask> Frontier<B> {
         self.checkpoints.last().cloned()
     }
 
-    /// Forgets the links that no configuration came by.
+    /// Removes the links that are on no live trail.
     fn clear(&mut self, level: &mut Level<B>) {
         let mut live = vec![false; self.links.len()];
         let levels = self.checkpoints.iter_mut().chain([&mut *level]);
@@ -649,7 +649,7 @@ impl<B: Mask> Frontier<B> {
                 trail = self.links[trail as usize].before;
             }
         }
-        // A link comes after the one before it, so that each finds its new number noted.
+        // A link is stored after its predecessor, so the predecessor has already been renumbered.
         let mut numbers = vec![START; self.links.len()];
         let mut next = 0;
         for at in 0..self.links.len() {
@@ -679,7 +679,7 @@ impl<B: Mask> Frontier<B> {
         steps
     }
 
-    /// About how many bytes are held, with so many configurations at hand.
+    /// The approximate memory use in bytes, with `at_hand` configurations outside the checkpoints.
     fn bytes(&self, at_hand: usize) -> u64 {
         let kept: usize = self.checkpoints.iter().map(|level| level.kept.capacity()).sum();
         let masks = self

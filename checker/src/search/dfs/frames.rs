@@ -1,7 +1,7 @@
 //! The stack of the depth-first search.
 //!
-//! With n operations open at once, the stack has about n configurations of n bits each. Neighbours differ in few bits,
-//! so wide configurations of earlier places are kept as their difference from the next one.
+//! With n operations open at once, the stack has about n configurations of n bits each. Neighbours differ in few
+//! bits, so wide configurations at earlier positions are stored as their difference from the next one.
 
 use std::mem;
 
@@ -12,22 +12,22 @@ use super::memo::Configuration;
 #[derive(Debug)]
 pub(super) struct Frame<B> {
     pub(super) configuration: Configuration<B>,
-    /// Its untried moves are those from here to the end, last first.
+    /// The start of its untried moves in the move stack. They are tried from the end.
     pub(super) moves: usize,
     pub(super) steps: usize,
 }
 
-/// Invariant: the frames of the last frame's place have their masks.
+/// The stack of frames. Invariant: the frames at the same position as the top frame are not packed.
 #[derive(Debug)]
 pub(super) struct Frames<B> {
     frames: Vec<Frame<B>>,
-    /// For each of the first frames, which have no masks: where its differences begin.
+    /// For each packed frame (a prefix of `frames`), the start of its entries in `differences`.
     packed: Vec<usize>,
-    /// The number of a word, and the bits in which `done` and `spare` differ there from those of the next frame.
+    /// Each entry is a word index and the XOR of `done` and of `spare` with those of the next frame.
     differences: Vec<(usize, u64, u64)>,
 }
 
-/// Masks of up to so many words are not worth packing.
+/// Masks of up to this many words are not worth packing.
 const NARROW: usize = 16;
 
 impl<B: Mask> Frames<B> {
@@ -50,7 +50,7 @@ impl<B: Mask> Frames<B> {
         self.frames.last()
     }
 
-    /// The configurations on top of the stack that stand at this place, the latest first.
+    /// The configurations on top of the stack that are at this position, latest first.
     #[inline]
     pub(super) fn at(&self, place: u32) -> impl Iterator<Item = &Configuration<B>> {
         let configurations = self.frames.iter().rev().map(|frame| &frame.configuration);
@@ -96,7 +96,7 @@ impl<B: Mask> Frames<B> {
         }
     }
 
-    /// Restores the frames of the last place, given the configuration that came after them.
+    /// Unpacks the frames at the top frame's position, given the configuration that followed them.
     fn unpack(&mut self, next: &Configuration<B>) {
         let Some(place) = self.last().map(|last| last.configuration.at) else {
             return;
@@ -113,7 +113,7 @@ impl<B: Mask> Frames<B> {
         }
     }
 
-    /// About how many bytes are held, with masks of so many words.
+    /// The approximate memory use in bytes, for masks of `words` words.
     pub(super) fn bytes(&self, words: usize) -> usize {
         self.frames.capacity() * size_of::<Frame<B>>()
             + (self.frames.len() - self.packed.len()) * words * 16

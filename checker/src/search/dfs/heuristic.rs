@@ -7,26 +7,26 @@ use super::usage::Usages;
 use super::window::Window;
 use crate::search::problem::ClassId;
 
-/// What was missing where every configuration failed is worth more from then on: those that still have it are kept
-/// rather than others. Decides what is tried first, never what is true.
+/// When every configuration fails, the states that they lacked gain weight, and configurations that can still
+/// produce those states are preferred. This affects only the search order, never the verdict.
 #[derive(Debug)]
 pub(crate) struct Heuristic {
-    /// How often each state was missing at the present completion.
+    /// How often each state was lacking at the current completion.
     blame: Vec<u32>,
-    /// How much what leads to each state is worth.
+    /// The weight of being able to produce each state.
     worth: Vec<u32>,
-    /// Classes of which operations of unknown outcome are to be spared, and how much each is worth. Unlike other
-    /// operations they stay available, so that they can be missed long after they were used.
+    /// The classes whose indeterminate operations should be saved for later, each with its penalty. Unlike other
+    /// operations, these never expire, so using one too early can cause a failure much later.
     spared: Vec<(ClassId, u32)>,
 }
 
-/// What one failure teaches.
+/// The weight that one failure adds.
 const LESSON: u32 = 4;
-/// What sparing an operation of unknown outcome is worth, each time it is missed.
+/// The penalty added to a class of indeterminate operations each time that one is lacking.
 const SPARE: u32 = 8;
-/// An operation of unknown outcome is not made dearer than this.
+/// The penalty at which a class is no longer considered for further increases.
 const DEAREST: u32 = 24;
-/// More ways to a state than this are not worth more.
+/// Ways to produce a state beyond this number add no score.
 const PLENTY: u32 = 4;
 
 impl Heuristic {
@@ -39,7 +39,7 @@ impl Heuristic {
         }
     }
 
-    /// A configuration failed for want of this state.
+    /// Records that a configuration failed for lack of this state.
     pub(crate) fn blame(&mut self, place: usize) {
         self.blame[place] += 1;
     }
@@ -48,7 +48,7 @@ impl Heuristic {
         self.blame.fill(0);
     }
 
-    /// Every configuration failed, where a call was demanded that needs this state.
+    /// Updates the weights after every configuration failed. `needed` is the state that the demanded call needs.
     pub(crate) fn learn<B: Mask>(&mut self, window: &Window<B>, needed: Option<usize>) {
         if window.supply.is_none() {
             return;
@@ -62,14 +62,14 @@ impl Heuristic {
         }
     }
 
-    /// The trouble is over.
+    /// Halves the weights, once a hard spot has been passed.
     pub(crate) fn forget_half(&mut self) {
         for worth in &mut self.worth {
             *worth /= 2;
         }
     }
 
-    /// Operations of this class and of unknown outcome should be kept for later.
+    /// Raises the penalty for using indeterminate operations of this class.
     pub(crate) fn spare(&mut self, class: ClassId) {
         match self.spared.iter_mut().find(|(spared, _)| *spared == class) {
             Some((_, worth)) => *worth += SPARE,
@@ -77,7 +77,7 @@ impl Heuristic {
         }
     }
 
-    /// Classes of unknown outcome that lead to what is missing most, but those that are dear already.
+    /// The indeterminate classes that produce the most-lacking states, except those already at the maximum penalty.
     pub(crate) fn wanted<B: Mask>(&self, supply: &Supply<B>) -> Vec<ClassId> {
         let most = self.worth.iter().copied().max().unwrap_or(0);
         let missing = supply.values().iter().zip(&self.worth);
@@ -90,7 +90,7 @@ impl Heuristic {
         classes.filter(|class| !dear(class)).collect()
     }
 
-    /// What a configuration still has of what is hard to come by.
+    /// Scores a configuration by the scarce states that it can still produce.
     pub(crate) fn worth<B: Mask>(&self, window: &Window<B>, here: &Configuration<B>, usages: &Usages) -> i64 {
         let Some(supply) = &window.supply else { return 0 };
         let mut sum = 0;

@@ -5,7 +5,7 @@ use std::hash::Hash;
 
 /// A set of slots.
 pub(crate) trait Mask: Clone + Eq + Hash + Debug {
-    /// The empty set with room for so many slots.
+    /// The empty set, with capacity for `slots` slots.
     fn none(slots: usize) -> Self;
     fn words(&self) -> &[u64];
     fn words_mut(&mut self) -> &mut [u64];
@@ -62,13 +62,13 @@ pub(crate) trait Mask: Clone + Eq + Hash + Debug {
             .all(|(word, wide)| word & !wide == 0)
     }
 
-    /// How many slots there are.
+    /// The number of slots in the set.
     #[inline]
     fn count(&self) -> usize {
         self.words().iter().map(|word| word.count_ones() as usize).sum()
     }
 
-    /// The slots, from the lowest.
+    /// The slots in ascending order.
     #[inline]
     fn slots(&self) -> Slots<'_> {
         Slots {
@@ -79,7 +79,7 @@ pub(crate) trait Mask: Clone + Eq + Hash + Debug {
     }
 }
 
-/// The slots of a set, from the lowest.
+/// An iterator over the slots of a set, in ascending order.
 #[derive(Debug)]
 pub(crate) struct Slots<'a> {
     words: &'a [u64],

@@ -9,9 +9,9 @@ use super::mask::Mask;
 use super::usage::{UsageId, Usages};
 use crate::search::problem::StateId;
 
-/// Where a search can stand: what is explained so far, and what that leaves.
+/// A state of the search: a position, a model state, and the status of each open call.
 ///
-/// A configuration stands for several plain ones: any of the `spare` calls may count as linearized already.
+/// It represents several concrete configurations, because any of the `spare` calls may count as already linearized.
 #[derive(Clone, Debug)]
 pub(crate) struct Configuration<B> {
     /// The completion that must be explained next.
@@ -19,14 +19,14 @@ pub(crate) struct Configuration<B> {
     pub(crate) state: StateId,
     /// Open calls that are linearized.
     pub(crate) done: B,
-    /// Open calls that are not, but could have been without a trace: hidden by an overwrite, or without effect
-    /// in a state that was passed.
+    /// Open calls that are not linearized, but could have been with no observable effect: either an overwrite hid
+    /// them, or they were no-ops in an earlier state.
     pub(crate) spare: B,
-    /// What was used of the operations of unknown outcome.
+    /// The indeterminate operations used so far.
     pub(crate) used: UsageId,
 }
 
-/// A set of failed configurations in which subsumed ones are found, too.
+/// A set of failed configurations. Lookups also find configurations that an entry subsumes.
 #[derive(Debug)]
 pub(crate) struct Memo<B> {
     table: HashTable<u32>,
@@ -36,7 +36,7 @@ pub(crate) struct Memo<B> {
 #[derive(Debug)]
 struct Entry<B> {
     configuration: Configuration<B>,
-    /// The calls of `done` that can never be spare; equal in all that share a chain.
+    /// The calls in `done` that can never be spare. All entries of a hash chain have the same ones.
     fixed: B,
     next: u32,
 }
@@ -48,9 +48,9 @@ const LONGEST_CHAIN: usize = 64;
 impl<B: Mask> Configuration<B> {
     /// Whether everything that is possible from the other configuration is possible from this one.
     ///
-    /// So it is where place and state are equal, whatever is linearized here is linearized there, whatever more
-    /// is linearized there is spare here, what is spare there is spare here, and no more was used here of the
-    /// operations of unknown outcome.
+    /// This holds if position and state are equal, every call linearized here is linearized there, every further
+    /// call that is linearized or spare there is spare here, and this one has used no more indeterminate operations
+    /// of any class.
     pub(crate) fn covers(&self, other: &Self, usages: &Usages) -> bool {
         self.at == other.at
             && self.state == other.state
@@ -122,7 +122,7 @@ impl<B: Mask> Memo<B> {
         }
     }
 
-    /// About how many bytes are held.
+    /// The approximate memory use in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         let masks = self
             .entries

@@ -1,20 +1,21 @@
 //! The depth-first search for a linearization of one subhistory.
 //!
-//! Just in time (Lowe, "Testing for linearizability", 2017): operations are linearized only when the next
-//! completion demands it. A configuration holds what is open, not what has passed, so that memory follows the
-//! concurrency of a history and not its length. What keeps the search narrow:
+//! It uses just-in-time linearization (Lowe, "Testing for linearizability", 2017): operations are linearized only
+//! when the next completion requires it. The call that completes next is the *demanded* call. A configuration
+//! records only open operations, so its size depends on the concurrency of a history and not on its length.
 //!
-//! - Observations are linearized as soon as they are possible. That is sound only because they change no state
-//!   whatever the state is.
-//! - An overwrite hides: every other open operation that is possible in every state may have come right before
-//!   it, and need not be decided upon. Nor need an operation that would have had no effect in a state that was
-//!   passed. Both are *spare*.
-//! - An overwrite that nobody demands yet is tried only if it makes something possible that was not.
-//! - Of operations that do the same, the one that completes first goes first; any order of them can be put so. Those
-//!   that are spare are no others' like, unless they overwrite.
-//! - Operations of unknown outcome are counted by what they do, and tried only where they make something
-//!   possible.
-//! - A configuration that a failed one covers is not tried again (see [`Memo::covers`]).
+//! These rules prune the search:
+//!
+//! - Observations are linearized as soon as they are possible. This is sound only because they never change the
+//!   state.
+//! - Any open operation that is possible in every state may have come right before an overwrite, which *hides* it,
+//!   so the search need not decide on it. The same holds for an operation that was a no-op in an earlier state.
+//!   Both kinds are *spare*: they may count as linearized, with no observable effect.
+//! - An overwrite that is not yet demanded is tried only if it enables another operation.
+//! - Among identical operations, the one that completes first goes first; any linearization can be rearranged that
+//!   way. Spare and non-spare operations count as identical only if they are overwrites.
+//! - Indeterminate operations are counted per class, and tried only where they enable another operation.
+//! - A configuration that a failed one subsumes is skipped (see [`Memo::covers`]).
 
 mod beam;
 mod frames;
@@ -40,46 +41,47 @@ use memo::{Configuration, Memo};
 use usage::{UsageId, Usages};
 use window::{Kind, Window};
 
-/// What a search found.
+/// The result of a search.
 #[derive(Clone, Debug)]
 pub(crate) enum Answer {
-    /// The steps of an explanation, in order.
+    /// The steps of a linearization, in order.
     Legal(Vec<Step>),
-    /// There is none; the completion at this place of the moments cannot be explained.
+    /// There is no linearization. The completion at this position in the moments cannot be explained.
     Illegal { furthest: usize },
-    /// Something ran out while the search stood, at best, at this place.
+    /// A limit was reached. `furthest` is the furthest position that the search reached.
     Exhausted { limit: Exhausted, furthest: usize },
 }
 
-/// One step of an explanation.
+/// One step of a linearization.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
-    /// The place of the moments where it was taken: everything invoked before may be linearized here.
+    /// The position in the moments at which it was taken. Any call invoked earlier may be linearized here.
     pub(crate) at: u32,
     pub(crate) what: Taken,
 }
 
-/// What was linearized.
+/// The call that a step linearizes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Taken {
-    /// A required call, here.
+    /// A required call, linearized at this step.
     Call(CallId),
-    /// A required call, somewhere between its invocation and here, where it left no trace.
+    /// A required call, linearized with no observable effect at some point between its invocation and this step.
     Traceless(CallId),
-    /// The operation of unknown outcome of this class that was invoked first and is not used yet.
+    /// The earliest-invoked unused indeterminate operation of this class.
     Optional(ClassId),
 }
 
 /// Searches with masks as wide as the subhistory needs.
 ///
-/// Engines take turns: the depth-first one for a while, which decides nearly everything; then the breadth-first
-/// one with more and more configurations; then the depth-first one to the end.
+/// The two searches alternate, with growing limits. The depth-first search goes first and decides nearly every
+/// history; then the beam search takes a turn. If states are not known in advance, the depth-first search
+/// eventually runs to the end.
 pub(crate) fn search<M: Machine>(problem: &mut Problem<M>, meter: &mut Meter<'_>) -> Answer {
     let answer = search_for(problem, usize::MAX, meter);
     answer.expect("it has all the turns there are")
 }
 
-/// An explanation, if the depth-first engine finds one in its first turn.
+/// A linearization, if the depth-first search finds one in its first turn.
 pub(crate) fn search_briefly<M: Machine>(
     problem: &mut Problem<M>,
     meter: &mut Meter<'_>,
@@ -90,7 +92,7 @@ pub(crate) fn search_briefly<M: Machine>(
     }
 }
 
-/// Searches until the depth-first engine has had so many turns after its first.
+/// Searches until the depth-first search has had `turns` turns after its first.
 fn search_for<M: Machine>(problem: &mut Problem<M>, turns: usize, meter: &mut Meter<'_>) -> Option<Answer> {
     let (slots, count) = problem.slots();
     match count {
@@ -101,7 +103,7 @@ fn search_for<M: Machine>(problem: &mut Problem<M>, turns: usize, meter: &mut Me
     }
 }
 
-/// The depth-first engine alone, for tests.
+/// The depth-first search alone, for tests.
 #[cfg(test)]
 pub(crate) fn search_in_depth<M: Machine>(problem: &mut Problem<M>, meter: &mut Meter<'_>) -> Answer {
     let (slots, count) = problem.slots();
@@ -111,7 +113,7 @@ pub(crate) fn search_in_depth<M: Machine>(problem: &mut Problem<M>, meter: &mut 
     answer.expect("it has all the moves there are")
 }
 
-/// The breadth-first engine alone, keeping so many configurations at first, for tests.
+/// The beam search alone, with initial width `calm`, for tests.
 #[cfg(test)]
 pub(crate) fn search_in_breadth<M: Machine>(
     problem: &mut Problem<M>,
@@ -128,13 +130,14 @@ pub(crate) fn search_in_breadth<M: Machine>(
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Move {
-    /// The demanded call is spare: it was linearized already.
+    /// The demanded call is spare, so count it as already linearized.
     Spare,
-    /// Whatever else there is besides that, which is not listed before it is needed: nearly always that does.
+    /// A placeholder for the alternatives to `Spare`. They are listed lazily, because `Spare` nearly always
+    /// succeeds.
     Others,
     /// Linearize the call in this slot.
     Slot(u32),
-    /// Use an operation of unknown outcome.
+    /// Use an indeterminate operation of this class.
     Optional(ClassId),
 }
 
@@ -142,7 +145,7 @@ enum Move {
 struct Search<'p, M, B> {
     problem: &'p mut Problem<M>,
     window: Window<B>,
-    /// Where each call completes.
+    /// The position of each call's completion.
     deadlines: Vec<u32>,
     memo: Memo<B>,
     usages: Usages,
@@ -150,39 +153,39 @@ struct Search<'p, M, B> {
     moves: Vec<Move>,
     steps: Vec<Step>,
     furthest: usize,
-    /// How many calls are open at once, at most.
+    /// The maximum number of calls open at once.
     slot_count: usize,
     candidates: Vec<(Rank, u32, Move)>,
     tried: Vec<Tried>,
-    /// What reaching a state is good for, of those that the present moves were held against.
+    /// A cache of `use_of` by target state, valid while one configuration's moves are listed.
     uses: Vec<(StateId, Option<Rank>)>,
     scratch: Vec<u32>,
     lessons: Heuristic,
-    /// Whether operations of unknown outcome are not counted while there are plenty.
+    /// Whether uses of indeterminate operations go uncounted while their class has plenty left.
     counts_loosely: bool,
     effort: Effort,
 }
 
-/// Moves per moment that the depth-first engine may take before the other has a turn.
+/// The moves per moment that the depth-first search may make before the beam search takes a turn.
 const PATIENCE: u64 = 8;
-/// Moves that it may take without getting further.
+/// The moves that the depth-first search may make without progress in its first turn.
 const STUCK: u64 = 4 * MOVES_PER_LOOK;
-/// By how much more that is with each turn.
+/// The factor by which `STUCK` grows with each turn.
 const MORE_STUCK: u64 = 8;
-/// How often all configurations of the breadth-first engine may fail in its first turn.
+/// The number of times that all configurations of the beam search may fail in its first turn.
 const FAILURES: usize = 12;
-/// By how much more that is with each turn.
+/// The factor by which `FAILURES` grows with each turn.
 const MORE_FAILURES: usize = 3;
-/// With more than this, the depth-first engine takes the last turn.
+/// Beyond this failure limit, the depth-first search runs to the end if states are not known in advance.
 const MOST_FAILURES: usize = 100;
-/// About how many masks are gone through or copied with a move.
+/// The approximate number of masks scanned or copied per move.
 const MASKS: usize = 8;
-/// Of calls that are alike: what they do, whether they are spare, the first completion, and the place of its move.
+/// A group of identical calls, as (class, is spare, earliest completion, index of its candidate move).
 type Tried = (ClassId, bool, u32, usize);
 /// The order in which moves are tried; the least is tried first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
-    /// Demanded, and something that is open waits for it.
+    /// The demanded call, if it is an overwrite whose value another open call needs.
     Wanted,
     Spare,
     /// Possible only in the present state.
@@ -192,7 +195,7 @@ enum Rank {
     Enables,
     Useful,
     Optional,
-    /// Changes nothing but lets others count as hidden.
+    /// Leaves the state unchanged, but hides other calls.
     Hides,
 }
 
@@ -206,8 +209,8 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
         }
         let window = Window::new(problem, slots, count);
         let lessons = Heuristic::new(window.supply.as_ref());
-        // Only where states are known beforehand are there finitely many: a queue that unknown operations fill as
-        // often as one likes never comes to an end.
+        // Loose counting terminates only if the states are known in advance, and so finite. With unlimited
+        // indeterminate enqueues, a queue would grow forever.
         let counts_loosely = window.supply.is_some();
         Search {
             problem,
@@ -242,14 +245,14 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
         answer
     }
 
-    /// Nothing if so many turns do not suffice.
+    /// Alternates the two searches. Returns `None` if `turns` turns do not suffice.
     fn take_turns(&mut self, turns: usize, meter: &mut Meter<'_>) -> Option<Answer> {
         let mut turn = 0;
         let patience = PATIENCE * self.problem.moments.len() as u64 + MOVES_PER_LOOK;
         let (mut stuck, mut failures) = (STUCK, FAILURES);
         let mut standing = None;
         loop {
-            // Where states are not known beforehand the breadth-first engine cannot prove a violation where it is.
+            // If states are not known in advance, the beam search cannot prove a violation locally.
             let last = self.window.supply.is_none() && failures > MOST_FAILURES;
             let patience = if last { u64::MAX } else { patience.max(stuck) };
             let answer = self.depth_first(meter, patience, if last { u64::MAX } else { stuck });
@@ -270,7 +273,7 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
         }
     }
 
-    /// Begins anew.
+    /// Resets the search to the start of the history.
     fn forget(&mut self) {
         self.memo = Memo::new();
         self.effort.beside = 0;
@@ -280,12 +283,12 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
         self.window.back_to(self.problem, 0);
     }
 
-    /// Room for every slot.
+    /// The capacity of a mask, in slots.
     fn room(&self) -> usize {
         self.window.open.words().len() * 64
     }
 
-    /// Nothing if so many moves do not suffice, or if so many in a row lead no further than any before.
+    /// Runs the depth-first search. Returns `None` after `moves` moves in total, or `stuck` moves without progress.
     fn depth_first(&mut self, meter: &mut Meter<'_>, moves: u64, stuck: u64) -> Option<Answer> {
         let begun = self.effort.spent();
         let (mut furthest, mut since, mut counted) = (0, begun, begun);
@@ -313,7 +316,7 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
             {
                 return Some(self.exhausted(limit));
             }
-            // The meter may have been asked while moves were listed, too.
+            // Listing moves may also have charged the meter.
             let spent = self.effort.spent();
             if spent != counted {
                 counted = spent;
@@ -335,8 +338,8 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
         }
     }
 
-    /// Passes moments until a completion demands a call that is not linearized, or the end. Says whether the
-    /// configuration may still lead somewhere.
+    /// Advances to the next completion of a call that is not linearized, or to the end. Returns whether the
+    /// configuration may still succeed.
     fn advance(&mut self, here: &mut Configuration<B>) -> bool {
         loop {
             let at = self.window.at();
@@ -364,7 +367,7 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
         }
     }
 
-    /// A call is invoked.
+    /// Handles the invocation of a call: linearizes a possible observation, or marks a no-op as spare.
     #[inline]
     fn meet(&mut self, here: &mut Configuration<B>, call: CallId) {
         let kind = self.window.kind(call);
@@ -390,10 +393,10 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
         }
     }
 
-    /// Notes the moves of a configuration, unless it is known to fail.
+    /// Pushes a frame with the moves of a configuration, unless it is known to fail.
     fn consider(&mut self, here: Configuration<B>, meter: &mut Meter<'_>) -> Result<(), Exhausted> {
-        // What an earlier configuration of the same place covers need not be tried even while that one is being
-        // tried: whatever would succeed from here would succeed from there.
+        // Skip a configuration that one on the stack subsumes, even though that one is still being explored:
+        // anything that succeeds from here also succeeds from there.
         let mut compared = 0;
         let known = self.frames.at(here.at).any(|earlier| {
             compared += 1;
@@ -417,7 +420,7 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
         Ok(())
     }
 
-    /// Takes the next untried move; configurations without one have failed.
+    /// Makes the next untried move, backtracking past configurations that have none left.
     fn next(&mut self, meter: &mut Meter<'_>) -> Result<Option<Configuration<B>>, Exhausted> {
         loop {
             let Some(frame) = self.frames.last() else {
@@ -480,7 +483,7 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
         self.settle(&mut here).then_some(here)
     }
 
-    /// Right before an overwrite anything may have come that is possible in every state.
+    /// Marks as spare every open call that is possible in every state, since it may have preceded the overwrite.
     fn hide(&mut self, here: &mut Configuration<B>) {
         let left = self.window.traceless.without(&here.done);
         for slot in left.slots() {
@@ -490,8 +493,8 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
         }
     }
 
-    /// Linearizes the observations that the new state makes possible and finds what would have no effect in it.
-    /// Says whether none became impossible for good.
+    /// Linearizes the observations that the new state enables, and marks calls that are no-ops in it as spare.
+    /// Returns `false` if the configuration can no longer succeed.
     fn settle(&mut self, here: &mut Configuration<B>) -> bool {
         let waiting = self.window.observations.without(&here.done);
         self.gone_through(&waiting);
@@ -543,40 +546,40 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
     }
 }
 
-/// The work done by a search, so that limits end it in time however long a move takes.
+/// The work done by a search, so that limits take effect promptly however long a move takes.
 ///
-/// A move nearly always looks at a few dozen open operations, and steps are look-ups. With thousands open, and states
-/// that are as long, one move takes as long as many thousands elsewhere. So what is gone through is counted, and
-/// counts for as many moves.
+/// A typical move examines a few dozen open operations, and its steps are table lookups. With thousands of open
+/// operations and equally large states, one move can take thousands of times longer. So this counts the work and
+/// converts it to an equivalent number of moves.
 #[derive(Clone, Copy, Debug, Default)]
 struct Effort {
-    /// Open operations that were looked at since the meter was last asked.
+    /// The open operations examined since the limits were last checked.
     looked_at: u64,
-    /// The machine's own effort that has been counted.
+    /// The part of the machine's effort that has already been charged.
     counted: u64,
-    /// All that has been counted, in moves.
+    /// The total work charged, in moves.
     spent: u64,
-    /// Bytes that are held beside the search, when the meter was last asked.
+    /// The bytes in use outside the search when the limits were last checked.
     beside: u64,
 }
 
-/// So many open operations looked at, or words of states gone through, count for a move.
+/// The number of open operations examined, or words of state processed, that count as one move.
 const EFFORT_PER_MOVE: u64 = 1024;
-/// And for a reason to ask the meter.
+/// The effort after which the limits must be checked.
 const EFFORT_PER_LOOK: u64 = MOVES_PER_LOOK * EFFORT_PER_MOVE;
-/// So many classes are compared in the time in which an open operation is looked at.
+/// The number of class comparisons that take as long as examining one open operation.
 const COMPARED: usize = 16;
-/// Masks of so many words are gone through with every move, and not counted.
+/// Scanning masks of up to this many words is part of every move, and is not counted.
 const FEW_WORDS: usize = 4;
 
 impl Effort {
-    /// So many more were looked at.
+    /// Counts examined operations.
     #[inline]
     fn add(&mut self, looked_at: usize) {
         self.looked_at += looked_at as u64;
     }
 
-    /// A class was compared with so many.
+    /// Counts class comparisons.
     #[inline]
     fn compared(&mut self, classes: usize) {
         self.looked_at += (classes / COMPARED) as u64;
@@ -589,7 +592,7 @@ impl Effort {
 }
 
 impl<M: Machine, B: Mask> Search<'_, M, B> {
-    /// These open operations were looked at with a move, which counts where they may be very many.
+    /// Counts a scan of these slots, if the masks are wide enough for it to matter.
     #[inline]
     fn gone_through(&mut self, slots: &B) {
         if slots.words().len() > FEW_WORDS {
@@ -597,13 +600,13 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         }
     }
 
-    /// Whether so much was gone through that the meter must be asked before the next move.
+    /// Whether so much work has accumulated that the limits must be checked before the next move.
     #[inline]
     fn is_overdue(&self) -> bool {
         self.effort.looked_at + self.problem.machine.effort() - self.effort.counted >= EFFORT_PER_LOOK
     }
 
-    /// Asks whether the search may go on after so many moves and what they took.
+    /// Charges `moves` moves, or the accumulated effort if that is more, and checks the limits.
     fn look(&mut self, moves: u64, meter: &mut Meter<'_>) -> Result<(), Exhausted> {
         let machine = self.problem.machine.effort();
         let stepped = machine - mem::replace(&mut self.effort.counted, machine);
@@ -628,7 +631,7 @@ mod tests {
     use crate::search::budget::Budget;
     use crate::search::compile::Compile;
 
-    /// So many values asked to be enqueued that nobody ever answered for, and some of them taken, the last first.
+    /// A history of `count` concurrent enqueues, during which the last 20 values are dequeued in reverse order.
     fn open_enqueues(count: u64) -> History {
         let enqueues = |kind| (0..count).map(move |value| (value, kind, "enqueue", Value::Int(value as i64)));
         let dequeues = (0..20).flat_map(|turn| {
@@ -647,7 +650,8 @@ mod tests {
         History::from_events(Header::for_model("queue"), events.collect()).expect("the events pair")
     }
 
-    /// A move among thousands of open operations takes as long as many thousands elsewhere: limits count that.
+    /// A move among thousands of open operations takes thousands of times longer than usual, and limits account for
+    /// that.
     #[test]
     fn searches_end_in_time_however_long_a_move_is() {
         let history = open_enqueues(400);
@@ -661,7 +665,7 @@ mod tests {
         let brief = problem.machine.effort();
         let most = (moves + 2 * MOVES_PER_LOOK) * EFFORT_PER_MOVE;
         assert!(brief <= most, "a short search went via {brief} words, not {most}");
-        // No time at all, and hardly any memory.
+        // First a zero time limit, then a tiny memory limit.
         let mut problem = domain.compile(&history, &moments);
         let none = Budget::new(Some(Duration::ZERO), None);
         let answer = search(&mut problem, &mut none.meter());
@@ -673,7 +677,7 @@ mod tests {
             }
         );
         assert!(time || problem.machine.effort() == 0, "{answer:?}");
-        // One open operation may look at all others before the meter is asked again.
+        // One open operation may be compared with all others before the limits are checked again.
         assert!(problem.machine.effort() <= 2 * EFFORT_PER_LOOK);
         let mut problem = domain.compile(&history, &moments);
         let little = Budget::new(None, Some(1 << 16));

@@ -8,7 +8,7 @@ use crate::search::budget::{Exhausted, Meter};
 use crate::search::problem::{ClassId, Machine, Shape, StateId};
 
 impl<M: Machine, B: Mask> Search<'_, M, B> {
-    /// Notes what may be linearized next, the best last.
+    /// Pushes the possible moves of a configuration, the best last.
     pub(super) fn find_moves(
         &mut self,
         here: &Configuration<B>,
@@ -29,7 +29,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
             if self.is_in_turn(here, before) {
                 self.consider_slot(here, slot, demanded, &left);
             }
-            // With very much open, the moves of one place take longer than thousands elsewhere.
+            // With very many open calls, listing the moves can take long enough to overrun a limit.
             if self.is_overdue() {
                 self.look(0, meter)?;
             }
@@ -54,7 +54,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         Ok(())
     }
 
-    /// Whether something that is open waits for what the demanded call overwrites with.
+    /// Whether the demanded call is an overwrite whose value another open call needs.
     pub(super) fn is_wanted(&mut self, here: &Configuration<B>, demanded: usize) -> bool {
         let call = self.window.call(demanded);
         let class = self.problem.call(call).class;
@@ -86,10 +86,10 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
                 Some(rank) => rank,
                 None => return,
             },
-            // It would have no effect, now as at any time while the state is this: it is spare.
+            // The call is a no-op in this state, so it is already spare.
             Shape::General | Shape::Total if plain && next == here.state => return,
-            // In a lost state everything else that is open would be spare. It can wait until somebody demands
-            // it, unless an observation waits for just that.
+            // In a lost state every other open call would be spare. So this call can wait until it is demanded,
+            // unless an observation needs exactly that state.
             Shape::Total if plain && self.problem.machine.is_lost(next) => {
                 if !self.lets_observe(here, next) {
                     return;
@@ -99,14 +99,15 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
             _ => Rank::Useful,
         };
         let deadline = self.deadlines[call.0 as usize];
-        // What may be linearized already is kept for later: it never must be. Among its like it is used in time all the same.
+        // Try a spare call last, since it never has to take effect. Identical calls still go by deadline.
         let spared = here.spare.has(slot) && !plain;
         let order = if spared { u32::MAX } else { deadline };
         let chosen = Move::Slot(slot as u32);
         if self.window.kind(call) != Kind::Bound {
             self.effort.compared(self.tried.len());
-            // One of two takes effect, and leaves one that must do so later, or one that need not but has less time. To an
-            // overwrite that is all one: it hides the other.
+            // Spare and non-spare calls are not interchangeable: using one leaves a call that must take effect
+            // later, and using the other leaves an optional one with less time. Overwrites are, as each hides the
+            // other.
             let spare =
                 here.spare.has(slot) && !matches!(self.problem.machine.shape(class), Shape::Overwrite(_));
             let twin = self.tried.iter_mut().find(|one| (one.0, one.1) == (class, spare));
@@ -140,8 +141,8 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         self.candidates.push((rank, u32::MAX, Move::Optional(class)));
     }
 
-    /// Whether reaching a state makes something possible that is not possible now. Many overwrites lead to few states, and
-    /// what is open is gone through once for each.
+    /// The rank of a move to `next` if that state enables another call. The result is cached per state, because
+    /// many overwrites lead to few states.
     fn use_of(&mut self, here: &Configuration<B>, next: StateId, demanded: usize, left: &B) -> Option<Rank> {
         if let Some(&(_, known)) = self.uses.iter().find(|&&(state, _)| state == next) {
             return known;

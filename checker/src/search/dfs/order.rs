@@ -10,9 +10,9 @@ use crate::search::problem::{CallId, ClassId, Machine, Moment, Need, Problem, Sh
 
 /// The operations in the order in which they take effect.
 ///
-/// Steps say where most operations go. An operation that left no trace goes to the first place after its
-/// invocation where it has none: right before an overwrite if it is possible in every state, or anywhere where the
-/// state stays as it is.
+/// The steps give the position of most operations. A traceless operation goes to the first position after its
+/// invocation at which it has no observable effect: right before an overwrite if it is possible in every state, or
+/// wherever it leaves the state unchanged.
 pub(crate) fn order<M: Machine>(problem: &mut Problem<M>, steps: &[Step]) -> Vec<OpId> {
     let mut places = Places::new(problem, steps);
     let mut order = Vec::with_capacity(problem.calls.len());
@@ -61,9 +61,9 @@ pub(crate) fn order<M: Machine>(problem: &mut Problem<M>, steps: &[Step]) -> Vec
     order
 }
 
-/// What waits to be placed.
+/// The calls that have yet to be placed.
 struct Places {
-    /// Calls that left no trace, by invocation, with the moment of it.
+    /// The traceless calls in invocation order, each with the position of its invocation.
     traceless: VecDeque<(u32, CallId)>,
     waiting: Vec<CallId>,
     optional: FxHashMap<ClassId, VecDeque<CallId>>,

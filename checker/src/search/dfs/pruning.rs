@@ -8,20 +8,20 @@ use super::usage::UsageId;
 use super::{Search, Step, Taken};
 use crate::search::problem::{CallId, ClassId, Machine, Moment, Need, Shape, StateId};
 
-/// So many unused operations of a class and of unknown outcome need not be counted.
+/// With at least this many unused indeterminate operations in a class, uses of it need not be counted.
 pub(crate) const PLENTY: u32 = 4;
 
 impl<M: Machine, B: Mask> Search<'_, M, B> {
-    /// Whether there are so many unused operations of a class and of unknown outcome that nobody need count them.
+    /// Whether a class has so many unused indeterminate operations that uses of it need not be counted.
     ///
-    /// Not to count is to believe in more of them than there may be. So what cannot be explained then cannot be
-    /// explained at all, and an explanation is counted over afterwards (see [`Search::is_affordable`]).
+    /// Not counting overestimates the supply. So a failure is still conclusive, but a linearization must be
+    /// recounted afterwards (see [`Search::is_affordable`]).
     pub(super) fn is_plenty(&self, class: ClassId, used: UsageId) -> bool {
         let left = self.window.available_of(class) - self.usages.count(used, class);
         self.counts_loosely && left >= PLENTY
     }
 
-    /// Whether an explanation uses no more operations of unknown outcome than there were by then.
+    /// Whether a linearization never uses more indeterminate operations than had been invoked at that point.
     pub(super) fn is_affordable(&self, steps: &[Step]) -> bool {
         let mut invoked: FxHashMap<ClassId, i64> = FxHashMap::default();
         let mut moments = self.problem.moments.iter().enumerate().peekable();
@@ -42,10 +42,10 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         })
     }
 
-    /// Whether everything open that needs some state may still find it.
+    /// Whether every open call that needs a particular state can still get it.
     ///
-    /// Every taker needs it to be made anew, every other needer once. Makers that are open may come at any time;
-    /// others only once they are invoked.
+    /// A call that consumes the state (a taker) needs its own producer (a maker); other calls can share one. Open
+    /// makers can be used at any time, and later ones only after their invocation.
     pub(super) fn can_be_met(&mut self, here: &Configuration<B>) -> bool {
         let Some(supply) = &self.window.supply else {
             return true;
@@ -103,13 +103,13 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         true
     }
 
-    /// Whether an operation that is possible in every state leads from this one to one that is not lost.
+    /// Whether an operation of this class leads from `state` to a state that is not lost.
     pub(super) fn leads_on(&mut self, state: StateId, class: ClassId) -> bool {
         let next = self.problem.machine.step(state, class);
         next.is_some_and(|next| !self.problem.machine.is_lost(next))
     }
 
-    /// Whether something that needs a state waits for this one, or one like it.
+    /// Whether an open call that depends on the state is possible in `next`.
     pub(super) fn lets_observe(&mut self, here: &Configuration<B>, next: StateId) -> bool {
         let mut waiting = self.window.open.without(&here.done);
         waiting.take_all(&self.window.traceless);
@@ -120,12 +120,13 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         })
     }
 
-    /// Whether an observation waits for a state that is not the present one.
+    /// Whether `next` differs from the current state and an open call that depends on the state is possible in it.
     pub(super) fn wanted_now(&mut self, here: &Configuration<B>, next: StateId) -> bool {
         next != here.state && self.lets_observe(here, next)
     }
 
-    /// Within one instant a process still does one thing after another.
+    /// Whether the tied predecessor `before`, if any, has been dealt with. A process stays ordered within an
+    /// instant.
     pub(super) fn is_in_turn(&self, here: &Configuration<B>, before: Option<CallId>) -> bool {
         before.is_none_or(|before| {
             let slot = self.window.slot(before);
@@ -136,7 +137,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         })
     }
 
-    /// Whether an overwrite would hide some other one that is not spare yet.
+    /// Whether an overwrite would hide a call, other than the one in slot `but`, that is not yet spare.
     pub(super) fn could_hide(&self, here: &Configuration<B>, but: usize, left: &B) -> bool {
         let mut others = left.common(&self.window.traceless);
         others.take_all(&here.spare);

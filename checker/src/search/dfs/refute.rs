@@ -1,15 +1,15 @@
 //! Proves that a suffix of a subhistory is not linearizable, whatever preceded it.
 //!
-//! The breadth-first engine uses it to prove a violation where it stands (see `Search::refute`). Once it is known
-//! where that is, asking only this is a small fraction of a whole search.
+//! The beam search uses this to prove a violation locally (see `Search::refute`). Once the location is known, this
+//! costs a small fraction of a full search.
 
 use super::Search;
 use super::mask::{Mask, Narrow, Wide};
 use crate::search::budget::{Exhausted, Meter};
 use crate::search::problem::{Machine, Problem};
 
-/// Whether, and at which completion, it is certain that nothing can explain the moments from a place on, trying no
-/// more than so many configurations at each. Nothing is said of moments that this cannot show to be illegal.
+/// Tries to prove that the moments from `from` on are not linearizable, trying at most `tries` configurations per
+/// completion. Returns the completion at which that is certain. `None` proves nothing.
 ///
 /// # Errors
 /// [`Exhausted`] if the meter ran out.

@@ -1,50 +1,50 @@
 //! Tracks which operations can still produce each state, and which need it.
 //!
-//! An operation that waits for a state which nothing open can make any more, and nothing that is invoked before it
-//! completes, will never be explained. To know that when the last maker is used up, and not when the operation
-//! completes, spares a search everything in between.
+//! An operation can never succeed if it needs a state that no open operation can still produce, nor any operation
+//! invoked before it completes. Detecting this when the last producer is used up, instead of at the completion,
+//! saves the search in between.
 
 use super::mask::Mask;
 use crate::search::problem::{ClassId, Machine, Moment, Need, Observes, Problem, Shape, StateId};
 
-/// What makes and what needs each state of a problem that has few.
+/// The producers and consumers of each state, for a problem with few states.
 ///
-/// Invariant: `makers` and `needers` hold exactly what is open, like the masks of the window they belong to.
+/// Invariant: `makers` and `needers` contain only open calls, in step with the masks of the owning window.
 #[derive(Debug)]
 pub(crate) struct Supply<B> {
-    /// The place of each state in `values`.
+    /// The index of each state in `values`.
     places: Vec<u8>,
     values: Vec<Value<B>>,
-    /// What each class makes and needs, by place.
+    /// For each class, the indexes of the state that it produces and the state that it needs.
     classes: Vec<(Option<u8>, Option<u8>)>,
 }
 
-/// One state.
+/// The supply and demand of one state.
 #[derive(Debug)]
 pub(crate) struct Value<B> {
     pub(crate) state: StateId,
-    /// Open calls that lead to it.
+    /// The open calls that produce this state.
     pub(crate) makers: B,
-    /// Open calls that are possible in it only.
+    /// The open calls that are possible only in this state.
     pub(crate) needers: B,
-    /// Those of them that lead away from it.
+    /// The `needers` that also change the state.
     pub(crate) takers: B,
-    /// When something is invoked that leads to it.
+    /// The invocation positions of all calls that produce this state.
     made: Vec<u32>,
-    /// How many of those are past.
+    /// The number of entries of `made` that the window has passed.
     past: usize,
-    /// Classes that lead to it of which some operation is of unknown outcome.
+    /// The classes that produce this state and have an indeterminate operation.
     pub(crate) optional: Vec<ClassId>,
 }
 
-/// With more states than this, nothing is counted.
+/// The maximum number of states. With more, supply is not tracked.
 const MOST: usize = 64;
-/// Nor with states of a higher number.
+/// Supply is also not tracked if a state id reaches this value.
 const HIGHEST: usize = 1 << 12;
 const NONE: u8 = u8::MAX;
 
 impl<B: Mask> Supply<B> {
-    /// Nothing if states are many or can be reached in ways that classes do not tell.
+    /// Returns `None` if there are too many states, or if some class has no fixed source and target state.
     pub(crate) fn new<M: Machine>(problem: &Problem<M>, slots: usize) -> Option<Supply<B>> {
         let mut supply = Supply {
             places: Vec::new(),
@@ -56,7 +56,7 @@ impl<B: Mask> Supply<B> {
             if class < supply.classes.len() {
                 continue;
             }
-            // Classes are numbered as they are met.
+            // Classes are numbered in order of first appearance.
             if class != supply.classes.len() {
                 return None;
             }
@@ -126,19 +126,19 @@ impl<B: Mask> Supply<B> {
         &self.values
     }
 
-    /// The place of the state that operations of a class need.
+    /// The index of the state that operations of a class need.
     pub(crate) fn needed_by(&self, class: ClassId) -> Option<usize> {
         self.classes[class.0 as usize].1.map(usize::from)
     }
 
-    /// The window passed an invocation.
+    /// Records that the window passed an invocation.
     pub(crate) fn invoked(&mut self, class: ClassId) {
         if let Some(place) = self.classes[class.0 as usize].0 {
             self.values[usize::from(place)].past += 1;
         }
     }
 
-    /// The window went back behind an invocation.
+    /// Records that the window moved back over an invocation.
     pub(crate) fn not_invoked(&mut self, class: ClassId) {
         if let Some(place) = self.classes[class.0 as usize].0 {
             self.values[usize::from(place)].past -= 1;
@@ -171,13 +171,12 @@ impl<B: Mask> Supply<B> {
 }
 
 impl<B> Value<B> {
-    /// Whether something that leads to this state was invoked.
+    /// Whether a call that produces this state has been invoked.
     pub(crate) fn was_made(&self) -> bool {
         self.past > 0
     }
 
-    /// How many operations that lead to this state are invoked from now on and before a moment, counting no
-    /// further than asked.
+    /// The number of producers of this state that are invoked between now and `moment`, capped at `most`.
     pub(crate) fn made_before(&self, moment: u32, most: usize) -> usize {
         let coming = self.made[self.past..].iter().take(most);
         coming.take_while(|&&made| made < moment).count()

@@ -10,11 +10,11 @@ use crate::search::problem::ClassId;
 pub(crate) struct UsageId(pub(crate) u32);
 
 impl UsageId {
-    /// None was used.
+    /// No operation was used.
     pub(crate) const NOTHING: UsageId = UsageId(0);
 }
 
-/// Every usage that was met.
+/// The table of interned usages.
 #[derive(Debug)]
 pub(crate) struct Usages {
     counts: Vec<Counts>,
@@ -22,7 +22,7 @@ pub(crate) struct Usages {
     more: FxHashMap<(UsageId, ClassId), UsageId>,
 }
 
-/// Classes in order, each with how many were used; classes of which none was used are left out.
+/// (class, number used) pairs, sorted by class. Unused classes are omitted.
 type Counts = Box<[(ClassId, u32)]>;
 
 impl Default for Usages {
@@ -89,7 +89,7 @@ impl Usages {
             .all(|(class, count)| wide.iter().any(|(other, most)| other == class && most >= count))
     }
 
-    /// About how many bytes are held.
+    /// The approximate memory use in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.counts.len() as u64 * 160 + self.more.len() as u64 * 24
     }

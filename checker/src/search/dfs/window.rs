@@ -4,42 +4,42 @@ use super::mask::Mask;
 use super::supply::Supply;
 use crate::search::problem::{CallId, ClassId, Machine, Moment, Need, Problem, Shape};
 
-/// How the engine treats a call.
+/// How the search treats a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// Linearized as soon as it is possible.
     Observation,
-    /// An overwrite, or an operation that may have no effect: may turn out to have been linearized without a trace.
+    /// An overwrite or a possible no-op, which may turn out to have been linearized with no observable effect.
     Traceless,
     /// An exchange: possible in one state only.
     Exchange,
-    /// Of one instant with another call of its process, and so not to be exchanged with its like.
+    /// Tied to another call of its process in the same instant, and so not interchangeable with identical calls.
     Bound,
 }
 
-/// The calls that are open at one place of the order, by slot and by kind.
+/// The calls that are open at one position in the moments, by slot and by kind.
 ///
-/// Invariant: exactly what follows from the moments before `at`, whichever way the window came there.
+/// Invariant: the contents depend only on `at`, not on the path by which the window got there.
 #[derive(Debug)]
 pub(crate) struct Window<B> {
     at: usize,
-    /// Which call each slot holds now; slots of completed calls keep what going back will need.
+    /// The call in each slot. A completed call stays in its slot, because moving backwards needs it.
     calls: Vec<CallId>,
     pub(crate) open: B,
     pub(crate) observations: B,
     pub(crate) traceless: B,
-    /// How many operations of unknown outcome were invoked so far, by place in `optional`.
+    /// The number of indeterminate operations invoked so far, for each class in `optional`.
     available: Vec<u32>,
-    /// The place of each class in `optional`.
+    /// The index of each class in `optional`.
     place: Vec<u32>,
     optional: Vec<ClassId>,
-    /// Classes of one optional call each, with the call of the same instant that must come first.
+    /// Single-call indeterminate classes, each with the tied call that must precede it.
     optional_after: Vec<(ClassId, CallId)>,
     /// Per call, which call its slot held before.
     before: Vec<CallId>,
     slots: Vec<u32>,
     kinds: Vec<Kind>,
-    /// What makes and needs each state, where they are few.
+    /// The producers and consumers of each state, if there are few states.
     pub(crate) supply: Option<Supply<B>>,
 }
 
@@ -70,7 +70,7 @@ impl<B: Mask> Window<B> {
                 }
             }
         }
-        // What another call of the same instant waits for must be linearized where it can be seen.
+        // The predecessor in a tie must be linearized explicitly, so that its successor can be ordered after it.
         for call in &problem.calls {
             if let Some(before) = call.after {
                 kinds[before.0 as usize] = Kind::Bound;
@@ -113,18 +113,18 @@ impl<B: Mask> Window<B> {
         self.kinds[call.0 as usize]
     }
 
-    /// How many classes have operations of unknown outcome, wherever they are invoked.
+    /// The number of classes with indeterminate operations, over the whole subhistory.
     pub(crate) fn offers(&self) -> usize {
         self.optional.len()
     }
 
-    /// One of those classes, and how many such operations of it were invoked so far.
+    /// The class at this index, and the number of its indeterminate operations invoked so far.
     #[inline]
     pub(crate) fn offer(&self, place: usize) -> (ClassId, u32) {
         (self.optional[place], self.available[place])
     }
 
-    /// How many operations of a class and of unknown outcome were invoked so far.
+    /// The number of indeterminate operations of a class invoked so far.
     pub(crate) fn available_of(&self, class: ClassId) -> u32 {
         match self.place.get(class.0 as usize) {
             Some(&place) if place != u32::MAX => self.available[place as usize],
@@ -132,7 +132,7 @@ impl<B: Mask> Window<B> {
         }
     }
 
-    /// The call that must be linearized before an operation of this class of unknown outcome may be.
+    /// The call that must be linearized before an indeterminate operation of this class.
     pub(crate) fn before_optional(&self, class: ClassId) -> Option<CallId> {
         self.optional_after
             .iter()
@@ -162,7 +162,7 @@ impl<B: Mask> Window<B> {
         }
     }
 
-    /// Goes to any place.
+    /// Moves to any position.
     pub(crate) fn go_to<M: Machine>(&mut self, problem: &Problem<M>, at: usize) {
         self.back_to(problem, at);
         while self.at < at {
@@ -170,7 +170,7 @@ impl<B: Mask> Window<B> {
         }
     }
 
-    /// Goes back to an earlier place.
+    /// Moves back to an earlier position.
     pub(crate) fn back_to<M: Machine>(&mut self, problem: &Problem<M>, at: usize) {
         while self.at > at {
             self.at -= 1;

@@ -2,31 +2,31 @@
 
 use crate::history::{History, Moments, OpId, Operation, Record};
 
-/// An operation by its place among those of its subhistory, in the order of their invocations.
+/// The index of an operation within its subhistory, in invocation order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Nth(pub(crate) u32);
 
-/// Operations of some moments, to be gone through more than once.
+/// The operations of a subhistory, arranged for repeated traversal.
 ///
-/// Those of one key lie far apart in a history, each on a page of its own, and whoever goes through them waits for memory at
-/// every one. So that this happens once, and for many of them at a time, what verdicts hang on is copied together.
+/// The records of one key are scattered through the history, so each access is a cache miss. Copying them together
+/// incurs those misses once, and lets them overlap.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Near<'a> {
     moments: &'a Moments<'a>,
-    /// Nothing if these are all operations of the history.
+    /// The operation ids, or `None` if the subhistory is the whole history in id order.
     ops: Option<&'a [OpId]>,
-    /// Nothing if they lie side by side already, or are too many to stay near.
+    /// The copied records, or `None` if they are already contiguous or too many to stay in the cache.
     records: Option<&'a [Record]>,
 }
 
-/// Room for what is copied, for one subhistory after another.
+/// Buffers for the copies, reused from one subhistory to the next.
 #[derive(Debug, Default)]
 pub(crate) struct Copies {
     ops: Vec<OpId>,
     records: Vec<Record>,
 }
 
-/// More moments than this do not stay near.
+/// The records of a subhistory with more moments than this would not stay in the cache.
 const WORTH_COPYING: usize = 64 * 1024;
 
 impl<'a> Near<'a> {
@@ -34,7 +34,7 @@ impl<'a> Near<'a> {
         let history = moments.history();
         room.ops.clear();
         room.ops.extend(moments.invoked());
-        // Within one instant they need not be numbered in their order.
+        // Within one instant, operation ids may differ from the event order.
         let is_itself = |(nth, op): (usize, &OpId)| op.0 as usize == nth;
         if room.ops.len() == history.len() && room.ops.iter().enumerate().all(is_itself) {
             return Near {

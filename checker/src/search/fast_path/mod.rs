@@ -1,13 +1,12 @@
 //! The fast path: a bounded search without compilation, which finds a linearization or gives up.
 //!
-//! For registers whose operations all read, write or exchange one of a few values, with few open at once. Such
-//! histories are by far the most, and nearly all of them are legal. The moves are those of the depth-first engine
-//! (see [`super::dfs`]), tried in the same order; but what is open is known by value, in one word each, what led
-//! to dead ends is remembered only roughly, and only the latest turnings are kept. Whatever that misses is left to
-//! the engines that come after: an order that was found is an order, and nothing else is ever claimed.
+//! It handles registers whose operations read, write or exchange a few distinct values, with few operations open at
+//! once. Most histories are like that, and nearly all of them are valid. The moves and their order are those of the
+//! depth-first search (see [`super::dfs`]). The differences: open calls are indexed by value in single-word masks,
+//! the cache of dead ends is lossy, and only the latest choice points are kept. It never reports a violation, so
+//! anything that it misses is left to the later searches.
 //!
-//! Which operation comes next nobody can foresee, a processor neither: the way from one moment to the next is the same
-//! whatever they are, but for what must be decided there.
+//! The next event is unpredictable, so the main loop avoids branches except where the search must make a choice.
 
 pub(super) mod locality;
 pub(super) mod register;
@@ -21,23 +20,23 @@ use locality::Nth;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RegisterOp {
     kind: Kind,
-    /// The value that it is about.
+    /// The value that it observes, expects or writes.
     value: u8,
-    /// What it leaves there, if it exchanges.
+    /// The value after an exchange. Equal to `value` for the other kinds.
     to: u8,
 }
 
-/// The order counts: the first two observe.
+/// The kind of a register operation. The order matters: the first two are the observations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 enum Kind {
-    /// The value is this.
+    /// Observes the value.
     Reads,
-    /// The value is another.
+    /// Observes that the register does not hold the value.
     Differs,
-    /// The value becomes this.
+    /// Writes the value.
     Writes,
-    /// The value becomes another one.
+    /// Replaces the value with a different one.
     Exchanges,
 }
 
@@ -48,22 +47,22 @@ const WRITES: usize = Kind::Writes as usize;
 const EXCHANGES: usize = Kind::Exchanges as usize;
 
 impl RegisterOp {
-    /// The value is this.
+    /// A read of `value`.
     pub(crate) fn reads(value: u8) -> RegisterOp {
         RegisterOp::of(Kind::Reads, value)
     }
 
-    /// The value is another.
+    /// An observation that the register does not hold `value`.
     pub(crate) fn differs(value: u8) -> RegisterOp {
         RegisterOp::of(Kind::Differs, value)
     }
 
-    /// The value becomes this.
+    /// A write of `value`.
     pub(crate) fn writes(value: u8) -> RegisterOp {
         RegisterOp::of(Kind::Writes, value)
     }
 
-    /// The first value becomes the second, another one.
+    /// A successful cas from `value` to a different value `to`.
     pub(crate) fn exchanges(value: u8, to: u8) -> RegisterOp {
         RegisterOp {
             kind: Kind::Exchanges,
@@ -81,19 +80,19 @@ impl RegisterOp {
     }
 }
 
-/// Values must have smaller numbers.
+/// The maximum number of distinct values.
 pub(crate) const VALUES: u32 = 64;
-/// So many operations may be open at once.
+/// The maximum number of operations open at once.
 const SLOTS: u32 = 64;
-/// Of operations of unknown outcome the first so many are considered.
+/// The number of indeterminate operations considered. Later ones are ignored.
 const UNKNOWN: usize = 64;
-/// So many turnings are kept, the latest ones.
+/// The number of recent choice points that are always kept.
 const TURNINGS: usize = 256;
-/// So many dead ends are remembered.
+/// The size of the dead-end cache.
 const DEAD_ENDS: usize = 512;
-/// So many moves may be made without getting further.
+/// The maximum number of moves without progress.
 const STUCK: u32 = 512;
-/// And so many moments be passed once more, and more for each that there is: turnings may lie far behind.
+/// The limit on moments revisited by backtracking: a base, plus (`PASSED_AGAIN_EACH`) an allowance per moment.
 const PASSED_AGAIN: usize = 1 << 16;
 const PASSED_AGAIN_EACH: usize = 16;
 
@@ -103,29 +102,29 @@ struct Call {
     slot: u8,
     /// The moment at which it completes.
     deadline: u32,
-    /// Since it is spare: how many steps had been taken by then.
+    /// The number of steps that had been taken when it became spare.
     spared: u32,
 }
 
-/// Something that happens: the number of a call twice, and whether it completes; or, marked, that an operation of
-/// unknown outcome was invoked.
+/// A packed event: a call number shifted left, with bit 0 set for a completion. If `OFFERED` is set, it is instead
+/// the invocation of the indeterminate operation with that number.
 type Moment = u32;
 const OFFERED: u32 = 1 << 31;
 
-/// Where the look stands.
+/// The current configuration of the search.
 #[derive(Clone, Copy, Debug)]
 struct Here {
     at: u32,
     value: u8,
     /// Open calls that have taken effect.
     done: u64,
-    /// Open calls that have not, but could have without a trace.
+    /// Open calls that have not taken effect, but could have with no observable effect.
     spare: u64,
-    /// Operations of unknown outcome that were not used.
+    /// Indeterminate operations that have been invoked and not used.
     unused: u64,
 }
 
-/// A place where several moves were possible.
+/// A configuration with untried moves, to which the search can backtrack.
 #[derive(Clone, Copy, Debug)]
 struct ChoicePoint {
     here: Here,
@@ -139,7 +138,7 @@ struct ChoicePoint {
 struct Moves {
     calls: u64,
     unknown: u64,
-    /// That the demanded call counts as done already.
+    /// Whether the demanded call may count as already linearized.
     spare: bool,
 }
 
@@ -150,36 +149,37 @@ enum Move {
     Unknown(u32),
 }
 
-/// The operations of one subhistory, as they are told, and then what is open where the look stands. Can be used for
-/// one subhistory after another, so that room need not be asked for at each.
+/// The operations of one subhistory and the state of the search over them. It is reused from one subhistory to the
+/// next, to avoid allocations.
 #[derive(Debug)]
 pub(crate) struct FastPath {
     calls: Vec<Call>,
-    /// The operations that the calls are.
+    /// The operation of each call.
     operations: Vec<Nth>,
-    /// Operations of unknown outcome.
+    /// The indeterminate operations.
     unknown: Vec<(RegisterOp, Nth)>,
     moments: Vec<Moment>,
     /// The numbers of calls that have not completed.
     waiting: Numbering,
     free: u64,
-    // From here on of the look itself.
+    // The remaining fields are the state of the search.
     open: u64,
-    /// Of those, by what they do.
+    /// The open slots, by kind of operation.
     kinds: [u64; KINDS],
-    /// And by what they have to do with each value.
+    /// The open slots, by value and kind.
     about: [[u64; KINDS]; VALUES as usize],
     /// The open call of each slot.
     slots: [u32; SLOTS as usize],
-    /// The steps taken: calls, and marked, operations of unknown outcome. Room for all of them, and one more.
+    /// The steps taken: call numbers, or indeterminate operations marked with `OFFERED`. Sized for all of them plus
+    /// one.
     steps: Vec<u32>,
-    /// How many there are.
+    /// The number of steps taken.
     taken: usize,
-    /// Calls that left no trace, with the number of steps before them.
+    /// The calls linearized with no observable effect, as (number of steps before it, call).
     traceless: Vec<(u32, u32)>,
     turnings: Vec<ChoicePoint>,
     dead_ends: Vec<u64>,
-    /// Whether any is remembered.
+    /// Whether `dead_ends` has any entry.
     failed: bool,
 }
 
@@ -207,7 +207,7 @@ impl Default for FastPath {
 }
 
 impl FastPath {
-    /// Forgets everything, and makes room for so many moments.
+    /// Resets the state and reserves capacity for `moments` moments.
     pub(crate) fn begin(&mut self, moments: usize) {
         self.calls.clear();
         self.calls.reserve(moments / 2 + 1);
@@ -229,7 +229,7 @@ impl FastPath {
         }
     }
 
-    /// An operation that must take effect is invoked. Says whether not too many are open.
+    /// Adds the invocation of a required operation. Returns `false` if too many operations are open.
     #[inline]
     pub(crate) fn invoked(&mut self, op: OpId, nth: Nth, deed: RegisterOp) -> bool {
         let slot = self.free.trailing_zeros();
@@ -243,8 +243,8 @@ impl FastPath {
         true
     }
 
-    /// An operation that must take effect is invoked and completes, with nothing in between. Where something else is open
-    /// nothing is noted, and the answer is no.
+    /// Adds a required operation that completes immediately after its invocation. If another operation is open,
+    /// adds nothing and returns `false`.
     #[inline]
     pub(crate) fn alone(&mut self, nth: Nth, deed: RegisterOp) -> bool {
         if self.free != u64::MAX {
@@ -267,7 +267,7 @@ impl FastPath {
         self.calls.len() as u32 - 1
     }
 
-    /// An operation completes, if it was invoked.
+    /// Adds the completion of an operation, unless its invocation was skipped.
     #[inline]
     pub(crate) fn completed(&mut self, op: OpId) {
         let Some(CallId(number)) = self.waiting.get(op) else {
@@ -279,7 +279,7 @@ impl FastPath {
         self.moments.push(number << 1 | 1);
     }
 
-    /// An operation of unknown outcome is invoked, which writes or exchanges.
+    /// Adds the invocation of an indeterminate write or exchange.
     pub(crate) fn offered(&mut self, nth: Nth, deed: RegisterOp) {
         if self.unknown.len() < UNKNOWN {
             self.moments.push(OFFERED | self.unknown.len() as u32);
@@ -287,7 +287,7 @@ impl FastPath {
         }
     }
 
-    /// An order of everything that must take effect, and of what helped with it.
+    /// Searches for a linearization of all required operations and any indeterminate ones that they need.
     pub(crate) fn look(&mut self, init: u8) -> Option<Vec<Nth>> {
         self.steps.resize(self.calls.len() + self.unknown.len() + 1, 0);
         let mut here = Here {
@@ -320,7 +320,8 @@ impl FastPath {
         Some(self.order())
     }
 
-    /// Passes moments until a call is demanded that has not taken effect: that one, or nothing at the end.
+    /// Advances to the next completion of a call that has not taken effect, and returns that call. `None` at the
+    /// end.
     #[inline]
     fn advance(&mut self, here: &mut Here) -> Option<u32> {
         let mut at = here.at as usize;
@@ -344,7 +345,7 @@ impl FastPath {
                 return Some(number);
             }
             self.turn(number, call);
-            // Invoked, what only observes takes effect if it can, and what would have no effect is spare.
+            // On invocation, an observation takes effect if it can, and a write of the current value becomes spare.
             let same = u64::from(value == here.value);
             let invoked = 1 - completes;
             let observed = u64::from(kind <= Kind::Differs) & (same ^ kind as u64) & invoked;
@@ -360,7 +361,7 @@ impl FastPath {
         None
     }
 
-    /// Passes calls that complete before anything else happens, as long as they are possible. Says what comes then.
+    /// Applies consecutive calls that overlap no other, as long as they are possible. Returns the next position.
     #[inline]
     fn pass_alone(&mut self, here: &mut Here, from: usize) -> usize {
         let mut at = from;
@@ -381,7 +382,7 @@ impl FastPath {
         at
     }
 
-    /// A call opens, or one that is open is so no more.
+    /// Toggles a call between open and closed.
     #[inline]
     fn turn(&mut self, number: u32, call: Call) {
         let Call { deed, slot, .. } = call;
@@ -392,14 +393,14 @@ impl FastPath {
         self.about[usize::from(deed.value)][kind] ^= bit;
     }
 
-    /// One more step.
+    /// Records a step.
     #[inline]
     fn step(&mut self, step: u32) {
         self.steps[self.taken] = step;
         self.taken += 1;
     }
 
-    /// Makes the best move. Nothing if there is none.
+    /// Makes the best move, or returns `None` if there is none.
     #[inline]
     fn go(&mut self, here: &mut Here, demanded: u32) -> Option<()> {
         let undone = self.open & !here.done;
@@ -425,7 +426,7 @@ impl FastPath {
         Some(())
     }
 
-    /// The best move that was not tried yet; afterwards it counts as tried.
+    /// Removes the best untried move from `moves` and returns it.
     fn choose(&self, here: &Here, demanded: u32, moves: &mut Moves) -> Option<Move> {
         let call = self.calls[demanded as usize];
         let own = 1u64 << call.slot;
@@ -474,8 +475,7 @@ impl FastPath {
                 moves.unknown &= !(1 << number);
                 continue;
             };
-            // Of several that lead to the same value one will do; the one that was invoked first is the least use
-            // to anybody else.
+            // Among those that produce the same value, trying the earliest-invoked one is enough.
             known |= 1 << to;
             let rank = (!enables(to, call.deed), number);
             best = Some(best.map_or(rank, |best| best.min(rank)));
@@ -486,7 +486,7 @@ impl FastPath {
         })
     }
 
-    /// Whether something that is open waits for a value that is not there now.
+    /// Whether `value` would enable an open call that has not taken effect.
     #[inline]
     fn lets(&self, here: &Here, value: u8) -> bool {
         let about = &self.about[usize::from(value)];
@@ -494,7 +494,7 @@ impl FastPath {
         possible & self.open & !here.done != 0
     }
 
-    /// Open calls that do the same as this one.
+    /// The open calls that are interchangeable with this one.
     #[inline]
     fn alike(&self, call: u32) -> u64 {
         let Call { deed, slot, .. } = self.calls[call as usize];
@@ -504,7 +504,7 @@ impl FastPath {
         }
     }
 
-    /// The one of these that completes first.
+    /// Of these slots, the one whose call completes first.
     #[inline]
     fn first(&self, slots: u64) -> u32 {
         let deadline = |slot: &u32| self.calls[self.slots[*slot as usize] as usize].deadline;
@@ -536,7 +536,7 @@ impl FastPath {
         };
         let undone = self.open & !here.done;
         here.value = deed.to;
-        // Right before a write anything may have been written; after an exchange, what is there.
+        // Any open write may have come right before a write. After an exchange, writes of the new value are no-ops.
         let (spare, steps) = match deed.kind {
             Kind::Writes => (self.kinds[WRITES], self.taken - 1),
             Kind::Exchanges => (self.about[usize::from(deed.to)][WRITES], self.taken),
@@ -546,7 +546,7 @@ impl FastPath {
         self.observe(here, undone);
     }
 
-    /// These could have taken effect without a trace after so many steps.
+    /// Marks these slots as spare: their calls could have taken effect unobserved after `steps` steps.
     #[inline]
     fn spare(&mut self, here: &mut Here, slots: u64, steps: u32) {
         for slot in bits(slots & !here.spare) {
@@ -555,7 +555,7 @@ impl FastPath {
         here.spare |= slots;
     }
 
-    /// Whatever of these only observes, and can, takes effect.
+    /// Linearizes the observations in `undone` that are possible now.
     #[inline]
     fn observe(&mut self, here: &mut Here, undone: u64) {
         let about = &self.about[usize::from(here.value)];
@@ -566,7 +566,7 @@ impl FastPath {
         }
     }
 
-    /// Goes back to the latest turning with a move that was not tried, and makes it.
+    /// Backtracks to the latest choice point with an untried move, and makes that move.
     fn turn_back(&mut self, at: u32) -> Option<Here> {
         let mut at = at;
         loop {
@@ -613,7 +613,7 @@ impl FastPath {
         self.dead_ends[place] == mark
     }
 
-    /// Steps and what left no trace, as one.
+    /// Merges the steps and the traceless calls into one linearization.
     fn order(&mut self) -> Vec<Nth> {
         let taken = |step: &u32| match step & OFFERED {
             0 => self.operations[*step as usize],
@@ -633,7 +633,7 @@ impl FastPath {
     }
 }
 
-/// Whatever left no trace was demanded soon after, so that none is far from its place.
+/// Insertion sort. Traceless calls complete soon after their position, so the list is nearly sorted.
 fn sort_nearly_sorted(all: &mut [(u32, u32)]) {
     for at in 1..all.len() {
         let one = all[at];
@@ -646,7 +646,8 @@ fn sort_nearly_sorted(all: &mut [(u32, u32)]) {
     }
 }
 
-/// Where a dead end is remembered, and by which mark. Two that share one cost a yes, never the verdict.
+/// The cache index and fingerprint of a configuration. A collision may hide a linearization from the fast path, but
+/// never changes the verdict.
 fn mark(here: &Here) -> (usize, u64) {
     let mut mark = u64::from(here.at) << 8 | u64::from(here.value);
     for part in [here.done, here.spare, here.unused] {
@@ -655,7 +656,7 @@ fn mark(here: &Here) -> (usize, u64) {
     ((mark >> 55) as usize % DEAD_ENDS, mark | 1)
 }
 
-/// Whether a value is what something waits for.
+/// Whether `value` is one that the operation needs in order to succeed.
 fn enables(value: u8, deed: RegisterOp) -> bool {
     match deed.kind {
         Kind::Reads | Kind::Exchanges => value == deed.value,
@@ -664,7 +665,7 @@ fn enables(value: u8, deed: RegisterOp) -> bool {
     }
 }
 
-/// The places of the bits that are set.
+/// The indexes of the set bits.
 fn bits(mut word: u64) -> impl Iterator<Item = u32> {
     std::iter::from_fn(move || {
         let bit = (word != 0).then(|| word.trailing_zeros())?;

@@ -7,7 +7,7 @@ use super::{FastPath, RegisterOp, VALUES};
 use crate::history::{Outcome, Word};
 use crate::model::{Function, RegisterRules, is_mismatch};
 
-/// An order that explains a subhistory, where a [`FastPath`] finds one.
+/// A linearization of a register subhistory, if the [`FastPath`] finds one.
 pub(crate) fn linearize_register(
     rules: &RegisterRules,
     near: &Near<'_>,
@@ -21,7 +21,7 @@ pub(crate) fn linearize_register(
     let mut values = Values::default();
     let init = match history.pool_word(&rules.init) {
         Some(init) => values.number(init)?,
-        // Then no operation names it.
+        // The initial value is not in the pool, so no operation mentions it.
         None => values.new_number()?,
     };
     fast_path.begin(moments.len());
@@ -50,7 +50,7 @@ pub(crate) fn linearize_register(
                 }
                 let current = details.and_then(|details| details.current.present());
                 match current.filter(|_| failed) {
-                    // It cannot have been.
+                    // An impossible result: a mismatch that found the expected value.
                     Some(current) if current == from => return None,
                     Some(current) => RegisterOp::reads(values.number(current)?),
                     None if failed => RegisterOp::differs(values.number(from)?),
@@ -79,22 +79,22 @@ pub(crate) fn linearize_register(
     fast_path.look(init)
 }
 
-/// Numbers for values, in the order in which they are met.
+/// Numbers values in order of first appearance.
 #[derive(Default)]
 struct Values {
     count: u8,
-    /// The numbers of small whole numbers, where they have one.
+    /// The numbers of small integers, indexed by value.
     small: Vec<u8>,
-    /// Those of all else.
+    /// The numbers of all other values.
     others: FxHashMap<Word, u8>,
 }
 
 const NONE: u8 = u8::MAX;
-/// Greater numbers are looked up.
+/// Integers from this value on go into the hash map.
 const SMALL: usize = 1 << 12;
 
 impl Values {
-    /// Nothing if there are too many, or if equal ones may have different words.
+    /// The number of a value. `None` if there are too many values, or if it is a pair, whose word is not unique.
     #[inline]
     fn number(&mut self, word: Word) -> Option<u8> {
         let small = word.as_small();

@@ -1,17 +1,17 @@
 //! Finds violations without a search: two or three operations that contradict each other.
 //!
-//! One pass over a subhistory finds them, whatever the rest of it holds. They speak of values that were there at
-//! most once, the beginning counted, whoever may have written them: those cannot come back. While such a value is
-//! there nothing else is, from before the first completion of an operation that wrote or saw it until after the
-//! last invocation of one. So these are illegal:
+//! One pass over a subhistory finds them, regardless of its other operations. The rules concern values that the
+//! register can have held at most once, counting the initial value and every possible writer. Such a value cannot
+//! return. So the register holds it throughout the interval from the first completion to the last invocation of the
+//! operations that wrote or observed it. These are therefore violations:
 //!
-//! - a value was seen that nobody wrote, or before anybody had asked to write it;
-//! - two cas took away the same value;
-//! - something left another value, or was told that the value is another, entirely within that time;
-//! - a cas was told that the value is another before there can have been another.
+//! - a value was observed that was never written, or before its write was invoked;
+//! - two cas operations replaced the same value;
+//! - entirely within that interval, an operation wrote or observed another value, or reported a mismatch;
+//! - a cas reported a mismatch with the initial value before any other value could have been written.
 //!
-//! Whatever is found here is a core like any other, and is made minimal, explained and checked as such. Nothing is
-//! found where operations add to what is there, or ask for revisions.
+//! A result is minimized, explained and verified like any other counterexample. The precheck does not apply to
+//! histories with appends or revisions.
 
 pub(crate) mod texts;
 
@@ -20,26 +20,26 @@ use super::problem::{CallId, Machine, Moment, NEVER, Need, Observes, Problem, Sh
 /// What is known of one value.
 #[derive(Clone, Debug)]
 struct Value {
-    /// How often it may have come to be, the beginning counted.
+    /// The number of times that the register may have taken this value, counting the initial value.
     times: u32,
-    /// When the first operation was invoked that may have written it.
+    /// The earliest invocation of an operation that may have written it.
     first_written: u32,
-    /// The operation that completed first of those that wrote or saw it.
+    /// The earliest-completing operation that wrote or observed it.
     first: Option<CallId>,
-    /// The one that was invoked last.
+    /// The latest-invoked operation that wrote or observed it.
     last: Option<CallId>,
-    /// The first that was known to take it away.
+    /// The first required cas that replaced it.
     taken: Option<CallId>,
 }
 
-/// A contradiction, as far as it goes.
+/// A candidate contradiction.
 struct Found {
-    /// Two cas on one value are told first: they are the cause of much else.
+    /// Whether it is two cas on one value. Those are reported first, because they cause many other anomalies.
     two_cas: bool,
     calls: Vec<CallId>,
 }
 
-/// The operations of the contradiction that shows first, if there is one.
+/// The operations of the earliest contradiction, if there is one.
 pub(crate) fn find<M: Machine>(problem: &Problem<M>) -> Option<Vec<CallId>> {
     let precheck = Precheck::new(problem)?;
     let mut found: Vec<Found> = Vec::new();
@@ -56,11 +56,11 @@ struct Precheck {
     values: Vec<Value>,
     spans: Vec<Span>,
     init: StateId,
-    /// When the first operation was invoked that may have made another value than the initial one.
+    /// The earliest invocation of an operation that may have written a value other than the initial one.
     first_change: u32,
 }
 
-/// What a call saw, what it was told not to be there, and what it left.
+/// The value that a call observed, the value that it failed to match, and the value after it.
 struct Said {
     saw: Option<StateId>,
     missed: Option<StateId>,
@@ -82,7 +82,7 @@ fn said<M: Machine>(problem: &Problem<M>, call: CallId) -> Option<Said> {
 }
 
 impl Precheck {
-    /// Nothing if some operation says nothing about values.
+    /// Returns `None` if some operation is not a plain read, write or cas.
     fn new<M: Machine>(problem: &Problem<M>) -> Option<Precheck> {
         let mut precheck = Precheck {
             values: Vec::new(),
@@ -104,11 +104,11 @@ impl Precheck {
                     precheck.first_change = precheck.first_change.min(span.invoked);
                 }
             }
-            // Of unknown outcome it may not have happened, and never completes.
+            // Skip indeterminate calls: they may not have happened, and they never complete.
             for about in [said.saw, makes].into_iter().flatten().filter(|_| known) {
                 precheck.note(about, call);
             }
-            // Whatever was not named has no entry yet.
+            // Make sure that every value mentioned has an entry.
             for named in [said.saw, said.missed].into_iter().flatten() {
                 precheck.value(named);
             }
@@ -156,7 +156,7 @@ impl Precheck {
         }
     }
 
-    /// Contradictions of one operation with the whole, and of two cas.
+    /// Finds impossible observations, and pairs of cas that replaced the same value.
     fn observations<M: Machine>(&self, problem: &Problem<M>, found: &mut Vec<Found>) {
         let mut values = self.values.clone();
         for number in 0..problem.calls.len() as u32 {
@@ -192,13 +192,13 @@ impl Precheck {
         }
     }
 
-    /// Operations entirely within the time in which another value was there.
+    /// Finds operations that lie entirely within an interval in which the register held a contradicting value.
     fn interruptions<M: Machine>(&self, problem: &Problem<M>, found: &mut Vec<Found>) {
         if self.values.iter().all(|value| value.times != 1) {
             return;
         }
-        // By the place of invocations from the end: which call completes first of all that were invoked from
-        // there on, and which of those that leave another value than that one.
+        // For each position, among the calls invoked from there on: the one that completes first, and the first to
+        // complete that leaves a different value than that one.
         let moments = problem.moments.len();
         let mut earliest: Vec<[Option<(u32, StateId, CallId)>; 2]> = vec![[None, None]; moments + 1];
         for at in (0..moments).rev() {
@@ -257,8 +257,8 @@ impl Precheck {
         }
     }
 
-    /// From when on a value was certainly there that was there only once, which operation says so, and which shows
-    /// that it still was much later.
+    /// For a value that the register held only once: the position from which it certainly held it, the call that
+    /// proves this (`None` for the initial value), and the latest-invoked call that wrote or observed it.
     fn time_of(&self, number: StateId, value: &Value) -> Option<(u32, Option<CallId>, CallId)> {
         let last = value.last.filter(|_| value.times == 1)?;
         if number == self.init {

@@ -1,16 +1,16 @@
 //! Finds violations of append-only string keys without a search.
 //!
-//! Whatever is read of such a text begins with what was read before, and ends with a piece that somebody appended. So
-//! these contradict each other, whatever else happened:
+//! Every read of such a string starts with all earlier reads and ends with an appended piece. So these are
+//! violations, whatever else happened:
 //!
-//! - a read that is not made of what had been asked to be appended by then, or shows a piece more often;
-//! - two reads of which neither begins with the other;
-//! - a read that shows less than one which had completed before it began;
-//! - a read that shows a piece without one whose append had completed before that of the piece was invoked; or a read
-//!   that began after an append had completed, and does not show its piece.
+//! - a read that does not consist of pieces whose appends had been invoked, or that has a piece too many times;
+//! - two reads of which neither is a prefix of the other;
+//! - a read that is shorter than one that completed before it began;
+//! - a read that has a piece but lacks another whose append completed before that piece's append was invoked;
+//! - a read that lacks the piece of an append that completed before the read began.
 //!
-//! The last two ask that the longest read can have been made of pieces in one way only, else nothing is said of them; and
-//! then a read that ends within one of these pieces contradicts it.
+//! The last two rules apply only if the longest read can be split into pieces in exactly one way. In that case, a
+//! read that ends in the middle of one of those pieces also contradicts the longest read.
 
 use rustc_hash::FxHashMap;
 
@@ -21,13 +21,13 @@ use crate::model::{Domain, Function};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Contradiction {
     pub(crate) operations: Vec<OpId>,
-    /// Whether any fewer of them would not do.
+    /// Whether the set is known to be minimal.
     pub(crate) minimal: bool,
 }
 
 const NEVER: usize = usize::MAX;
 
-/// A read that was answered.
+/// A completed read.
 #[derive(Clone, Copy)]
 struct Read<'h> {
     op: OpId,
@@ -47,16 +47,16 @@ struct Append {
 
 struct Texts<'h> {
     start: &'h [u8],
-    /// The shortest first.
+    /// The reads, shortest first.
     reads: Vec<Read<'h>>,
-    /// By what they append; each by invocation.
+    /// The appends of each piece, in invocation order.
     appends: FxHashMap<&'h [u8], Vec<Append>>,
 }
 
-/// More steps than this through the longest text are not made.
+/// The maximum number of steps spent on splitting the longest read into pieces.
 const MOST_STEPS: usize = 1 << 26;
 
-/// The contradiction that shows first, if a text is only appended to and read and there is one.
+/// The earliest contradiction, if the key is append-only and has one.
 pub(crate) fn find<D: Domain>(domain: &D, moments: &Moments<'_>) -> Option<Contradiction> {
     if !matches!(domain.name(), "kv" | "register" | "cas-register") {
         return None;
@@ -77,7 +77,7 @@ pub(crate) fn find<D: Domain>(domain: &D, moments: &Moments<'_>) -> Option<Contr
 }
 
 impl<'h> Texts<'h> {
-    /// Nothing where something else happens to the text, or nothing at all.
+    /// Returns `None` if the key has other operations than appends and reads, or lacks either kind.
     fn of(moments: &Moments<'h>, init: &'h Value) -> Option<Texts<'h>> {
         let start = match init {
             Value::Nil => "",
@@ -111,7 +111,7 @@ impl<'h> Texts<'h> {
                         Word::NIL => "",
                         word => history.pool.text(word)?,
                     };
-                    // A text of no pieces is one thing, and no text is another.
+                    // Nil and the empty string are different values.
                     if (record.output == Word::NIL) != (init.is_nil() && text.is_empty()) {
                         return None;
                     }
@@ -140,7 +140,8 @@ impl<'h> Texts<'h> {
         (!texts.appends.is_empty() && !texts.reads.is_empty()).then_some(texts)
     }
 
-    /// Reads that do not begin with what was there first, and pairs of which neither begins with the other.
+    /// Finds reads that do not start with the initial value, and pairs of reads of which neither is a prefix of the
+    /// other.
     fn strangers(&self, found: &mut Vec<(usize, Vec<OpId>)>) {
         for read in &self.reads {
             if !read.text.starts_with(self.start) {
@@ -155,7 +156,7 @@ impl<'h> Texts<'h> {
         }
     }
 
-    /// Reads that show less than one before them did.
+    /// Finds reads that are shorter than an earlier read.
     fn shrinking(&self, found: &mut Vec<(usize, Vec<OpId>)>) {
         let mut begins: Vec<&Read<'_>> = self.reads.iter().collect();
         begins.sort_unstable_by_key(|read| read.invoked);
@@ -175,7 +176,7 @@ impl<'h> Texts<'h> {
         }
     }
 
-    /// What the pieces say that the longest read is made of.
+    /// Finds contradictions by splitting the longest read into appended pieces.
     fn made_of_pieces(&self, found: &mut Vec<(usize, Vec<OpId>)>) {
         let longest = self.reads.last().expect("there are reads");
         if !longest.text.starts_with(self.start) {
@@ -188,7 +189,8 @@ impl<'h> Texts<'h> {
         if text.len().saturating_mul(lengths.len()) > MOST_STEPS {
             return;
         }
-        // From when on, at the earliest, everything before a place had been asked for; and the place before it.
+        // For each prefix length: the earliest time by which its pieces had all been invoked, and the previous
+        // boundary.
         let mut asked = vec![NEVER; text.len() + 1];
         let mut before = vec![Before::Nothing; text.len() + 1];
         asked[self.start.len()] = 0;
@@ -221,8 +223,8 @@ impl<'h> Texts<'h> {
             end = at;
         }
         pieces.reverse();
-        // Up to the end of one of these pieces there is one way only, too; a read that ends within one was made in
-        // another way, and cannot be of the same past.
+        // Each prefix that ends at a piece boundary also splits in only one way. A read that ends inside a piece
+        // was built from different pieces, so it contradicts the longest read.
         let mut ends = vec![false; text.len() + 1];
         ends[self.start.len()] = true;
         let mut end = self.start.len();
@@ -237,9 +239,10 @@ impl<'h> Texts<'h> {
         self.in_order(&pieces, &reads, found);
     }
 
-    /// The only pieces that the longest read can be made of, in their order; and the reads that fit, shortest first.
+    /// Checks the order of the appends, given the unique split of the longest read and the reads that end at its
+    /// boundaries, shortest first.
     fn in_order(&self, pieces: &[&[u8]], reads: &[&Read<'h>], found: &mut Vec<(usize, Vec<OpId>)>) {
-        // Of the reads from each on, the one that completed first.
+        // For each suffix of `reads`, the read that completed first.
         let mut first_to_show: Vec<&Read<'_>> = reads.to_vec();
         for at in (1..reads.len()).rev() {
             if first_to_show[at].completed < first_to_show[at - 1].completed {
@@ -250,7 +253,7 @@ impl<'h> Texts<'h> {
             let at = reads.partition_point(|read| read.text.len() < end);
             first_to_show.get(at).copied()
         };
-        // Of the reads from each on, the shortest, by invocation.
+        // For each suffix of the reads in invocation order, the shortest read.
         let mut later: Vec<&Read<'_>> = reads.to_vec();
         later.sort_unstable_by_key(|read| read.invoked);
         let mut least = later.clone();
@@ -269,7 +272,7 @@ impl<'h> Texts<'h> {
             end += piece.len();
             places.entry(piece).or_default().push((number, end));
         }
-        // More often than asked for, or not although it had been appended.
+        // Find pieces that appear more often than they were appended, or are missing after their append completed.
         let mut alone: Vec<(usize, usize, Append)> = Vec::new();
         for (piece, appends) in &self.appends {
             let there = places.get(piece).map_or(&[][..], Vec::as_slice);
@@ -297,7 +300,7 @@ impl<'h> Texts<'h> {
                 alone.push((append.completed, number, append));
             }
         }
-        // Of those that completed first, the one that stands last.
+        // For each prefix of these appends in completion order, the one whose piece comes last in the string.
         alone.sort_unstable_by_key(|&(completed, _, append)| (completed, append.op));
         for at in 1..alone.len() {
             let (completed, ..) = alone[at];
@@ -323,7 +326,7 @@ impl<'h> Texts<'h> {
     }
 }
 
-/// Where the piece before a place may begin.
+/// Where the piece that ends at some offset can begin.
 #[derive(Clone, Copy)]
 enum Before {
     Nothing,

@@ -16,18 +16,18 @@ use crate::history::OpId;
 use crate::search::budget::Meter;
 use crate::search::collections::by_points;
 
-/// How many configurations are kept at first. Each further attempt keeps half as many again.
+/// The initial beam width. Each retry multiplies it by 1.5.
 const WIDTH: f32 = 4.0;
-/// How many levels the first attempt goes back. Each further one goes back twice as far, up to a limit.
+/// The number of levels that the first retry backs up. Each further retry doubles it, up to a limit.
 const FIRST_RETREAT: usize = 32;
 const LONGEST_RETREAT: usize = 4096;
 const ATTEMPTS: i32 = 12;
 /// The cost of an indeterminate add, on the scale of [`Open::weight`].
 const OPTIONAL_COST: f32 = 5.0;
-/// How many choices of open adds are visited, and how many successors are made, for one configuration.
+/// Limits per configuration: choices of open adds visited, and successors generated.
 const MOST_VISITS: u32 = 4096;
 const MOST_SUCCESSORS: usize = 96;
-/// Each configuration counts its uses of each amount.
+/// The maximum number of distinct indeterminate amounts. Every configuration keeps a count for each.
 const MOST_AMOUNTS: usize = 128;
 
 /// Searches if the counter is of that kind and its reads overlap few adds. It never proves a history invalid.
@@ -70,7 +70,7 @@ pub(super) fn search(counter: &Counter, meter: &mut Meter<'_>) -> Option<Outcome
 
 /// The indeterminate adds that a configuration has used.
 struct Usage {
-    /// By amount.
+    /// The number used of each amount.
     counts: Vec<u32>,
     sum: i64,
     cost: f64,
@@ -88,7 +88,7 @@ struct Configuration {
 struct Successor {
     taken: u128,
     parent: u32,
-    /// What its further indeterminate adds cost, and where they are in `Beam::uses`.
+    /// The cost of the indeterminate adds that it newly uses. `uses` is their range in `Beam::uses`.
     cost: f32,
     uses: (u32, u32),
     optional_sum: i64,
@@ -105,25 +105,25 @@ struct Open {
     amount: i64,
     /// The logarithm of how many reads it can still wait for.
     weight: f32,
-    /// The sum of it and the untaken adds that complete after it.
+    /// The sum of its amount and those of the untaken adds that complete after it.
     onward: i64,
 }
 
 /// A partial choice among the untaken adds of a configuration.
 #[derive(Clone, Copy)]
 struct Choice {
-    /// The adds before this place are decided.
+    /// The index of the first undecided add.
     next: usize,
     rest: i64,
     /// Only adds invoked before this can be taken.
     horizon: u32,
-    /// A bit for each amount of which an add was left out; later adds of that amount would be no better.
+    /// A bit for each amount of which an add was skipped. Later adds of that amount would be no better.
     left_out: u64,
     taken: u128,
     weight: f32,
 }
 
-/// What all choices of one configuration share.
+/// The context shared by all choices of one configuration.
 struct Origin<'a> {
     parent: u32,
     usage: &'a Usage,
@@ -131,7 +131,7 @@ struct Origin<'a> {
     room: i64,
     /// Whether it may use more than one of them.
     combines: bool,
-    /// How many successors there may be when it is done.
+    /// The length of `Beam::successors` at which to stop.
     limit: usize,
 }
 
@@ -141,13 +141,13 @@ struct Beam<'a> {
     /// The indeterminate adds of each amount with their invocations, largest amount first.
     optional: Vec<(i64, Vec<(u32, OpId)>)>,
     configurations: Vec<Configuration>,
-    /// Those after `n` levels are from `ends[n]` to `ends[n + 1]`.
+    /// The configurations after `n` levels are `configurations[ends[n]..ends[n + 1]]`.
     ends: Vec<usize>,
 
     open: Vec<Open>,
     untaken: Vec<Open>,
     successors: Vec<Successor>,
-    /// Places in `optional`, and counts.
+    /// The indeterminate adds that successors use, as (index into `optional`, count).
     uses: Vec<(usize, u32)>,
     kept: FxHashSet<u128>,
     subsets: Subsets,
@@ -161,7 +161,7 @@ fn amount_bit(amount: i64) -> u64 {
 impl Beam<'_> {
     fn run(&mut self, meter: &mut Meter<'_>) -> Outcome {
         let levels = &self.levels.all;
-        // Where all configurations last failed, and how often they did.
+        // The deepest level at which all configurations failed, and the number of retries there.
         let (mut stuck, mut attempt): (usize, i32) = (0, 0);
         let mut moves = 0;
         while let Some(level) = levels.get(self.ends.len() - 2) {
@@ -194,7 +194,7 @@ impl Beam<'_> {
         Outcome::Legal(self.order())
     }
 
-    /// Appends the best successors of the last level's configurations, and returns how many there were in all.
+    /// Appends the best successors of the last level's configurations. Returns the work done, in moves.
     fn advance(&mut self, level: &Level, attempt: i32) -> usize {
         let (adds, open) = (&self.counter.adds.all, self.levels.open(level));
         let now = level.earliest / 2 + level.latest / 2;
@@ -256,7 +256,7 @@ impl Beam<'_> {
         1 + self.successors.len() / 8
     }
 
-    /// Makes the successors that extend a choice, taking the adds that complete first before the others.
+    /// Generates the successors that extend a choice, trying adds in order of completion.
     fn choose(&mut self, origin: &Origin<'_>, choice: Choice) {
         self.visits += 1;
         if choice.rest == 0 {
@@ -289,7 +289,7 @@ impl Beam<'_> {
         }
     }
 
-    /// Makes up the rest of a choice with indeterminate adds: with one if possible.
+    /// Covers the remaining sum of a choice with indeterminate adds, preferring a single one.
     fn fill(&mut self, origin: &Origin<'_>, choice: Choice) {
         let start = self.uses.len();
         let available = |at: usize| match &self.optional[at] {
@@ -328,11 +328,11 @@ impl Beam<'_> {
         }
     }
 
-    /// Makes a successor of a choice whose rest is the indeterminate adds from this place in `uses` on.
+    /// Adds a successor for a choice that is completed by the indeterminate adds in `self.uses[uses..]`.
     fn offer(&mut self, origin: &Origin<'_>, choice: Choice, uses: usize) {
         let mut cost = 0.0;
         for &(at, count) in &self.uses[uses..] {
-            // The last few of an amount cost more.
+            // An amount costs more when few adds of it are left.
             let unused = &self.optional[at].1[origin.usage.counts[at] as usize..];
             let left = unused
                 .iter()
@@ -351,7 +351,7 @@ impl Beam<'_> {
         });
     }
 
-    /// At most half of those that are kept have the same sum of indeterminate adds.
+    /// Keeps the best `width` successors. At most half of them may have the same sum of indeterminate adds.
     fn keep_best(&mut self, width: usize) {
         self.successors
             .sort_unstable_by(|one, other| other.score.total_cmp(&one.score));
@@ -392,7 +392,7 @@ impl Beam<'_> {
     /// The linearization that leads to a configuration of the last level.
     fn order(&self) -> Vec<OpId> {
         let (levels, adds) = (&self.levels.all, &self.counter.adds.all);
-        // Each add with its invocation and the level that it comes before; the completed ones first.
+        // Each add as (level that it precedes, invocation, operation). Completed adds come first.
         let mut placed: Vec<(u32, u32, OpId)> = adds.iter().map(|add| (0, add.invoked, add.op)).collect();
         let mut depth: usize = 0;
         for &at in &self.counter.adds.deadlines {

@@ -6,7 +6,7 @@ use super::operations::{Counter, Entry};
 use crate::search::collections::Violation;
 
 pub(super) fn find(counter: &Counter) -> Option<Violation> {
-    // Mirrored, a read that is too high is too low.
+    // With the signs negated, a read that is too high becomes one that is too low.
     too_low(counter, -1).or_else(|| match counter.only_grows {
         true => behind_an_earlier_read(counter),
         false => too_low(counter, 1),
@@ -43,7 +43,7 @@ fn too_low(counter: &Counter, sign: i64) -> Option<Violation> {
 /// In a counter that only grows: a read below an earlier read plus the adds between the two. The beginning counts as a
 /// read of 0.
 fn behind_an_earlier_read(counter: &Counter) -> Option<Violation> {
-    // Completed reads whose bounds exceed those of all earlier ones: when each completed, and by how much it does.
+    // Completed reads whose bound exceeds all earlier ones, as (completion time, excess).
     let mut steps: Vec<(u32, i64)> = Vec::new();
     let mut bound = 0;
     let mut reads = counter.reads.by_completion().peekable();
@@ -75,7 +75,7 @@ fn behind_an_earlier_read(counter: &Counter) -> Option<Violation> {
     None
 }
 
-/// The violation of a read that is too low, from the latest earlier read that shows it.
+/// The violation for a read that is too low, using the latest earlier read that proves it.
 fn from_the_latest_read(counter: &Counter, read: &Entry) -> Violation {
     let precedes = |entry: &&Entry| entry.completed < read.invoked;
     let mut adds = counter.adds.all.iter().rev().filter(precedes).peekable();
@@ -93,7 +93,8 @@ fn from_the_latest_read(counter: &Counter, read: &Entry) -> Violation {
     exceeding(&[read], between, read.value)
 }
 
-/// The reads, and as few of the adds as exceed a limit together. Adds of the same amount are interchangeable in it.
+/// A violation of the reads and the fewest adds whose sum exceeds `limit`. Adds of equal amount are
+/// interchangeable.
 fn exceeding(reads: &[&Entry], mut adds: Vec<&Entry>, limit: i64) -> Violation {
     adds.sort_by_key(|add| Reverse(add.value.abs()));
     let mut sum = 0;

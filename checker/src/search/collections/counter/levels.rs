@@ -6,7 +6,7 @@ use super::operations::Counter;
 
 /// The reads of one value.
 pub(super) struct Level {
-    /// Places in [`Levels::reads`].
+    /// The range in [`Levels::reads`].
     pub(super) reads: Range<usize>,
     /// The last invocation of a read of at most this value. Adds that completed before it are counted.
     pub(super) earliest: u32,
@@ -19,13 +19,13 @@ pub(super) struct Level {
     open: Range<usize>,
 }
 
-/// The place in the previous level of an add that was not open there.
+/// The previous-level index of an add that was not open in the previous level.
 pub(super) const NEW: u8 = u8::MAX;
 
 pub(super) struct Levels {
-    /// By value.
+    /// The levels, sorted by value.
     pub(super) all: Vec<Level>,
-    /// The places of the reads, by value.
+    /// The indexes of the reads, sorted by value.
     pub(super) reads: Vec<u32>,
     /// The average time from one read to the next.
     pub(super) read_interval: f32,
@@ -89,8 +89,8 @@ impl Levels {
         })
     }
 
-    /// The adds other than of 0 that may come before or after a level's reads, by completion: their places, and their
-    /// places in the previous level's list.
+    /// The nonzero adds that may come before or after a level's reads, in completion order. Each is (index of the
+    /// add, index in the previous level's list).
     pub(super) fn open(&self, level: &Level) -> &[(u32, u8)] {
         &self.open[level.open.clone()]
     }

@@ -17,7 +17,7 @@ pub(super) struct Entry {
 #[derive(Debug)]
 pub(super) struct Entries {
     pub(super) all: Vec<Entry>,
-    /// Their places, by completion.
+    /// Indexes into `all`, in completion order.
     pub(super) deadlines: Vec<u32>,
 }
 
@@ -50,7 +50,7 @@ impl Entries {
 pub(super) struct Counter {
     pub(super) adds: Entries,
     pub(super) reads: Entries,
-    /// Indeterminate adds other than of 0, by invocation.
+    /// Nonzero indeterminate adds, in invocation order.
     pub(super) optional: Vec<Entry>,
     /// Whether no amount is negative.
     pub(super) only_grows: bool,
@@ -110,7 +110,7 @@ impl Counter {
         })
     }
 
-    /// The places of the reads. If the counter only grows, this is an order in which they can take effect.
+    /// The indexes of the reads. If the counter only grows, they are in an order in which they can take effect.
     pub(super) fn read_order(&self) -> Vec<u32> {
         let mut order: Vec<u32> = (0..self.reads.all.len() as u32).collect();
         if self.only_grows {

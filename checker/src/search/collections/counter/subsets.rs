@@ -11,7 +11,7 @@ pub(super) struct Group {
     pub(super) after: Option<u32>,
 }
 
-/// What the groups from some place on can add up to: multiples of `divisor` from `low` to `high`.
+/// The sums that a suffix of the groups can reach: multiples of `divisor` from `low` to `high`.
 #[derive(Clone, Copy, Debug, Default)]
 struct Reach {
     low: i64,
@@ -22,7 +22,7 @@ struct Reach {
 /// The result of [`Subsets::advance`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// [`Subsets::chosen`] has the sum.
+    /// [`Subsets::chosen`] adds up to the target sum.
     Found,
     Working,
     Done,
@@ -74,7 +74,7 @@ impl Subsets {
         self.reach[0].high
     }
 
-    /// How many adds of each group are used; none of the groups beyond the end.
+    /// The number of adds chosen from each group. Groups beyond the end of the slice are unused.
     pub(super) fn chosen(&self) -> &[u32] {
         &self.chosen
     }
@@ -83,7 +83,7 @@ impl Subsets {
         (self.unreachable.capacity() * size_of::<(u32, i64)>()) as u64
     }
 
-    /// After a result, skips those that differ from it only in the groups from this place on.
+    /// After a result, skips those that differ from it only in the groups from index `place` on.
     pub(super) fn skip_from(&mut self, place: usize) {
         while self.chosen.len() > place {
             self.leave();

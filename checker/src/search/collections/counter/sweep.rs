@@ -28,21 +28,21 @@ pub(super) enum Mode {
 
 pub(super) enum Outcome {
     Legal(Vec<OpId>),
-    /// Every move failed. At most so many reads were linearized.
+    /// Every move failed. Holds the most reads that were linearized.
     Illegal(usize),
-    /// It gave up. At most so many reads were linearized.
+    /// The sweep gave up. Holds the most reads that were linearized.
     Stuck(usize),
-    /// A limit was reached, with so many completed operations linearized.
+    /// A limit was reached. Holds the number of completed operations linearized.
     Exhausted(Exhausted, usize),
 }
 
 /// Steps without linearizing a further read, after which a sweep gives up.
 const STEPS_WHEN_STUCK: u64 = 4_000_000;
-/// The general search is better at a counter that also decreases, unless it has only a few reads. A sweep of it gives up
-/// after so many steps, and so many more for each read that it has linearized.
+/// The step limit for a counter that also decreases: a base, plus an allowance per linearized read. The general
+/// search is better at such counters, unless they have only a few reads.
 const STEPS_WITH_DECREMENTS: (u64, u64) = (100_000, 200);
 const FEW_READS: usize = 8;
-/// So many steps take as long as a move of the general search.
+/// The number of steps that take as long as one move of the general search.
 const STEPS_PER_MOVE: u64 = 16;
 const STEPS_PER_LOOK: u64 = 1 << 15;
 
@@ -63,7 +63,7 @@ enum Stop {
 
 /// The entries that are not linearized, in a fixed order. Entries are restored in the reverse order of their removal.
 struct Remaining {
-    /// The previous and next place of each. The last pair is the head of the list.
+    /// The previous and next index of each entry. The last pair is the head of the list.
     links: Vec<(u32, u32)>,
 }
 
@@ -115,7 +115,7 @@ struct Class {
 #[derive(Clone, Copy, Debug)]
 enum Taken {
     Add(u32),
-    /// So many indeterminate adds of a class.
+    /// Indeterminate adds, as (class, count).
     Optional(u32, u32),
     Read(u32),
 }
@@ -133,7 +133,7 @@ enum Supply {
 struct Move {
     /// How many reads come before it.
     depth: usize,
-    /// It begins with so many of the adds that complete first.
+    /// The number of earliest-completing adds that it takes first.
     due: usize,
     /// Where its other operations begin in `Sweep::planned`. The last is the read.
     start: usize,
@@ -143,7 +143,7 @@ struct Sweep<'a> {
     counter: &'a Counter,
     mode: Mode,
     classes: Vec<Class>,
-    /// By add, its class.
+    /// The class of each add.
     class_of: Vec<u32>,
     /// The classes that have indeterminate adds, largest amount first.
     supplied: Vec<u32>,
@@ -155,7 +155,7 @@ struct Sweep<'a> {
     reads_in_order: Remaining,
     reads_by_completion: Remaining,
     trail: Vec<Taken>,
-    /// For each move that was made: where it begins in `trail`, and how many were tried in its place before.
+    /// For each move made: its start in `trail`, and the number of alternatives tried before it.
     made: Vec<(u32, u32)>,
     sum: i64,
     optional_sum: i64,
@@ -166,7 +166,7 @@ struct Sweep<'a> {
     planned: Vec<Taken>,
     failed: FxHashSet<u128>,
     furthest: usize,
-    /// How many completed operations were linearized at that depth.
+    /// The number of completed operations linearized at depth `furthest`.
     linearized: usize,
     steps: u64,
     progressed_at: u64,
@@ -320,7 +320,7 @@ impl<'a> Sweep<'a> {
         }
     }
 
-    /// Undoes the last move, and returns how many were tried in its place before.
+    /// Undoes the last move, and returns the number of alternatives tried before it.
     fn undo(&mut self) -> u32 {
         let (start, tried) = self.made.pop().expect("a move was made");
         while self.trail.len() > start as usize {
@@ -347,7 +347,7 @@ impl<'a> Sweep<'a> {
         tried
     }
 
-    /// Plans up to so many moves that are not known to fail.
+    /// Plans up to `wanted` moves that are not known to fail.
     fn plan(&mut self, wanted: usize, meter: &mut Meter<'_>) -> Result<(), Stop> {
         let (counter, first) = (self.counter, self.moves.len());
         let read = |at: u32| &counter.reads.all[at as usize];
@@ -398,7 +398,7 @@ impl<'a> Sweep<'a> {
         Ok(())
     }
 
-    /// Puts the moves from this one on in the order of a stack.
+    /// Reverses the moves from index `first` on, so that the first one planned is popped first.
     fn reverse_moves(&mut self, first: usize) {
         let [head, _, ..] = &self.moves[first..] else {
             return;
@@ -617,7 +617,7 @@ impl<'a> Sweep<'a> {
     }
 }
 
-/// See [`Sweep::room`]. A read leaves its value minus the adds that completed before it.
+/// Computes [`Sweep::room`]. The room at a read is its value minus the adds that completed before it.
 fn room(counter: &Counter, order: &[u32]) -> Vec<i64> {
     if !counter.only_grows {
         return Vec::new();
@@ -636,12 +636,12 @@ fn room(counter: &Counter, order: &[u32]) -> Vec<i64> {
     room
 }
 
-/// What identifies a configuration.
+/// The hash key of a configuration.
 fn key(fingerprint: u128, sum: i64) -> u128 {
     fingerprint.wrapping_add(scramble(0, sum as u64))
 }
 
-/// 128 pseudo-random bits for a number of some kind, by two rounds of SplitMix64.
+/// 128 pseudo-random bits for a (kind, number) pair, from two rounds of SplitMix64.
 fn scramble(kind: u64, number: u64) -> u128 {
     let half = |seed: u64| {
         let mut bits = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ seed.wrapping_mul(0xd1b5_4a32_d192_ed03);

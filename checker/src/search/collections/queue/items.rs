@@ -64,13 +64,13 @@ pub(super) enum Repeated {
 pub(super) const EMPTY: u32 = NEVER;
 
 pub(super) struct Queue {
-    /// Those of one element are together, by invocation.
+    /// The enqueues, grouped by element, each group in invocation order.
     pub(super) enqueues: Vec<End>,
-    /// By element, where its enqueues begin; then where the last end.
+    /// The start of each element's group in `enqueues`, followed by the end of the last group.
     pub(super) starts: Vec<u32>,
     /// Completed dequeues and the steps of completed drains, by invocation, with their elements.
     pub(super) dequeues: Vec<(End, u32)>,
-    /// The places in `dequeues` of those that returned an element, by completion.
+    /// The indexes of the `dequeues` that returned an element, in completion order.
     returning: Vec<u32>,
     /// By element, how often it was returned.
     counts: Vec<u32>,
@@ -143,13 +143,13 @@ impl Queue {
         &self.enqueues[self.starts[element] as usize..self.starts[element + 1] as usize]
     }
 
-    /// Whether the dequeue at this place is a step of a drain, and not its last.
+    /// Whether the dequeue at this index is a step of a drain, other than its last.
     pub(super) fn is_followed(&self, place: u32) -> bool {
         let next = self.dequeues.get(place as usize + 1);
         next.is_some_and(|(next, _)| next.op == self.dequeues[place as usize].0.op)
     }
 
-    /// The indeterminate dequeue or drain that can remove an element after so many others were removed.
+    /// The indeterminate dequeue or drain that can perform the `nth` unobserved removal, counting from 0.
     pub(super) fn removal(&self, nth: usize) -> End {
         let drain = self.unknown_drain.unwrap_or(End::MISSING);
         let dequeue = self
@@ -172,7 +172,7 @@ impl Queue {
         (0..self.counts.len() as u32).any(|element| self.is_repeated(element))
     }
 
-    /// Dequeues that returned one value more often than its enqueue had been invoked by then.
+    /// The dequeues of a value, if at some point it was returned more often than its enqueue had been invoked.
     pub(super) fn excess_dequeues(&self) -> Option<Vec<OpId>> {
         let dequeues = || self.returning.iter().map(|&at| self.dequeues[at as usize]);
         let mut returned = vec![0; self.counts.len()];
@@ -229,7 +229,7 @@ impl Queue {
         self.with_unmatched(items, unmatched, unknown)
     }
 
-    /// The same if each dequeue returned the enqueue at the given place.
+    /// Like [`Queue::items`], with each dequeue matched to the enqueue whose index `matching` gives.
     pub(super) fn matched_items(&self, matching: &[Option<u32>]) -> Vec<Item> {
         let mut items = self.empty_items(0);
         let mut left: Vec<Option<End>> = self.enqueues.iter().copied().map(Some).collect();
@@ -245,7 +245,7 @@ impl Queue {
         self.with_unmatched(items, unmatched.collect(), self.unknown.clone())
     }
 
-    /// An item without an element for each completed dequeue, and room for more.
+    /// An `Empty` item for each completed dequeue, with capacity for `more` items.
     fn empty_items(&self, more: usize) -> Vec<Item> {
         let mut items = Vec::with_capacity(self.dequeues.len() + more);
         items.extend(self.dequeues.iter().map(|&(dequeue, _)| Item {
@@ -286,7 +286,7 @@ impl Queue {
 pub(super) struct Occupied(Vec<(u32, u32)>);
 
 impl Occupied {
-    /// From stays that begin with the completion of an enqueue and end with the earliest point of its dequeue.
+    /// Merges the elements' stays, each from the completion of the enqueue to the earliest point of the dequeue.
     pub(super) fn by(stays: impl Iterator<Item = (u32, u32)>) -> Occupied {
         let mut stays: Vec<(u32, u32)> = stays.filter(|(from, to)| from < to).collect();
         stays.sort();

@@ -7,7 +7,7 @@ use super::items::{End, Item, Kind, Occupied};
 use crate::history::{NEVER, OpId};
 use crate::search::collections::by_points;
 
-/// The items in the order of one of their times, without those that lack it.
+/// The items sorted by one of their times. Items for which that time is `NEVER` are omitted.
 struct Ordered {
     times: Vec<(u32, u32)>,
     next: usize,
@@ -45,7 +45,7 @@ struct Ready<'a> {
     /// By item, how many of its conditions are unmet: its enqueue is invoked, the previous step of its drain is placed.
     unmet: Vec<u8>,
     empties: Vec<usize>,
-    /// By the invocation of their dequeues.
+    /// The ready elements, keyed by the invocation time of their dequeues.
     elements: BinaryHeap<Reverse<(u32, u32)>>,
 }
 

@@ -5,13 +5,14 @@
 //! grows with the concurrency instead of the queue's length. An operation can be taken if it was invoked before every
 //! remaining one that must follow it completed. Exchanging operations in a linearization shows that few moves suffice:
 //!
-//! - An empty dequeue goes as soon as it can.
-//! - Of the enqueues of a value, the one that completes first goes.
-//! - So does the dequeue, unless a drain depends on another one or an empty dequeue may lie between the two.
+//! - An empty dequeue is taken as soon as possible.
+//! - Among the enqueues of a value, the one that completes first is taken.
+//! - The same holds for dequeues, unless a drain depends on another one or an empty dequeue may lie between the
+//!   two.
 //! - An indeterminate dequeue removes only the element whose enqueue completes first.
 //!
 //! Indeterminate operations can explain almost anything for a while, and a depth-first search would use them up early.
-//! So the search goes on from the state that has matched the most dequeues for the fewest of them.
+//! So the search is best-first: it continues from the state with the most dequeues matched for the fewest of them.
 
 use std::collections::BinaryHeap;
 
@@ -25,15 +26,16 @@ use crate::search::budget::{Exhausted, Meter};
 
 /// The result of the search.
 pub(super) enum Matching {
-    /// For each of the queue's dequeues, the place of its enqueue unless it found the queue empty.
+    /// For each dequeue, the index of its enqueue, or `None` if it found the queue empty.
     Found(Vec<Option<u32>>),
     /// No order explains the operations that were invoked before this time.
     Impossible(u32),
-    /// A limit was reached after so many operations were matched.
+    /// A limit was reached. Holds the number of dequeues matched.
     Exhausted(Exhausted, usize),
 }
 
-/// The places of an enqueue and of a dequeue. An empty dequeue has no enqueue; an indeterminate one has no place.
+/// The indexes of an enqueue and a dequeue. An empty dequeue has no enqueue, and an indeterminate dequeue has no
+/// index.
 #[derive(Clone, Copy, Default)]
 struct Move {
     enqueue: Option<u32>,
@@ -53,13 +55,13 @@ struct State {
 
 /// The state in which nothing is taken.
 const START: u32 = 0;
-/// An indeterminate operation costs as much as at most so many matched dequeues gain.
+/// The maximum score penalty for an indeterminate operation, in matched dequeues.
 const HIGHEST_COST: f64 = 32.0;
-/// Listing the moves of a state takes about as long as so many moves of the general search.
+/// The cost of listing one state's moves, in moves of the general search.
 const STEPS_PER_STATE: u64 = 8;
 const STEPS_PER_LOOK: u64 = 512;
 
-/// A list of places from which entries are removed, and put back in the reverse order.
+/// A linked list of indexes. Removed entries must be restored in reverse order.
 struct Remaining {
     /// The list is circular, and its head is the last entry.
     next: Vec<u32>,
@@ -89,7 +91,7 @@ impl Remaining {
         self.previous[next as usize] = if is_there { place } else { previous };
     }
 
-    /// Puts an entry that is not in the list in the place of one that is.
+    /// Replaces `old`, which is in the list, with `new`, which is not.
     fn replace(&mut self, old: u32, new: u32) {
         self.previous[new as usize] = self.previous[old as usize];
         self.next[new as usize] = self.next[old as usize];
@@ -99,24 +101,24 @@ impl Remaining {
 
 struct Search<'a> {
     queue: &'a Queue,
-    /// By enqueue, its element.
+    /// The element of each enqueue.
     elements: Vec<u32>,
     /// By invocation: the completed enqueues, the next step of each completed dequeue or drain, and the empty dequeues.
     enqueues: Remaining,
     dequeues: Remaining,
     empties: Remaining,
-    /// By element, its indeterminate enqueues that are left, the first last.
+    /// Per element, the unused indeterminate enqueues, in reverse invocation order.
     optional: Vec<Vec<u32>>,
     /// How many indeterminate dequeues are taken.
     removals: usize,
     /// After each move, the latest invocation of a dequeue that is taken.
     dequeued: Vec<u32>,
-    /// A random number for each enqueue and then each dequeue, and the exclusive or of those that are taken: of
-    /// the completed operations, and of the indeterminate enqueues. They determine the rest of the state.
+    /// A random number for each enqueue and then each dequeue. `required_mark` is the XOR of those of the completed
+    /// operations taken, and `optional_mark` of the indeterminate enqueues taken. The two identify the state.
     marks: Vec<u128>,
     required_mark: u128,
     optional_mark: u128,
-    /// The work since the meter was last asked, in moves of the general search.
+    /// The work since the limits were last checked, in moves of the general search.
     steps: u64,
 }
 
@@ -127,7 +129,7 @@ pub(super) fn search(queue: &Queue, meter: &mut Meter<'_>) -> Matching {
     let score =
         |state: &State| (16.0 * (f64::from(state.matched) - cost * f64::from(state.indeterminate))) as i64;
     let (mut states, mut path, mut moves) = (vec![State::default()], Vec::new(), Vec::new());
-    // Whether a state is not postponed, its score, and its number: of equal ones the newest goes first.
+    // Entries are (not postponed, score, state number). Among equal scores, the newest state comes first.
     let mut open = BinaryHeap::from([(true, 0, START)]);
     let mut visited: FxHashSet<u128> = FxHashSet::default();
     // For each set of completed operations, the fewest indeterminate ones that it was taken with.
@@ -136,7 +138,7 @@ pub(super) fn search(queue: &Queue, meter: &mut Meter<'_>) -> Matching {
     while let Some((is_fresh, state_score, at)) = open.pop() {
         let state = states[at as usize];
         if search.steps >= STEPS_PER_LOOK {
-            // A table that grows is held twice for a moment.
+            // A growing table briefly needs memory for two copies.
             let bytes = 2 * (size_of::<State>() * states.capacity() + 16 * open.capacity())
                 + 4 * 16 * (visited.capacity() + cheapest.capacity());
             meter.reached(most_matched, queue.dequeues.len());
@@ -158,7 +160,7 @@ pub(super) fn search(queue: &Queue, meter: &mut Meter<'_>) -> Matching {
         if visited.contains(&fingerprint) {
             continue;
         }
-        // Another choice of as many indeterminate operations seldom helps, so it waits until nothing else is left.
+        // A different choice of as many indeterminate operations rarely helps, so postpone it to the end.
         if is_fresh && state.indeterminate > 0 {
             let fewest = cheapest.entry(search.required_mark as u64).or_insert(u32::MAX);
             if *fewest <= state.indeterminate {
@@ -219,7 +221,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Goes from the state at the end of `path` to another one.
+    /// Moves from the state at the end of `path` to `goal`, through their common ancestor.
     fn go_to(&mut self, states: &[State], path: &mut Vec<u32>, goal: u32) {
         let mut ahead = Vec::new();
         let mut next = goal;
@@ -326,7 +328,7 @@ impl<'a> Search<'a> {
         dequeue_deadline
     }
 
-    /// Makes a move, or takes back the last one.
+    /// Makes a move, or undoes the last one.
     fn set(&mut self, made: Move, is_taken: bool) {
         self.steps += 1;
         if is_taken {
@@ -373,8 +375,8 @@ impl<'a> Search<'a> {
     }
 }
 
-/// The remaining operations that were invoked before a deadline and before any of them completed, by completion; and the
-/// earliest of those times.
+/// The remaining operations that were invoked before `deadline` and before any of them completed, in completion
+/// order. Also returns the earliest of their completions and `deadline`.
 fn available(remaining: &Remaining, mut deadline: u32, end: impl Fn(u32) -> End) -> (Vec<u32>, u32) {
     let mut places = Vec::new();
     for place in remaining.iter() {

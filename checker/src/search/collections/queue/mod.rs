@@ -47,7 +47,7 @@ pub(super) fn decide(
     match violations::find(&items, is_fifo) {
         Some(violation) if is_exact && init.is_empty() => Decision::Illegal(violation),
         Some(violation) => Decision::Illegal(Violation::among(violation.operations)),
-        // It depends on the order of the steps of a drain.
+        // The violation depends on the order of the steps of a drain.
         None if is_exact => Decision::Illegal(Violation::among(timeline.required())),
         None if is_fifo => by_search(timeline, &queue, meter),
         None => Decision::Undecided,

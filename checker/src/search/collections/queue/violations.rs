@@ -49,7 +49,7 @@ impl<'a> Stays<'a> {
         covered.min_by_key(|item| item.dequeue.completed)
     }
 
-    /// Such a dequeue, with the elements that were present one after another.
+    /// The violation for an empty dequeue, with the elements whose stays cover its interval.
     fn covering(&self, items: &[Item], empty: &Item) -> Violation {
         let mut operations: Vec<Option<OpId>> = vec![empty.dequeue.op];
         let (mut time, mut unmatched) = (empty.dequeue.invoked, None);
@@ -78,7 +78,7 @@ fn overtaken(items: &[Item], stays: &Stays<'_>) -> Option<Violation> {
     Some(Violation::among(operations.into_iter().flatten()))
 }
 
-/// The same within one drain.
+/// Finds such a reordering within one drain.
 fn drained_out_of_order(items: &[Item]) -> Option<Violation> {
     let mut latest = 0;
     let overtaken = items.iter().find(|item| {

@@ -1,9 +1,9 @@
 //! Decides append-only string keys from the order that their reads show.
 //!
-//! A text that only grows is, at every read, a beginning of what it is later. So all reads are beginnings of the
-//! longest, and that one says what was appended, piece after piece. Where only one operation can have appended the
-//! next piece (by its text, and because reads that do not show it yet must be able to come before it, and reads
-//! that do after it), the order of all is forced, and it is a linearization or there is none.
+//! Every read of an append-only string is a prefix of its later values. So all reads are prefixes of the longest
+//! one, which shows the appended pieces in order. An append is a candidate for the next piece if its string
+//! matches, the reads without the piece can precede it, and the reads with the piece can follow it. If there is
+//! always just one candidate, the whole order is forced: either it is a linearization, or none exists.
 
 use std::collections::VecDeque;
 
@@ -92,8 +92,8 @@ pub(crate) fn decide(problem: &Problem<RegisterMachine>) -> Blocks {
             let Some(calls) = pieces.get_mut(&hash) else {
                 continue;
             };
-            // A piece may be appended as often as there are operations. Those that were, or that completed too early,
-            // are of no use any more; and they are sorted by invocation.
+            // Several operations may append the same piece; they are sorted by invocation. Discard those that were
+            // already used or completed too early.
             while let Some(call) = calls.front().map(|call| call.0 as usize)
                 && (appended[call] || spans[call].completed <= latest[at])
             {
@@ -116,7 +116,7 @@ pub(crate) fn decide(problem: &Problem<RegisterMachine>) -> Blocks {
         let Some((call, end)) = found else {
             return Blocks::Illegal;
         };
-        // A read that ends within the piece saw what cannot have been.
+        // A read cannot end in the middle of a piece.
         if reads[at + 1..end].iter().any(|reads| !reads.is_empty()) {
             return Blocks::Illegal;
         }
@@ -148,7 +148,7 @@ pub(crate) fn decide(problem: &Problem<RegisterMachine>) -> Blocks {
     }
 }
 
-/// The lengths of pieces, the least first; nothing if they are many.
+/// The distinct piece lengths in ascending order, or `None` if there are too many.
 fn lengths(pieces: &FxHashMap<TextHash, VecDeque<CallId>>) -> Option<Vec<usize>> {
     let mut lengths: Vec<usize> = pieces.keys().map(|piece| piece.length() as usize).collect();
     lengths.sort_unstable();
@@ -156,7 +156,7 @@ fn lengths(pieces: &FxHashMap<TextHash, VecDeque<CallId>>) -> Option<Vec<usize>>
     (lengths.len() <= MOST_LENGTHS).then_some(lengths)
 }
 
-/// With pieces of more lengths than this, the search decides.
+/// With more distinct piece lengths than this, the general search is used instead.
 const MOST_LENGTHS: usize = 64;
 
 fn sorted(calls: &[CallId], spans: &[Span]) -> Vec<CallId> {
