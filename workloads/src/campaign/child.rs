@@ -20,47 +20,47 @@ use crate::runner::signals::TerminationSignals;
 
 use super::results::{Results, Verdict};
 
-/// How long what a program said may take to arrive after its end.
-const LAST_WORDS: Duration = Duration::from_secs(2);
-/// What a run may take beside its load and its check: a cluster that starts slowly, heals, is read.
-const BESIDE_THE_LOAD: Duration = Duration::from_secs(240);
+/// How long to wait for a child's remaining output after it exits.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time allowed in addition to the load and the check, for cluster startup, healing and final reads.
+const OVERHEAD: Duration = Duration::from_secs(240);
 
-/// Starts runs, one after another. From its making on, Ctrl-C is ours to heed.
+/// Starts runs as child processes, one at a time. Creating it installs the handler for Ctrl-C.
 ///
-/// A run sits in a process group of its own: a terminal's Ctrl-C reaches us alone, and we pass it on. It dies
-/// with us, even by SIGKILL.
+/// Each run has its own process group, so a terminal's Ctrl-C reaches only this process, which forwards it. A run is
+/// killed when this process dies, even by SIGKILL.
 #[derive(Debug)]
 pub struct Attempts {
     program: PathBuf,
-    /// Variables that runs get besides ours.
+    /// Additional environment variables for the runs.
     env: BTreeMap<String, String>,
     runtime: Runtime,
-    /// How many signals came that ask us to end.
+    /// The number of termination signals received.
     signals: watch::Receiver<u32>,
 }
 
-/// A run that is over.
+/// A finished run.
 #[derive(Debug)]
 pub struct Ran {
-    /// How it exited; none where it was killed, by us after its time or by another.
+    /// The exit code; `None` if the run was killed by a signal, for example after a timeout.
     pub code: Option<i32>,
-    /// Its folder, where it came to making one.
+    /// The run's directory, if it created one.
     pub folder: Option<PathBuf>,
-    /// What it found, where it came to a verdict.
+    /// The run's results, if it reached a verdict.
     pub results: Option<Results>,
-    /// The last thing that it said to its standard error, else to its output.
+    /// The last line of its standard error, or else of its standard output.
     pub last_words: String,
-    /// How long it took in all.
+    /// The total wall-clock time.
     pub took: Duration,
 }
 
 impl Ran {
-    /// What came of it.
+    /// The verdict, from the exit code and the results.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
         match (self.code, &self.results) {
             (Some(0), Some(_)) => Verdict::Valid,
-            // A violation is one, whether its results could be written or not.
+            // A violation counts even if its results could not be written.
             (Some(1), _) => Verdict::Illegal,
             (Some(2), Some(found)) if found.doubts.is_empty() => {
                 Verdict::Unknown(vec![found.sentence.clone()])
@@ -81,11 +81,11 @@ impl Ran {
 /// How long a run with such limits may take before it counts as hung.
 #[must_use]
 pub fn bound(load: Duration, check: Duration) -> Duration {
-    load + check + BESIDE_THE_LOAD
+    load + check + OVERHEAD
 }
 
 impl Attempts {
-    /// Begins to heed signals.
+    /// Installs the signal handlers.
     ///
     /// # Errors
     /// When signals cannot be caught.
@@ -93,7 +93,7 @@ impl Attempts {
         Self::of(std::env::current_exe().context("cannot find the path of this program")?)
     }
 
-    /// The same with a program that behaves like ours.
+    /// Like [`Attempts::new`], but runs `program` instead of the current executable.
     fn of(program: PathBuf) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -102,10 +102,10 @@ impl Attempts {
             .context("cannot start the async runtime")?;
         let (count, signals) = watch::channel(0);
         let _within = runtime.enter();
-        let mut wishes = TerminationSignals::hear()?;
+        let mut termination_signals = TerminationSignals::hear()?;
         runtime.spawn(async move {
             loop {
-                wishes.next().await;
+                termination_signals.next().await;
                 count.send_modify(|count| *count += 1);
             }
         });
@@ -122,21 +122,21 @@ impl Attempts {
         Self { env, ..self }
     }
 
-    /// Whether somebody asked us to end.
+    /// Whether a termination signal was received.
     #[must_use]
     pub fn interrupted(&self) -> bool {
         *self.signals.borrow() > 0
     }
 
-    /// Whether a run counts for nothing because somebody asked us to end. One that had found a violation counts.
+    /// Whether a run must be discarded because of a termination signal. A run that found a violation is kept.
     #[must_use]
     pub fn cut_short(&self, ran: &Ran) -> bool {
         self.interrupted() && ran.verdict() != Verdict::Illegal
     }
 
-    /// Runs `workloads` with these arguments; its runs go to `store`, which nobody else may use meanwhile. A run
-    /// that takes longer than `bound` is killed. Signals that come meanwhile are passed on, and the run ends in
-    /// its own way. `said` hears every line of its output.
+    /// Runs `workloads` with these arguments and the results directory `store`, which no other process may use
+    /// meanwhile. The run is killed if it takes longer than `bound`. Signals are forwarded, so that it can shut down
+    /// cleanly. `said` is called with each line of its standard output.
     ///
     /// # Errors
     /// When the program cannot be started or waited for.
@@ -159,7 +159,7 @@ impl Attempts {
         start: Option<Duration>,
         said: impl FnMut(&str),
     ) -> Result<Ran> {
-        // What an earlier run left must not be taken for this one's.
+        // Remove the links to an earlier run, so that it is not mistaken for this one.
         for link in ["latest", "current"].map(|name| store.join(name)) {
             match fs::remove_file(&link) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -211,7 +211,7 @@ impl Attempts {
             .args(arguments)
             .arg("--store")
             .arg(store)
-            // The nodes are built already; a run of its own must not build them again.
+            // The nodes are already built, so the child must not build them again.
             .env_remove("CARGO")
             .envs(&self.env)
             .stdin(Stdio::null())
@@ -222,7 +222,7 @@ impl Attempts {
         let owner = getpid();
         let die_with_us = move || {
             set_pdeathsig(Signal::SIGKILL)?;
-            // We may be gone already.
+            // The parent may have exited before the death signal was set.
             if getppid() != owner {
                 return Err(Errno::ESRCH.into());
             }
@@ -231,14 +231,14 @@ impl Attempts {
         // SAFETY: between fork and exec only prctl and getppid are called, which are safe there; nothing is
         // allocated and no lock is taken.
         unsafe { command.pre_exec(die_with_us) };
-        // The signal comes when the *thread* ends that started the run: this is the caller's, who waits here.
+        // The death signal is sent when the spawning *thread* exits. That is the caller's thread, which blocks here.
         let mut child = command.spawn()?;
         let pid = child
             .id()
             .and_then(|id| i32::try_from(id).ok())
             .map(Pid::from_raw);
-        let mut out = Told::new(child.stdout.take());
-        let mut errors = Told::new(child.stderr.take());
+        let mut out = OutputLines::new(child.stdout.take());
+        let mut errors = OutputLines::new(child.stderr.take());
         let mut signals = self.signals.clone();
         let mut passed_on = 0;
         let (mut last, mut last_error) = (String::new(), String::new());
@@ -262,7 +262,7 @@ impl Attempts {
                 () = &mut deadline => (passed_on, true),
             };
             let Some(pid) = pid else { continue };
-            // A run that is gone already needs no signal.
+            // Errors are ignored below: a run that has already exited needs no signal.
             if late {
                 let has_started = || {
                     ["current", "latest"]
@@ -294,17 +294,17 @@ impl Attempts {
                 last_error = line;
             }
         };
-        // Who holds the pipe open beyond the run's end is not waited for.
-        let _ = tokio::time::timeout(LAST_WORDS, rest).await;
+        // Another process may keep the pipe open after the run has exited, so the wait is limited.
+        let _ = tokio::time::timeout(DRAIN_TIMEOUT, rest).await;
         let words = [last_error, last].into_iter().find(|line| !line.is_empty());
         Ok((status.code(), words.unwrap_or_else(|| "no output".to_owned())))
     }
 }
 
-/// Lines that a program says, until it says no more or what is no text.
-struct Told<Pipe>(Option<Lines<BufReader<Pipe>>>);
+/// The lines of a child's output, up to the end of the stream or the first invalid UTF-8.
+struct OutputLines<Pipe>(Option<Lines<BufReader<Pipe>>>);
 
-impl<Pipe: AsyncRead + Unpin> Told<Pipe> {
+impl<Pipe: AsyncRead + Unpin> OutputLines<Pipe> {
     fn new(pipe: Option<Pipe>) -> Self {
         Self(pipe.map(|pipe| BufReader::new(pipe).lines()))
     }
@@ -313,7 +313,7 @@ impl<Pipe: AsyncRead + Unpin> Told<Pipe> {
         self.0.is_some()
     }
 
-    /// The next line that is not empty; none at the end.
+    /// The next non-empty line, or `None` at the end.
     async fn next(&mut self) -> Option<String> {
         loop {
             match self.0.as_mut()?.next_line().await {
@@ -330,7 +330,8 @@ pub(super) mod tests {
     use super::*;
     use std::os::unix::fs::PermissionsExt;
 
-    /// A program of these lines of shell, which finds its arguments in `$@` and its store in `$store`.
+    /// A fake `workloads` that runs this shell script, with its arguments in `$@` and its results directory in
+    /// `$store`.
     pub(crate) fn program(folder: &Path, script: &str) -> Attempts {
         let path = folder.join("program");
         let text = format!("#!/bin/sh\nfor store; do :; done\n{script}\n");
@@ -361,7 +362,7 @@ pub(super) mod tests {
             ran.folder,
             Some(fs::canonicalize(store.join("t/1")).expect("there"))
         );
-        // What another run left is not taken for this one's.
+        // An earlier run's results are not mistaken for this one's.
         let attempts = program(folder.path(), "echo no TUN here >&2; exit 255");
         let ran = attempts.run(&[], &store, BOUND, |_| {}).expect("it ran");
         assert_eq!(

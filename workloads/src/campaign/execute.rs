@@ -1,5 +1,5 @@
-//! The one loop over many runs. A [`Strategy`] chooses each run from the results so far; the [`Executor`] starts it,
-//! shows its progress, keeps to the time budget and handles Ctrl-C.
+//! The loop shared by all commands with many runs. A [`Strategy`] chooses each run from the results so far. The
+//! [`Executor`] starts it, shows its progress, enforces the time budget and handles Ctrl-C.
 
 use std::fs::{self, File};
 use std::io::{IsTerminal, Write, stderr, stdout};
@@ -41,7 +41,7 @@ pub(crate) struct Job {
     pub(crate) arguments: Vec<String>,
     /// How much of the budget must be left for it to start.
     pub(crate) estimate: Duration,
-    /// When it counts as hung and is killed.
+    /// The time after which it counts as hung and is killed.
     pub(crate) timeout: Duration,
     /// A file for its standard output.
     pub(crate) log: Option<PathBuf>,

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Entries of one kind on disk, after a first line that says what they have in common.
+/// An append-only file of JSON entries. Its first line is the edition that all entries share.
 #[derive(Debug)]
 pub struct Journal<Entry> {
     path: PathBuf,
@@ -17,7 +17,7 @@ pub struct Journal<Entry> {
 }
 
 impl<Entry: Serialize + DeserializeOwned> Journal<Entry> {
-    /// Opens or begins the journal at `path`, and holds it until dropped. A line that a kill cut short is dropped.
+    /// Opens or creates the journal at `path`, and locks it until dropped. A truncated last line is discarded.
     ///
     /// # Errors
     /// When it cannot be read or written, is in use, or begins with another edition.
@@ -44,7 +44,7 @@ impl<Entry: Serialize + DeserializeOwned> Journal<Entry> {
         })
     }
 
-    /// Forgets what is there.
+    /// Empties the journal at `path`.
     ///
     /// # Errors
     /// When it is in use, or cannot be written.
@@ -52,16 +52,16 @@ impl<Entry: Serialize + DeserializeOwned> Journal<Entry> {
         hold(path)?.set_len(0).with_context(|| path.display().to_string())
     }
 
-    /// What is there.
+    /// The entries, oldest first.
     #[must_use]
     pub fn entries(&self) -> &[Entry] {
         &self.entries
     }
 
-    /// Keeps an entry; it is on disk when this returns.
+    /// Appends an entry, which is on disk when this returns.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// When the entry cannot be written.
     pub fn keep(&mut self, entry: Entry) -> Result<()> {
         append(&mut self.file, &self.path, &entry)?;
         self.entries.push(entry);
@@ -74,7 +74,7 @@ pub(crate) fn open_to_append(path: &Path) -> Result<File> {
     opened.with_context(|| format!("cannot open {}", path.display()))
 }
 
-/// Reads a file. A last line that a kill left incomplete is cut off, so that it does not join the next.
+/// Reads a file, and truncates an incomplete last line so that the next entry starts on a line of its own.
 pub(crate) fn whole_lines(file: &mut File, path: &Path) -> Result<String> {
     let at = || format!("cannot read {}", path.display());
     let mut bytes = Vec::new();
@@ -111,7 +111,7 @@ pub(crate) fn append(file: &mut File, path: &Path, entry: &impl Serialize) -> Re
         .with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Opens the file for us alone.
+/// Opens the file with an exclusive lock.
 fn hold(path: &Path) -> Result<File> {
     let at = || path.display().to_string();
     let file = open_to_append(path)?;

@@ -8,17 +8,17 @@ use super::Results;
 use crate::record::folder::{folders, is_run};
 use crate::record::results::Validity;
 
-/// Valid runs whose small files stay; the oldest go first.
+/// The number of valid runs whose small files are kept. The oldest are deleted first.
 const VALID_RUNS: usize = 50;
 
-/// Takes what is large out of a valid run's folder: its history, and the folders of its nodes. Verdict, report
-/// and settings stay.
+/// Deletes the large files of a valid run: its history and its nodes' directories. The verdict, report and settings are
+/// kept.
 pub(super) fn lighten(run: &Path) {
     let Ok(entries) = fs::read_dir(run) else { return };
     for entry in entries.flatten() {
         let path = entry.path();
         let directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
-        // What cannot be removed stays; the next run is none the worse for it.
+        // Errors are ignored: leftover files do not affect the next run.
         if directory {
             let _ = fs::remove_dir_all(path);
         } else if entry.file_name() == "history.jsonl" {
@@ -34,16 +34,16 @@ pub(super) fn drop_data(run: &Path) {
     }
 }
 
-/// Removes the oldest of these valid runs where they are more than a few.
+/// Removes the oldest of these valid runs, keeping the last [`VALID_RUNS`].
 pub(super) fn thin_out(valid: &[PathBuf]) {
-    // Those before a removed one were removed by earlier calls.
+    // Stop at the first missing run: earlier calls have removed all older ones.
     for old in valid.iter().rev().skip(VALID_RUNS).take_while(|old| old.exists()) {
         let _ = fs::remove_dir_all(old);
     }
 }
 
-/// Removes the runs in `store` that nobody knows: those that a kill cut short. What is no run stays, and so does one that
-/// found a violation before it could be noted.
+/// Removes the runs in `store` that are not `known`, which a killed command left incomplete. Keeps directories that are
+/// not runs, and runs that found a violation before they could be recorded.
 pub(super) fn sweep(store: &Path, known: &BTreeSet<PathBuf>) {
     let unknown = folders(store).into_iter().flat_map(|test| folders(&test));
     for run in unknown.filter(|run| !known.contains(run) && is_run(run)) {

@@ -1,12 +1,12 @@
 //! The machinery for many runs, shared by `hunt`, `soak`, `matrix`, `reduce`, `scorecard` and `controls`.
 //!
 //! One loop (`execute.rs`) starts the runs that a command's strategy chooses. Each run is a child process
-//! ([`Attempts`]), so that nothing of one reaches into the next, and is written to a [`Journal`] as soon as it ends, so
-//! that a killed command resumes. A run that Ctrl-C interrupted is deleted; the same command repeats it.
+//! ([`Attempts`]), which isolates it from the next. It is written to a [`Journal`] as soon as it ends, so that a killed
+//! command can resume. A run that Ctrl-C interrupted is deleted; the same command repeats it.
 //!
 //! Invariants:
-//! - What was not run is not counted, and nothing that ended without a verdict counts as passed.
-//! - A journal holds runs of the same programs with the same settings only; others are refused, not mixed in.
+//! - Only finished runs are counted, and a run without a verdict never counts as passed.
+//! - All runs in a journal have the same programs and settings. Opening it with others is an error.
 //! - A run that did not pass keeps all its files.
 
 mod child;
@@ -45,17 +45,17 @@ use crate::cluster::binary::sha256;
 use crate::config::{RunConfig, RunOptions, Settings};
 use crate::system::{Bindings, SystemSpec};
 
-/// What the runs of one journal have in common.
+/// The settings and programs that all runs of one journal share.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edition {
-    /// The settings in words, all but the seed.
+    /// The settings as strings, without the seed.
     pub settings: Vec<String>,
-    /// SHA-256 of every program that takes part and of what it is started with, or an image's id, by name.
+    /// By name, the SHA-256 of each program involved and of the files that it is started with, or an image id.
     pub programs: BTreeMap<String, String>,
 }
 
 impl Edition {
-    /// What these runs have in common; builds the nodes' program where cargo runs us, so that no run has to.
+    /// The edition of these runs. Under cargo, this builds the nodes' program once, so that no run has to.
     ///
     /// # Errors
     /// When a program is missing or cannot be built.
@@ -72,7 +72,7 @@ impl Edition {
         programs.insert("workloads".to_owned(), sha256(&std::env::current_exe()?)?);
         for config in configs {
             config.system.require_file("a command with many runs")?;
-            // Two files may be of one store, in two versions.
+            // Two files may describe two versions of one system.
             let file = config.system.file.as_ref().map(|file| file.display().to_string());
             let name = format!("{}'s program", file.unwrap_or_else(|| config.system.name.clone()));
             if programs.contains_key(&name) {
@@ -87,12 +87,13 @@ impl Edition {
     }
 }
 
-/// Endings of programs that are made of several files.
+/// File extensions of scripts, which may import other files.
 const SCRIPTS: [&str; 6] = ["js", "lua", "pl", "py", "rb", "sh"];
 
-/// What else decides how the nodes of a user's own store behave: its file, and those that the command names, with the
-/// scripts beside a script and what is in a folder. Where that begins with `python3` or `java`, the store is in them, and
-/// where it is a shell's, in the words of its script, which may have gone to the file's own folder first.
+/// The other files that determine how a user's system behaves: its system file, the files and directories that its
+/// commands name, and the scripts next to a named script. If a command starts with `python3` or `java`, these files are
+/// the actual program. A shell script is split into words, and relative paths are resolved against the system file's
+/// directory.
 fn files(system: &SystemSpec) -> Vec<PathBuf> {
     let here = system.here.as_deref().unwrap_or(Path::new("/"));
     let params = system.params.iter();
@@ -112,7 +113,7 @@ fn files(system: &SystemSpec) -> Vec<PathBuf> {
     let named = named.filter(|path| own || path.is_absolute());
     let named = named.filter_map(|path| here.join(path).canonicalize().ok());
     let named = named.flat_map(|path| match path.is_dir() {
-        // Where the file itself lies is said often, and means nothing more; and what lies elsewhere may be anybody's.
+        // Only subdirectories count. Commands often name the file's own directory, and one outside it may be unrelated.
         true if path.starts_with(&root) && path != root => within(&path),
         false if path.is_file() => with_its_kind(&path),
         _ => Vec::new(),
@@ -123,10 +124,10 @@ fn files(system: &SystemSpec) -> Vec<PathBuf> {
     files
 }
 
-/// Of a folder so many files are looked at.
+/// The maximum number of files taken from one directory tree.
 const MOST_FILES: usize = 1000;
 
-/// The files of a folder and of those in it, the first ones by name.
+/// The readable files in a directory tree, in a fixed order, up to [`MOST_FILES`].
 fn within(folder: &Path) -> Vec<PathBuf> {
     let (mut files, mut folders) = (Vec::new(), vec![folder.to_owned()]);
     while let Some(folder) = folders.pop()
@@ -136,7 +137,7 @@ fn within(folder: &Path) -> Vec<PathBuf> {
         let mut entries: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
         entries.sort();
         for path in entries {
-            // A link may lead back.
+            // Do not follow symbolic links, which may form a cycle.
             match path.symlink_metadata() {
                 Ok(meta) if meta.is_dir() => folders.push(path),
                 Ok(meta) if meta.is_file() && std::fs::File::open(&path).is_ok() => files.push(path),
@@ -148,7 +149,7 @@ fn within(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// A file, and of a script those beside it that it may import.
+/// A file and, if it is a script, the sibling scripts with the same extension, which it may import.
 fn with_its_kind(path: &Path) -> Vec<PathBuf> {
     let mut files = vec![path.to_owned()];
     let ending = path.extension().and_then(|ending| ending.to_str());
@@ -157,7 +158,7 @@ fn with_its_kind(path: &Path) -> Vec<PathBuf> {
         let alike = beside
             .map(|entry| entry.path())
             .filter(|file| file.extension().is_some_and(|other| other == ending));
-        // What we may not read, the store may not either.
+        // Skip unreadable files: the system under test cannot read them either.
         files.extend(alike.filter(|file| file.is_file() && std::fs::File::open(file).is_ok()));
     }
     files

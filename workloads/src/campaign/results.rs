@@ -2,17 +2,17 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What came of a run.
+/// The verdict of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Verdict {
-    /// It found a violation.
+    /// The run found a violation.
     Illegal,
-    /// It found none.
+    /// The run found no violation.
     Valid,
-    /// It cannot say, for these reasons.
+    /// The run is inconclusive, for these reasons.
     Unknown(Vec<String>),
-    /// There is no verdict: the harness failed, with these last words.
+    /// The harness failed with this message, so there is no verdict.
     Broken(String),
 }
 

@@ -1,4 +1,4 @@
-//! The record of a finished run, the totals of many, and the exit code that they amount to.
+//! The record of a finished run, the totals over many runs, and the resulting exit code.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -8,29 +8,29 @@ use serde::{Deserialize, Serialize};
 use super::{Ending, Ran, Results, Verdict};
 use crate::config::Settings;
 
-/// A run that was made.
+/// A finished run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Trial {
-    /// The arguments of `workloads`; what tells one run from another.
+    /// The arguments of `workloads`, which identify the run.
     pub arguments: Vec<String>,
     /// The seed.
     pub seed: u64,
-    /// What came of it.
+    /// The run's verdict.
     pub verdict: Verdict,
-    /// What the violation was called.
+    /// The name of the violation, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub anomaly: Option<String>,
-    /// What was said of it.
+    /// The one-line explanation of the verdict.
     pub sentence: String,
-    /// How long the load had lasted when it was found, in seconds; where nothing was found, how long it lasted.
+    /// Seconds of load until the violation was found, or the whole duration of the load if there was none.
     pub load_s: f64,
     /// How many operations the history has.
     pub operations: u64,
-    /// How long the whole run took, start and end of the cluster included, in seconds.
+    /// The duration of the whole run, including cluster startup and shutdown, in seconds.
     pub wall_s: f64,
     /// The command that repeats the run.
     pub again: String,
-    /// Its folder, from that of all runs.
+    /// The run's directory, relative to the directory of all runs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub folder: Option<PathBuf>,
 }
@@ -53,13 +53,14 @@ impl Trial {
         }
     }
 
-    /// Whether this second result of a task takes the place of its first: only a violation does, or the report of one.
+    /// Whether this second result of a task replaces the `first`. It does only if it adds a violation, or the report of
+    /// one.
     pub(super) fn replaces(&self, first: &Self) -> bool {
         let adds_report = first.folder.is_none() && self.folder.is_some();
         self.verdict == Verdict::Illegal && (first.verdict != Verdict::Illegal || adds_report)
     }
 
-    /// The trial in a line.
+    /// A one-line summary.
     #[must_use]
     pub fn line(&self) -> String {
         let verdict = self.verdict.describe(self.anomaly.as_deref());
@@ -70,25 +71,25 @@ impl Trial {
     }
 }
 
-/// How many runs ended how.
+/// The number of runs with each verdict.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Tally {
     /// Runs that passed.
     pub valid: usize,
     /// Runs that found a violation.
     pub illegal: usize,
-    /// Runs that are no evidence.
+    /// Runs that were inconclusive.
     pub unknown: usize,
-    /// Runs without a verdict: the harness failed, or the store did not start.
+    /// Runs without a verdict: the harness failed, or the system did not start.
     pub broken: usize,
     /// Violations by name.
     pub anomalies: BTreeMap<String, usize>,
-    /// What all took together, in seconds.
+    /// The total duration of all runs, in seconds.
     pub took_s: f64,
 }
 
 impl Tally {
-    /// Counts.
+    /// Counts the trials by verdict.
     pub fn of<'a>(trials: impl IntoIterator<Item = &'a Trial>) -> Self {
         let mut tally = Self::default();
         for trial in trials {
@@ -106,14 +107,14 @@ impl Tally {
         tally
     }
 
-    /// How many there were.
+    /// The total number of runs.
     #[must_use]
     pub fn runs(&self) -> usize {
         self.valid + self.illegal + self.unknown + self.broken
     }
 
-    /// The worst verdict of all: 1 where one run is illegal, else 255 where one has no verdict, else 2 where one
-    /// is unknown, nothing was run or somebody ended it, else 0. A budget that is used up changes nothing.
+    /// The exit code of the worst verdict: 1 if a run is invalid; otherwise 255 if one has no verdict; otherwise 2 if
+    /// one is unknown, nothing ran or the command was interrupted; otherwise 0. An exhausted budget does not affect it.
     #[must_use]
     pub fn exit_code(&self, ending: &Ending) -> u8 {
         if self.illegal > 0 {
@@ -127,7 +128,7 @@ impl Tally {
         }
     }
 
-    /// The tally in a line.
+    /// A one-line summary.
     #[must_use]
     pub fn line(&self) -> String {
         let runs = self.runs();
@@ -154,7 +155,7 @@ impl Tally {
     }
 }
 
-/// A length of time as people say it.
+/// Formats a duration, such as `3 min 05 s`.
 fn span(seconds: f64) -> String {
     let whole = seconds.round() as u64;
     match (whole / 3600, whole / 60 % 60, whole % 60) {
@@ -168,7 +169,7 @@ fn span(seconds: f64) -> String {
 pub(super) mod tests {
     use super::*;
 
-    /// A trial that ended so.
+    /// A trial with this verdict.
     pub(crate) fn trial(seed: u64, verdict: Verdict) -> Trial {
         Trial {
             arguments: vec!["run".into(), "--seed".into(), seed.to_string()],

@@ -22,7 +22,7 @@ use crate::{runner, serve};
 /// The log filter if `RUST_LOG` is not set. FUSE logs an error when a killed node leaves a request behind.
 const QUIET: &str = "warn,fuser=off";
 
-/// Why a command came to no result.
+/// Why a command failed.
 enum Failure {
     /// Bad arguments or input.
     Input(anyhow::Error),
@@ -65,7 +65,7 @@ pub fn main() -> ExitCode {
         Ok(command) => execute(command),
         Err(error) if error.use_stderr() => Err(Failure::Input(anyhow::anyhow!(one_line(&error)))),
         Err(help) => {
-            // A reader that has gone is no failure.
+            // A closed pipe is not an error.
             let _ = help.print();
             Ok(0)
         }

@@ -31,7 +31,7 @@ pub struct ExportArgs {
 /// paths.
 ///
 /// # Errors
-/// When there is no run, its history cannot be read or said in EDN, or the files cannot be written.
+/// When there is no run, its history cannot be read or represented in EDN, or the files cannot be written.
 pub fn run(args: &ExportArgs) -> Result<u8> {
     let history = args.run.join("history.jsonl");
     if !history.is_file() {
@@ -76,8 +76,8 @@ fn write_history(history: Explicit, target: &Path) -> Result<()> {
     Ok(())
 }
 
-/// JSON as EDN: names of fields become keywords where EDN can write them so, `valid` is `:valid?`, and the word
-/// of an unknown verdict is a keyword, as in Jepsen.
+/// Displays JSON as EDN. Field names become keywords where possible. As in Jepsen, `valid` becomes `:valid?`, and an
+/// unknown verdict becomes `:unknown`.
 struct Edn<'a>(&'a Value);
 
 impl std::fmt::Display for Edn<'_> {
@@ -109,7 +109,7 @@ impl std::fmt::Display for Edn<'_> {
     }
 }
 
-/// A field's name: a keyword in Lisp's spelling, or a string where it is no symbol.
+/// A field name as a kebab-case keyword, or as a string if it is not a valid symbol.
 fn keyword(name: &str) -> String {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-_.*+!?".contains(c);
     if name.starts_with(|c: char| c.is_ascii_alphabetic()) && name.chars().all(plain) {

@@ -12,9 +12,9 @@ use crate::config::{RunArgs, RunOptions};
 
 /// The flags of `run` that the search must set itself.
 const RESERVED: [&str; 6] = ["plan", "ops", "at_once", "seed", "keep_going", "discard_data"];
-/// Those that select the system and the results directory; the search never varies them.
+/// The flags that select the system and the results directory; the search never varies them.
 const GENERAL: [&str; 3] = ["system", "bug", "store"];
-/// Those that it varies, so that their defaults do not apply.
+/// The flags that the search varies, so their defaults do not apply.
 const VARIED: [&str; 10] = [
     "workload",
     "time_limit",
@@ -101,7 +101,7 @@ impl HuntFlags {
     }
 }
 
-/// Those of `flags` that were typed, as they were typed.
+/// The `flags` that were given on the command line, with their raw values.
 fn typed(matches: &ArgMatches, flags: &[Arg]) -> Flags {
     let value = |flag: &Arg| {
         let id = flag.get_id().as_str();

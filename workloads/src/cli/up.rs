@@ -18,15 +18,15 @@ use crate::record::folder::{RunDir, is_run};
 use crate::system::planted_bugs::Bug;
 use crate::system::{DriverKind, System, SystemSpec};
 
-/// How long a cluster may take to end.
-const PATIENCE: Duration = Duration::from_secs(15);
-/// How long a node may take to say that it is ready.
-const ASKING: Duration = Duration::from_secs(2);
-/// Held by whoever has a cluster to play with in a store.
+/// How long a cluster may take to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+/// The timeout of a readiness request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+/// The lock file that the supervisor of a cluster holds in the results directory.
 const LOCK: &str = "up.lock";
-/// How long a cluster that is ending may still hold it.
-const LEAVING: Duration = Duration::from_secs(2);
-/// What the supervisor says when its cluster is ready.
+/// How long a stopping cluster may still hold the lock.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+/// The line that the supervisor prints when its cluster is ready.
 const READY: &str = "ready";
 
 /// Flags of `up`.
@@ -55,7 +55,7 @@ pub struct UpArgs {
     pub store: PathBuf,
 }
 
-/// Starts a cluster and leaves a supervisor behind that ends it on `down`; prints a line per node.
+/// Starts a cluster, and prints a line per node. A supervisor process keeps running until `down` stops it.
 ///
 /// # Errors
 /// When a cluster is running already, or this one does not come up.
@@ -80,7 +80,7 @@ pub(super) fn start(args: &UpArgs, system: &SystemSpec) -> Result<()> {
             running.system
         );
     }
-    // Built here, where cargo can show what it does.
+    // Build here, so that cargo's output reaches the terminal.
     Binary::of(system, args.bug.map(|bug| bug.name))?;
     if args.foreground {
         return supervise(args, system);
@@ -89,7 +89,7 @@ pub(super) fn start(args: &UpArgs, system: &SystemSpec) -> Result<()> {
     std::fs::create_dir_all(&args.store)
         .with_context(|| format!("cannot create the results directory {}", args.store.display()))?;
     let log = args.store.join("up.log");
-    // Another that comes up at once has its words in it too.
+    // Append, because a concurrent `up` writes to the same log.
     let errors = File::options()
         .create(true)
         .append(true)
@@ -109,7 +109,7 @@ pub(super) fn start(args: &UpArgs, system: &SystemSpec) -> Result<()> {
     let lines = BufReader::new(supervisor.stdout.take().expect("just piped")).lines();
     for line in lines.map_while(Result::ok) {
         if line == READY {
-            // From elsewhere it is not found by itself.
+            // The suggested commands need explicit paths for a non-default results directory.
             let (mut store, mut cluster) = (String::new(), String::new());
             if args.store != Path::new("store") {
                 store = format!(" --store {}", args.store.display());
@@ -128,19 +128,19 @@ pub(super) fn start(args: &UpArgs, system: &SystemSpec) -> Result<()> {
     bail!("{}", said.trim().trim_start_matches("workloads: "))
 }
 
-/// Tells a supervisor that nobody waits at its terminal.
+/// The environment variable that tells a supervisor to detach from the terminal.
 const DETACHED: &str = "ORDEAL_DETACHED";
 
 fn supervise(args: &UpArgs, system: &SystemSpec) -> Result<()> {
     let detached = std::env::var_os(DETACHED).is_some();
     if detached {
-        // A session of its own: the terminal may close.
+        // Start a new session, so that the supervisor survives when the terminal closes.
         nix::unistd::setsid().context("cannot leave the terminal's session")?;
     }
     let owner = std::process::id();
     let binary = Binary::of(system, args.bug.map(|bug| bug.name))?;
     let seat = cluster::enter()?;
-    // Whoever asks whether a cluster runs finds one only once it does: two may come up at once.
+    // A cluster can be found only once it runs, so a lock must keep two from starting at once.
     let _taken = take(&args.store)?;
     let dir = RunDir::create(
         &args.store,
@@ -153,7 +153,7 @@ fn supervise(args: &UpArgs, system: &SystemSpec) -> Result<()> {
             nodes: usize::from(args.nodes),
             dir: &dir,
             seed: 0,
-            // A fresh cluster for playing has real disks and true clocks.
+            // A cluster for manual testing uses real disks and real clocks.
             faults: &[],
             owner,
         },
@@ -176,17 +176,17 @@ fn supervise(args: &UpArgs, system: &SystemSpec) -> Result<()> {
     ended
 }
 
-/// Takes a store for a cluster to play with, until the file is dropped.
+/// Locks a results directory for one cluster, until the returned file is dropped.
 fn take(store: &Path) -> Result<File> {
     std::fs::create_dir_all(store)
         .with_context(|| format!("cannot create the results directory {}", store.display()))?;
     let path = store.join(LOCK);
     let file = File::create(&path).with_context(|| format!("cannot write {}", path.display()))?;
-    let deadline = Instant::now() + LEAVING;
+    let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
         match file.try_lock() {
             Ok(()) => return Ok(file),
-            // One that `down` has ended is a moment behind it.
+            // A supervisor that `down` has just stopped releases the lock a moment later.
             Err(TryLockError::WouldBlock) if Instant::now() < deadline => {
                 std::thread::sleep(Duration::from_millis(20));
             }
@@ -203,18 +203,18 @@ fn take(store: &Path) -> Result<File> {
     }
 }
 
-/// Whether a cluster has taken a store.
+/// Whether a cluster holds the lock of this results directory.
 fn is_taken(store: &Path) -> bool {
     let tried = File::open(store.join(LOCK)).map(|file| file.try_lock_shared());
     matches!(tried, Ok(Err(TryLockError::WouldBlock)))
 }
 
-/// Prints where the nodes are, then waits to be told to end.
+/// Prints the nodes' addresses, then waits for a termination signal.
 async fn serve(cluster: &Cluster, system: &System) -> Result<()> {
     use tokio::signal::unix::{SignalKind, signal};
     let mut terminate = signal(SignalKind::terminate()).context("cannot catch SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot catch Ctrl-C")?;
-    let client = cluster.client(system, ASKING)?;
+    let client = cluster.client(system, REQUEST_TIMEOUT)?;
     cluster.wait_ready(system, &client).await?;
     cluster.set_up(system, &client).await?;
     cluster.council(system, &client);
@@ -233,10 +233,10 @@ async fn serve(cluster: &Cluster, system: &System) -> Result<()> {
     Ok(())
 }
 
-/// Ends the cluster that is running.
+/// Stops the running cluster.
 ///
 /// # Errors
-/// When there is none, or it does not end.
+/// When no cluster is running, or it does not stop.
 pub fn down(store: &Path) -> Result<()> {
     let (folder, file) = find(store)?;
     if is_run(&folder) {
@@ -247,7 +247,7 @@ pub fn down(store: &Path) -> Result<()> {
             file.owner
         );
     }
-    // Its number in the file may be another process's here: in a container they are others.
+    // The process id in the file may be from another PID namespace, such as a container's, so ask the socket.
     let owner = Client::connect(&folder)?.owner().with_context(|| {
         let number = file.owner;
         format!(
@@ -257,12 +257,12 @@ pub fn down(store: &Path) -> Result<()> {
     })?;
     kill(owner, Signal::SIGTERM)
         .with_context(|| format!("cannot stop process {owner}, which owns the cluster"))?;
-    let deadline = Instant::now() + PATIENCE;
-    // Nobody may wait for it, so that its number stays.
+    let deadline = Instant::now() + STOP_TIMEOUT;
+    // The owner may remain as a zombie, so watch its file and its socket instead of its process id.
     while folder.join(nemesis::cluster_file::FILE_NAME).exists() || Client::connect(&folder).is_ok() {
         if Instant::now() > deadline {
             bail!(
-                "process {owner} is still running after {PATIENCE:?}; stop it and its cluster with kill -9 \
+                "process {owner} is still running after {STOP_TIMEOUT:?}; stop it and its cluster with kill -9 \
                  {owner}"
             );
         }
@@ -279,7 +279,7 @@ pub fn down(store: &Path) -> Result<()> {
 /// Shows the cluster that is running.
 ///
 /// # Errors
-/// When there is none.
+/// When no cluster is running.
 pub fn status(store: &Path) -> Result<()> {
     let (folder, file) = find(store)?;
     let answer = Client::connect(&folder)?.ask(&Question::Status)?;
@@ -309,7 +309,7 @@ pub fn status(store: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The running cluster of a store: its folder and its description. What a killed owner left is taken away.
+/// The directory and description of the running cluster. Removes the cluster file that a killed owner left behind.
 fn find(store: &Path) -> Result<(PathBuf, ClusterFile)> {
     let none = || {
         format!(

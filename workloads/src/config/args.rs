@@ -27,7 +27,7 @@ pub enum ClusterKind {
     Docker,
 }
 
-/// Parses `--cluster`. `compose` and `kubernetes` are [`ClusterKind::Docker`], with the user's containers in place of ours.
+/// Parses `--cluster`. `compose` and `kubernetes` map to [`ClusterKind::Docker`], and use the user's own containers.
 fn cluster_kind() -> impl TypedValueParser<Value = ClusterKind> {
     let compose =
         PossibleValue::new("compose").help("The containers of your own --compose-file; needs the same");

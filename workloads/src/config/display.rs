@@ -10,7 +10,7 @@ use crate::generator::{Arrivals, KeyChoice, Pace};
 
 use crate::system::quoted;
 
-/// The checker's patience where nobody names one; as the command line has it.
+/// The default of `--check-limit`; must match the command line's.
 const CHECK_LIMIT: Duration = Duration::from_secs(60);
 
 /// The serialisable shape of a [`Settings`]: `test.toml`.
@@ -55,7 +55,7 @@ struct TestFile<'a> {
 }
 
 impl Settings {
-    /// Every setting by name, in the order in which people read them.
+    /// Every setting by name, in display order.
     pub(crate) fn settings(&self) -> Vec<(String, String)> {
         let faults = match &self.plan {
             Some((path, plan)) => format!("{} from the plan {}", plan.steps.len(), path.display()),
@@ -134,7 +134,7 @@ impl Settings {
             .collect()
     }
 
-    /// The later flags that have a value, by name.
+    /// The flags of `RunOptions` that have a value, by name.
     pub(super) fn options(&self) -> impl Iterator<Item = (&'static str, String)> {
         let values = [
             ("consistency", self.consistency.clone()),
@@ -154,17 +154,17 @@ impl Settings {
 
     /// The command that repeats the run.
     pub(crate) fn again(&self) -> String {
-        // People go on from where they are; and what is below that folder may be carried elsewhere with it.
+        // Make paths relative to the working directory, so that the command still works if that directory is moved.
         let here = std::env::current_dir().unwrap_or_default();
         let from_here = |word: &String| match Path::new(word).strip_prefix(&here) {
             Ok(path) if !path.as_os_str().is_empty() => quoted(&path.to_string_lossy()),
             _ => quoted(word),
         };
         let words: Vec<String> = self.arguments().iter().map(from_here).collect();
-        // Where cargo did not start us, its package need not be there.
+        // Suggest cargo only if it started this process; otherwise the source may not be available.
         let program = match std::env::var_os("CARGO_MANIFEST_DIR") {
             Some(_) => "cargo run --release -p workloads --".to_owned(),
-            // Whoever reads it sits at another machine, on which our path says nothing.
+            // In CI, the command is copied to another machine, where this program's path is meaningless.
             None if std::env::var_os("CI").is_some() => "workloads".to_owned(),
             None => std::env::args()
                 .next()
@@ -173,8 +173,8 @@ impl Settings {
         format!("{program} {}", words.join(" "))
     }
 
-    /// The arguments of `workloads` that repeat the run, whatever the defaults are here or there; all but the
-    /// store.
+    /// The arguments of `workloads` that repeat the run, without `--store`. They do not depend on any machine's
+    /// defaults.
     pub(crate) fn arguments(&self) -> Vec<String> {
         let mut words = vec!["run".to_owned()];
         let mut option = |name: &str, value: String| words.extend([format!("--{name}"), value]);
@@ -217,7 +217,7 @@ impl Settings {
         if self.key_choice != KeyChoice::Uniform {
             option("key-distribution", self.key_choice.to_string());
         }
-        // Presets have a number of their own.
+        // Given explicitly, because presets have their own default.
         if !self.families.is_empty() && self.plan.is_none() {
             option("at-once", self.at_once.to_string());
         }

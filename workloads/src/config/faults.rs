@@ -21,9 +21,9 @@ use crate::cluster::ClusterSpec;
 use crate::cluster::kubernetes::pod_deletion;
 use crate::system::{Bindings, Deployment, DriverKind, System, SystemSpec, nearest};
 
-/// The faults of a run that names none, as far as the cluster can do them, together with those of the system's file.
-/// Measured: these catch most planted bugs in the least time (docs/validation.md). They aim at leaders, and are few
-/// enough for each to come in thirty seconds.
+/// The default faults. A run uses those that its cluster supports, together with those of the system file. In
+/// measurements, these catch the most planted bugs in the least time (docs/validation.md). They target leaders, and are
+/// few enough for each to occur within thirty seconds.
 pub const DEFAULT_FAULTS: &[&str] = &[
     "partition-leader",
     "partition-halves",
@@ -39,9 +39,9 @@ pub const DEFAULT_FAULTS: &[&str] = &[
     "torn-write",
 ];
 
-/// The fewest nodes among which every shape of partition can be laid.
+/// The minimum number of nodes for which every partition shape is possible.
 const PARTED: usize = 3;
-/// Simulated disks, which know what was synced, are served through it.
+/// The device that serves the simulated disks, which track what was synced.
 const FUSE: &str = "/dev/fuse";
 
 /// Something that a run does not test.
@@ -53,7 +53,7 @@ pub(crate) enum LeftOut {
     Everything,
     /// All nodes but one, since they would be separate stores.
     OtherNodes,
-    /// A caller of the library described it in its own words.
+    /// A free-form note from a caller of the library.
     Note(String),
 }
 
@@ -89,7 +89,7 @@ impl fmt::Display for LeftOut {
     }
 }
 
-/// Reads a plan of faults that must fit into a load of this length, if one is given.
+/// Reads a fault plan. If `load` is given, the plan must fit into that duration.
 pub(super) fn planned(path: &Path, load: Option<Duration>) -> Result<(PathBuf, FaultPlan)> {
     let shown = path.display();
     let text = fs::read_to_string(path).with_context(|| format!("cannot read the fault plan {shown}"))?;
@@ -104,10 +104,10 @@ pub(super) fn planned(path: &Path, load: Option<Duration>) -> Result<(PathBuf, F
     Ok((path, plan))
 }
 
-/// The usual faults, and why some of them are left out.
+/// The default faults for this run, and the reasons for those that are skipped.
 pub(super) fn usual(args: &RunArgs, system: &SystemSpec, spec: &ClusterSpec) -> (Vec<String>, Vec<LeftOut>) {
     let (cluster, nodes) = (args.cluster, usize::from(args.nodes));
-    let leaderless = !says_who_leads(system);
+    let leaderless = !can_find_leader(system);
     let at_leaders =
         |name: &str| specs_named(name).is_some_and(|faults| faults.iter().all(FaultSpec::needs_leader));
     let names = match args.workload.faults {
@@ -134,7 +134,7 @@ pub(super) fn usual(args: &RunArgs, system: &SystemSpec, spec: &ClusterSpec) -> 
             Some(format!("needs {PARTED} nodes, and the cluster has {nodes}"))
         }
         name if specs_named(name).is_none() => None,
-        // The kvnode beside a static `workloads` is static too. Other stores are examined below.
+        // A static build of `workloads` comes with a static kvnode. Other systems are examined below.
         name if name.starts_with("clock")
             && cfg!(target_feature = "crt-static")
             && system.node.cargo.is_some() =>
@@ -147,7 +147,7 @@ pub(super) fn usual(args: &RunArgs, system: &SystemSpec, spec: &ClusterSpec) -> 
             let fooled = find_faketime().and_then(|_| programs.iter().try_for_each(|it| can_be_fooled(it)));
             fooled.err().map(|why| why.to_string())
         }
-        // The only member cannot be removed, and nobody else can lead.
+        // The only member cannot be removed, and there is no other node to transfer leadership to.
         "membership" if nodes < 2 => Some("needs 2 nodes, and the cluster has 1".to_owned()),
         _ => None,
     };
@@ -260,7 +260,7 @@ fn needs_disk(fault: &FaultSpec) -> bool {
     holds_fsyncs(fault) || fault.trigger.as_ref().is_some_and(waits)
 }
 
-/// The program that a node is started with, as the file names it; what cargo builds is not known yet.
+/// The program that starts a node, as the system file names it. The path of one that cargo builds is not known yet.
 fn program(system: &System) -> PathBuf {
     let program = system.program();
     let bound = Bindings::new()
@@ -272,12 +272,12 @@ fn program(system: &System) -> PathBuf {
     (system.node.command.first()).map_or(program, |word| word.fill(&bound).into())
 }
 
-/// Whether anybody can be asked who leads.
-pub(super) fn says_who_leads(system: &System) -> bool {
+/// Whether the system file has a way to find the leader.
+pub(super) fn can_find_leader(system: &System) -> bool {
     system.leader.is_some() || system.requests.leader.is_some()
 }
 
-/// Whether a run can be asked for it: a fault, a family, a preset, a fault of one node, or none at all.
+/// Whether `name` is accepted by `--nemesis`: a fault, a family, a preset, a fault on one node, or `none`.
 #[must_use]
 pub fn is_fault(name: &str) -> bool {
     name == "none"
@@ -324,8 +324,9 @@ fn aimed(kind: &str, node: NodeId) -> Option<FaultSpec> {
     Some(fault.into())
 }
 
-/// The faults that the typed names stand for, a family a name, how many may be on at once, and a note for each one
-/// that is left out since nobody can say who leads; `none` stands alone.
+/// Resolves the names given to `--nemesis`. Returns a family of faults for each name, the maximum number of concurrent
+/// faults, and a note for each fault that is skipped because the leader cannot be found. `none` cannot be combined with
+/// other names.
 pub(super) fn families(
     typed: &[String],
     system: &SystemSpec,
@@ -335,7 +336,7 @@ pub(super) fn families(
     if typed == ["none"] {
         return Ok((Vec::new(), 1, Vec::new()));
     }
-    let says_who_leads = says_who_leads(system);
+    let can_find_leader = can_find_leader(system);
     let mut families: Vec<Vec<FaultSpec>> = Vec::new();
     let mut at_once = 1;
     for (i, name) in typed.iter().enumerate() {
@@ -352,7 +353,7 @@ pub(super) fn families(
         }
         let found = specs_named(name).or_else(|| of_the_system(name, deployment, nodes));
         if let Some(found) = found.or_else(|| pod_deletion(name)) {
-            if !says_who_leads && found.iter().all(FaultSpec::needs_leader) {
+            if !can_find_leader && found.iter().all(FaultSpec::needs_leader) {
                 bail!(
                     "fault `{name}` depends on the leader, but the file of system {} does not say how to find it: \
                      add [leader] to it, or choose a fault that targets any node",
@@ -386,14 +387,14 @@ pub(super) fn families(
     let needs_leader = families
         .iter()
         .flatten()
-        .filter(|it| !says_who_leads && it.needs_leader());
+        .filter(|it| !can_find_leader && it.needs_leader());
     let leaderless = needs_leader
         .map(|fault| LeftOut::Fault {
             name: fault.to_string(),
             why: format!("the file of system {} has no [leader]", system.name),
         })
         .collect();
-    if !says_who_leads {
+    if !can_find_leader {
         families
             .iter_mut()
             .for_each(|family| family.retain(|fault| !fault.needs_leader()));

@@ -37,14 +37,14 @@ pub use options::RunOptions;
 pub use placement::Placement;
 pub use released::{RunConfig, unspeakable};
 
-/// Sets the choice between weighed operations apart from the load's own choices, which do not shift with it.
+/// Gives the weighted choice of operations its own random stream, so that it does not affect the load's other choices.
 const WEIGHTS_STREAM: u64 = 0x7765_6967_6874_7321;
-/// Sets the random intervals between operations apart from both.
+/// Gives the intervals between operations their own random stream.
 const ARRIVALS_STREAM: u64 = 0x6172_7269_7661_6c73;
 /// The longest that a run without `--time-limit` extends its load to, unless `--extend-to` is given.
 const LONGEST_LOAD: Duration = Duration::from_secs(300);
 
-/// Everything that decides a run: its flags, with defaults from the system file. Written to `test.toml`.
+/// All settings of a run: its flags, with defaults from the system file. Written to `test.toml`.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     /// The system as the user named it: a built-in name or a path.
@@ -59,7 +59,7 @@ pub(crate) struct Settings {
 
     /// The names of the selected faults, families and presets.
     pub(crate) nemesis: Vec<String>,
-    /// The faults that those names stand for. Each family has its turn before any comes again.
+    /// The faults that those names stand for. Each family is injected once before any is repeated.
     pub(crate) families: Vec<Vec<FaultSpec>>,
     /// The faults that this run cannot inject.
     pub(crate) left_out: Vec<LeftOut>,
@@ -262,7 +262,7 @@ impl Settings {
             reserve: args.reserve.clone(),
             weights: args.weights.clone(),
             nodes: usize::from(args.nodes),
-            // Short enough to be read over a shoulder and typed again.
+            // Short enough to be easy to retype.
             seed: seed
                 .unwrap_or_else(|| rand::make_rng::<rand::rngs::ChaCha12Rng>().random_range(0..1_000_000)),
             keys: usize::from(args.keys),
@@ -282,10 +282,10 @@ impl Settings {
         Ok(config)
     }
 
-    /// What starts the cluster.
+    /// The provisioner that starts the cluster.
     pub(crate) fn provisioner(&self) -> Result<Box<dyn Provisioner>> {
         let pods = &self.placement.pods;
-        // A single run asks on the terminal, and gets here only in its pod.
+        // A single run asks for confirmation on the terminal, and reaches this point only inside its pod.
         if pods.selector.is_some() && !pods.yes && !self.families.is_empty() && Link::get().is_none() {
             bail!("a campaign cannot ask before it injects faults into pods: add --yes");
         }
@@ -308,11 +308,10 @@ impl Settings {
         self.fault_duration.map_or(schedule::FAULT_LIMIT, longest)
     }
 
-    /// What the clients do, and when.
+    /// The generator of the clients' operations and their timing.
     ///
     /// # Errors
-    /// When clients are reserved that there are not, an operation is asked for that the workload does not do, or none
-    /// that changes anything.
+    /// When more clients are reserved than exist, the workload lacks a requested operation, or nothing is written.
     pub(crate) fn load(&self) -> Result<Box<dyn Load>, String> {
         let options = LoadOptions {
             choice: self.key_choice,
@@ -337,12 +336,12 @@ impl Settings {
         Ok(load)
     }
 
-    /// Whether the system's file says how to ask who leads.
+    /// Whether the system file has a way to find the leader.
     pub(crate) fn knows_leader(&self) -> bool {
-        faults::says_who_leads(&self.system)
+        faults::can_find_leader(&self.system)
     }
 
-    /// When operations are due.
+    /// The schedule of the operations.
     pub(crate) fn timing(&self) -> Timing {
         Timing {
             limit: self.time_limit,
@@ -355,7 +354,7 @@ impl Settings {
         }
     }
 
-    /// The name of the test, as its folder in the store: `kvnode-register`.
+    /// The name of the test, which is its directory in the results directory: `kvnode-register`.
     pub(crate) fn test_name(&self) -> String {
         let mut name = format!("{}-{}", self.system.name, self.workload.name);
         if let Some(bug) = &self.bug {
@@ -365,7 +364,7 @@ impl Settings {
     }
 }
 
-/// The words of a flag that takes several.
+/// Joins the values of a list flag with commas.
 fn joined(words: &[impl ToString]) -> String {
     let words: Vec<String> = words.iter().map(ToString::to_string).collect();
     words.join(",")
@@ -598,7 +597,7 @@ mod tests {
                 "--net",
                 "switch",
             ],
-            // Two at once where nothing else is said.
+            // This preset defaults to two concurrent faults.
             &["--nemesis", "network", "--at-once", "1"],
             &["--plan", plan, "--bug", "no-fsync", "--check-limit", "90"],
             &[

@@ -11,60 +11,60 @@ use crate::generator::{Arrivals, KeyChoice, Pace};
 use crate::system::{System, SystemSpec};
 use crate::workload::{Load, Phase, Reserved, Timing, Weighed, Workload};
 
-/// Everything that decides a run. Written to `test.toml`.
+/// All settings of a run. Written to `test.toml`.
 #[derive(Debug, Clone)]
 pub struct RunConfig {
     /// The system as the user named it: a built-in name or a path.
     pub system_name: String,
     /// The system under test.
     pub system: System,
-    /// What the clients do.
+    /// The workload that the clients perform.
     pub workload: &'static Workload,
-    /// The names of faults, families of faults or presets that were typed; empty for none.
+    /// The names of the selected faults, fault families and presets; empty for no faults.
     pub nemesis: Vec<String>,
-    /// Of the usual faults, those that are left out since they cannot be done here, and why.
+    /// The default faults that are skipped because they cannot be injected here, with the reasons.
     pub left_out: Vec<String>,
-    /// The faults that they stand for, by family: each has its turn before any comes again.
+    /// The faults that `nemesis` stands for, by family. Each family is injected once before any is repeated.
     pub families: Vec<Vec<Fault>>,
-    /// The plan of faults and the file that it came from, where it is not drawn from the seed.
+    /// A given fault plan and its file; otherwise faults are drawn from the seed.
     pub plan: Option<(PathBuf, Plan)>,
-    /// Most faults at once.
+    /// The maximum number of concurrent faults.
     pub at_once: usize,
     /// Where the cluster runs.
     pub cluster: ClusterKind,
-    /// What carries packets in the lab.
+    /// The lab's kind of network.
     pub net: nemesis::lab::Net,
     /// How long the load lasts.
     pub time_limit: Duration,
-    /// After how many operations it ends before that.
+    /// The number of operations after which the load ends early.
     pub ops: Option<u64>,
-    /// Operations a second.
+    /// Operations per second.
     pub rate: f64,
-    /// Rates that come round instead.
+    /// Rates to cycle through instead of `rate`.
     pub phases: Vec<Phase>,
     /// Open or closed loop.
     pub pace: Pace,
-    /// How operations follow each other.
+    /// The spacing of operations.
     pub arrivals: Arrivals,
     /// The number of clients.
     pub concurrency: usize,
-    /// Those of them that do one operation only.
+    /// The clients that are dedicated to one operation.
     pub reserve: Vec<Reserved>,
-    /// How often each operation is done, where that is not the workload's choice.
+    /// The relative frequencies of operations, if they override the workload's.
     pub weights: Vec<Weighed>,
     /// The number of nodes.
     pub nodes: usize,
-    /// Decides every choice.
+    /// The seed for all random choices.
     pub seed: u64,
     /// Keys in use at any time.
     pub keys: usize,
     /// How keys are chosen.
     pub key_choice: KeyChoice,
-    /// Operations after which a key retires.
+    /// The number of operations on a key before it is replaced.
     pub operations_per_key: u32,
     /// The timeout of a request.
     pub timeout: Duration,
-    /// Whether a violation is no reason to stop.
+    /// Whether the load continues after a violation.
     pub keep_going: bool,
     /// The planted bug.
     pub bug: Option<String>,
@@ -176,7 +176,7 @@ impl RunConfig {
         RunOptions::default().configure(args)
     }
 
-    /// What the clients do, and when.
+    /// The generator of the clients' operations and their timing.
     ///
     /// # Errors
     /// When more clients are reserved than exist, the workload lacks a requested operation, or nothing is written.
@@ -184,7 +184,7 @@ impl RunConfig {
         Settings::describing(self).load()
     }
 
-    /// When operations are due.
+    /// The schedule of the operations.
     #[must_use]
     pub fn timing(&self) -> Timing {
         Settings::describing(self).timing()

@@ -11,13 +11,13 @@ use nemesis::{Direction, FaultKind, FaultSpec, NodeId, Shape, Span, Target};
 
 use super::{LeftOut, Settings};
 
-/// How often faults are made shorter so that each has its turn.
+/// The maximum number of times that faults are shortened so that every family gets a turn.
 const SHORTER: usize = 5;
-/// Sets the schedule's random stream apart from the load's.
+/// Separates the schedule's random stream from the load's.
 pub(crate) const STREAM: u64 = 0x6e65_6d65_7369_7321;
 /// How long a fault waits for a failover, unless `--fault-duration` is given.
 pub(crate) const FAULT_LIMIT: Duration = Duration::from_secs(30);
-/// The fewest faults that a run owes, however few families it has.
+/// The minimum number of required faults in a run, however few families it has.
 const FEWEST: usize = 6;
 /// Enough rounds through all families for every fault of the largest family to come twice.
 const ROUNDS: u32 = 16;
@@ -26,9 +26,9 @@ const ROUNDS: u32 = 16;
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Turn {
     pub(crate) fault: FaultSpec,
-    /// The least that it lasts.
+    /// Its minimum duration.
     pub(crate) lasting: Duration,
-    /// The least time from its start to the start of the next one.
+    /// The minimum time from its start to the start of the next turn.
     pub(crate) period: Duration,
     /// Whether it may be held until the other nodes have taken over.
     pub(crate) may_hold: bool,
@@ -109,8 +109,8 @@ impl Schedule {
         }
     }
 
-    /// Starts with a fault that removes the leader, since it measures the failover, and marks the turns among the first
-    /// `within_load` that the run owes.
+    /// Moves a fault that removes the leader to the front, since it measures the failover time. Then marks which of the
+    /// first `within_load` turns are required.
     fn prioritise(&mut self, config: &Settings, within_load: usize) {
         let knows_leader = config.knows_leader();
         let finds_leader = |fault: &FaultSpec| match knows_leader {
@@ -120,7 +120,7 @@ impl Schedule {
         let turns = &mut self.turns;
         let found = (0..turns.len()).filter(|place| finds_leader(&turns[*place].fault));
         if let Some(best) = found.min_by_key(|place| turns[*place].fault.kind.name() != "partition") {
-            // It takes the first turn of its kind, so that no other kind comes later than it did.
+            // It replaces the first turn of its family, so that no other family is delayed.
             let fault = turns[best].fault.clone();
             let of_its_kind = turns
                 .iter()
@@ -141,7 +141,7 @@ impl Schedule {
         }
     }
 
-    /// The faults that the run owes.
+    /// The faults that the run is required to inject.
     pub(crate) fn owed(&self) -> impl Iterator<Item = &FaultSpec> {
         self.turns.iter().filter(|turn| turn.owed).map(|turn| &turn.fault)
     }
@@ -186,7 +186,7 @@ impl Schedule {
     }
 }
 
-/// A fault without what its trigger did in an earlier run.
+/// A fault without the outcome that its trigger recorded in an earlier run.
 fn without_outcome(fault: &FaultSpec) -> FaultSpec {
     let mut fault = fault.clone();
     if let Some(trigger) = &mut fault.trigger {
@@ -208,7 +208,7 @@ pub(crate) fn removes_leader(fault: &FaultSpec) -> bool {
     }
 }
 
-/// A cut, pause or kill of one random node, aimed at `node` instead.
+/// Retargets a partition, pause or kill of one random node at `node`. Returns `None` for other faults.
 pub(crate) fn aimed_at(fault: &FaultSpec, node: &NodeId) -> Option<FaultSpec> {
     let target = Target::Named(vec![node.clone()]);
     let kind = match fault.kind {

@@ -8,7 +8,7 @@ use regex_lite::Regex;
 use super::{ClusterKind, Settings};
 use crate::system::DriverKind;
 
-/// Refuses a run that has a trigger or a hold of fsyncs which cannot work.
+/// Rejects a run with a trigger or an fsync hold that cannot work.
 pub(super) fn check(config: &Settings) -> Result<()> {
     let Some((path, plan)) = &config.plan else {
         for fault in config.families.iter().flatten() {
@@ -72,7 +72,7 @@ pub(crate) fn holds_fsyncs(fault: &FaultSpec) -> bool {
     matches!(fault.kind, FaultKind::HoldFsync { .. })
 }
 
-/// Why the nodes' disk calls cannot be seen.
+/// Why the nodes' disk calls cannot be observed, if they cannot.
 fn no_disk(config: &Settings, in_lab: bool) -> Option<String> {
     let system = &config.system;
     let why = if !in_lab {

@@ -1,6 +1,6 @@
 //! Tests of the page in a real browser: no console errors, working keys, and a layout that fits every screen.
 //!
-//! Pages and pictures stay beside the test's binary, in `report-samples/`, to be looked at.
+//! Pages and screenshots are kept for inspection in `report-samples/`, next to the test binary.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -42,7 +42,7 @@ fn the_page_runs_in_a_browser_without_complaint() {
         assert!(!document.contains("<img"), "{name}");
         fits_everywhere(&browser, &folder, name);
     }
-    // The drawing by itself has the page's colours.
+    // The standalone chart has the page's colours.
     browser.open_file(&write(&folder, "over-time.svg", &plot(&all[1].1.input())));
     assert_eq!(browser.console(), Vec::<String>::new());
     let colour = "return getComputedStyle(document.querySelector('.area.ok')).fill";
@@ -54,7 +54,7 @@ fn the_page_runs_in_a_browser_without_complaint() {
     keys_and_pointer_work(&browser, &folder);
 }
 
-/// The page on a telephone, on a desk by day and by night, and on paper.
+/// Checks the layout on a phone, on a desktop in the light and dark themes, and in print.
 fn fits_everywhere(browser: &Browser, folder: &Path, name: &str) {
     for (width, scheme, picture) in [
         (1280, Scheme::Light, "light"),
@@ -72,7 +72,7 @@ fn fits_everywhere(browser: &Browser, folder: &Path, name: &str) {
         let path = folder.join(format!("{name}-{picture}.png"));
         assert!(browser.picture(&path) > 20_000, "{}", path.display());
     }
-    // By night it is dark, from the first paint on and without a word from the reader.
+    // The page follows the browser's dark theme from the first paint, without user input.
     browser.look(Scheme::Dark);
     let ground = "return getComputedStyle(document.body).backgroundColor.match(/[0-9]+/g).map(Number)[0]";
     assert!(browser.ask(ground).as_u64() < Some(80), "{name}");
@@ -82,7 +82,7 @@ fn fits_everywhere(browser: &Browser, folder: &Path, name: &str) {
     assert!(browser.print(&folder.join(format!("{name}.pdf"))) >= 1, "{name}");
 }
 
-/// The same eyes see an error where there is one, and the page's policy keeps out what is not its own.
+/// Checks that this test detects console errors, and that the page's policy blocks foreign scripts.
 fn errors_are_seen(browser: &Browser, folder: &Path, page: &str) {
     let policy = page.find("<meta http-equiv=").expect("a policy");
     let end = policy + page[policy..].find('>').expect("its end") + 1;
@@ -115,7 +115,7 @@ fn errors_are_seen(browser: &Browser, folder: &Path, page: &str) {
     fs::remove_file(broken).expect("removed");
 }
 
-/// Presses keys and moves the pointer as a reader would, and looks at what changed.
+/// Presses keys and moves the pointer, and checks the effects.
 fn keys_and_pointer_work(browser: &Browser, folder: &Path) {
     browser.open_file(&folder.join("invalid.html"));
     let focused = || browser.ask("return document.activeElement.dataset.op");

@@ -1,6 +1,6 @@
 //! The chart of a whole run: faults, node roles, throughput by outcome, and latencies.
 //!
-//! Drawn as plain SVG whose colours are the page's, so that one drawing serves light, dark and paper.
+//! It is plain SVG that takes its colours from the page, so one drawing works in light, dark and print styles.
 
 use std::fmt::Write;
 
@@ -17,22 +17,22 @@ const RIGHT: f64 = WIDTH - 14.0;
 const ROW: f64 = 17.0;
 const RATE: f64 = 150.0;
 const LATENCY: f64 = 170.0;
-/// Room for the heading of a panel of latencies.
+/// The height reserved for the heading of a latency panel.
 const BETWEEN: f64 = 34.0;
-/// Advance of a character of the small labels.
+/// The width of one character in the small labels.
 const CHARACTER: f64 = 6.2;
 /// The names of the drawn latencies, in the order of [`super::series::Bucket::latency`].
 const LATENCIES: [(&str, &str); 4] = [("p50", "p50"), ("p95", "p95"), ("p99", "p99"), ("max", "max")];
 
-/// What the overview shows beside the numbers.
+/// The contents of the overview, in addition to the time series.
 pub(super) struct Overview<'a> {
     pub(super) faults: &'a [FaultSpan],
     pub(super) node_states: &'a [NodeState],
     /// When the operations that prove a violation were invoked, and when the last of them completed.
     pub(super) violation: Vec<Nanos>,
-    /// Whose latencies are drawn: a panel each.
+    /// The groups of operations whose latencies are drawn, one panel each.
     pub(super) timed: &'a [Timed],
-    /// What is drawn, in a word: the first is `overview`.
+    /// The CSS class of the chart: `overview` for the main one.
     pub(super) class: &'static str,
 }
 
@@ -41,7 +41,7 @@ pub(super) fn overview(series: &Series, what: &Overview<'_>) -> String {
     drawn(series, what, &[])
 }
 
-/// The same with what its colours mean below it, for a file that stands alone.
+/// Like [`overview`], with a legend below it, for a standalone file.
 pub(super) fn explained(series: &Series, what: &Overview<'_>) -> String {
     drawn(series, what, &keys(series, what))
 }
@@ -86,7 +86,7 @@ fn drawn(series: &Series, what: &Overview<'_>, keys: &[Key]) -> String {
     svg
 }
 
-/// The numbers behind the overview, for the page's script to read out under the pointer.
+/// The overview's data as JSON, from which the page's script shows the values under the pointer.
 pub(super) fn data(series: &Series, faults: &[FaultSpan]) -> String {
     let buckets: Vec<serde_json::Value> = series
         .buckets
@@ -105,7 +105,7 @@ pub(super) fn data(series: &Series, faults: &[FaultSpan]) -> String {
     )
 }
 
-/// Bars of operations a second, as they stand in the rows of a table: the share of each outcome.
+/// A bar for a table row that shows the share of each outcome.
 pub(super) fn share_bar(counts: &Counts) -> String {
     let total = counts.total().max(1) as f64;
     let mut svg = String::from(
@@ -128,7 +128,7 @@ pub(super) fn share_bar(counts: &Counts) -> String {
     svg
 }
 
-/// A row for each fault, so that no label lies on another: the first row that is free where it and its label begin.
+/// Assigns each fault to the first row where its bar and label fit, so that labels never overlap.
 fn pack(faults: &[FaultSpan], time: &TimeScale) -> Vec<usize> {
     let mut rows: Vec<f64> = Vec::new();
     faults
@@ -151,8 +151,8 @@ fn pack(faults: &[FaultSpan], time: &TimeScale) -> Vec<usize> {
         .collect()
 }
 
-/// What is written at a fault, and from where to where that reaches: behind the fault's beginning, or where the
-/// drawing would end before the text does, before the fault's end.
+/// A fault's label and its horizontal extent. It starts at the fault's start or, if it would overflow the chart, ends
+/// at the fault's end.
 struct Label {
     text: String,
     from: f64,
@@ -177,7 +177,7 @@ impl Label {
         }
     }
 
-    /// Where its anchor is.
+    /// The x coordinate of the text anchor.
     fn x(&self) -> f64 {
         if self.anchor == "end" { self.to } else { self.from }
     }
@@ -259,15 +259,15 @@ fn draw_node_states(svg: &mut String, states: &[NodeState], nodes: &[&str], time
     }
 }
 
-/// What something in the drawing means.
+/// An entry of the legend.
 #[derive(Debug)]
 struct Key {
-    /// What it looks like: an SVG element at the origin, 12 by 12.
+    /// Its symbol: an SVG element at the origin, 12 by 12.
     mark: String,
     name: &'static str,
 }
 
-/// What the drawing holds and does not name where it stands.
+/// The legend entries for the elements that have no label in the chart.
 fn keys(series: &Series, what: &Overview<'_>) -> Vec<Key> {
     let square = |class: &str| format!("<rect class=\"{class}\" width=\"11\" height=\"11\"/>");
     let outcomes = series
@@ -334,7 +334,7 @@ fn draw_keys(svg: &mut String, keys: &[Key], places: &[(usize, f64)], top: f64) 
     }
 }
 
-/// A flag where the violation was complete, and a tick for each operation that it needs.
+/// Draws a tick for each operation of the counterexample, and a flag where the last one completed.
 fn draw_violation(svg: &mut String, moments: &[Nanos], time: &TimeScale, top: f64, bottom: f64) {
     let Some(last) = moments.iter().max() else { return };
     svg.push_str(
@@ -368,14 +368,14 @@ fn draw_time_grid(svg: &mut String, time: &TimeScale, top: f64, bottom: f64) {
     svg.push('\n');
 }
 
-/// Stacked areas in steps, the certain answers at the bottom.
+/// Draws throughput as stacked step areas, with the successful operations at the bottom.
 fn draw_rate(svg: &mut String, series: &Series, time: &TimeScale, top: f64) {
     let bottom = top + RATE;
     let per_second = |at: usize, number: u64| {
         let from = at as u64 * series.width;
         number as f64 / ((series.end.min(from + series.width) - from).max(1) as f64 / 1e9)
     };
-    // The last bucket may be a sliver in which one operation is an enormous rate.
+    // Ignore a partial last bucket, in which a single operation could give a huge rate.
     let full = |at: usize| (at as u64 + 1) * series.width <= series.end;
     let highest = series
         .buckets
@@ -426,7 +426,7 @@ fn steps(series: &Series, time: &TimeScale, below: &[f64], above: &[f64], y: imp
     path
 }
 
-/// A line under the stretches in which nothing came back ok, from the first answer of the run to its last.
+/// Underlines the intervals without an ok operation, between the run's first ok and its last.
 fn draw_silence(svg: &mut String, series: &Series, time: &TimeScale, bottom: f64) {
     let answered = |bucket: &super::series::Bucket| bucket.counts.ok > 0;
     let first = series.buckets.iter().position(answered).unwrap_or(0);
@@ -448,7 +448,7 @@ fn draw_silence(svg: &mut String, series: &Series, time: &TimeScale, bottom: f64
     svg.push('\n');
 }
 
-/// A line a percentile, broken where nothing was asked.
+/// Draws a line for each percentile, with gaps where there were no operations.
 fn draw_latency(svg: &mut String, series: &Series, timed: Timed, time: &TimeScale, top: f64) {
     let bottom = top + LATENCY;
     let all = series.buckets.iter().filter_map(|bucket| bucket.latency(timed));
@@ -480,7 +480,7 @@ fn draw_latency(svg: &mut String, series: &Series, timed: Timed, time: &TimeScal
             match bucket.latency(timed) {
                 Some(latency) => {
                     let command = if pen_down { 'L' } else { 'M' };
-                    // A point on its own is a line of no length with round ends.
+                    // An isolated point is drawn as a zero-length line with round caps.
                     let _ = write!(
                         path,
                         "{command}{:.1} {:.1}",
@@ -517,13 +517,13 @@ fn value_line(svg: &mut String, y: f64, text: &str) {
     );
 }
 
-/// 1 ms, 100 µs: a decade has one digit.
+/// The label of a power of ten, without decimals: `1 ms`, `100 µs`.
 fn decade_label(nanos: f64) -> String {
     let text = duration(nanos.round() as u64);
     text.replace(".00", "").replace(".0", "")
 }
 
-/// The entries of the legend under the overview: class and name.
+/// The HTML legend under the overview.
 pub(super) fn legend(series: &Series) -> String {
     let mut html = String::from("<ul class=\"legend\">");
     for (outcome, number) in series.all.counts.each() {
@@ -561,7 +561,7 @@ mod tests {
             left: LEFT,
             right: RIGHT,
         };
-        // Many short ones up to the very end, where labels stand before what they name.
+        // Many short faults up to the very end, where labels must be placed to the left of their bars.
         let faults: Vec<FaultSpan> = (0..29)
             .map(|at| FaultSpan {
                 description: format!("partition halves: n{at}, n2 | n3, n4, n5"),

@@ -5,7 +5,7 @@ use checker::{CoreOperation, Counterexample, Verdict};
 
 use super::ReportInput;
 
-/// The counterexample, where the verdict has one.
+/// The counterexample, if the verdict has one.
 pub(super) fn counterexample<'a>(input: &ReportInput<'a>) -> Option<&'a Counterexample> {
     match input.analysis.map(|analysis| &analysis.verdict) {
         Some(Verdict::Illegal(found)) => Some(found),
@@ -21,25 +21,25 @@ pub(super) struct ProofOperation {
     pub(super) index: u64,
     pub(super) process: u64,
     pub(super) node: Option<String>,
-    /// `read 4`, `write 5`.
+    /// A description such as `read 4` or `write 5`.
     pub(super) said: String,
     pub(super) invoked: Nanos,
     pub(super) completed: Option<Nanos>,
     pub(super) look: Look,
     /// It was reported as failed.
     pub(super) failed: bool,
-    /// The violation stands even if it took effect at another time, or never.
+    /// The violation holds even if this operation took effect at another time, or never.
     pub(super) weakened: bool,
 }
 
 /// How an operation looks on the drawing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Look {
-    /// It changed the state, or may have by its answer.
+    /// It succeeded, and may have changed the state.
     Effect,
-    /// It only told what the state was.
+    /// It only observed the state.
     Observation,
-    /// Nobody knows whether and when it took effect.
+    /// It is unknown whether and when it took effect.
     Unknown,
 }
 
@@ -64,7 +64,7 @@ fn of(core: &CoreOperation) -> ProofOperation {
         node: core.node.clone(),
         said: core.said.clone(),
         invoked: core.invoked_at,
-        // What came back with an unknown outcome says nothing about when it took effect.
+        // The completion time of an indeterminate operation does not bound when it took effect.
         completed: core.completed_at.filter(|_| look != Look::Unknown),
         look,
         failed: core.outcome == Ending::Fail,
@@ -82,7 +82,7 @@ impl ProofOperation {
     }
 }
 
-/// The stretch of the run's clock over which the proof reaches.
+/// The interval on the run's clock that the operations span.
 pub(super) fn reach(operations: &[ProofOperation]) -> Option<(Nanos, Nanos)> {
     let from = operations.iter().map(|operation| operation.invoked).min()?;
     let to = operations

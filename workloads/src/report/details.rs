@@ -9,12 +9,12 @@ use crate::analysis::{Conduct, Diagnosis, diagnose};
 #[derive(Debug, Default)]
 pub(crate) struct Details {
     pub(crate) diagnosis: Option<Diagnosis>,
-    /// By node.
+    /// The log digests, by node name.
     pub(crate) logs: BTreeMap<String, LogDigest>,
 }
 
 impl Details {
-    /// As much as the history alone gives.
+    /// The details that can be derived without the nodes' logs.
     pub(super) fn of(input: &ReportInput<'_>) -> Self {
         let (history, run) = (input.history, input.run);
         let analysis = input.analysis.filter(|_| run.cause.is_some());

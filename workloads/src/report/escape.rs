@@ -1,10 +1,10 @@
 //! Escaping of untrusted text for HTML, XML, Markdown and scripts.
 //!
-//! Values, error messages and node logs are whatever a store made of them; one of them may be `<script>`.
+//! Values, error messages and node logs come from the system under test, and may contain `<script>`.
 
 use std::fmt::{self, Display, Write};
 
-/// Anything that can be shown, made safe for HTML and XML, in text and in quoted attributes.
+/// Displays a value escaped for HTML and XML, in both text and quoted attributes.
 ///
 /// Control characters, which XML forbids even as references, become their Unicode pictures (U+0000 is `␀`), so
 /// that a binary value stays recognisable.
@@ -35,7 +35,7 @@ impl Write for Escaping<'_, '_> {
                     picture = visible(c);
                     picture
                 }
-                // Marks that turn the direction of a line would let a value rewrite the words around it.
+                // Bidirectional control characters would let a value reorder the text around it.
                 '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => "\u{fffd}",
                 _ => continue,
             };
@@ -59,7 +59,7 @@ fn visible(c: char) -> &'static str {
     }
 }
 
-/// Text for one line of Markdown, a table cell included: nothing in it makes a link, a tag or a column.
+/// Escapes text for one line or table cell of Markdown, so that it cannot form a link, a tag or a column.
 pub(crate) fn markdown(text: &str) -> String {
     let mut safe = String::with_capacity(text.len());
     for c in text.chars() {
@@ -83,7 +83,7 @@ pub(crate) fn markdown(text: &str) -> String {
     safe
 }
 
-/// JSON that may stand inside a `<script>` element: nothing in it closes the element.
+/// JSON escaped for a `<script>` element, so that it cannot close the element.
 pub(super) fn script_json(value: &serde_json::Value) -> String {
     value
         .to_string()

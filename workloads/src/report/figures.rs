@@ -7,37 +7,37 @@ use serde::{Deserialize, Serialize};
 use super::ReportInput;
 use super::series::Group;
 
-/// A run in numbers.
+/// The statistics of a run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Figures {
     /// All operations.
     pub all: Figure,
-    /// Those of each kind.
+    /// The operations of each kind, by name.
     pub by_f: BTreeMap<String, Figure>,
-    /// How many were invoked while the load was on; the others are final reads.
+    /// The number of operations invoked during the load; the others are final reads.
     pub under_load: u64,
 }
 
-/// Operations that have something in common.
+/// The counts and latencies of a group of operations.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Figure {
-    /// It happened.
+    /// The number of operations that succeeded.
     pub ok: u64,
-    /// A cas that found another value.
+    /// The number of cas operations that found another value.
     pub mismatch: u64,
-    /// It certainly did nothing.
+    /// The number of operations that failed and had no effect.
     pub fail: u64,
-    /// Nobody knows.
+    /// The number of operations whose outcome is unknown.
     pub unknown: u64,
-    /// Latencies of `ok` and mismatch, in milliseconds; null where there were none.
+    /// The median latency of `ok` and mismatch operations, in milliseconds; null if there were none.
     pub p50_ms: Option<f64>,
-    /// See `p50_ms`.
+    /// The 95th percentile of the same latencies.
     pub p95_ms: Option<f64>,
-    /// See `p50_ms`.
+    /// The 99th percentile of the same latencies.
     pub p99_ms: Option<f64>,
-    /// See `p50_ms`.
+    /// The maximum of the same latencies.
     pub max_ms: Option<f64>,
 }
 
@@ -56,14 +56,14 @@ impl Figure {
         }
     }
 
-    /// All of them.
+    /// The total number of operations.
     #[must_use]
     pub fn total(&self) -> u64 {
         self.ok + self.mismatch + self.fail + self.unknown
     }
 }
 
-/// The numbers of a run.
+/// Computes the statistics of a run.
 #[must_use]
 pub fn figures(input: &ReportInput<'_>) -> Figures {
     let series = input.series();

@@ -15,12 +15,12 @@ use super::scale::{clock, duration, seconds};
 use super::{FaultSpan, Finding, ReportInput, RunOutcome, count};
 use crate::analysis::{Conduct, Coverage, Diagnosis, Violated, incidents};
 
-/// Of a longer counterexample, the first and the last operations are listed.
+/// The maximum number of operations listed. A longer counterexample shows its first and last ones.
 const MOST_FACTS: usize = 10;
-/// Of more active faults, the latest are listed.
+/// The maximum number of active faults listed. The latest are kept.
 const MOST_FAULTS: usize = 4;
 
-/// What a reader learns first about a run. All of it is plain text that may quote the system under test.
+/// The opening summary of a report. All fields are plain text that may quote the system under test.
 #[derive(Debug)]
 pub(crate) struct Brief {
     pub(super) outcome: RunOutcome,
@@ -28,25 +28,25 @@ pub(crate) struct Brief {
     pub(super) headline: String,
     /// The model that held or was violated: `not linearizable`.
     pub(super) model: Option<String>,
-    /// Directly under the headline: the decisive files, and what became of the writes.
+    /// The lines directly under the headline: the decisive files, and what happened to the writes.
     pub(super) lead: Vec<String>,
     pub(super) facts: Vec<Fact>,
     /// What follows the facts, in order: the faults, the explanation, other findings or reasons.
     pub(super) sections: Vec<Section>,
-    /// A guess, unlike all the rest.
+    /// The likely cause. Unlike the other fields, it is a guess.
     pub(super) cause: Option<String>,
 }
 
 /// One thing that was observed.
 #[derive(Debug)]
 pub(super) struct Fact {
-    /// An operation has the same number in the drawing.
+    /// Its number, which for an operation matches the one in the drawing.
     pub(super) number: usize,
     pub(super) time: String,
     pub(super) text: String,
 }
 
-/// One line beside its label, or a list below it.
+/// A labelled section: one line next to the label, or a list below it.
 #[derive(Debug)]
 pub(super) struct Section {
     pub(super) label: &'static str,
@@ -56,7 +56,7 @@ pub(super) struct Section {
 const EXPLANATION: &str = "Explanation";
 const ACTIVE_FAULTS: &str = "Active faults";
 const FIRST_WRONG_READ: &str = "First wrong read";
-/// How the cause is introduced.
+/// The label of the cause.
 pub(super) const LIKELY_CAUSE: &str = "Likely cause (not proved)";
 
 impl Brief {
@@ -87,7 +87,7 @@ impl Brief {
             brief.diagnosis(diagnosis);
         }
         brief.add("Also found", findings.map(|finding| finding.sentence.clone()));
-        // One violation suffices: a run that stopped at it has of course done too little to be valid.
+        // An invalid run stops early, so the reasons that would make it inconclusive are irrelevant.
         if brief.outcome == RunOutcome::Unknown {
             brief.add("Inconclusive because", run.doubts.iter().cloned());
         }
@@ -117,7 +117,7 @@ impl Brief {
     fn diagnosis(&mut self, diagnosis: &Diagnosis) {
         if let Some(headline) = &diagnosis.headline {
             self.headline.clone_from(headline);
-            // The checker explains one key, and may take a write for hidden that the whole run shows to be lost.
+            // The checker explains only one key, and may call a write hidden when the whole run shows that it was lost.
             self.sections.retain(|section| section.label != EXPLANATION);
         }
         self.lead = diagnosis
@@ -156,7 +156,8 @@ impl Brief {
         let conduct = Conduct::of(history);
         let (incidents, _) = incidents(history, &conduct, &Coverage::of(history), last_log_line);
         let Some(incident) = incidents.into_iter().find(|it| it.finding.kind == finding.kind) else {
-            // Only its sentence is known, as of a violation that was proved on one key after the check gave up.
+            // Only the finding's sentence is known, for example for a violation proved on one key after the check gave
+            // up.
             let on_key = conduct.violated.as_ref().map(Violated::on_key);
             self.headline = capital(&shortened(&finding.kind, 40)) + &on_key.unwrap_or_default();
             self.faults(&input.run.faults, conduct.violated.map(|it| (it.at(), it.at())));
@@ -179,7 +180,7 @@ impl Brief {
             return;
         };
         let mut checked = format!("{} operations", count(analysis.operations as u64));
-        // What is checked as a whole may have any number of keys.
+        // A history that is checked as a whole has one subhistory, whatever its number of keys.
         if analysis.subhistories > 1 {
             checked += &format!(" on {} keys", count(analysis.subhistories as u64));
         }
@@ -262,7 +263,7 @@ impl Brief {
         }
     }
 
-    /// All of it as lines of plain text.
+    /// The whole brief as lines of plain text.
     pub(crate) fn lines(&self) -> Vec<String> {
         let mut lines = vec![self.first_line()];
         lines.extend(self.lead.iter().map(|line| format!("  {line}")));
@@ -307,7 +308,7 @@ fn title(anomaly: Anomaly) -> String {
     title.to_owned()
 }
 
-/// Adya's phenomena get a plain name beside his; Elle's other names are plain enough, with a few exceptions.
+/// Adya's phenomena get a plain name next to the formal one. Most of Elle's other names are clear as they are.
 fn transaction_title(kind: AnomalyKind) -> String {
     let phenomenon = |plain: &str| format!("{plain} ({kind})");
     match kind {
@@ -427,7 +428,7 @@ pub(super) fn gave_up(limit: &Limit) -> (&'static str, Option<String>) {
     (headline, Some(format!("{what}, with {progress} ordered{advice}")))
 }
 
-/// As the beginning of a sentence.
+/// Capitalises the first letter.
 fn capital(words: &str) -> String {
     let mut letters = words.chars();
     let first = letters.next().map(|first| first.to_uppercase().to_string());

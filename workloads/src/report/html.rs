@@ -13,7 +13,7 @@ use super::{ReportInput, RunOutcome, proof, sections, verdict};
 
 const SCRIPT: &str = include_str!("page.js");
 
-/// Kinds of operations that are drawn by themselves; the table has them all.
+/// The maximum number of operation kinds that get their own chart. The table lists all of them.
 const OPERATIONS_SHOWN: usize = 8;
 
 /// The report of a run as one HTML page.
@@ -63,7 +63,7 @@ pub(crate) fn html_with(input: &ReportInput<'_>, details: &Details) -> String {
     document(&title, STYLE, &head(), &page)
 }
 
-/// The run over time as one SVG file, for a wiki or an issue: what the page shows under that heading.
+/// The page's chart "The run over time" as a standalone SVG file, for a wiki or an issue.
 #[must_use]
 pub fn plot(input: &ReportInput<'_>) -> String {
     let proof = counterexample(input).map(operations).unwrap_or_default();
@@ -90,8 +90,8 @@ fn overview<'a>(input: &ReportInput<'a>, proof: &[ProofOperation]) -> Overview<'
     }
 }
 
-/// The same for each kind of operation by itself, folded, with latencies by outcome: a mean of reads and writes hides
-/// either, and so does one of answers and refusals.
+/// Writes a collapsed chart for each kind of operation, with latencies by outcome. Combined figures would hide the
+/// differences between reads and writes, and between successes and errors.
 fn by_operation(page: &mut String, input: &ReportInput<'_>, series: &Series, overview: &Overview<'_>) {
     if series.by_f.is_empty() {
         return;

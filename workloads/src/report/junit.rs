@@ -10,13 +10,13 @@ use super::promise::promise;
 use super::{ReportInput, RunOutcome};
 use crate::analysis::{Coverage, anomaly_name};
 
-/// The run as a JUnit test suite: a case for the verdict, one for each kind of anomaly looked for outside the
-/// history, one for whether the run was evidence.
+/// The run as a JUnit test suite. It has one case for the verdict, one for each kind of anomaly found outside the
+/// history, and one for whether the run was conclusive.
 ///
-/// A violation or an anomaly is a `failure`. What is unknown is an `error`, so that no reader of the file takes it
-/// for a pass. GitLab and Jenkins list errors with the failures, as tests that failed: so where something was found,
-/// what else is unknown (that the run ended at its first violation, mostly) is `skipped`, for nothing second is
-/// wrong. GitLab shows the text of an element and no attribute: the message stands in both.
+/// A violation or an anomaly is a `failure`. An unknown result is an `error`, so that it is not mistaken for a pass.
+/// GitLab and Jenkins count errors as failed tests, so in an invalid run, unknown results (usually because it stopped
+/// at its first violation) are `skipped` instead. GitLab shows an element's text but not its attributes, so the message
+/// is in both.
 #[must_use]
 pub fn junit(input: &ReportInput<'_>) -> String {
     junit_with(input, &Brief::of(input))

@@ -1,8 +1,8 @@
 //! The picture of a failure: a row for each operation of the counterexample, then a lane for each node.
 //!
-//! The operations of a proof may lie seconds apart and last microseconds. On a straight axis all would be
-//! hairlines, so the axis keeps the order and says the distances: each gap between two neighbouring moments is
-//! drawn in proportion to the logarithm of its length. What comes before what, which is all that a proof rests on, is exact.
+//! The operations of a proof may be seconds apart and last microseconds, so on a linear axis they would be hairlines.
+//! Instead, each gap between two neighbouring moments is drawn in proportion to the logarithm of its length, and
+//! labelled with that length. The order of events, which is all that a proof depends on, is exact.
 //!
 //! The operations' labels are in the left margin and arrows stay between their bars, so no arrow crosses a label.
 
@@ -18,10 +18,10 @@ use super::scale::{duration, seconds};
 
 /// Room for the names of the lanes and the labels of the operations.
 const MARGIN_LEFT: f64 = 330.0;
-/// Where the label of an operation starts, and its most characters.
+/// The x coordinate of an operation's label, and its maximum number of characters.
 const LABEL_LEFT: f64 = 104.0;
 const LONGEST_LABEL: usize = 26;
-/// The room between the first and the last moment and the ends of the axis.
+/// The padding at each end of the axis.
 const INSET: f64 = 14.0;
 /// The axis is at least this wide, and this much for each moment.
 const NARROWEST: f64 = 670.0;
@@ -30,10 +30,10 @@ const PER_MOMENT: f64 = 8.0;
 const ROW: f64 = 34.0;
 const BAR: f64 = 16.0;
 const STRIP: f64 = 18.0;
-/// The advance of a character of a mark's label.
+/// The width of one character in a mark's label.
 const CHARACTER: f64 = 6.0;
 
-/// Moments and their places.
+/// The time axis: moments and their x coordinates.
 struct Axis {
     moments: Vec<u64>,
     places: Vec<f64>,
@@ -53,7 +53,7 @@ impl Axis {
         Self { moments, places }
     }
 
-    /// The place of one of its moments; earlier and later ones are at its ends.
+    /// The x coordinate of one of the axis's moments. Earlier and later times map to its ends.
     fn x(&self, time: u64) -> f64 {
         match self.moments.binary_search(&time) {
             Ok(at) => self.places[at],
@@ -67,7 +67,8 @@ impl Axis {
     }
 }
 
-/// Draws the time in `window` as an `<svg>` element. `operations` come by invocation; edges name them by id.
+/// Draws the interval `window` as an `<svg>` element. `operations` are in order of invocation; edges refer to them by
+/// id.
 pub(super) fn draw(
     operations: &[ProofOperation],
     edges: &[CycleEdge],
@@ -91,7 +92,7 @@ pub(super) fn draw(
     let marks = marks.filter(|time| (window.0..=window.1).contains(time));
     let axis = Axis::new(marks.map(|time| time.0).chain(times.iter().copied()).collect());
 
-    // The rows of one client are together.
+    // Group the rows by client.
     let mut rows: Vec<&ProofOperation> = operations.iter().collect();
     rows.sort_by_key(|row| operations.iter().position(|first| first.process == row.process));
     let middle = |id: OpId| ROW * (rows.iter().position(|row| row.id == id).unwrap_or(0) as f64 + 0.5);
@@ -132,7 +133,7 @@ fn draw_node(svg: &mut String, lane: &NodeLane, axis: &Axis, top: f64) -> f64 {
         top + 17.0,
         Escaped(shortened(&lane.name, 12)),
     );
-    // Of each row, the kind of its marks and where the last one ends.
+    // For each row, the kind of its marks and the x coordinate where the last one ends.
     let mut rows: Vec<(&str, f64)> = Vec::new();
     for mark in &lane.marks {
         let kind = mark.class.split(' ').next().unwrap_or_default();
@@ -144,7 +145,7 @@ fn draw_node(svg: &mut String, lane: &NodeLane, axis: &Axis, top: f64) -> f64 {
         let is_after = after >= wanted.min(before) || kind == "state";
         let room = if is_after { after } else { before };
         let mut label = shortened(&mark.label, ((room / CHARACTER) as usize).max(2));
-        // The roles follow each other in one row; the colour tells a short one.
+        // Roles share one row, so a short one gets no label and is identified by its colour.
         if kind == "state" && wanted + 8.0 > right - left {
             label.clear();
         }
@@ -186,7 +187,7 @@ fn draw_mark(svg: &mut String, mark: &Mark, (left, right): (f64, f64), (x, y): (
     );
 }
 
-/// The axis, with these moments and the distances between them.
+/// Draws the axis, labelled with these moments and the distances between them.
 fn draw_times(svg: &mut String, times: &[u64], axis: &Axis, bottom: f64) {
     let closest = times
         .windows(2)
@@ -271,7 +272,7 @@ fn draw_operation(svg: &mut String, operation: &ProofOperation, number: usize, a
     );
 }
 
-/// An arrow for each step of the cycle that no order can honour.
+/// Draws an arrow for each edge of the cycle.
 fn draw_edges(
     svg: &mut String,
     edges: &[CycleEdge],
@@ -287,7 +288,7 @@ fn draw_edges(
         };
         let (y1, y2) = (middle(from.id), middle(to.id));
         let path = if from.completed.is_some_and(|done| done <= to.invoked) {
-            // One was over before the other began: from end to beginning.
+            // The first completed before the second was invoked: draw from its end to the second's start.
             let (x1, x2) = (end(from), axis.x(to.invoked.0));
             let reach = ((x2 - x1) / 2.0).clamp(INSET, 60.0);
             format!(
@@ -296,7 +297,7 @@ fn draw_edges(
                 x2 - reach
             )
         } else {
-            // Against or across the clock: from the middle of one bar to the middle of the other, edge to edge.
+            // They overlap, or the edge points back in time: connect the middles of the two bars.
             let inside = |operation: &ProofOperation| (axis.x(operation.invoked.0) + end(operation)) / 2.0;
             let side = if y2 < y1 { -BAR / 2.0 } else { BAR / 2.0 };
             let (x1, x2, y1, y2) = (inside(from), inside(to), y1 + side, y2 - side);

@@ -11,16 +11,16 @@ use super::logs::{lines, stamp_in};
 
 /// How many of a log's first errors are kept.
 const FIRST_ERRORS: usize = 5;
-/// How many of its last warnings and errors.
+/// How many of its last warnings and errors are kept.
 const MOST_NOTABLE: usize = 2000;
-/// The lines kept before a rejoin, and in all around it.
+/// The number of lines kept before a rejoin, and in total around it.
 const BEFORE_REJOIN: usize = 5;
 const AROUND_REJOIN: usize = 45;
 /// How far before a log's last error the reason for a crash is looked for, in lines.
 const CRASH_LINES: usize = 300;
 /// Panics that are at most this many lines apart are one crash, and the first is its reason.
 const SAME_CRASH: usize = 40;
-/// How much later than its last line a node's exit may be noticed, or the other way round, in nanoseconds.
+/// The tolerance between a log's timestamps and the times that the runner recorded, in nanoseconds.
 const SLACK_NS: i64 = 500_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,16 +99,16 @@ const MARKS: [(Severity, &[&str]); 4] = [
 struct Notable {
     severity: Severity,
     number: usize,
-    /// The last stamp up to this line, on the run's clock.
+    /// The latest timestamp at or before this line, on the run's clock.
     at_ns: Option<i64>,
     is_stamped: bool,
     text: String,
 }
 
-/// When things happened to a node, on the run's clock.
+/// The times of a node's events, on the run's clock.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Moments {
-    /// The time of day at which that clock starts.
+    /// The wall-clock time at which the run's clock starts.
     pub(crate) zero: Option<Timestamp>,
     /// When it was last restarted or reconnected before the failure.
     pub(crate) rejoined: Option<Nanos>,
@@ -118,13 +118,13 @@ pub(crate) struct Moments {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LogDigest {
     pub(crate) first_errors: Vec<String>,
-    /// The line that says why the node crashed, if it did and one does.
+    /// The line that gives the reason for a crash, if there is one.
     pub(crate) fatal: Option<String>,
     /// When it last rejoined, and the lines around that.
     pub(crate) rejoin: Option<(Nanos, Vec<String>)>,
-    /// Its warnings and errors since then.
+    /// Its warnings and errors since it last rejoined.
     pub(crate) complaints: Vec<String>,
-    /// Its errors that have a stamp during the run.
+    /// Its errors that have a timestamp during the run.
     pub(crate) errors: Vec<(Nanos, String)>,
 }
 

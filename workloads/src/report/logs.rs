@@ -7,37 +7,38 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
-/// What a report shows of a log.
+/// The part of a log that a report shows.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogExcerpt {
-    /// Lines stamped around the violation; empty where there was none or nothing was said.
+    /// The lines with timestamps around the violation; empty if there was no violation, or nothing was logged then.
     pub around: Vec<String>,
-    /// Earlier lines around the violation for which there was no room.
+    /// The number of earlier lines around the violation that were omitted.
     pub around_left_out: u64,
     /// The last lines.
     pub tail: Vec<String>,
-    /// Lines before them that were not shown.
+    /// The number of lines before `tail`.
     pub before_tail: u64,
 }
 
-/// Lines kept of each kind.
+/// The maximum number of lines in `around`, and in `tail`.
 const KEPT: usize = 60;
 
 /// Only the end of a larger log is read.
 const MOST_BYTES: u64 = 64 << 20;
 
-/// A line is cut beyond this.
+/// The maximum length of a line, in bytes. Longer lines are split.
 const LONGEST_LINE: u64 = 4096;
 
-/// How far into a line its stamp is looked for.
+/// A timestamp must start within this many bytes of the start of its line.
 const STAMP_WITHIN: usize = 64;
 
 impl LogExcerpt {
-    /// Reads the lines stamped within `window`, and the last ones.
+    /// Reads the lines with timestamps within `window`, and the last lines.
     ///
-    /// A stamp is the first time near the start of a line: as RFC 3339 has it, as `tracing`, zap and most others write it,
-    /// or as etcd, Redis, PostgreSQL and NATS do, in local time where no zone is told. A line without one belongs to the
-    /// line before. What is not UTF-8 is replaced, colours are taken out.
+    /// A line's timestamp is the first one near its start. It may be in RFC 3339 format, as `tracing`, zap and most
+    /// others write it, or in the format of etcd, Redis, PostgreSQL or NATS, which is local time unless a zone is
+    /// given. A line without a timestamp belongs to the previous line. Invalid UTF-8 is replaced, and colour codes are
+    /// removed.
     ///
     /// # Errors
     /// When the log cannot be read.
@@ -54,7 +55,7 @@ impl LogExcerpt {
                     inside = from <= stamp && stamp <= to;
                 }
                 if inside {
-                    // The violation is complete at the end of its window: what is nearest to that is kept.
+                    // The violation is complete at the end of the window, so keep the latest lines.
                     around.push_back(line.clone());
                     if around.len() > KEPT {
                         around.pop_front();
@@ -93,7 +94,7 @@ pub(super) fn stamp_in(line: &str, zone: &TimeZone) -> Option<Timestamp> {
     stamp(line).or_else(|| local_stamp(line, zone))
 }
 
-/// A line without its end, its colours and what is not text.
+/// A line without its line ending and colour codes, and with invalid UTF-8 replaced.
 fn plain(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     let mut rest = text.trim_end_matches(['\n', '\r']);
@@ -133,7 +134,7 @@ fn stamp(line: &str) -> Option<Timestamp> {
     })
 }
 
-/// Dates as stores write them, each with the number of its words; a time follows.
+/// Date formats that systems use in logs, each with its number of words. A time follows the date.
 const DATES: [(&str, usize); 3] = [("%Y-%m-%d", 1), ("%Y/%m/%d", 1), ("%d %b %Y", 3)];
 
 /// The first date and time near the start of a line, in this zone unless UTC is named.
@@ -145,8 +146,8 @@ fn local_stamp(line: &str, zone: &TimeZone) -> Option<Timestamp> {
             let time = words.get(at + count)?;
             let text = format!("{date} {time}");
             let found = DateTime::strptime(format!("{form} %H:%M:%S%.f"), text).ok()?;
-            let told = words.get(at + count + 1);
-            let zone = if told == Some(&"UTC") {
+            let zone_name = words.get(at + count + 1);
+            let zone = if zone_name == Some(&"UTC") {
                 &TimeZone::UTC
             } else {
                 zone

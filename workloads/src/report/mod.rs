@@ -1,18 +1,17 @@
 //! Reports of a run: `report.html`, `summary.md`, `junit.xml`, and the verdict for the terminal.
 //!
-//! All of them open with the same headline, facts and faults, which `headline.rs` words. [`html`] adds the drawn
-//! counterexample, charts, node logs and settings. It is one self-contained file, so it can be mailed, attached to a
-//! build, and opened from `file://`.
+//! All of them open with the same headline, facts and faults, which `headline.rs` produces. [`html`] adds a drawing of
+//! the counterexample, charts, node logs and settings. It is one self-contained file, so it can be mailed, attached to
+//! a build, and opened from `file://`.
 //!
-//! Everything here is a function from one value, [`ReportInput`], to text. Nothing is measured, no file is
-//! opened and no clock is read, with one exception: [`LogExcerpt::read`] and `LogDigest::read` take the few lines that matter out of a
-//! log that may be large.
+//! Every report is a pure function from a [`ReportInput`] to text, and reads no files or clocks. The exceptions are
+//! [`LogExcerpt::read`] and `LogDigest::read`, which extract the relevant lines from a possibly large log.
 //!
 //! Invariants:
-//! - Whatever a store, a node or a user made up passes `escape` on its way to a page.
-//! - The page's size depends on the number of faults, nodes and proving operations, never on the number of
-//!   operations: a million of them are counted in buckets of time.
-//! - What a page calls valid, its `junit.xml` and its summary call valid: all three ask [`ReportInput::outcome`].
+//! - All text from the system under test, a node or the user passes through `escape` before it reaches a page.
+//! - The page's size depends on the number of faults, nodes and operations in the proof, but not on the length of the
+//!   history: operations are aggregated in time buckets.
+//! - The page, `junit.xml` and the summary agree on the verdict, because all use [`ReportInput::outcome`].
 
 mod charts;
 mod counterexample;
@@ -63,53 +62,53 @@ pub(crate) use shell::{STYLE, document, hash_source};
 pub use summary::summary;
 pub(crate) use summary::summary_with;
 
-/// All that a report needs to know.
+/// The input of every report.
 #[derive(Debug, Clone, Copy)]
 pub struct ReportInput<'a> {
-    /// What happened.
+    /// The recorded history.
     pub history: &'a History,
-    /// What the checker made of it; `None` where it could not be asked.
+    /// The checker's result; `None` if the history could not be checked.
     pub analysis: Option<&'a Analysis>,
-    /// Everything around it.
+    /// The other information about the run.
     pub run: &'a RunInfo,
 }
 
-/// What a run was, apart from its history.
+/// Information about a run, apart from its history.
 #[derive(Debug, Clone, Default)]
 pub struct RunInfo {
-    /// What was tested with what, as in `kvnode register`.
+    /// The system and the workload, as in `kvnode register`.
     pub name: String,
-    /// When it began, RFC 3339.
+    /// The start time, in RFC 3339 format.
     pub started: String,
-    /// The seed that decides load and faults.
+    /// The seed for the load and the faults.
     pub seed: Option<u64>,
-    /// How far the run's clock went, the final reads included.
+    /// The length of the run, including the final reads.
     pub length: Nanos,
-    /// When the load ended; the final reads come later. None where nobody says.
+    /// When the load ended, before the final reads; `None` if that was not recorded.
     pub load_end: Option<Nanos>,
     /// The command that repeats the run.
     pub command: String,
-    /// Every setting by its name, in the order in which people should read them.
+    /// Every setting by name, in display order.
     pub settings: Vec<(String, String)>,
-    /// What took part: programs with their versions and hashes, the kernel, the machine.
+    /// The environment: programs with their versions and hashes, the kernel and the machine.
     pub versions: Vec<(String, String)>,
-    /// The cluster.
+    /// The nodes of the cluster.
     pub nodes: Vec<NodeReport>,
-    /// What each node said about itself over time, if the system tells: who led, in which term.
+    /// The role and term that each node reported over time, if the system exposes them.
     pub node_states: Vec<NodeState>,
     /// The faults, in the order in which they were applied.
     pub faults: Vec<FaultSpan>,
-    /// What makes the run invalid whatever the history says: a node that died unasked, replicas that differ.
+    /// Findings that make the run invalid regardless of the history, such as an unexpected crash or diverged replicas.
     pub anomalies: Vec<Finding>,
-    /// How operations fared at nodes of a connected majority: what a store owes, whatever the faults.
+    /// The availability at nodes in a connected majority, which should serve requests despite the faults.
     pub available: Availability,
-    /// What the violation points at, where there is one.
+    /// The likely cause of the violation, if there is one.
     pub cause: Option<Cause>,
-    /// Why the run is no evidence, a sentence each; empty where it is.
+    /// The reasons that the run is inconclusive, one sentence each; empty if it is conclusive.
     pub doubts: Vec<String>,
-    /// What a reader should know without it deciding anything: a fault that this machine cannot do.
+    /// Notes that do not affect the verdict, such as a fault that this machine cannot inject.
     pub notes: Vec<String>,
-    /// Files beside the report, by their names: `history.jsonl`, `results.json`.
+    /// The names of the files next to the report, such as `history.jsonl` and `results.json`.
     pub files: Vec<String>,
 }
 
@@ -118,87 +117,87 @@ pub struct RunInfo {
 pub struct NodeReport {
     /// Its name.
     pub name: String,
-    /// Where it served clients.
+    /// The address at which it served clients.
     pub address: String,
     /// Where its whole log is, relative to the report.
     pub log_path: String,
-    /// What its log says that matters here.
+    /// The relevant lines of its log.
     pub log: LogExcerpt,
 }
 
-/// What a node was for a while.
+/// A node's role during an interval.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeState {
     /// The node's name.
     pub node: String,
-    /// From when.
+    /// The start of the interval.
     pub from: Nanos,
-    /// Until when.
+    /// The end of the interval.
     pub to: Nanos,
-    /// Whether it led.
+    /// The node's role.
     pub role: Role,
-    /// What to write beside it: the term.
+    /// A label for the interval, such as the term.
     pub note: String,
 }
 
-/// What a node is in its cluster.
+/// A node's role in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// It leads.
+    /// The node is the leader.
     Leader,
-    /// It follows, or seeks a leader.
+    /// The node is a follower, or is looking for a leader.
     Follower,
-    /// It did not answer.
+    /// The node did not respond.
     Silent,
 }
 
-/// One fault from its application to its undoing.
+/// One fault, from its injection until it was healed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FaultSpan {
-    /// The family: `partition`, `kill`, `pause`. Decides the colour.
+    /// The family, such as `partition`, `kill` or `pause`. It determines the colour.
     pub kind: String,
-    /// What was done to whom: `partition n1 | n2, n3`.
+    /// The fault and its targets, such as `partition n1 | n2, n3`.
     pub description: String,
-    /// Since when it was in force.
+    /// When it became active.
     pub from: Nanos,
-    /// Until when; `None` where the run ended with it.
+    /// When it ended; `None` if it was still active at the end of the run.
     pub to: Option<Nanos>,
-    /// Whether a probe saw it bite.
+    /// Whether a probe confirmed that it took effect.
     pub bit: bool,
-    /// What the probes saw while it was on.
+    /// What the probes observed while it was active.
     pub seen: String,
-    /// Whether a probe saw everything well again after it was undone.
+    /// Whether a probe confirmed that the cluster had healed after the fault ended.
     pub healed: bool,
-    /// What the probes saw then.
+    /// What the probes observed after it ended.
     pub seen_healed: String,
 }
 
-/// What a run amounts to.
+/// The overall verdict of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RunOutcome {
-    /// Linearizable, and evidence.
+    /// No violation was found, and the run is conclusive.
     Valid,
-    /// Nothing found, and nothing proved.
+    /// No violation was found, but the run is inconclusive.
     Unknown,
-    /// Something was found.
+    /// A violation or an anomaly was found.
     Invalid,
 }
 
-/// How an operation ended, as far as counting goes.
+/// The outcome of an operation, for the statistics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
-    /// It happened.
+    /// It succeeded.
     Ok,
-    /// A cas that found another value: an answer, too.
+    /// A cas found another value, which is also a definite response.
     Mismatch,
-    /// It certainly did nothing.
+    /// It failed and had no effect.
     Fail,
-    /// Nobody knows.
+    /// It may or may not have taken effect.
     Unknown,
 }
 
 impl ReportInput<'_> {
-    /// The worst of what checker, anomalies and doubts say: invalid beats unknown beats valid.
+    /// The worst verdict implied by the checker, the anomalies and the doubts: invalid, then unknown, then valid.
     #[must_use]
     pub fn outcome(&self) -> RunOutcome {
         let judged = match self.analysis.map(|analysis| &analysis.verdict) {
@@ -216,7 +215,7 @@ impl ReportInput<'_> {
         judged.max(conduct)
     }
 
-    /// The numbers of the run.
+    /// The time series of all operations.
     fn series(&self) -> series::Series {
         let last = |op: checker::history::Operation<'_>| op.completed_at().unwrap_or(op.invoked_at()).0;
         let faults = self
@@ -238,7 +237,7 @@ impl ReportInput<'_> {
         series::Series::of(operations.map(sample), number, end, load_end)
     }
 
-    /// The numbers of the operations of one name, on the same clock.
+    /// The time series of the operations named `f`, on the same time axis as `whole`.
     fn series_of(&self, f: &str, whole: &series::Series) -> series::Series {
         let number = whole.by_f.get(f).map_or(0, |group| group.counts.total());
         let operations = self.history.operations().filter(|operation| operation.f() == f);
@@ -277,7 +276,7 @@ impl Outcome {
 }
 
 impl FaultSpan {
-    /// The family that decides the colour; one of a fixed few, whatever the kind is called.
+    /// Maps the kind to one of a fixed set of families, which determines the colour.
     fn family(&self) -> &'static str {
         match self.kind.as_str() {
             "partition" | "flap" => "partition",
@@ -289,13 +288,13 @@ impl FaultSpan {
         }
     }
 
-    /// Whether it was on at some time of this stretch.
+    /// Whether it was active at any time in this interval.
     fn touches(&self, from: Nanos, to: Nanos) -> bool {
         self.from <= to && self.to.is_none_or(|end| end >= from)
     }
 }
 
-/// What the numbers need of an operation.
+/// The fields of an operation that the statistics need.
 fn sample(operation: checker::history::Operation<'_>) -> series::Sample<'_> {
     series::Sample {
         f: operation.f(),

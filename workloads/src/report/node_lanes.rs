@@ -16,7 +16,7 @@ pub(super) struct NodeLane {
     pub(super) marks: Vec<Mark>,
 }
 
-/// Something that lasted a while, or happened at one moment.
+/// An interval or an instant in a lane.
 pub(super) struct Mark {
     /// The CSS classes. Marks share a row only if the first is the same.
     pub(super) class: String,

@@ -2,7 +2,7 @@
 
 use checker::{Analysis, Asked};
 
-/// What the store was found to be: `linearizable`, or what else was asked.
+/// The property that was checked, such as `linearizable`.
 pub(super) fn promise(analysis: &Analysis) -> String {
     match (analysis.question, &*analysis.model) {
         (Asked::Transactions, "bank") => "all accounts add up".to_owned(),
@@ -20,7 +20,7 @@ pub(super) fn promise(analysis: &Analysis) -> String {
     }
 }
 
-/// What a valid run shows, and what would not have shown.
+/// What a valid run demonstrates, and which anomalies it could not have detected.
 pub(super) fn kept(analysis: &Analysis) -> &'static str {
     match (analysis.question, &*analysis.model) {
         (Asked::Transactions, "bank") => {

@@ -34,7 +34,7 @@ impl Sample {
     }
 }
 
-/// A healthy run of so many operations in thirty seconds, with partitions and kills.
+/// A valid run of this many operations in thirty seconds, with partitions and kills.
 pub(super) fn valid(operations: usize) -> Sample {
     let run = run();
     let history = load(operations, &run.faults, None);
@@ -46,7 +46,7 @@ pub(super) fn valid(operations: usize) -> Sample {
     }
 }
 
-/// The same with one stale read in it.
+/// Like [`valid`], with one stale read.
 pub(super) fn invalid(operations: usize) -> Sample {
     let mut run = run();
     run.name = "kvnode (follower-read) register".into();
@@ -79,7 +79,7 @@ pub(super) fn invalid(operations: usize) -> Sample {
     }
 }
 
-/// A run that the checker could not finish, and that was no evidence anyway.
+/// A run that the checker could not finish, and that is also inconclusive for other reasons.
 pub(super) fn unknown() -> Sample {
     let mut run = run();
     run.doubts = vec![
@@ -106,7 +106,7 @@ pub(super) fn unknown() -> Sample {
     }
 }
 
-/// A run in which everything that can be text is an attack.
+/// A run in which every string is an injection attempt.
 pub(super) fn hostile() -> Sample {
     let evil = "</script></title><script>alert(1)</script><img src=x onerror=alert(2)>\" onclick=\"alert(3)' \u{0}\u{1b}[31m|`]]>";
     let mut sample = invalid(40);
@@ -295,7 +295,7 @@ fn run() -> RunInfo {
     }
 }
 
-/// The operations of the stale read, as a checker would hand them over.
+/// The operations of the stale read, as the checker would report them.
 fn stale_read() -> Vec<CoreOperation> {
     let operation =
         |id: u32, process: u64, node: &str, f: &str, value: u64, from_us: u64, to_us: Option<u64>| {
@@ -328,7 +328,7 @@ fn stale_read() -> Vec<CoreOperation> {
     ]
 }
 
-/// What a simulated, right store would have answered.
+/// One operation of a simulated correct system.
 struct Planned {
     process: u64,
     node: usize,
@@ -341,7 +341,7 @@ struct Planned {
     error: Option<String>,
 }
 
-/// Operations of thirty clients over thirty seconds; nodes behind a fault are slow, refuse or stay silent.
+/// Operations of thirty clients over thirty seconds. Nodes affected by a fault are slow, return errors or time out.
 fn load(operations: usize, faults: &[FaultSpan], extra: Option<&[CoreOperation]>) -> History {
     let mut rng = ChaCha8Rng::seed_from_u64(42);
     let clients = 30;

@@ -1,20 +1,20 @@
 //! Chart scales, tick marks and time formats.
 
-/// A stretch of the run's clock laid over a stretch of the page.
+/// A linear mapping from an interval of the run's clock to x coordinates.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct TimeScale {
     /// Nanoseconds at the left edge.
     pub(super) from: u64,
     /// Nanoseconds at the right edge; above `from`.
     pub(super) to: u64,
-    /// The page's units at the left edge.
+    /// The x coordinate of the left edge.
     pub(super) left: f64,
-    /// The page's units at the right edge.
+    /// The x coordinate of the right edge.
     pub(super) right: f64,
 }
 
 impl TimeScale {
-    /// The place of a time; what lies outside is moved to the nearer edge.
+    /// The x coordinate of a time, clamped to the edges.
     pub(super) fn x(&self, time: u64) -> f64 {
         let time = time.clamp(self.from, self.to);
         let share = (time - self.from) as f64 / (self.to - self.from) as f64;
@@ -44,7 +44,7 @@ impl LogScale {
         }
     }
 
-    /// The place of a value; what lies outside is moved to the nearer edge.
+    /// The y coordinate of a value, clamped to the edges.
     pub(super) fn y(&self, value: f64) -> f64 {
         let at = value.max(1e-9).log10().clamp(self.low, self.high);
         self.bottom + (at - self.low) / (self.high - self.low) * (self.top - self.bottom)
@@ -62,7 +62,7 @@ pub(super) fn round_step(least: f64) -> f64 {
         return 1.0;
     }
     let decade = 10f64.powf(least.log10().floor());
-    // A hair of tolerance: 10^log10(50) may be 50.000000000000007.
+    // Allow for rounding: 10^log10(50) may be 50.000000000000007.
     [1.0, 2.0, 5.0]
         .map(|digit| digit * decade)
         .into_iter()
@@ -77,8 +77,8 @@ pub(super) fn ticks(highest: f64, count: usize) -> Vec<f64> {
     (0..=last).map(|n| n as f64 * step).collect()
 }
 
-/// Round times within a stretch of nanoseconds, at most `most` of them: multiples of 1, 2, 5 ns ... 1 s, then of
-/// 10, 30 s, minutes and hours.
+/// At most `most` round times between `from` and `to`, in nanoseconds. The step is 1, 2, 5 ns and so on up to 1 s, and
+/// then a round number of seconds, minutes or hours.
 pub(super) fn time_ticks(from: u64, to: u64, most: usize) -> Vec<u64> {
     const SECOND: u64 = 1_000_000_000;
     let least = (to.saturating_sub(from) as f64 / most.max(1) as f64).max(1.0);
@@ -100,7 +100,7 @@ pub(super) fn time_ticks(from: u64, to: u64, most: usize) -> Vec<u64> {
     (from.div_ceil(step)..=to / step).map(|n| n * step).collect()
 }
 
-/// A time on the run's clock: `12.3 s`, `4:05` from a minute and a half on.
+/// Formats a time on the run's clock: `12.3 s`, or `4:05` from 90 seconds on.
 pub(super) fn clock(nanos: u64) -> String {
     let seconds = nanos / 1_000_000_000;
     let rest = nanos % 1_000_000_000;
@@ -118,7 +118,7 @@ pub(super) fn clock(nanos: u64) -> String {
     }
 }
 
-/// Seconds with exactly so many digits behind the point, cut, not rounded: an order that holds stays visible.
+/// Formats seconds with exactly `digits` decimals. The value is truncated, not rounded.
 pub(super) fn seconds(nanos: u64, digits: usize) -> String {
     let rest = format!("{:09}", nanos % 1_000_000_000);
     format!("{}.{}", nanos / 1_000_000_000, &rest[..digits.clamp(1, 9)])

@@ -17,7 +17,7 @@ const FOLDED_BEYOND: usize = 160;
 /// A longer list of lost files is folded.
 const FILES_SHOWN: usize = 6;
 
-/// Reasons listed before the rest is summed up.
+/// The maximum number of error reasons listed; the rest are summed up.
 const REASONS_SHOWN: usize = 12;
 
 pub(super) fn faults(input: &ReportInput<'_>) -> String {
@@ -96,7 +96,8 @@ fn lost_files(html: &mut String, input: &ReportInput<'_>) {
     html.push_str("</tbody></table></div>\n");
 }
 
-/// Text in a cell; where a probe tells of every link of a cluster, only its beginning until it is asked for.
+/// Text for a table cell. Long text, such as a probe's report on every link of a cluster, is collapsed to its
+/// beginning.
 fn folded(text: &str) -> String {
     if text.chars().count() <= FOLDED_BEYOND {
         return Escaped(text).to_string();
@@ -303,7 +304,7 @@ fn node_log(html: &mut String, node: &NodeReport) {
     }
 }
 
-/// Tabbable, since it scrolls.
+/// Writes log lines in a block that can take keyboard focus, since it scrolls.
 fn log_lines(html: &mut String, lines: &[String]) {
     html.push_str("<pre class=\"log\" tabindex=\"0\">");
     for line in lines {

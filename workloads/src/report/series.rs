@@ -7,16 +7,16 @@ use hdrhistogram::Histogram;
 use super::Outcome;
 use super::scale::round_step;
 
-/// What the numbers need to know of one operation.
+/// The fields of an operation that the statistics need.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sample<'a> {
     pub(super) f: &'a str,
     pub(super) node: Option<&'a str>,
     pub(super) outcome: Outcome,
     pub(super) error: Option<&'a str>,
-    /// When it was invoked, or meant to be under an open-loop load: what a stalled store is charged from.
+    /// When it was invoked, or was scheduled to be under an open-loop load. Latency is measured from here.
     pub(super) started: u64,
-    /// When the client knew the outcome or gave up; `None` where the history ended first.
+    /// When the client learned the outcome or gave up; `None` if the history ended first.
     pub(super) completed: Option<u64>,
 }
 
@@ -29,33 +29,33 @@ pub(super) struct Counts {
     pub(super) unknown: u64,
 }
 
-/// Counts and latencies of operations that have something in common.
+/// Counts and latencies of a group of operations.
 #[derive(Debug, Clone)]
 pub(super) struct Group {
     pub(super) counts: Counts,
-    /// Microseconds from start to answer, of `ok` and mismatch.
+    /// Latencies of `ok` and mismatch operations, in microseconds.
     pub(super) latency: Histogram<u32>,
 }
 
-/// One stretch of the run's clock.
+/// One interval of the run's clock.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Bucket {
-    /// By when they completed.
+    /// The operations that completed in this interval.
     pub(super) counts: Counts,
     /// p50, p95, p99 and the highest latency in nanoseconds, of operations that started here.
     latencies: BTreeMap<Timed, [u64; 4]>,
 }
 
-/// Whose latency is meant.
+/// The operations that a latency figure covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timed {
-    /// Of `ok` and mismatch together. A quick refusal, or how long a client waits before it gives up, would distort it.
+    /// `ok` and mismatch together. Fast errors and client timeouts are excluded, because they would distort the figure.
     Answers,
-    /// Of those that ended so.
+    /// The operations with this outcome.
     Only(Outcome),
 }
 
-/// A run in numbers.
+/// The statistics of a run.
 #[derive(Debug)]
 pub(super) struct Series {
     /// The run's clock at the right edge, in nanoseconds; above 0.
@@ -66,39 +66,39 @@ pub(super) struct Series {
     pub(super) all: Group,
     pub(super) by_f: BTreeMap<String, Group>,
     pub(super) by_node: BTreeMap<String, Group>,
-    /// What failures and unknown outcomes said, most frequent first.
+    /// The errors of failed and indeterminate operations, most frequent first.
     pub(super) errors: Vec<ErrorCount>,
-    /// How many operations were invoked while the load was on.
+    /// The number of operations invoked during the load.
     pub(super) under_load: u64,
-    /// Longest stretch of the load in which no operation came back ok, from and to; `None` where none ever did.
+    /// The start and end of the longest interval of the load without an ok operation; `None` if there was no ok.
     pub(super) longest_silence: Option<(u64, u64)>,
 }
 
-/// One reason for not being ok, and how often it was given.
+/// One error, and how often it occurred.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ErrorCount {
     pub(super) f: String,
     pub(super) outcome: Outcome,
     pub(super) error: String,
     pub(super) times: u64,
-    /// How long that took to be said, on average and at most, in nanoseconds.
+    /// The mean and the maximum time until the error was returned, in nanoseconds.
     pub(super) mean: u64,
     pub(super) longest: u64,
 }
 
-/// Enough to see a fault of half a second in a minute, few enough to draw and to read.
+/// Enough buckets to show a half-second fault in a one-minute run, and few enough to stay readable.
 const MOST_BUCKETS: u64 = 160;
 
-/// Enough to see when a fault struck, however little was asked.
+/// Enough buckets to show when a fault was injected, however few operations there are.
 const FEWEST_BUCKETS: u64 = 40;
 
-/// Operations in an average bucket that make a rate rather than a dice roll.
+/// The average number of operations per bucket that keeps the rate from being mostly noise.
 const ENOUGH: u64 = 40;
 
-/// Latencies from a microsecond to an hour, to two digits: 13 kB a histogram.
+/// Histograms cover latencies from a microsecond to an hour with two significant digits, and take 13 kB each.
 const LONGEST_US: u64 = 3_600_000_000;
 
-/// Reasons told apart; stores put addresses and numbers into theirs, and a page is not a log.
+/// The maximum number of distinct errors. Systems put addresses and numbers in their messages, so there can be many.
 const MOST_REASONS: usize = 500;
 
 impl Counts {
@@ -115,12 +115,12 @@ impl Counts {
         self.ok + self.mismatch + self.fail + self.unknown
     }
 
-    /// Those that the store answered for certain with what was asked of it.
+    /// The number of `ok` and mismatch operations.
     pub(super) fn answered(&self) -> u64 {
         self.ok + self.mismatch
     }
 
-    /// In the order in which they are drawn and listed.
+    /// The count of each outcome, in display order.
     pub(super) fn each(&self) -> [(Outcome, u64); 4] {
         [
             (Outcome::Ok, self.ok),
@@ -132,7 +132,7 @@ impl Counts {
 }
 
 impl Bucket {
-    /// p50, p95, p99 and the highest, in nanoseconds; `None` where no such operation started here.
+    /// p50, p95, p99 and the maximum, in nanoseconds; `None` if no such operation started in this bucket.
     pub(super) fn latency(&self, timed: Timed) -> Option<[u64; 4]> {
         self.latencies.get(&timed).copied()
     }
@@ -155,14 +155,14 @@ impl Group {
         }
     }
 
-    /// The latency in nanoseconds that this share of the operations stayed within.
+    /// The latency at this quantile, in nanoseconds.
     pub(super) fn quantile(&self, share: f64) -> Option<u64> {
         (!self.latency.is_empty()).then(|| self.latency.value_at_quantile(share) * 1000)
     }
 }
 
 impl Sample<'_> {
-    /// How long it took, if it is one of those and has ended.
+    /// The latency in microseconds, if the operation has completed and belongs to `timed`.
     fn latency_us(&self, timed: Timed) -> Option<u64> {
         let counts = match timed {
             Timed::Answers => matches!(self.outcome, Outcome::Ok | Outcome::Mismatch),
@@ -174,8 +174,8 @@ impl Sample<'_> {
 }
 
 impl Series {
-    /// Counts every operation, about `number` of them. `end` is how far the run's clock went; what is later counts
-    /// as at the end. `load_end` is when the load ended: between that and the final reads nobody asks.
+    /// Aggregates about `number` samples. `end` is the length of the run; later times are clamped to it. `load_end` is
+    /// when the load ended; no requests are sent between then and the final reads.
     pub(super) fn of<'a>(
         samples: impl Iterator<Item = Sample<'a>>,
         number: usize,
@@ -245,7 +245,7 @@ fn histogram() -> Histogram<u32> {
     Histogram::new_with_bounds(1, LONGEST_US, 2).expect("1 to an hour of microseconds is a valid range")
 }
 
-/// The group of this name, made when first met; looked up by reference, since a million operations share a few.
+/// The group with this name, created on first use. The lookup borrows the name, to avoid an allocation per operation.
 fn group<'a>(groups: &'a mut BTreeMap<String, Group>, name: &str) -> &'a mut Group {
     if !groups.contains_key(name) {
         groups.insert(name.to_owned(), Group::default());
@@ -295,13 +295,13 @@ fn by_frequency(errors: Reasons<'_>) -> Vec<ErrorCount> {
             longest: waits.longest,
         })
         .collect();
-    // Stable: equals stay in the order of their names.
+    // The sort is stable, so ties stay in order of name.
     counted.sort_by_key(|e| std::cmp::Reverse(e.times));
     counted
 }
 
-/// The longest stretch between two answers. Before the first and after the last one a run may just not have
-/// been loading: that silence is no evidence against the store.
+/// The longest interval between two responses. The time before the first and after the last is excluded, because the
+/// run may not have been sending requests then.
 fn longest_gap(mut answers: Vec<u64>) -> Option<(u64, u64)> {
     answers.sort_unstable();
     answers

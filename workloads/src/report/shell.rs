@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 
 use super::escape::Escaped;
 
-/// How every page of ours looks.
+/// The style sheet of every page.
 pub(crate) const STYLE: &str = include_str!("page.css");
 
 /// A whole document. `title` is text; `head` and `body` are markup.
@@ -20,8 +20,8 @@ pub(crate) fn document(title: &str, style: &str, head: &str, body: &str) -> Stri
     )
 }
 
-/// How a content security policy names a script or style that it lets in: only this very text may run, so that
-/// even a hole in the escaping would not let a store's answer act.
+/// The hash by which a content security policy allows exactly this script or style. Even with a bug in the escaping,
+/// text from the system under test then cannot run.
 pub(crate) fn hash_source(text: &str) -> String {
     format!("sha256-{}", STANDARD.encode(Sha256::digest(text.as_bytes())))
 }

@@ -9,7 +9,7 @@ use super::verdict::where_from;
 use super::{ReportInput, RunOutcome, count, percent};
 use crate::analysis::Coverage;
 
-/// Faults listed; the page has them all.
+/// The maximum number of faults listed. The HTML page lists all of them.
 const ROWS: usize = 20;
 
 /// The run in Markdown as GitHub and GitLab render it.
@@ -79,7 +79,7 @@ fn verdict(brief: &Brief, name: &str) -> String {
         let _ = writeln!(text, "{}\n", markdown(line));
     }
     if !brief.facts.is_empty() {
-        // A table keeps the numbers where operations are left out; a list would be numbered anew.
+        // A table keeps the numbering when operations are omitted; Markdown would renumber a list.
         text.push_str("| # | time | what happened |\n|--:|---|---|\n");
         for fact in &brief.facts {
             let _ = writeln!(
@@ -135,7 +135,7 @@ fn fault_rows(text: &mut String, input: &ReportInput<'_>) {
     text.push_str("\n</details>\n");
 }
 
-/// A command as a block of code, fenced by more backticks than it has in a row.
+/// A command as a code block, with a fence longer than any run of backticks in it.
 fn code_block(command: &str) -> String {
     if command.is_empty() {
         return String::new();

@@ -28,8 +28,8 @@ fn between<'a>(text: &'a str, from: &str, to: &str) -> &'a str {
     &text[start..start + length]
 }
 
-/// Fails unless every element is closed in order and every attribute quoted: XML's rules, which `junit.xml` and
-/// drawings must keep.
+/// Asserts that elements are properly nested and attributes are quoted, as XML requires of `junit.xml` and the SVG
+/// drawings.
 fn assert_well_formed(xml: &str) {
     let mut open: Vec<&str> = Vec::new();
     let mut rest = xml;
@@ -43,7 +43,7 @@ fn assert_well_formed(xml: &str) {
                 "not an entity: &{entity}"
             );
         }
-        // A > may stand in a quoted value, where only " ends it.
+        // A > may appear inside a quoted value.
         let mut quoted = false;
         let end = tag.find(|c| {
             quoted ^= c == '"';
@@ -139,7 +139,7 @@ fn a_violation_is_a_headline_then_facts_in_time_order_then_faults() {
     // The order of two operations shows even within a millisecond.
     found(&mut sample).operations[3].invoked_at = Nanos(10_902_200_000);
     assert!(lines(&sample)[3].contains("to 10.902104 s") && lines(&sample)[4].contains("10.902200 to"));
-    // Of a long counterexample, the last operations are kept, with their numbers.
+    // A long counterexample keeps its last operations, with their numbers.
     let last = found(&mut sample).operations[3].clone();
     found(&mut sample).operations.extend(vec![last; 20]);
     assert!(lines(&sample)[10].starts_with(" 24. ") && lines(&sample)[11].contains("14 more operations"));
@@ -274,7 +274,7 @@ fn nothing_that_a_store_says_becomes_markup() {
         "it is all still there to be read"
     );
     assert!(!page.contains('\u{0}') && !page.contains('\u{1b}'));
-    // In its fence of more backticks than it has, the command is text as it is.
+    // The command is literal text inside its code fence, so only the text before it is checked.
     let text = summary(&sample.input());
     let text = text.split("```").next().expect("all before the command");
     assert!(!text.contains("<img") && !text.contains("<script"), "{text}");
@@ -360,7 +360,7 @@ fn doubts_and_anomalies_outweigh_a_legal_history() {
     );
     assert!(junit(&sample.input()).contains("failures=\"1\" errors=\"0\" skipped=\"1\""));
     assert!(summary(&sample.input()).starts_with("### ❌ Invalid"));
-    // It takes no evidence of having done enough to be found wrong.
+    // An invalid run is not also reported as inconclusive.
     for text in [html(&sample.input()), summary(&sample.input())] {
         assert!(!text.to_lowercase().contains("inconclusive"), "{text}");
     }
@@ -381,17 +381,17 @@ fn machines_read_the_same_verdict() {
         counts(&samples::unknown()),
         "tests=\"2\" failures=\"0\" errors=\"2\""
     );
-    // A run that was ended by what it found has done too little to be valid, and is a failure all the same.
+    // A run that stopped at its violation has too few operations to be valid, but is still a failure.
     let mut short = samples::invalid(600);
     short.run.doubts = vec![
         "too few cas".into(),
         "no ok operation after the final heal".into(),
     ];
     assert_eq!(counts(&short), "tests=\"2\" failures=\"1\" errors=\"0\"");
-    let told = junit(&short.input());
+    let xml = junit(&short.input());
     assert!(
-        !told.contains("<error") && told.contains("<skipped type=\"no-evidence\""),
-        "{told}"
+        !xml.contains("<error") && xml.contains("<skipped type=\"no-evidence\""),
+        "{xml}"
     );
     let failure = junit(&samples::invalid(600).input());
     assert!(
@@ -438,7 +438,7 @@ fn each_kind_of_operation_is_drawn_by_itself_and_the_whole_is_a_file() {
             assert_eq!(drawing.contains(&heading), number > 0, "{heading}");
         }
     }
-    // What they count is what all of them count.
+    // The counts per operation add up to the total.
     let apart = series.by_f.keys().map(|f| sample.input().series_of(f, &series));
     assert_eq!(
         apart.map(|one| one.all.counts.ok).sum::<u64>(),
@@ -449,7 +449,7 @@ fn each_kind_of_operation_is_drawn_by_itself_and_the_whole_is_a_file() {
     assert!(
         file.starts_with("<svg xmlns=") && file.contains("class=\"area ok\"") && file.contains("--paper")
     );
-    // It stands alone: what its colours mean is in it, and below what is drawn.
+    // The file is standalone: it has its own legend, below the chart.
     let height: f64 = between(&file, "viewBox=\"0 0 1080 ", "\"")
         .parse()
         .expect("a number");

@@ -33,7 +33,7 @@ pub(super) fn verdict(input: &ReportInput<'_>, brief: &Brief) -> String {
         html.push_str("</ol>\n");
     }
     html.push_str("<dl>\n");
-    // Where the first wrong read says what happened, the checker's explanation is folded under the picture.
+    // If the first wrong read explains the failure, the checker's explanation is collapsed under the picture instead.
     for Section { label, lines } in brief.sections_without_repeats() {
         let _ = write!(html, "<dt>{label}</dt>");
         for line in lines {
@@ -69,7 +69,7 @@ pub(super) fn where_from(input: &ReportInput<'_>) -> String {
     }
     parts.extend(run.seed.map(|seed| format!("seed {seed}")));
     if !run.started.is_empty() {
-        // Nobody reads the fractions of its seconds; results.json has them.
+        // Omit fractional seconds; results.json has them.
         let started = match run.started.split_once('.') {
             Some((whole, rest)) if rest.ends_with('Z') => format!("{whole}Z"),
             _ => run.started.clone(),
@@ -124,7 +124,7 @@ pub(super) fn tiles(input: &ReportInput<'_>, series: &Series) -> String {
     html
 }
 
-/// What the store did of what it owed; where nothing tells what it owed, of everything.
+/// The availability tile: at majority nodes if that was measured, otherwise over all operations.
 fn available(input: &ReportInput<'_>, counts: &Counts) -> (String, String) {
     let Availability { owed, kept } = input.run.available;
     match owed {

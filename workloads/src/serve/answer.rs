@@ -15,37 +15,37 @@ use hyper::{Method, Request, Response, StatusCode};
 use tokio::sync::Semaphore;
 
 use super::files::{Folder, content_type};
-use super::frame::{Policy, sorry};
-use super::index::{Run, Shelf};
+use super::frame::{Policy, error_page};
+use super::index::{Run, RunIndex};
 use super::live::Tail;
 use super::response::{Body, response};
 use super::route::{Route, query, relative};
 use super::{events, guard, pages, table};
 
-/// Event streams at once: each follows a history of its own.
+/// The maximum number of concurrent event streams. Each reads a history separately.
 const STREAMS: usize = 16;
-/// How much of a file is in memory at once.
+/// The size of the blocks in which files are sent, in bytes.
 const BLOCK: usize = 64 << 10;
 const HTML: &str = "text/html; charset=utf-8";
 
-/// A store that is served.
+/// The state of the server for one results directory.
 #[derive(Debug)]
 pub(super) struct Server {
     root: PathBuf,
     folder: Folder,
-    shelf: Shelf,
-    /// Names that we go by beside addresses and `localhost`.
+    index: RunIndex,
+    /// The accepted host names, in addition to IP addresses and `localhost`.
     names: Vec<String>,
     streams: Arc<Semaphore>,
 }
 
-/// What is sent, before any of it is.
+/// The content of a response, before it is sent.
 enum Answer {
     /// A page.
     Page(StatusCode, String),
-    /// A file of the store, and whether it is a report of ours.
+    /// A file in the results directory, and whether it is a run's report.
     File(PathBuf, File, bool),
-    /// What happens in the run of this folder.
+    /// The event stream of the run in this directory.
     Events(PathBuf, File),
 }
 
@@ -53,19 +53,19 @@ impl Server {
     pub(super) fn open(root: PathBuf, names: Vec<String>) -> io::Result<Self> {
         Ok(Self {
             folder: Folder::open(&root)?,
-            shelf: Shelf::new(root.clone()),
+            index: RunIndex::new(root.clone()),
             root,
             names,
             streams: Arc::new(Semaphore::new(STREAMS)),
         })
     }
 
-    /// Answers; whatever is wrong is an answer, too.
+    /// Handles a request. Errors become error responses.
     pub(super) async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Response<Body> {
         let host = request.headers().get(HOST).and_then(|host| host.to_str().ok());
         let method = request.method().clone();
         if let Some((status, why)) = guard::refuse(&method, host, &self.names) {
-            let mut refused = whole(status, HTML, Policy::Page, sorry(why));
+            let mut refused = whole(status, HTML, Policy::Page, error_page(why));
             if status == StatusCode::METHOD_NOT_ALLOWED {
                 refused
                     .headers_mut()
@@ -82,7 +82,7 @@ impl Server {
             tracing::error!(%error, "cannot render a page");
             Answer::Page(
                 StatusCode::INTERNAL_SERVER_ERROR,
-                sorry("Cannot render this page; see the server's log"),
+                error_page("Cannot render this page; see the server's log"),
             )
         });
         let mut response = match answer {
@@ -95,7 +95,7 @@ impl Server {
                     StatusCode::SERVICE_UNAVAILABLE,
                     HTML,
                     Policy::Page,
-                    sorry("Too many live views are open; close one"),
+                    error_page("Too many live views are open; close one"),
                 ),
             },
         };
@@ -107,9 +107,9 @@ impl Server {
 
     fn answer(&self, route: Option<Route>, asked: &str) -> Answer {
         let found = match route {
-            Some(Route::Runs) => Some(page(table::runs(self.shelf.runs(), &query(asked)))),
+            Some(Route::Runs) => Some(page(table::runs(self.index.runs(), &query(asked)))),
             Some(Route::Run(path)) => self
-                .shelf
+                .index
                 .run(&path)
                 .map(|run| page(pages::run(&run, &self.root.join(&run.path)))),
             Some(Route::Compare) => return self.compare(asked),
@@ -120,7 +120,7 @@ impl Server {
                 }
                 Err(error) if error.kind() == io::ErrorKind::NotFound => None,
                 Err(error) => {
-                    let text = sorry(&format!("Cannot read this file: {error}"));
+                    let text = error_page(&format!("Cannot read this file: {error}"));
                     return Answer::Page(StatusCode::FORBIDDEN, text);
                 }
             },
@@ -128,7 +128,7 @@ impl Server {
                 let mut tail = Tail::new(file);
                 match tail.read() {
                     Ok(()) => page(pages::live(&run, &tail.view())),
-                    Err(error) => page(sorry(&format!("Cannot read the history: {error}"))),
+                    Err(error) => page(error_page(&format!("Cannot read the history: {error}"))),
                 }
             }),
             Some(Route::Events(path)) => self
@@ -139,13 +139,13 @@ impl Server {
         found.unwrap_or_else(|| {
             Answer::Page(
                 StatusCode::NOT_FOUND,
-                sorry("Not found. If the run has just started, reload in a moment"),
+                error_page("Not found. If the run has just started, reload in a moment"),
             )
         })
     }
 
     fn history(&self, path: &Path) -> Option<(Run, File)> {
-        let run = self.shelf.run(path)?;
+        let run = self.index.run(path)?;
         let file = self
             .folder
             .file(&Path::new(&run.path).join("history.jsonl"))
@@ -156,13 +156,16 @@ impl Server {
     fn compare(&self, asked: &str) -> Answer {
         let runs = form_urlencoded::parse(asked.as_bytes()).filter(|(name, _)| name == "run");
         let [(_, a), (_, b)] = &runs.collect::<Vec<_>>()[..] else {
-            let text = sorry("Select exactly two runs in the table to compare them");
+            let text = error_page("Select exactly two runs in the table to compare them");
             return Answer::Page(StatusCode::BAD_REQUEST, text);
         };
-        let run = |name: &str| relative(name).and_then(|path| self.shelf.run(&path));
+        let run = |name: &str| relative(name).and_then(|path| self.index.run(&path));
         match (run(a), run(b)) {
             (Some(a), Some(b)) => page(pages::compare(&a, &b)),
-            _ => Answer::Page(StatusCode::NOT_FOUND, sorry("One of these runs was not found")),
+            _ => Answer::Page(
+                StatusCode::NOT_FOUND,
+                error_page("One of these runs was not found"),
+            ),
         }
     }
 }
@@ -182,7 +185,7 @@ fn whole(status: StatusCode, kind: &'static str, policy: Policy, text: String) -
     )
 }
 
-/// Sends a file, block by block, as long as it is now: a history may grow meanwhile.
+/// Sends a file in blocks, up to its current length, since a history may still be growing.
 fn send(path: &Path, file: File, is_report: bool) -> Response<Body> {
     let length = file.metadata().map_or(0, |file| file.len());
     let (kind, policy) = match is_report {

@@ -14,14 +14,14 @@ use super::frame::Policy;
 use super::live::Tail;
 use super::response::{Body, response};
 
-/// The type of event streams.
+/// The content type of event streams.
 pub(super) const TYPE: &str = "text/event-stream";
 /// How often a view is sent.
 const EVERY: Duration = Duration::from_millis(500);
-/// A history that did not grow for so long belongs to a run that was killed: the longest check, and time to heal.
+/// A history that has not grown for this long belongs to a killed run. It allows for the longest check, plus healing.
 const LOST: Duration = Duration::from_secs(300);
 
-/// Sends a view twice a second until the run in `folder` has its results, was killed, or nobody listens.
+/// Sends a view twice a second, until the run in `folder` has finished or was killed, or the client disconnects.
 pub(super) fn stream(mut tail: Tail, folder: PathBuf, place: OwnedSemaphorePermit) -> Response<Body> {
     let (mut sender, body) = Channel::<Bytes, Infallible>::new(2);
     tokio::spawn(async move {

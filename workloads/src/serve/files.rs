@@ -10,7 +10,7 @@ use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 
 use crate::record::folder::RUN_FILES;
 
-/// The store's folder, held open.
+/// An open handle to the results directory.
 #[derive(Debug)]
 pub(super) struct Folder(File);
 
@@ -19,14 +19,14 @@ impl Folder {
         Ok(Self(File::open(root)?))
     }
 
-    /// Opens a regular file below. The kernel resolves the path and refuses each step outside: by `..`, by an
-    /// absolute path, by a link, whoever changes the folder meanwhile.
+    /// Opens a regular file below the directory. The kernel resolves the path and rejects any escape through `..`, an
+    /// absolute path or a link, even if the directory changes concurrently.
     ///
     /// # Errors
-    /// When there is no such file inside, or it is none that has an end.
+    /// When no such file exists inside the directory, or it is not a regular file.
     pub(super) fn file(&self, path: &Path) -> io::Result<File> {
         let how = OpenHow::new()
-            // A pipe that nobody writes to must not hold us.
+            // Opening a FIFO without a writer must not block.
             .flags(OFlag::O_RDONLY | OFlag::O_CLOEXEC | OFlag::O_NONBLOCK | OFlag::O_NOCTTY)
             .resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_MAGICLINKS);
         let opened = openat2(self.0.as_fd(), path, how).map_err(|errno| match errno {
@@ -41,7 +41,7 @@ impl Folder {
         }
     }
 
-    /// Whether a file is our report of a run. What a store wrote lies below the folder of its run, whatever it is called.
+    /// Whether a file is the report of a run. A `report.html` deeper inside a run may come from the system under test.
     pub(super) fn is_report(&self, path: &Path) -> bool {
         let is_run = |folder: &&Path| {
             let mut files = RUN_FILES.iter();
@@ -51,7 +51,8 @@ impl Folder {
     }
 }
 
-/// What a file is, by its name. No file is a page but our own report: what a store wrote is text or bytes to a browser.
+/// The content type for a file name. It is never HTML, so a browser does not render a page written by the system under
+/// test.
 pub(super) fn content_type(path: &Path) -> &'static str {
     let name = path
         .file_name()

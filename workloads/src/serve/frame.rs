@@ -4,11 +4,11 @@ use std::sync::LazyLock;
 
 use crate::report::{Escaped, STYLE, document, hash_source};
 
-/// The report's style, and what only the server's pages need.
+/// The report's style sheet, plus the rules for the server's pages.
 static CSS: LazyLock<String> = LazyLock::new(|| format!("{STYLE}{}", include_str!("page.css")));
 const SCRIPT: &str = include_str!("page.js");
 
-/// What the server's own pages may do: their one style, their one script, forms and event streams of ours.
+/// The policy for the server's own pages: one style sheet, one script, and same-origin forms and event streams.
 static POLICY: LazyLock<String> = LazyLock::new(|| {
     format!(
         "default-src 'none'; style-src '{}'; script-src '{}'; connect-src 'self'; img-src data:; \
@@ -17,14 +17,14 @@ static POLICY: LazyLock<String> = LazyLock::new(|| {
         hash_source(SCRIPT)
     )
 });
-/// What a report may do: what it lets itself do by its own policy, on an origin of its own.
+/// The policy for a report: a sandbox with its own origin. The report's own policy restricts it further.
 const REPORT_POLICY: &str = "sandbox allow-scripts allow-modals allow-top-navigation-by-user-activation; \
      default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; img-src data:; \
      base-uri 'none'; frame-ancestors 'none'";
-/// What any other file may do.
+/// The policy for all other files.
 const FILE_POLICY: &str = "sandbox; default-src 'none'; frame-ancestors 'none'";
 
-/// Under which policy something is sent.
+/// The content security policy of a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Policy {
     Page,
@@ -42,7 +42,7 @@ impl Policy {
     }
 }
 
-/// A page with this title and content; `head` goes into its head as it is.
+/// A page with this title and content. `head` is inserted into its `<head>` unescaped.
 pub(super) fn page(title: &str, head: &str, content: &str) -> String {
     let body = format!(
         "<a class=\"skip\" href=\"#top\">Skip to content</a>\n\
@@ -62,8 +62,8 @@ pub(super) fn page(title: &str, head: &str, content: &str) -> String {
     document(title, &CSS, head, &body)
 }
 
-/// A page that says that something is not there, or not allowed.
-pub(super) fn sorry(what: &str) -> String {
+/// An error page with this message.
+pub(super) fn error_page(what: &str) -> String {
     page(
         "error",
         "",

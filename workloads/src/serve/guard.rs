@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use hyper::{Method, StatusCode};
 
-/// Why a request is not answered.
+/// The status and message with which to reject a request, or `None` to accept it.
 pub(super) fn refuse(
     method: &Method,
     host: Option<&str>,
@@ -29,8 +29,8 @@ pub(super) fn refuse(
     }
 }
 
-/// Whether this is a name of ours. A page from elsewhere can have its own name lead to our address (DNS
-/// rebinding), but then that name stands here: addresses and `localhost` it cannot take.
+/// Whether `host` names this server. This prevents DNS rebinding: another site can point its name at this address, but
+/// its requests then carry that name, never an IP address or `localhost`.
 fn known(host: &str, names: &[String]) -> bool {
     let name = match host.strip_prefix('[') {
         Some(rest) => match rest.split_once(']') {

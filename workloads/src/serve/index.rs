@@ -13,19 +13,19 @@ use crate::record::results;
 use crate::record::results::{Results, Validity};
 use crate::report::Figures;
 
-/// A run without results whose files did not change for so long is not under way.
+/// A run without results whose files have not changed for this long is no longer running.
 const QUIET: Duration = Duration::from_secs(120);
 
-/// How a run stands.
+/// The state of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum State {
     /// It found a violation.
     Illegal,
-    /// It is no evidence.
+    /// It is inconclusive.
     Unknown,
     /// It passed.
     Valid,
-    /// It is under way.
+    /// It is in progress.
     Running,
     /// It was killed before its verdict.
     Unfinished,
@@ -47,16 +47,16 @@ impl State {
 /// One run.
 #[derive(Debug, Clone)]
 pub(super) struct Run {
-    /// Its folder, from the store.
+    /// Its directory, relative to the results directory.
     pub(super) path: String,
-    /// When it began, as `2026-11-21 14:40:03`; its folder's name where that is no time.
+    /// Its start time, such as `2026-11-21 14:40:03`, or its directory's name if that is not a timestamp.
     pub(super) started: String,
     pub(super) state: State,
     pub(super) settings: Settings,
     pub(super) results: Results<Figures>,
 }
 
-/// What of `test.toml` is shown.
+/// The displayed fields of `test.toml`.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Settings {
@@ -66,20 +66,20 @@ pub(super) struct Settings {
     pub(super) seed: Option<u64>,
     pub(super) bug: Option<String>,
     pub(super) again: String,
-    /// Everything, for comparisons.
+    /// All settings, for comparisons.
     #[serde(skip)]
     pub(super) all: toml::Table,
 }
 
-/// A store, and what was read of it before.
+/// A results directory, with a cache of its finished runs.
 #[derive(Debug)]
-pub(super) struct Shelf {
+pub(super) struct RunIndex {
     root: PathBuf,
-    /// Finished runs by folder, with the time of their results.
+    /// Finished runs by directory, with the modification time of their results.
     known: Mutex<HashMap<PathBuf, (SystemTime, Run)>>,
 }
 
-impl Shelf {
+impl RunIndex {
     pub(super) fn new(root: PathBuf) -> Self {
         Self {
             root,
@@ -87,7 +87,7 @@ impl Shelf {
         }
     }
 
-    /// Every run, in no order.
+    /// Every run, in no particular order.
     pub(super) fn runs(&self) -> Vec<Run> {
         let folders = runs_below(&self.root);
         let runs: Vec<Run> = folders.iter().filter_map(|folder| self.read(folder)).collect();
@@ -95,10 +95,10 @@ impl Shelf {
         runs
     }
 
-    /// The run in a folder of the store; none where there is none.
+    /// The run at this path in the results directory, if there is one.
     pub(super) fn run(&self, path: &Path) -> Option<Run> {
         let folder = self.root.join(path).canonicalize().ok()?;
-        // Links lead to runs of this store only.
+        // Reject links that lead outside the results directory.
         if !folder.starts_with(&self.root) || !is_run(&folder) {
             return None;
         }
@@ -149,20 +149,20 @@ impl Shelf {
     }
 }
 
-/// Whether the store's `current` points here and something happened of late.
+/// Whether the `current` link points at this run, and its files have changed recently.
 fn under_way(folder: &Path) -> bool {
     let current = folder.ancestors().nth(2).map(|store| store.join("current"));
     let ours = current
         .and_then(|link| link.canonicalize().ok())
         .is_some_and(|target| target == folder);
-    let of_late = |name: &str| {
+    let is_recent = |name: &str| {
         let changed = fs::metadata(folder.join(name)).and_then(|file| file.modified());
         changed.is_ok_and(|changed| changed.elapsed().unwrap_or_default() < QUIET)
     };
-    ours && (of_late("history.jsonl") || of_late("test.toml"))
+    ours && (is_recent("history.jsonl") || is_recent("test.toml"))
 }
 
-/// The time that a folder's name says, for people.
+/// Formats the timestamp in a directory's name.
 fn started(name: &str) -> String {
     let time = name
         .get(..15)
@@ -212,8 +212,8 @@ mod tests {
         fs::write(outside.join("test.toml"), "").expect("written");
         std::os::unix::fs::symlink(&outside, root.join("escape")).expect("linked");
         let root = root.canonicalize().expect("there");
-        let shelf = Shelf::new(root.clone());
-        let mut found: Vec<(String, State)> = shelf
+        let index = RunIndex::new(root.clone());
+        let mut found: Vec<(String, State)> = index
             .runs()
             .into_iter()
             .map(|run| (run.started, run.state))
@@ -229,23 +229,23 @@ mod tests {
             ]
         );
         assert!(
-            shelf.run(Path::new("escape")).is_none(),
+            index.run(Path::new("escape")).is_none(),
             "a link outside is none of ours"
         );
-        assert!(shelf.run(Path::new("etcd-set")).is_none());
-        let run = shelf.run(Path::new("current")).expect("a link inside");
+        assert!(index.run(Path::new("etcd-set")).is_none());
+        let run = index.run(Path::new("current")).expect("a link inside");
         assert_eq!(
             (run.settings.system.as_str(), run.settings.seed),
             ("etcd", Some(4))
         );
-        // A verdict that comes later is seen.
+        // A verdict that is written later is picked up.
         fs::write(
             running.join("results.json"),
             r#"{"valid": "unknown", "sentence": "s"}"#,
         )
         .expect("written");
         assert_eq!(
-            shelf.run(Path::new("current")).map(|run| run.state),
+            index.run(Path::new("current")).map(|run| run.state),
             Some(State::Unknown)
         );
     }

@@ -13,17 +13,17 @@ use serde::Serialize;
 use crate::analysis::{Entry, FaultLog, Note};
 use crate::runner::progress::{Counts, NOT_JUDGED, nothing_found};
 
-/// How far back the rate and the latencies look, on the run's clock.
+/// The window for the rate and the latencies, in nanoseconds on the run's clock.
 const RECENT_NS: u64 = 5_000_000_000;
-/// How much is read at once.
+/// The size of each read, in bytes.
 const BLOCK: usize = 1 << 20;
-/// A line that is longer is no event of ours.
+/// The maximum length of a line of a history, in bytes.
 const LONGEST_LINE: usize = 16 << 20;
 
-/// What is to be seen of a run; one message of the event stream.
+/// A snapshot of a run; one message of the event stream.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(super) struct View {
-    /// How far the run's clock went, in seconds.
+    /// The time on the run's clock, in seconds.
     pub(super) at_s: f64,
     /// `load`, `healing and final reads`, `over`.
     pub(super) phase: &'static str,
@@ -31,16 +31,16 @@ pub(super) struct View {
     pub(super) mismatch: u64,
     pub(super) fail: u64,
     pub(super) unknown: u64,
-    /// Operations that completed a second, of late.
+    /// Completed operations per second, over the recent window.
     pub(super) rate: f64,
-    /// Latencies of late, in milliseconds.
+    /// Latencies over the recent window, in milliseconds.
     pub(super) p50_ms: f64,
     pub(super) p99_ms: f64,
-    /// Faults that are on.
+    /// The active faults.
     pub(super) faults: Vec<String>,
-    /// What the judge says so far; never the verdict, which is the checker's.
+    /// The online checker's status so far. It is not the final verdict.
     pub(super) verdict: String,
-    /// Whether the judge found something.
+    /// Whether the online checker has found a violation.
     pub(super) violated: bool,
     /// Whether the run's last event was seen.
     pub(super) over: bool,
@@ -80,10 +80,10 @@ impl Tail {
         }
     }
 
-    /// Reads what was added.
+    /// Reads the lines that were appended since the last call.
     ///
     /// # Errors
-    /// When the file cannot be read, or is no history.
+    /// When the file cannot be read, or is not a history.
     pub(super) fn read(&mut self) -> io::Result<()> {
         let mut block = vec![0; BLOCK];
         loop {
@@ -144,7 +144,7 @@ impl Tail {
         }
     }
 
-    /// Has the judge look at what it put off.
+    /// Makes the online checker run its deferred checks.
     fn look(&mut self) {
         if let Some(status) = self.monitor.as_mut().map(Monitor::look) {
             self.judged(&status);
@@ -159,7 +159,7 @@ impl Tail {
                 .map_or_else(String::new, |key| format!(" on key {key}"));
             let at = self.now as f64 / 1e9;
             self.verdict = Some(format!("a violation{key}, {at:.1} s into the run"));
-            // After the first violation the judge has nothing to add.
+            // The online checker is not needed after the first violation.
             self.monitor = None;
         }
     }
@@ -202,7 +202,7 @@ impl Tail {
         }
     }
 
-    /// What is to be seen now.
+    /// The current snapshot.
     pub(super) fn view(&self) -> View {
         let mut latencies = Histogram::<u64>::new_with_bounds(1, 600_000_000, 2).expect("valid bounds");
         for (_, latency) in &self.recent {

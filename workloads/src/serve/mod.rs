@@ -1,14 +1,14 @@
 //! `workloads serve`: a web server for the results directory.
 //!
-//! It reads and never writes: `GET` and `HEAD` only. Everything works without a script; with one, the page of a
-//! run under way moves by itself.
+//! The server is read-only, and accepts only `GET` and `HEAD`. Every page works without JavaScript; with it, the page
+//! of a run in progress updates itself.
 //!
 //! Invariants:
-//! - It listens on loopback unless told otherwise, and says so where it does not: there are no passwords.
-//! - No path leads out of the store: `route` lets only plain names pass, and `files` has the kernel resolve them
-//!   beneath the store's folder.
-//! - A page from elsewhere cannot read it: a request that names another host is refused (`guard`).
-//! - What a store wrote is text to a browser, never a page: only our own report is, and it runs in a sandbox.
+//! - It listens on loopback by default, and warns otherwise, because it has no authentication.
+//! - No path leads out of the results directory: `route` accepts only plain names, and `files` has the kernel resolve
+//!   them beneath that directory.
+//! - Other sites cannot read its responses: a request that names another host is rejected (`guard`).
+//! - Files written by the system under test are never served as HTML. Only reports are, and they run in a sandbox.
 
 mod answer;
 mod events;
@@ -39,9 +39,9 @@ use tokio::sync::Semaphore;
 
 use answer::Server;
 
-/// Connections at once.
+/// The maximum number of concurrent connections.
 const CONNECTIONS: usize = 256;
-/// How long a request's head may take.
+/// The timeout for reading a request's headers.
 const HEAD: Duration = Duration::from_secs(10);
 
 /// Flags of `serve`.
@@ -58,10 +58,10 @@ pub struct ServeArgs {
     pub store: PathBuf,
 }
 
-/// Serves the store until Ctrl-C.
+/// Serves the results directory until Ctrl-C.
 ///
 /// # Errors
-/// When there is no store, or the address cannot be listened on.
+/// When the results directory does not exist, or the address cannot be bound.
 pub fn run(args: &ServeArgs) -> Result<u8> {
     let root = args.store.canonicalize().with_context(|| {
         format!(
@@ -77,7 +77,7 @@ pub fn run(args: &ServeArgs) -> Result<u8> {
         .build()
         .context("cannot start the async runtime")?;
     let outcome = runtime.block_on(serve(Arc::new(server), args.listen));
-    // Streams and files under way end with us.
+    // Abort the streams and downloads that are still in progress.
     runtime.shutdown_timeout(Duration::from_secs(1));
     outcome.map(|()| 0)
 }
@@ -99,7 +99,7 @@ async fn serve(server: Arc<Server>, address: SocketAddr) -> Result<()> {
     nemesis::say!("http://{local}  (Ctrl-C to stop)");
     let room = Arc::new(Semaphore::new(CONNECTIONS));
     loop {
-        // Who comes while there is no room waits in the kernel's queue.
+        // At the connection limit, new clients wait in the kernel's accept queue.
         let next = async {
             let place = room.clone().acquire_owned().await.expect("never closed");
             listener.accept().await.map(|(stream, _)| (place, stream))

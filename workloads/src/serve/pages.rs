@@ -12,12 +12,12 @@ use super::route::link;
 use super::table::mark;
 use crate::report::{Escaped, Figure, count};
 
-/// Files listed of one run; a store's data may have many more.
+/// The maximum number of files listed for one run; the nodes' data may have many more.
 const FILES: usize = 500;
-/// How deep files are looked for.
+/// The maximum directory depth of the file list.
 const DEPTH: usize = 4;
 
-/// A run's page. `folder` is its folder.
+/// The page of the run in `folder`.
 pub(super) fn run(run: &Run, folder: &Path) -> String {
     let title = format!("{} {}", run.settings.system, run.settings.workload);
     let class = match run.state {
@@ -36,7 +36,7 @@ pub(super) fn run(run: &Run, folder: &Path) -> String {
             &run.results.sentence
         }),
     );
-    // One violation suffices, and a run that ended at it has of course done too little to be called valid.
+    // An invalid run stops early, so the reasons that would make it inconclusive are irrelevant.
     if run.state != State::Illegal && !run.results.doubts.is_empty() {
         content.push_str("<ul>");
         for doubt in &run.results.doubts {
@@ -113,7 +113,7 @@ fn list(folder: &Path, before: &str, depth: usize, found: &mut Vec<(String, u64)
     }
 }
 
-/// Two runs side by side; what differs is marked.
+/// Two runs side by side, with their differences marked.
 pub(super) fn compare(a: &Run, b: &Run) -> String {
     let mut content = String::from(
         "<h1>Two runs side by side</h1>\n<div class=\"scroll\"><table id=\"comparison\"><thead><tr><th></th>",
@@ -201,7 +201,7 @@ pub(super) fn compare(a: &Run, b: &Run) -> String {
         });
     }
     let settings: BTreeSet<&String> = a.settings.all.keys().chain(b.settings.all.keys()).collect();
-    // What repeats the run says the same as the settings, in a row.
+    // The command and its arguments only repeat the other settings.
     for name in settings
         .into_iter()
         .filter(|name| !matches!(name.as_str(), "again" | "arguments"))
@@ -225,7 +225,7 @@ fn latencies(figure: &Figure) -> String {
         .join(" / ")
 }
 
-/// A run under way as it is now; a script keeps it up to date, and without one the page is loaded again.
+/// The page of a run in progress. A script keeps it up to date; without JavaScript, the page reloads itself.
 pub(super) fn live(run: &Run, view: &View) -> String {
     let title = format!("{} {}, live", run.settings.system, run.settings.workload);
     let mut content = format!(

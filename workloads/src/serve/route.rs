@@ -5,40 +5,40 @@ use std::path::PathBuf;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-/// What of a path's part is written as it is.
+/// The percent-encoding of a path segment: everything except letters, digits and `-_.~` is encoded.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
     .remove(b'.')
     .remove(b'~');
 
-/// What is wanted. Paths are relative to the store and made of plain names only.
+/// A requested resource. Paths are relative to the results directory, and consist only of plain names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Route {
     /// All runs.
     Runs,
     /// One run, and its files.
     Run(PathBuf),
-    /// A file as it is.
+    /// A raw file.
     File(PathBuf),
     /// Two runs side by side.
     Compare,
-    /// A run under way.
+    /// The live page of a run in progress.
     Live(PathBuf),
-    /// What happens in it, as server-sent events.
+    /// The server-sent events of a run in progress.
     Events(PathBuf),
 }
 
-/// Names and values of a query; the last of a name counts, empty ones do not.
+/// The parameters of a query. The last value of a name wins, and empty values are ignored.
 pub(super) type Query = BTreeMap<String, String>;
 
 impl Route {
-    /// What this path asks for; none where there is no such thing.
+    /// Parses a URL path. Returns `None` if it matches no route.
     pub(super) fn of(path: &str) -> Option<Self> {
         let mut parts = path.strip_prefix('/')?.split('/');
         let kind = parts.next()?;
         let mut rest: Vec<&str> = parts.collect();
-        // A folder may be written with a slash at its end.
+        // Allow a trailing slash.
         if rest.last() == Some(&"") {
             rest.pop();
         }
@@ -55,7 +55,7 @@ impl Route {
     }
 }
 
-/// One part of a path, decoded; none where it could lead elsewhere than one step down.
+/// Decodes a path segment. Returns `None` unless it is a plain file name.
 fn name(part: &str) -> Option<String> {
     let name = percent_decode_str(part).decode_utf8().ok()?;
     let plain = !matches!(&*name, "" | "." | "..") && !name.contains(['/', '\\', '\0']);
@@ -75,14 +75,14 @@ pub(super) fn query(text: &str) -> Query {
         .collect()
 }
 
-/// A relative path from names as typed, as in `?a=test/run`; none where it could lead elsewhere.
+/// Parses a relative path from a query, as in `?a=test/run`. Returns `None` unless it consists of plain names.
 pub(super) fn relative(text: &str) -> Option<PathBuf> {
     let plain = |part: &&str| !matches!(*part, "" | "." | "..") && !part.contains(['\\', '\0']);
     let parts: Vec<&str> = text.split('/').collect();
     parts.iter().all(plain).then(|| parts.iter().collect())
 }
 
-/// Where `kind` is shown of a path of the store.
+/// The URL of the route `kind` for a path in the results directory.
 pub(super) fn link(kind: &str, path: &str) -> String {
     let parts: Vec<String> = path
         .split('/')
@@ -141,7 +141,7 @@ mod tests {
         for (path, expected) in cases {
             assert_eq!(Route::of(path), expected, "{path}");
         }
-        // What is decoded once is not decoded again.
+        // Segments are decoded only once.
         assert_eq!(
             Route::of("/file/a/%252e%252e/b"),
             Some(Route::File("a/%2e%2e/b".into()))

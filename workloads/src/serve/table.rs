@@ -7,7 +7,7 @@ use super::index::{Run, State};
 use super::route::{Query, link, query_text};
 use crate::report::{Escaped, count};
 
-/// Rows of one page.
+/// The number of rows per page.
 const ROWS: usize = 200;
 
 /// Columns that can be sorted by, with their titles.
@@ -22,7 +22,7 @@ const COLUMNS: [(&str, &str); 8] = [
     ("operations", "operations"),
 ];
 
-/// The page with those of the runs that the query asks for.
+/// The page that lists the runs matching the query.
 pub(super) fn runs(mut runs: Vec<Run>, query: &Query) -> String {
     let total = runs.len();
     let choices = |of: fn(&Run) -> &str| {
@@ -126,7 +126,7 @@ fn input(content: &mut String, query: &Query, name: &str, example: &str) {
     );
 }
 
-/// A column's title, which sorts by it, or turns the order round.
+/// Writes a column header, which links to sorting by that column or to reversing the order.
 fn head(content: &mut String, query: &Query, name: &str, title: &str) {
     let (by, down) = order(query);
     let now = by == name;
@@ -144,7 +144,7 @@ fn head(content: &mut String, query: &Query, name: &str, title: &str) {
     );
 }
 
-/// The query with some of its values changed; those that are empty are left away.
+/// The query with some values changed. Empty values are omitted.
 fn changed(query: &Query, changes: &[(&str, &str)]) -> String {
     let kept = query
         .iter()
@@ -178,7 +178,7 @@ fn sort(runs: &mut [Run], query: &Query) {
     runs.sort_by(|a, b| {
         let (one, two) = (&a.settings, &b.settings);
         let order = match by {
-            // The worst comes first when sorted downwards.
+            // In descending order, the worst verdict comes first.
             "verdict" => b.state.cmp(&a.state),
             "system" => one.system.cmp(&two.system),
             "workload" => one.workload.cmp(&two.workload),

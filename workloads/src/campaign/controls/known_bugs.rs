@@ -11,9 +11,9 @@ type Version = [u32; 3];
 #[derive(Debug)]
 pub(super) struct KnownBug {
     rows: &'static [&'static str],
-    /// Each from the first affected version to the first fixed one.
+    /// The affected versions. Each range ends at the first fixed version.
     affected: &'static [Range<Version>],
-    /// The checker's names for what it causes.
+    /// The checker's names for the anomalies that it causes.
     anomalies: &'static [&'static str],
     /// Whether the rows trigger it in every run.
     is_reliable: bool,
@@ -74,7 +74,7 @@ const KNOWN_BUGS: &[KnownBug] = &[
     },
 ];
 
-/// What a row must find in one version of its store.
+/// The expected result of a row for one version of its system.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Expected {
     Exactly(Verdict),
@@ -126,8 +126,9 @@ impl std::fmt::Display for Expected {
     }
 }
 
-/// The version to record for a row. The package's is more precise, and some programs (`java`) do not report the store's;
-/// but the program on `PATH` need not be the package's, so its own report wins where the verdict depends on it.
+/// The version to record for a row. The package version is preferred: it is more precise, and some programs (`java`) do
+/// not report the system's version. But the program on `PATH` may not come from the package, so the version that it
+/// reports wins if the two differ and the verdict depends on it.
 pub(super) fn version_of(row: &Row, package: Option<String>, reported: String) -> String {
     let matters = KNOWN_BUGS.iter().any(|bug| bug.rows.contains(&row.name));
     let own = parse_version(&reported).filter(|_| matters);

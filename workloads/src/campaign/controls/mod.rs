@@ -1,10 +1,9 @@
 //! `workloads controls`: runs real systems whose verdicts are known, and compares the results.
 //!
-//! A suite that calls everything valid passes its own tests. So each row of the `table` is a real store under
-//! real faults with the verdict that it must get: some must be found invalid, since that is how they are built,
-//! others must never be. The rows are ordinary runs of this program, each a process of its own with a bound on
-//! its time; what they gave is kept beside the runs, so that an interrupted round goes on where it stopped.
-//! Ctrl-C ends the run under way and forgets it.
+//! A suite that calls everything valid would pass its own tests. Each row of the `table` therefore pairs a real system
+//! and real faults with an expected verdict: some systems are invalid by design, and others must always be valid. Each
+//! row is an ordinary run in a child process with a timeout. Results are saved next to the runs, so that an interrupted
+//! command can resume. Ctrl-C stops the current run and discards it.
 
 mod known_bugs;
 mod table;
@@ -42,47 +41,47 @@ pub struct ControlsArgs {
     pub store: PathBuf,
 }
 
-/// What a row gave.
+/// The result of one run of a row.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Found {
     /// The row's name.
     pub row: String,
-    /// Which of the repetitions it was, from 1.
+    /// The repetition number, from 1.
     pub round: u32,
     /// The seed of the run.
     pub seed: u64,
-    /// What was found, as a verdict or why there is none.
+    /// The verdict, or the reason that there is none.
     pub verdict: Outcome,
-    /// How long it took in all, in seconds.
+    /// The total duration, in seconds.
     pub took_s: f64,
-    /// When the violation could be seen, in seconds from the beginning of the load.
+    /// When the violation became visible, in seconds since the start of the load.
     pub violation_s: Option<f64>,
-    /// The same from the beginning of the fault that was on, or the last that was.
+    /// When the violation became visible, in seconds since the start of the active or most recent fault.
     pub since_fault_s: Option<f64>,
-    /// That fault.
+    /// The fault that `since_fault_s` refers to.
     pub fault: Option<String>,
-    /// The store's version.
+    /// The version of the system under test.
     pub version: String,
-    /// Where the run is kept.
+    /// The run's directory.
     pub folder: PathBuf,
-    /// SHA-256 of the program that judged it.
+    /// SHA-256 of the program that checked the run.
     #[serde(default)]
     pub runner: String,
 }
 
-/// What came of a row.
+/// The outcome of a row's run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Outcome {
-    /// The run was evidence and every operation fits.
+    /// The run was valid.
     Legal,
-    /// A violation.
+    /// The run found a violation.
     Illegal,
-    /// The run was no evidence.
+    /// The run was inconclusive, for this reason.
     Unknown(String),
-    /// The store is not installed: what would install it.
+    /// The system is not installed; the string says how to install it.
     Missing(String),
-    /// The run did not end, or broke.
+    /// The run hung or failed, for this reason.
     Broken(String),
 }
 
@@ -92,7 +91,7 @@ impl Outcome {
             Self::Legal => "valid".to_owned(),
             Self::Illegal => "invalid".to_owned(),
             Self::Unknown(why) => format!("unknown ({why})"),
-            Self::Missing(mend) => format!("not installed ({mend})"),
+            Self::Missing(hint) => format!("not installed ({hint})"),
             Self::Broken(why) => format!("no verdict ({why})"),
         }
     }
@@ -114,14 +113,14 @@ impl Record {
     }
 }
 
-/// The file that keeps what was found.
+/// The name of the results file.
 const FILE: &str = "controls.json";
 
-/// Runs the rows; returns 0 where all are as expected, 1 where one is not, 2 where one has no verdict or somebody
-/// ended it.
+/// Runs the rows. Returns 0 if all results are as expected, 1 if one is not, and 2 if one has no verdict or the command
+/// was interrupted.
 ///
 /// # Errors
-/// When a row is asked for that is none, or the store of runs cannot be written.
+/// When a requested row does not exist, or the results directory cannot be written.
 pub fn run(args: &ControlsArgs) -> Result<u8> {
     let rows = chosen(&args.only)?;
     let folder = args.store.join("controls");
@@ -134,7 +133,7 @@ pub fn run(args: &ControlsArgs) -> Result<u8> {
     let file = folder.join(FILE);
     let runner = sha256(&std::env::current_exe().context("cannot find the path of this program")?)?;
     let mut found = if args.fresh { Vec::new() } else { earlier(&file)? };
-    // What another program found says nothing of this one.
+    // Results from another build of this program are discarded.
     found.retain(|old| old.found.runner == runner);
     let all = (1..=args.times).flat_map(|round| rows.iter().map(move |row| (*row, round)));
     let is_done = |(row, round): &(&Row, u32)| {
@@ -180,7 +179,7 @@ pub fn run(args: &ControlsArgs) -> Result<u8> {
     Ok(codes.min().unwrap_or(0))
 }
 
-/// The rows whose names begin with one of `only`; all where nothing is named.
+/// The rows whose names start with one of `only`, or all rows if it is empty.
 fn chosen(only: &[String]) -> Result<Vec<&'static Row>> {
     if only.is_empty() {
         return Ok(ROWS.iter().collect());
@@ -205,7 +204,7 @@ fn is_beginning(name: &str) -> bool {
     ROWS.iter().any(|row| row.name.starts_with(name))
 }
 
-/// The names in a text that joins them by commas. Some have commas themselves, so as much as begins a row is one.
+/// Splits a comma-separated list of names. Names may contain commas, so each is the longest prefix of some row's name.
 fn names(typed: &str) -> Vec<String> {
     let mut pieces: Vec<&str> = typed.split(',').collect();
     let mut names = Vec::new();
@@ -350,7 +349,7 @@ fn when(found: &Found) -> String {
     }
 }
 
-/// The table, in Markdown, which terminals show as well.
+/// The results as a Markdown table, which is also printed to the terminal.
 fn as_table(rows: &[&Row], records: &[Record]) -> String {
     let mut text = String::from(
         "| control | faults | expected | result | first violation | duration | version |\n|---|---|---|---|---|---|---|\n",

@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-/// A verdict that a row must get.
+/// The expected verdict of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// Never a violation.
+    /// No run may find a violation.
     Legal,
     /// A violation, found within the row's time.
     Illegal,
 }
 
 impl Verdict {
-    /// As people say it.
+    /// The word used in output: `valid` or `invalid`.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -25,32 +25,32 @@ impl Verdict {
 /// One control.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Row {
-    /// What is tested, for people; unique.
+    /// A unique, human-readable name.
     pub name: &'static str,
     /// The system, with its variant.
     pub system: &'static str,
-    /// What the clients do.
+    /// The name of the workload.
     pub workload: &'static str,
-    /// Nodes of the cluster.
+    /// The number of nodes.
     pub nodes: u8,
     /// The faults.
     pub nemesis: &'static str,
-    /// How long the load lasts at most.
+    /// The maximum duration of the load.
     pub time_limit: Duration,
-    /// Operations a second.
+    /// Operations per second.
     pub rate: u32,
-    /// Keys at a time: few where a violation needs reads close behind writes.
+    /// The number of keys in use at a time. Use few if the violation needs reads that closely follow writes.
     pub keys: u8,
-    /// How long a client waits for an answer.
+    /// The request timeout.
     pub timeout: Duration,
-    /// Decides load and faults.
+    /// The seed for the load and the faults.
     pub seed: u64,
-    /// The verdict that it must get in Debian 12. A published bug, or its fix, can change that for other versions.
+    /// The expected verdict on Debian 12. A published bug, or its fix, can change it for other versions.
     pub expected: Verdict,
 }
 
 impl Row {
-    /// The arguments of `workloads` that run it, all but the store.
+    /// The arguments of `workloads` that run this row, without `--store`.
     #[must_use]
     pub fn arguments(&self) -> Vec<String> {
         let Self {
@@ -156,7 +156,7 @@ pub const ROWS: &[Row] = &[
         system: "zookeeper:sync",
         nemesis: "pause-leader",
         time_limit: Duration::from_secs(60),
-        // What was asked before the pause is answered after it, if somebody still waits.
+        // A request sent before the pause gets its response after it, if the client is still waiting.
         timeout: Duration::from_secs(10),
         ..ILLEGAL
     },
@@ -247,7 +247,7 @@ pub const ROWS: &[Row] = &[
         rate: 200,
         ..LEGAL
     },
-    // Legal from 2.9.21 on: see `known_bugs`.
+    // Valid from 2.9.21 on: see `known_bugs`.
     Row {
         name: "nats, conditional writes",
         system: "nats",
@@ -297,7 +297,7 @@ pub const ROWS: &[Row] = &[
         nemesis: "partition",
         ..ILLEGAL
     },
-    // These two are legal in later versions: see `known_bugs`.
+    // These two are valid in later versions: see `known_bugs`.
     Row {
         name: "etcd, locks with leases",
         system: "etcd",
@@ -314,7 +314,7 @@ pub const ROWS: &[Row] = &[
         rate: 200,
         ..ILLEGAL
     },
-    // Illegal in 4.09: <https://github.com/seaweedfs/seaweedfs/issues/8800>.
+    // Invalid in 4.09: <https://github.com/seaweedfs/seaweedfs/issues/8800>.
     Row {
         name: "seaweedfs, racing creates",
         system: "seaweedfs",

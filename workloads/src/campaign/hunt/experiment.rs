@@ -1,4 +1,4 @@
-//! One run of a hunt: what was chosen for it, and what came of it.
+//! One run of a hunt: its parameters and its result.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::observe::Observation;
 use crate::campaign::{Trial, Verdict};
 use crate::config::schedule::STREAM;
 
-/// The random source of the search. It is seeded anew for each run, so a resumed hunt needs only its journal.
+/// The search's random number generator. It is reseeded for each run, so a resumed hunt needs only its journal.
 pub(super) type Random = rand::rngs::ChaCha8Rng;
 
 /// A family of fault plans, aimed at one kind of bug.
@@ -47,7 +47,7 @@ pub(super) enum Scenario {
     Network,
     /// Slow, full and failing disks.
     Disks,
-    /// One node is away for long, under the highest write rate: stores that keep long logs.
+    /// One node is away for a long time under the highest write rate: systems that keep long logs.
     Absence,
     /// Faults at the moment of an election, a rejoin, a snapshot or a disk call.
     Triggered,

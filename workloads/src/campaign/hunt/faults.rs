@@ -14,7 +14,7 @@ use crate::config::triggers::unsupported;
 use crate::config::{Settings, is_excluded};
 use crate::system::DriverKind;
 
-/// Standard faults, each with the faults that are possible and fair wherever it is.
+/// Standard faults, each with the related faults that can be injected, and must be tolerated, whenever it is.
 const RELATIVES: [(&str, &[&str]); 4] = [
     ("partition-one", &["partition", "one-way", "flap"]),
     ("kill-one", &["kill", "restart", "crash-loop"]),
@@ -38,7 +38,7 @@ pub(super) struct FaultSet {
 }
 
 impl FaultSet {
-    /// The faults of the run `config`, with their relatives and the system's own unless the user `chose` them.
+    /// The faults of the run `config`. Unless the user chose them (`chosen`), adds related faults and the system's own.
     pub(super) fn of(
         config: &Settings,
         chosen: bool,
@@ -102,7 +102,7 @@ impl FaultSet {
         &self.faults
     }
 
-    /// Those of its faults that have one of these names. A fault comes once for each name that it has.
+    /// The faults that have one of these names. A fault is repeated for each name that matches it.
     pub(super) fn named(&self, names: &[&str]) -> Vec<FaultSpec> {
         let named = names.iter().flat_map(|name| named(name));
         named.filter(|fault| self.faults.contains(fault)).collect()
@@ -128,7 +128,7 @@ impl FaultSet {
         !is_excluded(fault, &self.excluded)
     }
 
-    /// The steps in order of time, without those that alone or together with earlier ones exceed the system's promises.
+    /// Sorts the steps by time, and drops those that exceed the system's guarantees, alone or with earlier steps.
     pub(super) fn restrict(&self, mut steps: Vec<FaultStep>) -> Vec<FaultStep> {
         steps.sort_by_key(|step| step.at);
         // A replaced node and a damaged one are two lost copies.
@@ -212,7 +212,7 @@ pub(super) fn target(fault: &FaultSpec) -> Option<Target> {
 pub(super) fn aimed(fault: &FaultSpec, target: Target) -> FaultSpec {
     let mut aimed = fault.clone();
     match (&mut aimed.kind, target) {
-        // Their targets are a part of what they mean.
+        // Triggered faults, actions and fsync holds keep their targets, which are part of their meaning.
         _ if fault.trigger.is_some() => {}
         (FaultKind::Action { .. } | FaultKind::HoldFsync { .. }, _) => {}
         (FaultKind::Partition { shape, .. }, Target::Leader) => *shape = Shape::Leader,
@@ -233,7 +233,7 @@ pub(super) fn at_node(fault: &FaultSpec, node: &NodeId) -> FaultSpec {
     aimed(fault, Target::Named(vec![node.clone()]))
 }
 
-/// Whether a fault changes a node's files for good.
+/// Whether a fault changes a node's files permanently.
 pub(super) fn is_damage(fault: &FaultSpec) -> bool {
     matches!(
         fault.kind,

@@ -51,7 +51,7 @@ fn styles(scenario: Scenario) -> &'static [Style] {
     }
 }
 
-/// A load for a scenario: the one that suits it best, or a `varied` one.
+/// The load flags for a scenario: the best match, or a random variation if `varied` is set.
 pub(super) fn draw(
     space: &Space,
     workload: &Supported,
@@ -76,7 +76,8 @@ pub(super) fn draw(
     load.set("concurrency", &[clients]);
     match style {
         _ if scenario == Scenario::Absence => load.set("rate", &[10_000]),
-        // The clients limit the number of watches, so only a low rate gives most deletions a watch that starts there.
+        // The number of clients limits the number of watches. Only at a low rate do most deletions get a watch that
+        // starts at them.
         _ if workload.workload.name == WATCH_DELETE => load.set("rate", &[150, 150, 75, 600]),
         Style::Plain | Style::Readers => load.set("rate", &[1500, 1500, 3000, 300]),
         _ => load.set("rate", &[2500, 2500, 5000, 600]),
@@ -92,7 +93,7 @@ pub(super) fn draw(
         load.set("key-distribution", &["uniform", "uniform", "zipf"]);
     }
     if RANDOM.contains(&workload.workload.name) {
-        // A key that is retired soon keeps a lost write from being overwritten.
+        // Retiring keys early makes it less likely that a lost write is overwritten.
         let appends = workload.operations.iter().any(|f| matches!(*f, "append" | "add"));
         match style {
             Style::Writes | Style::WritesOnly if !appends => load.set("ops-per-key", &[40, 40, 100]),
@@ -125,7 +126,7 @@ impl Load<'_> {
         self.flags.insert(flag.to_owned(), value);
     }
 
-    /// Sets who sends which of the `operations`, and how often.
+    /// Sets which clients send which of the `operations`, and how often.
     fn mix(&mut self, style: Style, operations: &[&str], nodes: usize, clients: usize) {
         let read = operations.iter().find(|f| is_read(f));
         if let (Style::Readers, Some(read)) = (style, read)

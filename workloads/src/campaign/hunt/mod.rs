@@ -1,7 +1,7 @@
 //! `workloads hunt`: searches over loads and fault plans until a run is invalid or the budget ends.
 //!
-//! `space.rs` works out what the system supports and promises. `search.rs` chooses each run from that and from the
-//! journal, `scenarios.rs` draws its faults and `load.rs` its load. `observe.rs` reads what a run showed, and
+//! `space.rs` determines what the system supports and guarantees. `search.rs` chooses each run from that and from the
+//! journal, `scenarios.rs` draws its faults and `load.rs` its load. `observe.rs` extracts a run's observations, and
 //! `summary.rs` reports. Every run is an ordinary `workloads run`, so a finding reproduces without the hunt.
 
 mod args;
@@ -46,7 +46,7 @@ use timeline::whole_millis;
 
 /// The hunt gives up when this many runs in a row have no verdict, if none ever had one.
 const BROKEN_AT_FIRST: usize = 3;
-/// The same at any later time.
+/// The same limit once some run has had a verdict.
 const BROKEN_IN_A_ROW: usize = 8;
 /// A cluster of an untried size gets this multiple of the usual startup time, plus [`START_MARGIN`].
 const START_FACTOR: u32 = 4;
@@ -77,7 +77,7 @@ impl Hunt {
     }
 
     /// Searches, reduces the first finding and reports. Returns the exit code: 0 valid, 1 invalid, 2 unknown, 255 if the
-    /// runs did not come to verdicts.
+    /// runs failed to reach verdicts.
     ///
     /// # Errors
     /// When the system's program is missing, or the directory cannot be written.
@@ -111,7 +111,7 @@ impl Hunt {
         Ok(summary.exit_code())
     }
 
-    /// What must be the same for a hunt to resume.
+    /// The settings that must match for a hunt to resume.
     fn settings(&self) -> Vec<String> {
         let args = &self.args;
         let mut settings = args::words(&self.space.pins);
@@ -124,7 +124,7 @@ impl Hunt {
         settings
     }
 
-    /// Opens or creates the hunt's directory, and removes the run that a kill cut short.
+    /// Opens or creates the hunt's directory, and removes any run left incomplete by a killed hunt.
     fn open(&self) -> Result<(PathBuf, Journal<Entry>)> {
         let config = std::slice::from_ref(&self.space.config);
         let edition = Edition::of_runs(self.settings(), config)?;
@@ -151,7 +151,7 @@ impl Hunt {
             Journal::<Entry>::begin_anew(&path)?;
         }
         let mut journal = Journal::<Entry>::open(&path, &edition)?;
-        // What kept the system from starting may have been fixed since.
+        // Start over: whatever prevented the system from starting may have been fixed since.
         if journal.entries().iter().all(Entry::is_broken) {
             drop(journal);
             Journal::<Entry>::begin_anew(&path)?;
@@ -172,11 +172,11 @@ impl Hunt {
         }
     }
 
-    /// The run of an experiment, whose plan is written to `plan`. It may take the time that is `left`.
+    /// The settings for an experiment, whose plan is written to `plan`. `left` is the time available for it.
     fn configure(&self, experiment: &Experiment, plan: &Path, left: Duration) -> Result<Settings> {
         let pins = &self.space.pins;
         let mut flags = experiment.load.clone();
-        // These flags restrict each other, so a typed one replaces all of its group.
+        // These flags constrain each other, so one given by the user replaces its whole group.
         for group in [
             ["phases", "rate", "weights", "reserve"].as_slice(),
             &["weights", "reserve"],
@@ -281,7 +281,7 @@ impl<'a> Session<'a> {
         Summary::of(hunt.name(), &hunt.args, &hunt.space, past, self.out, self.end)
     }
 
-    /// Why no further run is started, if none is.
+    /// The reason to start no further run, if there is one.
     fn reason_to_end(&self) -> Option<End> {
         let (args, past) = (&self.hunt.args, self.journal.entries());
         let limit = match past.iter().all(Entry::is_broken) {
@@ -312,7 +312,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Deletes what is large of a run that found nothing.
+    /// Deletes the large files of a run that found no violation.
     fn tidy(&self, entry: &Entry) {
         let Some(folder) = entry.folder(self.out) else {
             return;
@@ -351,7 +351,8 @@ impl Strategy for Session<'_> {
             if estimate > left && !past.is_empty() {
                 continue;
             }
-            // A finding of an earlier hunt in this directory may still name its plan.
+            // The name includes the seed, because an earlier hunt's finding in this directory may still refer to its
+            // plan.
             let plan = self
                 .out
                 .join(format!("plans/{}-{}.json", past.len() + 1, experiment.seed));

@@ -1,4 +1,4 @@
-//! What a finished run shows of the system: its pace, and the behaviours that count as coverage.
+//! Observations from a finished run: the system's pace, and the behaviours that count as coverage.
 //!
 //! A behaviour is the template of a log line or of an error, a change of role, a reached assertion, or one of these
 //! directly after another, as in Mallory (Meng et al., CCS 2023). Their number shows whether a hunt still reaches
@@ -74,7 +74,7 @@ impl Behaviours {
         self
     }
 
-    /// Adds that `second` directly followed `first`. Only a hash is kept, since there are many such pairs.
+    /// Records that `second` directly followed `first`. Only a hash is kept, since there are many such pairs.
     fn follow(&mut self, first: &str, second: &str) {
         if first != second {
             let hash = Sha256::digest(format!("{first}\n{second}"));
@@ -86,7 +86,7 @@ impl Behaviours {
     }
 }
 
-/// What one run showed. Times are in milliseconds.
+/// The observations from one run. Times are in milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Observation {
@@ -103,12 +103,12 @@ pub(super) struct Observation {
     pub(super) failover_ms: Option<u64>,
     /// The longest that the leader was isolated without a failover.
     pub(super) stalled_ms: Option<u64>,
-    /// Whether the system was left without progress although it promises to recover.
+    /// Whether the system failed to recover although it promises to.
     pub(super) unrecovered: bool,
 }
 
 impl Observation {
-    /// Reads the run in `folder`. A run that left no readable history shows nothing.
+    /// Reads the run in `folder`. Returns an empty observation if it has no readable history.
     pub(super) fn of(folder: &Path, known: &Behaviours) -> Self {
         let mut observation = Self::default();
         let Ok(history) = History::open(folder.join("history.jsonl"), &Default::default()) else {

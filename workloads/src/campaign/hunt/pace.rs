@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::experiment::{Entry, Scenario};
 use crate::config::Settings;
 
-/// What is assumed before the first run.
+/// The duration assumed until one has been measured.
 const ASSUMED: Duration = Duration::from_secs(1);
 
 /// What is known of the system's failovers.
@@ -22,18 +22,18 @@ pub(super) enum Failover {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Pace {
     pub(super) startup: Duration,
-    /// What a run takes beside its load.
+    /// The time that a run takes in addition to its load.
     pub(super) overhead: Duration,
     /// From the restart of all nodes to the first acknowledged write.
     pub(super) restart: Duration,
     pub(super) failover: Failover,
-    /// The most operations a second that have succeeded in a run; zero before the first run.
+    /// The highest rate of successful operations in any run, per second; zero before the first run.
     throughput: f64,
     /// The longest that a fault waits for a failover.
     pub(super) limit: Duration,
-    /// The least duration of a fault, if the user or the system file gives one.
+    /// The minimum duration of a fault, if the user or the system file gives one.
     pub(super) least_fault: Duration,
-    /// The same for the time between two faults.
+    /// The minimum time between two faults, from the same sources.
     pub(super) least_rest: Duration,
 }
 

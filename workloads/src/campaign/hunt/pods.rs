@@ -131,7 +131,8 @@ impl Pods {
     }
 }
 
-/// Renames the folder of an earlier hunt, if there is one: a pod's pages name the path that they will have here.
+/// Renames the directory of an earlier hunt, if any. The new one needs this exact path, because a pod's pages refer to
+/// it.
 fn set_aside(folder: &Path) -> Result<()> {
     if folder.exists() {
         let aside = format!(

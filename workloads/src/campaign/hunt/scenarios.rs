@@ -14,19 +14,19 @@ use super::timeline::{Timeline, whole_millis};
 use super::triggered;
 use crate::config::triggers::holds_fsyncs;
 
-/// The faults that take the leader away.
+/// The faults that make the leader unavailable.
 const OF_THE_LEADER: [&str; 3] = ["partition-leader", "pause-leader", "kill-leader"];
-/// The faults that take one node away.
+/// The faults that make one node unavailable.
 const OF_ONE: [&str; 3] = ["partition-one", "pause-one", "kill-one"];
 /// How long a node is away in [`Scenario::Absence`].
 const ABSENCE: Range<Duration> = Duration::from_secs(10)..Duration::from_secs(20);
-/// The operations that it should miss meanwhile.
+/// The number of operations that the absent node should miss.
 const ABSENT_OPERATIONS: u32 = 15_000;
-/// The least length of [`Scenario::Tears`].
+/// The minimum length of [`Scenario::Tears`].
 const TEARS: Duration = Duration::from_secs(14);
-/// The least length of [`Scenario::Elections`].
+/// The minimum length of [`Scenario::Elections`].
 const ELECTIONS: Duration = Duration::from_secs(9);
-/// What a run needs beside one fault of the longest duration.
+/// The time that a run needs in addition to one fault of the maximum duration.
 const AROUND_A_FAULT: Duration = Duration::from_secs(5);
 
 /// Faults for a load of about `length`, and the exact length. `round` counts the earlier runs of this scenario.
@@ -89,14 +89,14 @@ fn failover(faults: &FaultSet, pace: &Pace, length: Duration, round: usize) -> O
 
 fn outage(plan: &mut Timeline<'_>) -> Option<()> {
     let all = plan.matching(|fault| killed(fault) == Some(Target::All) && !fault.kind.is_momentary())?;
-    // A power failure is a kill and more.
+    // Power failures come first, since they test everything that a kill does.
     let power = plan.matching(|fault| all.contains(fault) && fault.kind.needs() == Ability::PowerFailure);
     let holds = plan.matching(holds_fsyncs).unwrap_or_default();
     let first = [holds.clone(), power.clone().unwrap_or_default()].concat();
     for fault in plan.deck(first.clone()).take(first.len()) {
         plan.inject(fault);
     }
-    // A single node restarts quickly, and no replica hides what a hold shows.
+    // A single node restarts quickly, and has no replica to hide the effect of an fsync hold.
     if plan.faults.nodes == 1 {
         holds.iter().for_each(|hold| plan.inject(hold.clone()));
     }
@@ -114,7 +114,7 @@ fn tears(plan: &mut Timeline<'_>) -> Option<()> {
             }
         )
     })?;
-    // Few tears fall inside a transaction, and what one did may show only after the next restart.
+    // Few torn writes fall inside a transaction, and the damage may show only after the next restart.
     while plan.has_time() || plan.now < TEARS {
         plan.inject(torn[0].clone());
     }
@@ -240,7 +240,7 @@ fn membership(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
         let (mut change, takeover) = (deck.next()?, plan.pace.takeover());
         let mut lasting = takeover.mul_f64(1.5) + plan.millis(300..900);
         match &others {
-            // A node that is removed while it is away returns in the belief that it is still a member.
+            // A node that is removed while it is away still considers itself a member when it returns.
             Some(others) if is_removal(&change) && (round == 0 || plan.chance(0.6)) => {
                 // A node that is cut off keeps campaigning, so a partition comes first.
                 let away = match round {
@@ -348,7 +348,7 @@ fn disks(plan: &mut Timeline<'_>) -> Option<()> {
             }
         );
         match crashes.as_ref().filter(|_| is_slow) {
-            // A slow disk has much to lose.
+            // A slow disk accumulates unsynced writes for the crash to lose.
             Some(crashes) => {
                 let lasting = plan.millis(600..1200);
                 plan.start(fault, lasting);
@@ -369,7 +369,7 @@ fn absence(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
     let away = plan.named(&["partition-one"]).or_else(|| plan.named(&OF_ONE));
     let away = away.filter(|_| plan.faults.nodes > 1)?;
     let (fault, node) = (plan.pick(&away), plan.node());
-    // The node's clients first receive something that they could be sent again.
+    // Let the node's clients first receive some data, so that a later duplicate delivery can be detected.
     plan.wait(1500..2500);
     let lasting = plan
         .pace
@@ -393,7 +393,7 @@ fn absence(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
 }
 
 fn mixed(plan: &mut Timeline<'_>) -> Option<()> {
-    // These need more care than a random overlap takes, unless the user chose nothing else.
+    // These faults are unsuitable for random overlaps, so they are used only if there are no others.
     let is_delicate = |fault: &FaultSpec| {
         is_damage(fault)
             || matches!(

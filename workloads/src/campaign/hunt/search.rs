@@ -43,9 +43,9 @@ const OPENING: usize = 3;
 const TRANSACTIONS: f64 = 4.0;
 /// With `--keep-going`, a scenario is dropped after this many findings.
 const FINDINGS: usize = 3;
-/// The load of the first run.
+/// The duration of the first run's load.
 const FIRST: Duration = Duration::from_secs(2);
-/// The load of the sweep's other runs, unless the system is slow.
+/// The duration of the load in the sweep's other runs, unless the system is slow.
 const SHORT: Duration = Duration::from_secs(4);
 /// A slow system gets the time for this many operations in a run.
 const OPERATIONS: u32 = 1500;
@@ -102,7 +102,7 @@ impl<'a> Search<'a> {
         self.past.iter().filter(move |entry| wanted(&entry.experiment))
     }
 
-    /// Whether the runs of some kind have failed `times` times, and never come to a verdict.
+    /// Whether at least `times` runs match `wanted`, and none of them reached a verdict.
     fn never_works(&self, times: usize, wanted: impl Fn(&Experiment) -> bool) -> bool {
         self.runs(&wanted).count() >= times && self.runs(&wanted).all(Entry::is_broken)
     }
@@ -140,7 +140,7 @@ impl<'a> Search<'a> {
                 && (scenario == Scenario::Actions || findings.count() < FINDINGS)
     }
 
-    /// What is left of the sweep, in order.
+    /// The remaining runs of the sweep, in order.
     fn sweep(&self) -> Vec<Choice<'a>> {
         let (sizes, workloads) = (self.sizes(), self.workloads());
         let (usual, Some(main)) = (sizes[0], workloads.first().copied()) else {
@@ -152,7 +152,7 @@ impl<'a> Search<'a> {
         let has_actions = usual.all().iter().any(|fault| fault.kind.action().is_some());
         let scenario_for = |workload: &Supported| match workload.workload.name {
             LONG_WATCH if usual.nodes > 1 => Scenario::Absence,
-            // A compaction would leave its watches little to show.
+            // Compaction would remove most of the events that its watches should see.
             "watch" if usual.nodes > 1 => Scenario::Lagging,
             _ if has_actions && !workload.is_transactional() => Scenario::Actions,
             _ => Scenario::Quiet,
@@ -162,7 +162,7 @@ impl<'a> Search<'a> {
                 .iter()
                 .find(|it| it.is_distinct && it.workload.name == name)
         };
-        // It shows most of what the other transactional workloads do, which therefore wait until after the sweep.
+        // list-append finds most of what the other transactional workloads find, so they wait until after the sweep.
         let transactions = has("list-append");
         let is_covered = |it: &Supported| {
             it.is_transactional() && transactions.is_some_and(|by| by.workload != it.workload)
@@ -199,7 +199,7 @@ impl<'a> Search<'a> {
         };
         let opened = sweep[..OPENING].iter().filter(|it| is_due(it)).count();
         sweep.retain(is_due);
-        // The other scenarios need the failover time, so the search for it goes on with longer faults.
+        // The other scenarios need the failover time, so keep trying to measure it with longer faults.
         if matches!(self.pace(usual.nodes).failover, Failover::Unseen(stalled) if !stalled.is_zero())
             && failovers < 3
         {
@@ -209,7 +209,7 @@ impl<'a> Search<'a> {
         sweep
     }
 
-    /// The scenarios, first the one that is furthest behind its share of the time.
+    /// The scenarios, starting with the one that is furthest behind its share of the time.
     fn scenarios_by_need(&self, random: &mut Random) -> Vec<Scenario> {
         let mut needs: Vec<(f64, Scenario)> = Vec::new();
         for (scenario, mut share) in SCENARIOS.into_iter().filter(|(it, _)| self.is_open(*it)) {

@@ -14,7 +14,7 @@ use crate::config::{LeftOut, Settings, duration};
 use crate::system::{SystemSpec, nearest};
 use crate::workload::{self, LoadOptions, Workload};
 
-/// The workloads that most runs use, in order of preference. These show most of what a fault did.
+/// The workloads that most runs use, in order of preference. They expose the most effects of faults.
 const MAIN: [&str; 6] = ["mix", "append", "cas-register", "register", "list-append", "set"];
 /// The operations that those workloads test.
 const BASIC: [&str; 5] = ["get", "set", "cas", "delete", "append"];
@@ -59,13 +59,13 @@ pub(super) struct Space {
 }
 
 impl Space {
-    /// The space that the `typed` flags and the exclusions leave.
+    /// The search space, restricted by the user's flags (`typed`) and the exclusions.
     pub(super) fn new(typed: &Flags, args: &HuntArgs) -> Result<Self> {
         let mut system = SystemSpec::find(typed.get("system").map_or("kvnode", String::as_str))?;
         // The hunt applies these itself, to more faults than a run has.
         let except = [args.except.clone(), std::mem::take(&mut system.scope.except)].concat();
         let excluded = excluded_faults(&except, &system)?;
-        // These are for the runs of the search; a short one could not hold the standard faults.
+        // `--time-limit` applies only to the search's runs: a short probe run could not fit the standard faults.
         let mut probe = typed.clone();
         probe.remove("time-limit");
 
@@ -142,7 +142,7 @@ fn excluded_faults(names: &[String], system: &SystemSpec) -> Result<Vec<FaultSpe
     Ok(excluded)
 }
 
-/// The values of `--nodes` to try; `None` leaves the flag as it was typed.
+/// The values of `--nodes` to try; `None` leaves the flag unchanged.
 fn sizes(typed: &Flags, system: &SystemSpec) -> Vec<Option<u8>> {
     let elsewhere = typed.get("cluster").is_some_and(|kind| kind != "lab") || typed.contains_key("endpoints");
     if elsewhere || typed.contains_key("nodes") {
@@ -158,7 +158,7 @@ fn run_of(system: &SystemSpec, flags: &Flags, workload: &str) -> Result<Settings
     configure(system, &flags)
 }
 
-/// A run of the typed workload, or else of the best one that the system supports.
+/// A run of the workload that the user gave, or else of the best one that the system supports.
 fn main_run(system: &SystemSpec, flags: &Flags, except: &[String]) -> Result<Settings> {
     if flags.contains_key("workload") {
         return configure(system, flags);
@@ -205,7 +205,7 @@ fn workloads(flags: &Flags, main: &Settings, except: &[String]) -> Vec<Supported
         .chain(others)
         .map(supported)
         .collect();
-    // Transactions have several workloads, so the features that have only one come before them.
+    // Transactions have several workloads, so features with only one workload come first.
     all[1..].sort_by_key(Supported::is_transactional);
     all
 }

@@ -17,7 +17,7 @@ use crate::campaign::{Tally, Verdict};
 /// A hunt passes only if at least one run in this many was valid.
 const VALID_OF: usize = 3;
 
-/// Where the search stands.
+/// The state of the search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum End {
     Running,
@@ -223,7 +223,8 @@ impl Finding {
     }
 }
 
-/// The verdict and its reason. Some plans ask more than a system can show, so a few inconclusive runs do not spoil a pass.
+/// The verdict and its reason. Some plans are too harsh to give a conclusive run, so a few unknown runs still allow a
+/// pass.
 pub(super) fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, String) {
     let valid = || past.iter().filter(|entry| entry.trial.verdict == Verdict::Valid);
     let last_failure = past.iter().rfind(|entry| entry.trial.verdict != Verdict::Valid);
@@ -283,7 +284,7 @@ fn families<'a>(runs: impl Iterator<Item = &'a Entry>) -> BTreeSet<&'a str> {
     faults.map(String::as_str).collect()
 }
 
-/// What the hunt left out, or had in no conclusive run.
+/// What the hunt skipped, or did not cover in any conclusive run.
 fn skipped(space: &Space, past: &[Entry]) -> Vec<String> {
     let conclusive = || (past.iter()).filter(|it| it.is_finding() || it.trial.verdict == Verdict::Valid);
     let has_run = |wanted: &dyn Fn(&Experiment) -> bool| conclusive().any(|it| wanted(&it.experiment));

@@ -37,7 +37,7 @@ fn passed(experiment: Experiment) -> Entry {
     }
 }
 
-/// The first `runs` runs of a hunt, each with the result that `change` makes of a pass.
+/// Simulates the first `runs` runs of a hunt. Each result is a pass, modified by `change`.
 fn simulate(hunt: &Hunt, runs: usize, change: impl Fn(&mut Entry)) -> Vec<Entry> {
     let mut past = Vec::new();
     for _ in 0..runs {

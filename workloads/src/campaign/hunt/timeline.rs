@@ -14,7 +14,7 @@ use super::pace::{Failover, Pace};
 use crate::config::schedule::removes_leader;
 use crate::config::triggers::holds_fsyncs;
 
-/// The load before the first fault, which gives it something to lose.
+/// The duration of the load before the first fault, so that there is data to lose.
 const WARM_UP: Duration = Duration::from_millis(500);
 /// The operations that the system should serve between two faults.
 const FRESH_OPERATIONS: u32 = 80;
@@ -67,18 +67,18 @@ impl<'a> Timeline<'a> {
         )
     }
 
-    /// Without a failover, a fault of the leader would only make the run inconclusive.
+    /// Drops faults that remove the leader if the system never fails over: they would only make the run inconclusive.
     fn usable(&self, mut faults: Vec<FaultSpec>) -> Option<Vec<FaultSpec>> {
         faults.retain(|fault| self.pace.failover != Failover::Never || !removes_leader(fault));
         (!faults.is_empty()).then_some(faults)
     }
 
-    /// One of some faults.
+    /// A random one of `faults`.
     pub(super) fn pick(&mut self, faults: &[FaultSpec]) -> FaultSpec {
         faults.choose(self.random).expect("there are faults").clone()
     }
 
-    /// The faults without end, each once in random order before any comes again.
+    /// An endless cycle through the faults, in shuffled order.
     pub(super) fn deck(&mut self, mut faults: Vec<FaultSpec>) -> impl Iterator<Item = FaultSpec> + use<> {
         faults.shuffle(self.random);
         faults.into_iter().cycle()
@@ -158,7 +158,7 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    /// How long after the end of a fault the system has acknowledged new writes.
+    /// The time that the system needs after a fault ends to acknowledge new writes.
     pub(super) fn recovery(&mut self, fault: &FaultSpec) -> Duration {
         let restart = match killed(fault) {
             Some(Target::All | Target::Majority) => self.pace.restart,

@@ -92,7 +92,7 @@ fn episode(plan: &mut Timeline<'_>, event: &Event) -> Option<()> {
     Some(())
 }
 
-/// A fault for the moment of an event: of the node that caused it, or of all nodes.
+/// A fault to inject when an event occurs. It targets the node that caused the event, or all nodes.
 fn response(faults: &FaultSet, event: &Event, random: &mut Random) -> Option<FaultSpec> {
     let is_suitable = |fault: &&FaultSpec| {
         let hits = matches!(target(fault), Some(Target::One | Target::All));

@@ -1,4 +1,4 @@
-//! The user's files that travel with a Job: system files, the files that they name, and fault plans.
+//! The user's files that are sent with a Job: system files, the files that they name, and fault plans.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -15,11 +15,12 @@ use crate::cluster::binary::sha256;
 use crate::record::folder::is_run;
 use crate::system::System;
 
-/// The largest archive. It is stored in Secrets, and so in the cluster's etcd.
+/// The maximum size of the archive. It is stored in Secrets, and so in the cluster's etcd.
 const MOST_BYTES: usize = 16_000_000;
 /// Files that are larger than this together are refused without compressing them.
 const MOST_UNPACKED: u64 = 20 * MOST_BYTES as u64;
-/// The keys of a system file, at any depth, that name no file which a lab needs. `params` and `variant` are resolved first.
+/// Keys of a system file, at any depth, that never name a file needed by a lab. `params` and `variant` are resolved
+/// first.
 const NO_FILES: [&str; 10] = [
     "about",
     "external",
@@ -37,9 +38,9 @@ const NO_FILES: [&str; 10] = [
 pub(crate) struct Inputs {
     /// The working directory.
     pub(super) directory: PathBuf,
-    /// By absolute path.
+    /// The files to send, by absolute path.
     pub(super) files: BTreeSet<PathBuf>,
-    /// Their SHA-256.
+    /// The SHA-256 of each file.
     pub(crate) digests: BTreeMap<String, String>,
     /// The text of each system file, with the absolute paths of travelling files changed to those in a pod.
     pub(super) systems: BTreeMap<PathBuf, String>,

@@ -81,7 +81,8 @@ impl Jobs<'_> {
         Ok(Some(job))
     }
 
-    /// Creates the Job first, so that no Secret ever exists without the owner that takes it along. Its pods wait for them.
+    /// Creates the Job before its Secrets, so that every Secret has an owner and is deleted with it. The pods wait for
+    /// the Secrets.
     pub(super) fn submit(&self, mut job: Job, manifests: &Manifests) -> Result<Job> {
         write_whole(&self.file(), &serde_json::to_vec(&job)?)?;
         let created = self.kubectl.create(&manifests.job).and_then(|stored| {

@@ -87,7 +87,7 @@ pub(super) fn owned(secret: &Value, job: &Value) -> Value {
     secret
 }
 
-/// Pods exit by themselves before this. It ends a Job whose pods never start.
+/// The Job's deadline, which ends a Job whose pods never start. Running pods exit by themselves before it.
 fn longest_life(spec: &Spec) -> Duration {
     let time = |index| {
         share(&spec.orders, index, spec.pods)

@@ -1,4 +1,5 @@
-//! What the command and its pods tell each other. The two may be different builds, so any change needs a new [`VERSION`].
+//! The messages between the command and its pods. The two may be different builds, so any change needs a new
+//! [`VERSION`].
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, Write};
@@ -37,7 +38,7 @@ pub(crate) struct Order {
     pub(crate) arguments: Vec<String>,
     /// How much of the budget must be left for it to start.
     pub(crate) estimate: Duration,
-    /// When it counts as hung and is killed.
+    /// The time after which it counts as hung and is killed.
     pub(crate) timeout: Duration,
     /// The folder in the results directory to send back, if it is not a single run.
     pub(crate) folder: Option<PathBuf>,

@@ -35,9 +35,10 @@ pub(super) struct Status {
     pub(super) running: BTreeMap<String, usize>,
     /// The digests of the image that they run.
     pub(super) images: BTreeSet<String>,
-    /// What the user should be told. The caller takes them.
+    /// Messages for the user. The caller drains them.
     pub(super) notices: Vec<String>,
-    /// Whether a pod has delivered an outcome. From then on, a pod's failure is its node's, and it is replaced.
+    /// Whether any pod has delivered an outcome. After that, a pod failure is attributed to its node, and the pod is
+    /// replaced.
     pub(super) has_worked: bool,
     start_timeout: Duration,
     /// When a pod was last seen running, or else when watching began.
@@ -131,7 +132,7 @@ impl Status {
         }
     }
 
-    /// While other pods run, a pending one may only be waiting for their place.
+    /// While other pods run, a pending pod may only be waiting for their resources.
     fn judge_pending(&mut self, pending: Vec<(&Value, Stall)>, now: Instant) -> State {
         for (pod, stall) in pending {
             let since = *self.pending_since.entry(name(pod).to_owned()).or_insert(now);
@@ -235,7 +236,7 @@ mod tests {
         pod(name, "Failed", &json!({"terminated": end}))
     }
 
-    /// The state after these listings, each at its second, all before the last being active; and the notices.
+    /// The state and the notices after these listings, each at its second. Asserts that all earlier states are active.
     fn after(listings: &[(u64, &[Value])]) -> (State, Vec<String>) {
         let start = Instant::now();
         let (mut status, mut state) = (Status::new(Duration::from_secs(40), start), State::Active);

@@ -21,14 +21,14 @@ const MOST_STREAMS: usize = 32;
 const SLOW: Duration = Duration::from_secs(5);
 /// The time between listings while a pod is awaited, and between attempts to connect to one.
 const FAST: Duration = Duration::from_secs(1);
-/// A large Job's pods are visited no more often than this, taken together.
+/// The minimum average time between two visits to any pods of a large Job.
 const VISIT: Duration = Duration::from_millis(30);
 /// How long the cluster, or a running pod, may be unreachable.
 const OUTAGE: Duration = Duration::from_secs(300);
 
-/// Why watching ended. An error instead leaves the Job running, so that its results can still be collected.
+/// Why watching ended. If it fails with an error, the Job keeps running, so that its results can still be collected.
 pub(super) enum End {
-    /// Nothing more is wanted, or a signal arrived.
+    /// No more outcomes are needed, or a signal arrived.
     Satisfied,
     /// The Job is over or gone, for this reason.
     Ended(String),

@@ -1,7 +1,7 @@
 //! `workloads matrix`: every combination of systems, workloads and faults.
 //!
-//! A combination that makes no sense here, since the store's file does not say how to speak the workload or the
-//! store is not installed, is listed with the reason. It is skipped, never passed.
+//! A combination that cannot run, because the system file does not support the workload or the system is not installed,
+//! is listed with the reason. It counts as skipped, never as passed.
 
 mod table;
 
@@ -46,18 +46,18 @@ struct Combination {
     system: String,
     workload: &'static Workload,
     nemesis: String,
-    /// Its run, or why it makes no sense.
+    /// The settings of its run, or the reason that it is skipped.
     run: Result<Settings, String>,
 }
 
-/// What is to be run, checked.
+/// The validated combinations to run.
 pub struct Matrix(Vec<Combination>);
 
 impl Matrix {
-    /// Checks everything that was typed before anything is run.
+    /// Validates all arguments before anything is run.
     ///
     /// # Errors
-    /// When a system, a workload or a fault is not known, or no combination makes sense.
+    /// When a system, a workload or a fault is unknown, or no combination can run.
     pub fn new(args: &MatrixArgs) -> Result<Self> {
         Self::with_options(args, &RunOptions::default())
     }
@@ -88,7 +88,7 @@ impl Matrix {
         };
         let found = systems.iter().map(|name| Ok((name, SystemSpec::find(name)?)));
         let found: Vec<(&String, SystemSpec)> = found.collect::<Result<_>>()?;
-        // A name that does not exist is a mistake; what one system cannot bear, another may.
+        // An unknown name is an error. A fault that only some systems support is not.
         let is_own = |name: &str| found.iter().any(|(_, system)| is_fault_of(system, name));
         if let Some(unknown) = (nemeses.iter().flatten()).find(|name| !is_fault(name) && !is_own(name)) {
             let known = FAULT_NAMES.join(", ");
@@ -98,7 +98,7 @@ impl Matrix {
         }
         let mut combinations = Vec::new();
         for (name, system) in &found {
-            // Two files may be of one store, in two versions; then they go by what was typed.
+            // Two files may describe two versions of one system. They are then labelled as on the command line.
             let alike = found
                 .iter()
                 .filter(|(_, other)| other.name == system.name)
@@ -108,7 +108,7 @@ impl Matrix {
             let missing = (run.cluster == ClusterKind::Lab && is_local)
                 .then(|| Binary::of(system, run.bug.map(|bug| bug.name)).err())
                 .flatten();
-            // A store that is not installed is left out; one of ours that cannot be built is a failure.
+            // A system that is not installed is skipped, but a failed cargo build is an error.
             let missing = match missing {
                 Some(error) if system.node.cargo.is_some() => return Err(error),
                 missing => missing.map(|error| format!("{error:#}")),
@@ -146,7 +146,7 @@ impl Matrix {
         Ok(Self(combinations))
     }
 
-    /// Runs it; returns the worst verdict as an exit code (see [`Tally::exit_code`]).
+    /// Runs the matrix, and returns the worst verdict as an exit code (see [`Tally::exit_code`]).
     ///
     /// # Errors
     /// When nothing can be run, or the folder cannot be written.
@@ -160,7 +160,7 @@ impl Matrix {
             None => Edition::of_runs(common, &configs)?,
         };
         let out = folder(&args.many, "matrix", "matrix", &edition.settings);
-        // One seed of everything before the next seed of anything.
+        // Run every combination with one seed before moving to the next seed.
         let seeds = seeds(&args.many, args.runs);
         let tasks: Vec<NamedRun> = seeds.clone().flat_map(|seed| self.tasks(seed)).collect();
         if let Some(pods) = &pods

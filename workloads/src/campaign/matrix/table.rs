@@ -8,13 +8,13 @@ use crate::campaign::Tally;
 use crate::campaign::soak::Failure;
 use crate::report::markdown;
 
-/// What came of one combination.
+/// The result of one combination.
 #[derive(Debug, Serialize)]
 pub(super) struct Cell {
     pub(super) system: String,
     pub(super) workload: &'static str,
     pub(super) nemesis: String,
-    /// Why it makes no sense here.
+    /// The reason that it was skipped.
     pub(super) skipped: Option<String>,
     pub(super) tally: Tally,
     /// How many runs it should have.
@@ -22,14 +22,14 @@ pub(super) struct Cell {
     pub(super) failures: Vec<Failure>,
 }
 
-/// All of them.
+/// The results of all combinations.
 #[derive(Debug, Serialize)]
 pub(super) struct Table {
     pub(super) cells: Vec<Cell>,
 }
 
 impl Cell {
-    /// The worst that was found, then how often.
+    /// The worst verdict, and how many runs had it.
     fn word(&self) -> String {
         let tally = &self.tally;
         let runs = tally.runs();
@@ -62,7 +62,8 @@ impl Cell {
 }
 
 impl Table {
-    /// A row for each system and workload, a column for each set of faults; below it whatever did not pass.
+    /// A row for each system and workload, and a column for each set of faults, followed by everything that did not
+    /// pass.
     pub(super) fn markdown(&self) -> String {
         let mut columns: Vec<&str> = Vec::new();
         let mut rows: Vec<(&str, &str)> = Vec::new();

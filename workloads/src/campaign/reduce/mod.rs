@@ -1,11 +1,11 @@
 //! `workloads reduce`: shrinks an invalid run to fewer faults, keys, clients and seconds that still fail.
 //!
-//! Everything is found by running it. A run's load and faults follow from its seed, but threads, sockets and
-//! disks do not, so something smaller that passes once may fail the next time: it is run several times before it
-//! counts as passing ([`ReductionArgs::tries`]). What is left is measured: it failed so often of so many tries.
+//! Each candidate is tested by running it. The seed determines the load and the faults, but not the timing of threads,
+//! sockets and disks, so a candidate that passes once may fail the next time. It therefore runs several times before it
+//! counts as passing ([`ReductionArgs::tries`]). The result is run again to measure how often it fails.
 //!
-//! Any violation counts as failing, not only the one that was found first: a planted bug shows now as a stale
-//! read, now as a lost write.
+//! Any violation counts as a failure, not only the original one: the same planted bug may appear as a stale read in one
+//! run and as a lost write in another.
 
 mod shrink;
 
@@ -28,11 +28,11 @@ use crate::config::{RunArgs, RunConfig, RunOptions, Settings, duration, latest};
 use crate::record::folder::write_whole;
 use crate::record::results::Validity;
 
-/// What a run takes beside its load, by experience; for budgets.
+/// The estimated time that a run takes in addition to its load, for budgeting.
 const AROUND: Duration = Duration::from_secs(10);
-/// The folder in that of the run.
+/// The subdirectory of the run that holds the reduction.
 const FOLDER: &str = "reduced";
-/// What it came to, there.
+/// The result file in that subdirectory.
 const RESULT: &str = "reduced.json";
 
 /// Flags of `reduce`.
@@ -60,37 +60,37 @@ pub struct ReductionArgs {
     pub reduce_budget: Duration,
 }
 
-/// What a failing run was reduced to.
+/// The result of reducing a failing run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Reduced {
-    /// How large the run was.
+    /// The size of the original run.
     pub from: Size,
-    /// How large it is now.
+    /// The size of the reduced run.
     pub to: Size,
-    /// How often it failed, of `tries`; 0 where the run itself did not fail again.
+    /// How many of the `tries` failed; 0 if the original run did not fail again.
     pub failed: usize,
-    /// How often it was run as it is now.
+    /// How many times the reduced run was executed.
     pub tries: usize,
-    /// What its violations were called.
+    /// The names of the anomalies in those runs.
     pub anomalies: Vec<String>,
-    /// How many runs it took to find.
+    /// The total number of runs in the reduction.
     pub runs: usize,
-    /// Whether everything smaller was tried, or the budget was used up before.
+    /// Whether the search finished before the budget ran out.
     pub complete: bool,
-    /// The file with its faults.
+    /// The path of the reduced fault plan.
     pub plan: PathBuf,
-    /// The command that runs it.
+    /// The command that reproduces the reduced run.
     pub again: String,
 }
 
-/// How large a run is.
+/// The size of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Size {
-    /// Faults.
+    /// The number of faults.
     pub faults: usize,
-    /// Keys in use at any time.
+    /// The number of keys in use at any time.
     pub keys: usize,
-    /// Clients.
+    /// The number of clients.
     pub clients: usize,
     /// How long the load lasts, in seconds.
     pub time_limit_s: f64,
@@ -100,9 +100,9 @@ pub struct Size {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Tried {
     candidate: Candidate,
-    /// Whether it was run to see how often the result fails.
+    /// Whether this run measured the failure rate of the result, as opposed to being part of the search.
     measured: bool,
-    /// When the violation was found, in seconds of the load; none where none was.
+    /// When the violation was found, in seconds since the start of the load; `None` if there was none.
     failed_after_s: Option<f64>,
     anomaly: Option<String>,
 }
@@ -115,10 +115,10 @@ pub struct Failing {
 }
 
 impl Failing {
-    /// The run that is to be reduced.
+    /// Opens the run to reduce.
     ///
     /// # Errors
-    /// When there is none, it did not fail, or its settings cannot be read.
+    /// When the run does not exist, did not fail, or has unreadable settings.
     pub fn open(args: &ReduceArgs) -> Result<Self> {
         let shown = args.run.display();
         let folder = args
@@ -133,7 +133,7 @@ impl Failing {
         Ok(Self { folder, config })
     }
 
-    /// Reduces it; returns 1 where it fails again, 2 where it does not or somebody asked us to end.
+    /// Reduces the run. Returns 1 if it fails again, and 2 if it does not or the command was interrupted.
     ///
     /// # Errors
     /// When nothing can be run, or the folder cannot be written.
@@ -186,7 +186,7 @@ fn make(folder: &Path) -> Result<PathBuf> {
     Ok(reduced)
 }
 
-/// Reduces the failing run in `folder`; none where somebody asked us to end. Goes on where it was killed.
+/// Reduces the failing run in `folder`, resuming an earlier reduction if there is one. Returns `None` if interrupted.
 ///
 /// # Errors
 /// When nothing can be run, or the folder cannot be written.
@@ -257,7 +257,7 @@ pub(crate) fn reduce_with(
     write_whole(&plan, best.plan.to_json().as_bytes())?;
     let mut tries = bench.tries(best, true);
     if bench.failure(best, true).is_none() {
-        // Nothing failed a second time, or nobody could look: then that it failed at all is what there is to say.
+        // No confirming run failed, or there was no time for one, so also count the runs of the search.
         tries.extend(bench.tries(best, false));
     }
     let failed: Vec<_> = tries
@@ -283,7 +283,7 @@ pub(crate) fn reduce_with(
     Ok(Some(reduced))
 }
 
-/// Runs candidates and remembers what came of them.
+/// Runs candidates and records their results.
 struct Bench<'a> {
     config: &'a Settings,
     args: &'a ReductionArgs,
@@ -291,12 +291,12 @@ struct Bench<'a> {
     out: PathBuf,
     journal: Journal<Tried>,
     deadline: Option<Instant>,
-    /// The folder of the last run that failed; it stays.
+    /// The directory of the last failing run, which is kept.
     last: Option<PathBuf>,
 }
 
 impl Bench<'_> {
-    /// What is known of a candidate.
+    /// The recorded runs of a candidate.
     fn tries(&self, candidate: &Candidate, measured: bool) -> Vec<&Tried> {
         let same = |tried: &&Tried| tried.candidate == *candidate && tried.measured == measured;
         self.journal.entries().iter().filter(same).collect()
@@ -319,8 +319,8 @@ impl Bench<'_> {
         })
     }
 
-    /// The smallest that fails again. What failed once may have done so by luck, and a result that nobody sees
-    /// fail is none; where not even the larger ones fail again, the smallest that ever did.
+    /// The smallest candidate that fails again, since a single failure may be hard to reproduce. If none does, the
+    /// smallest that failed during the search.
     fn settle<'s>(&mut self, shrunk: &'s Shrunk) -> Result<&'s Candidate> {
         for candidate in std::iter::once(&shrunk.best).chain(shrunk.larger.iter().rev()) {
             self.repeat(candidate, true)?;
@@ -416,7 +416,7 @@ fn configured(config: &Settings, candidate: &Candidate, plan: PathBuf) -> Settin
     let faults = nemesis::FaultPlan::from(&candidate.plan);
     let reserved: usize = config.reserve.iter().map(|reserved| reserved.clients).sum();
     Settings {
-        // Where there are fewer clients than were reserved, each does everything.
+        // Drop the reservations if there are too few clients for them.
         reserve: if reserved <= candidate.clients {
             config.reserve.clone()
         } else {
@@ -485,7 +485,7 @@ impl fmt::Display for Reduced {
 }
 
 impl Reduced {
-    /// What the run in `folder` was reduced to, where it was.
+    /// Reads the reduction of the run in `folder`, if there is one.
     #[must_use]
     pub fn read(folder: &Path) -> Option<Self> {
         let bytes = fs::read(folder.join(FOLDER).join(RESULT)).ok()?;

@@ -1,8 +1,8 @@
 //! The search for a smaller failing run: a pure function over plans and numbers.
 //!
-//! Faults go by delta debugging (Zeller & Hildebrandt, "Simplifying and isolating failure-inducing input", 2002),
-//! numbers by trying the least and then halves. Answers may be wrong in one direction only: what fails, fails;
-//! what was not seen to fail may yet. So the result fails for certain, and is only as small as luck allowed.
+//! Faults are reduced by delta debugging (Zeller & Hildebrandt, "Simplifying and isolating failure-inducing input",
+//! 2002), and numbers by trying the minimum and then halving. Errors are one-sided: an observed failure is real, but a
+//! candidate that passed may fail another time. So the result has certainly failed, but may not be minimal.
 
 use std::time::Duration;
 
@@ -13,17 +13,17 @@ use serde::{Deserialize, Serialize};
 
 /// The shortest load that is tried.
 const SHORTEST: Duration = Duration::from_secs(2);
-/// How early the first fault may come.
+/// The earliest start of the first fault.
 const FIRST: Duration = Duration::from_millis(500);
 
-/// What decides how large a run is.
+/// The parameters that determine the size of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Candidate {
     /// The faults.
     pub plan: Plan,
-    /// Keys in use at any time.
+    /// The number of keys in use at any time.
     pub keys: usize,
-    /// Clients.
+    /// The number of clients.
     pub clients: usize,
     /// How long the load lasts.
     pub time_limit: Duration,
@@ -32,20 +32,20 @@ pub struct Candidate {
 /// Whether a candidate fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Answer {
-    /// It does, so long after the beginning of the load.
+    /// It failed, this long after the start of the load.
     Fails(Duration),
-    /// It was not seen to.
+    /// No failure was observed.
     Passes,
-    /// Nobody may ask any more.
+    /// The search must stop.
     Stop,
 }
 
-/// What a search came to.
+/// The result of a search.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Shrunk {
-    /// The smallest that failed.
+    /// The smallest candidate that failed.
     pub best: Candidate,
-    /// Those that failed on the way to it, the largest first; not the run itself.
+    /// The larger candidates that failed, largest first, without the original run.
     pub larger: Vec<Candidate>,
     /// Whether everything was tried.
     pub complete: bool,
@@ -54,7 +54,7 @@ pub struct Shrunk {
 /// Searches for something smaller than `start`, which failed after `lasted`.
 ///
 /// # Errors
-/// The first that `ask` gives.
+/// The first error that `ask` returns.
 pub fn shrink(
     start: Candidate,
     lasted: Duration,
@@ -67,7 +67,7 @@ pub fn shrink(
         ask,
         stopped: false,
     };
-    // What came after the violation had no part in it, and a shorter run makes all that follows quicker.
+    // Nothing after the violation contributed to it, and a shorter run speeds up all later steps.
     search.cut()?;
     if !search.offer(with(&search.best, Vec::new()))? {
         search.drop_unfired()?;
@@ -78,7 +78,7 @@ pub fn shrink(
     search.earlier()?;
     search.cut()?;
     search.shorter()?;
-    // The first of them is the run itself, where anything smaller failed.
+    // The first entry, if any, is the original run.
     search.larger.drain(..search.larger.len().min(1));
     Ok(Shrunk {
         best: search.best,
@@ -89,7 +89,7 @@ pub fn shrink(
 
 struct Search<Ask> {
     best: Candidate,
-    /// What was the best before.
+    /// The previous values of `best`.
     larger: Vec<Candidate>,
     lasted: Duration,
     ask: Ask,
@@ -97,7 +97,7 @@ struct Search<Ask> {
 }
 
 impl<Ask: FnMut(&Candidate) -> Result<Answer>> Search<Ask> {
-    /// Whether this fails; if so it is the best.
+    /// Tests a candidate, and returns whether it failed. If so, it becomes the best.
     fn offer(&mut self, candidate: Candidate) -> Result<bool> {
         if self.stopped || candidate == self.best {
             return Ok(false);
@@ -212,7 +212,7 @@ fn with(candidate: &Candidate, steps: Vec<Step>) -> Candidate {
     smaller
 }
 
-/// The candidate with a load that lasts `limit`; faults end with it.
+/// The candidate with its load and its faults truncated at `limit`.
 fn lasting(candidate: &Candidate, limit: Duration) -> Candidate {
     let mut shorter = candidate.clone();
     shorter.time_limit = limit;
@@ -265,7 +265,7 @@ mod tests {
             .collect()
     }
 
-    /// What is left of a failure that needs what `fails` says.
+    /// Shrinks a run whose failures `fails` decides. Returns the result and the number of candidates tested.
     fn check(fails: impl Fn(&Candidate) -> Option<Duration>) -> (Candidate, usize) {
         let mut asked = 0;
         let lasted = fails(&start()).expect("it fails to begin with");
@@ -293,7 +293,7 @@ mod tests {
 
     #[test]
     fn two_faults_that_only_fail_together_are_found() {
-        // The second kill after any other, and two keys.
+        // The failure needs two kills and two keys.
         let (best, _) = check(|candidate| {
             let second = *kills(candidate).get(1)?;
             (candidate.keys >= 2 && second + seconds(1) < candidate.time_limit).then_some(second + seconds(1))

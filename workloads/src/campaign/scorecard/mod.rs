@@ -1,13 +1,12 @@
 //! `workloads scorecard`: how often the suite catches each planted bug.
 //!
-//! kvnode can be built with planted bugs. The scorecard runs each of them several times: against the preset
-//! that should catch it, and against the default run, which is what a user gets who has read nothing. The build
-//! without bugs runs under every preset as well, and must never be invalid. Each run is a program of its own,
-//! stops at its first violation, and is noted in a journal as soon as it is over: a scorecard that was killed
-//! goes on where it stopped.
+//! kvnode can be built with planted bugs. The scorecard runs each bug several times, with the preset that should catch
+//! it and with the default run, which is what a new user gets. The clean build also runs under every preset, and must
+//! never be invalid. Each run is a child process, stops at its first violation, and is written to a journal as soon as
+//! it ends, so that a killed scorecard can resume.
 //!
-//! What it counts, and what it does not: a bug is *caught* when the run is invalid, by a proved violation of
-//! the history, by replicas that differ, or by a node that died. An unknown run has caught nothing.
+//! A bug is *caught* when the run is invalid: the history has a proved violation, the replicas differ, or a node died.
+//! An unknown run does not count as a catch.
 
 mod page;
 mod plot;
@@ -36,11 +35,11 @@ use crate::record::folder::write_whole;
 use crate::system::SystemSpec;
 use tally::Tally;
 
-/// How long a run against its preset may last, in seconds.
+/// The time limit of a run with a bug's preset, in seconds.
 const PRESET_S: u64 = 60;
 /// How long the default run lasts, in seconds.
 const DEFAULT_S: u64 = 30;
-/// How long a run of the quick form may last, in seconds.
+/// The time limit of a run with `--quick`, in seconds.
 const QUICK_S: u64 = 20;
 
 /// Flags of `scorecard`.
@@ -76,14 +75,14 @@ pub struct ScorecardArgs {
     pub out: PathBuf,
 }
 
-/// What the trials of one journal have in common; its first line.
+/// The programs that all trials of one journal share; the journal's first line.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Edition {
     /// SHA-256 of the node with planted bugs.
     planted: String,
-    /// SHA-256 of the node without.
+    /// SHA-256 of the clean node.
     clean: String,
-    /// SHA-256 of the program that ran them.
+    /// SHA-256 of the runner.
     runner: String,
 }
 
@@ -188,7 +187,7 @@ struct Remaining<'a> {
 }
 
 impl<'a> Strategy for Remaining<'a> {
-    /// With the load average at the start.
+    /// The plan, and the load average when its run started.
     type Pending = (&'a Plan, f64);
 
     fn next(&mut self) -> Result<Option<(Job, Self::Pending)>> {
@@ -223,7 +222,8 @@ impl<'a> Strategy for Remaining<'a> {
     }
 }
 
-/// Every run, those first that say most: one seed of everything before the next seed of anything.
+/// All planned runs. Every configuration runs with one seed before any runs with the next, so partial results are
+/// useful.
 fn plans(args: &ScorecardArgs) -> Result<Vec<Plan>> {
     let mut bugs: Vec<&Bug> = args.bugs.clone();
     if bugs.is_empty() {

@@ -6,7 +6,7 @@ use super::plot;
 use super::table::{BUG_COLUMNS, BugRow, CLEAN_COLUMNS, CleanRow, Table};
 use crate::report::{Escaped, STYLE, document};
 
-/// The page; it refers to nothing outside itself.
+/// Renders the self-contained page.
 pub(super) fn html(table: &Table) -> String {
     let mut page = String::from("<main>\n<h1>Planted-bug scorecard</h1>\n");
     let figures = table.figures();

@@ -4,20 +4,20 @@ use std::fmt::Write;
 
 use super::table::{Row, Table};
 
-/// Height of one bug's place, in pixels.
+/// The height of one bug's row, in pixels.
 const LINE: usize = 34;
-/// Where the bars begin.
+/// The x coordinate at which the bars start.
 const LEFT: usize = 250;
-/// How long a bar is whose every run caught the bug.
+/// The length of a bar for a bug that every run caught.
 const WIDE: usize = 360;
-/// Where the times stand.
+/// The x coordinate of the median times.
 const TIMES: usize = LEFT + WIDE + 12;
 /// Width of the picture.
 const WIDTH: usize = TIMES + 150;
-/// Above the first bug.
+/// The margin above the first bug.
 const TOP: usize = 44;
 
-/// The picture, to be looked at alone or in a page; it follows the reader's light or dark.
+/// Renders the chart, for use alone or in a page. It follows the viewer's light or dark theme.
 pub(super) fn svg(table: &Table) -> String {
     let height = TOP + table.bugs.len() * LINE + 10;
     let mut out = format!(

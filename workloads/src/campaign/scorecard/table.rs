@@ -9,13 +9,13 @@ use super::Verdict;
 use super::trial::{Against, Plan, Trial};
 use crate::system::planted_bugs::{BUGS, Bug};
 
-/// Of the runs of a bug against its preset, the share that must catch it.
+/// The fraction of runs with its preset that must catch each bug.
 const PRESET_SHARE: f64 = 0.9;
 /// A bug counts as caught by the default run when this share of its runs catch it.
 const DEFAULT_SHARE: f64 = 0.5;
-/// The share of all bugs that the default run must catch so.
+/// The fraction of all bugs that the default run must catch.
 const DEFAULT_BUGS: f64 = 0.7;
-/// Of what is caught, the share that must be called by a right name.
+/// The fraction of caught violations that must be named correctly.
 const NAMED_SHARE: f64 = 0.8;
 
 pub(super) const BUG_COLUMNS: [&str; 9] = [
@@ -36,85 +36,85 @@ pub(super) const CLEAN_COLUMNS: [&str; 4] = [
     "unknown",
 ];
 
-/// The runs of one bug against one thing.
+/// The runs of one bug in one configuration.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Row {
     /// How many runs there were.
     pub runs: usize,
-    /// How many of them caught it.
+    /// How many of them caught the bug.
     pub caught: usize,
-    /// How many could not say, or broke.
+    /// How many were unknown or had no verdict.
     pub unknown: usize,
-    /// Median time of the load until it was caught, in seconds.
+    /// The median time from the start of the load until the bug was caught, in seconds.
     pub median_s: Option<f64>,
-    /// Median number of operations until then.
+    /// The median number of operations until the bug was caught.
     pub median_operations: Option<u64>,
-    /// How often which anomaly was named.
+    /// The number of runs that reported each anomaly.
     pub anomalies: BTreeMap<String, usize>,
-    /// How many of those caught were called by a name that follows from the bug.
+    /// How many catches reported an anomaly that the bug explains.
     pub named_right: usize,
 }
 
 /// One bug, against its preset and against the default run.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct BugRow {
-    /// The bug.
+    /// The bug's name.
     pub bug: &'static str,
-    /// The preset's workload and faults.
+    /// The preset's workload.
     pub workload: &'static str,
     /// The preset's faults.
     pub nemesis: &'static str,
-    /// The preset in words: also how many faults at once, and how many nodes, where that is not as usual.
+    /// A description of the preset, including any non-default number of concurrent faults or nodes.
     pub preset_in_words: String,
-    /// Against the preset.
+    /// The results with the preset.
     pub preset: Row,
-    /// Against the default run.
+    /// The results with the default run.
     pub default: Row,
 }
 
 /// The clean build under one preset.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct CleanRow {
-    /// The workload; none for the default run.
+    /// The workload; `None` for the default run.
     pub workload: Option<String>,
-    /// Its faults.
+    /// The faults; `None` for the default run.
     pub nemesis: Option<String>,
-    /// All of it in words.
+    /// A description of the configuration.
     pub in_words: String,
     /// How many runs there were.
     pub runs: usize,
-    /// The sentences of those that were accused.
+    /// The explanation of each false positive.
     pub false_alarms: Vec<String>,
-    /// The reasons of those that could not say, or broke.
+    /// The reason for each run that was unknown or had no verdict.
     pub unknown: Vec<String>,
 }
 
 /// The scorecard.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Table {
-    /// One row a bug that was run, in the order of names.
+    /// One row for each bug that was run, in order of name.
     pub bugs: Vec<BugRow>,
-    /// The build without bugs.
+    /// The rows of the clean build.
     pub clean: Vec<CleanRow>,
-    /// The machine's load average while it ran, from the least to the most.
+    /// The lowest and highest load average of the machine during the runs.
     pub busy: (f64, f64),
     figures: Figures,
 }
 
-/// What the table comes to.
+/// The totals of a table.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct Figures {
-    /// Bugs that their preset caught often enough, of those that ran.
+    /// The number of bugs that their preset caught often enough, and the number that ran.
     pub preset_bugs: (usize, usize),
-    /// Bugs that the default run caught often enough, of those that ran.
+    /// The number of bugs that the default run caught often enough, and the number that ran.
     pub default_bugs: (usize, usize),
-    /// Violations that were called by a right name, of all that were caught.
+    /// The number of violations that were named correctly, and the number that were caught.
     pub named_right: (usize, usize),
-    /// False alarms, of the runs of the clean build.
+    /// The number of false positives, and the number of runs of the clean build.
     pub false_alarms: (usize, usize),
-    /// Runs of the clean build that could not say.
+    /// The number of runs of the clean build that were unknown or had no verdict.
     pub unknown: usize,
-    /// The bugs that their preset caught too seldom.
+    /// The bugs that their preset caught too rarely.
     pub missed: Vec<String>,
 }
 
@@ -179,7 +179,7 @@ impl Table {
         }
     }
 
-    /// What it comes to.
+    /// The totals.
     #[must_use]
     pub fn figures(&self) -> &Figures {
         &self.figures
@@ -194,7 +194,7 @@ impl Table {
             .collect()
     }
 
-    /// The table for people.
+    /// The table in Markdown.
     #[must_use]
     pub fn markdown(&self) -> String {
         let linked = self.bugs.iter().map(|row| {
@@ -312,7 +312,7 @@ impl Figures {
         }
     }
 
-    /// All of them in a few sentences.
+    /// The totals in a few sentences.
     #[must_use]
     pub fn in_words(&self) -> String {
         format!(
@@ -332,7 +332,7 @@ impl Figures {
         )
     }
 
-    /// Which figures are missed, one line each.
+    /// The missed targets, one line each.
     #[must_use]
     pub fn complaints(&self) -> Vec<String> {
         let mut complaints = Vec::new();
@@ -374,7 +374,7 @@ impl Figures {
 }
 
 impl Trial {
-    /// Whether it ended as it must: a bug caught, a clean build found clean.
+    /// Whether the verdict is as expected: invalid with a bug, and valid with the clean build.
     #[must_use]
     pub fn as_wanted(&self) -> bool {
         match self.plan.against {

@@ -1,8 +1,8 @@
 //! `clean.jsonl`: every run of the clean build, accumulated across invocations.
 //!
-//! That a suite raises no false alarm is a claim about hundreds of runs, more than fit into a night. So every run
-//! of the clean build is added to `clean.jsonl`, whatever programs ran it and whatever becomes of the trials of one
-//! scorecard; each line says which programs those were.
+//! Showing that the suite has no false positives takes hundreds of runs, more than fit into a night. So every run of
+//! the clean build is appended to `clean.jsonl`, which outlives changes of the programs and the journal of any one
+//! scorecard. Each line records the programs that were used.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use crate::system::planted_bugs::BUGS;
 /// A run of the clean build.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct Entry {
-    /// The day, RFC 3339.
+    /// The date, in RFC 3339 format.
     day: String,
     /// SHA-256 of the node.
     node: String,
@@ -29,7 +29,7 @@ struct Entry {
     trial: Trial,
 }
 
-/// All of them.
+/// All recorded runs of the clean build.
 #[derive(Debug)]
 pub(super) struct Tally {
     path: PathBuf,
@@ -40,7 +40,7 @@ pub(super) struct Tally {
 }
 
 impl Tally {
-    /// Reads the tally in `folder`; what is added is said to be of this node and this runner.
+    /// Reads the tally in `folder`. New entries are recorded with the hashes `node` and `runner`.
     ///
     /// # Errors
     /// When it cannot be read.
@@ -57,18 +57,21 @@ impl Tally {
         })
     }
 
-    /// Whether these programs ran this before and could say what came of it.
+    /// Whether these programs have already run `plan` with a conclusive verdict.
     pub(super) fn has(&self, plan: &Plan) -> bool {
         self.entries.iter().any(|entry| {
-            let told = matches!(entry.trial.verdict, Verdict::Valid | Verdict::Illegal);
-            told && entry.trial.plan == *plan && entry.node == self.node && entry.runner == self.runner
+            let is_conclusive = matches!(entry.trial.verdict, Verdict::Valid | Verdict::Illegal);
+            is_conclusive
+                && entry.trial.plan == *plan
+                && entry.node == self.node
+                && entry.runner == self.runner
         })
     }
 
-    /// Adds a run, unless it is of a build with a bug.
+    /// Adds a run if it used the clean build.
     ///
     /// # Errors
-    /// When the disk refuses.
+    /// When the file cannot be written.
     pub(super) fn add(&mut self, trial: &Trial) -> Result<()> {
         if trial.plan.against != Against::Clean {
             return Ok(());
@@ -142,7 +145,7 @@ mod tests {
         first.add(&valid).expect("added");
         first.add(&caught(Against::Preset, 1)).expect("left alone");
         assert!(first.has(&valid.plan));
-        // The next night, with other programs; the kill in between cost half a line.
+        // A later invocation with other programs, after a kill that left half a line.
         let path = folder.path().join("clean.jsonl");
         let mut file = OpenOptions::new().append(true).open(&path).expect("there");
         file.write_all(b"{\"day\":").expect("written");

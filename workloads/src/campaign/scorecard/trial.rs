@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::campaign::{Attempts, Executor, Job, Ran, Results, Verdict};
 use crate::system::planted_bugs::{Bug, MOVE_SLOTS, Preset, SHARDED, in_words};
 
-/// A run that takes so much longer than it should is hung.
+/// A run that exceeds its expected duration by this much counts as hung.
 const HUNG: Duration = Duration::from_secs(600);
 
 /// What a run is tried against.
@@ -27,48 +27,48 @@ pub enum Against {
     Clean,
 }
 
-/// What is to be run.
+/// The settings of one scorecard run.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Plan {
-    /// Against what.
+    /// The kind of configuration.
     pub against: Against,
-    /// The planted bug; none in the clean build.
+    /// The planted bug; `None` for the clean build.
     pub bug: Option<String>,
-    /// The workload; none for the default.
+    /// The workload; `None` for the default.
     pub workload: Option<String>,
-    /// The faults; none for the default.
+    /// The faults; `None` for the default.
     pub nemesis: Option<String>,
-    /// Most faults at once; none for the default.
+    /// The maximum number of concurrent faults; `None` for the default.
     pub at_once: Option<u8>,
-    /// How many nodes; none for the default.
+    /// The number of nodes; `None` for the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nodes: Option<u8>,
-    /// Decides everything else.
+    /// The seed for the load and the faults.
     pub seed: u64,
     /// How long the load may last, in seconds.
     pub seconds: u64,
 }
 
-/// A run that was.
+/// A finished run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Trial {
-    /// What was run.
+    /// The run's settings.
     #[serde(flatten)]
     pub plan: Plan,
-    /// What came of it.
+    /// The run's verdict.
     pub verdict: Verdict,
-    /// What the violation was called.
+    /// The name of the violation, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub anomaly: Option<String>,
-    /// What was said of it.
+    /// The one-line explanation of the verdict.
     pub sentence: String,
-    /// How long the load had lasted when it was found, in seconds; where nothing was found, how long it lasted.
+    /// Seconds of load until the violation was found, or the whole duration of the load if there was none.
     pub load_s: f64,
     /// How many operations the history has.
     pub operations: u64,
-    /// How long the whole run took, start and end of the cluster included, in seconds.
+    /// The duration of the whole run, including cluster startup and shutdown, in seconds.
     pub wall_s: f64,
-    /// The machine's load average over a minute when it began: verdicts of a busy machine take longer.
+    /// The one-minute load average when the run started. Verdicts take longer on a busy machine.
     pub busy: f64,
 }
 
@@ -118,7 +118,7 @@ impl Plan {
         arguments
     }
 
-    /// What it is run against, in words.
+    /// A description of the workload and the faults.
     #[must_use]
     pub fn against_what(&self) -> String {
         match (&self.workload, &self.nemesis) {
@@ -127,7 +127,7 @@ impl Plan {
         }
     }
 
-    /// Runs it, keeping the run in `store`, and reads what it found; none where somebody asked us to end.
+    /// Executes the plan with the results directory `store`, and reads its result. Returns `None` if interrupted.
     ///
     /// # Errors
     /// When the run cannot be started, or its results cannot be read.
@@ -174,14 +174,14 @@ impl Plan {
         })
     }
 
-    /// How long it takes at most, by experience: the load, and what comes before and after it.
+    /// An estimate of the maximum duration: the load, plus startup and shutdown.
     #[must_use]
     pub fn at_most(&self) -> Duration {
         Duration::from_secs(self.seconds + 15)
     }
 }
 
-/// The load average over the last minute; 0 where the system does not tell.
+/// The load average over the last minute, or 0 if it is unavailable.
 pub(super) fn busy() -> f64 {
     let text = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     text.split(' ')

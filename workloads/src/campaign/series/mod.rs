@@ -17,7 +17,7 @@ use super::{Attempts, Edition, Ending, Executor, Job, Journal, Ran, Strategy, Tr
 use crate::config::{RunArgs, RunConfig, RunOptions, Settings, duration};
 pub(crate) use pods::Pods;
 
-/// What a run takes beside its load, by experience; for budgets.
+/// The estimated time that a run takes in addition to its load, for budgeting.
 const AROUND: Duration = Duration::from_secs(15);
 
 /// Flags that `soak` and `matrix` share.
@@ -52,12 +52,12 @@ pub struct ManyArgs {
     pub run: RunArgs,
 }
 
-/// A run to be made.
+/// A run to perform.
 #[derive(Debug, Clone)]
 pub struct Task {
-    /// What people call it: `seed 7`.
+    /// Its name in the output, such as `seed 7`.
     pub name: String,
-    /// The run.
+    /// The run's settings.
     pub config: RunConfig,
 }
 
@@ -75,7 +75,7 @@ pub(super) struct NamedRun {
     pub(super) config: Settings,
 }
 
-/// A list of runs under way.
+/// A series of runs in progress.
 #[derive(Debug)]
 pub struct Campaign<'a> {
     args: &'a ManyArgs,
@@ -87,7 +87,7 @@ pub struct Campaign<'a> {
 }
 
 impl<'a> Campaign<'a> {
-    /// Opens or begins what `out` holds; what a kill cut short there is removed.
+    /// Opens or creates the campaign in `out`, and removes runs that a killed command left incomplete.
     ///
     /// # Errors
     /// When the folder cannot be read or written, is in use, or holds runs of another edition.
@@ -123,7 +123,7 @@ impl<'a> Campaign<'a> {
         Ok(campaign)
     }
 
-    /// The trial of this task, where it was made; the last, if it was made again.
+    /// The latest trial of this task, if it has run.
     #[must_use]
     pub fn trial(&self, task: &Task) -> Option<&Trial> {
         self.trial_of(&task.with(Settings::describing(&task.config)))
@@ -136,7 +136,8 @@ impl<'a> Campaign<'a> {
         made.find(|trial| trial.seed == task.config.seed && trial.arguments == arguments)
     }
 
-    /// The same, where it came to a verdict. Else it is made again: what was in its way may have been mended.
+    /// The latest trial of this task, if it has a verdict. Otherwise the task is repeated, since the cause may have
+    /// been fixed.
     fn judged(&self, task: &NamedRun) -> Option<&Trial> {
         self.trial_of(task)
             .filter(|trial| !matches!(trial.verdict, Verdict::Broken(_)))
@@ -148,19 +149,19 @@ impl<'a> Campaign<'a> {
         trial.folder.as_ref().map(|folder| self.runs.join(folder))
     }
 
-    /// What a trial was reduced to.
+    /// The result of reducing a trial, if it was reduced.
     #[must_use]
     pub fn reduced(&self, trial: &Trial) -> Option<Reduced> {
         Reduced::read(&self.folder(trial)?)
     }
 
-    /// Makes what is not made, in order; prints a line for each run.
+    /// Runs the tasks that have no verdict yet, in order, and prints a line for each.
     ///
     /// # Errors
-    /// When runs cannot be started or noted. A run without a verdict is none: it is noted as such.
+    /// When a run cannot be started or recorded. A run without a verdict is recorded, and is not an error.
     pub fn carry_out(&mut self, tasks: &[Task]) -> Result<Ending> {
         let run = |task: &Task| {
-            // Its arguments stay those that `trial` looks for.
+            // Keep the arguments identical to those that `trial` looks up.
             let mut config = Settings::from_released(&task.config, &RunOptions::default())?;
             (config.consistency, config.fault_duration, config.recovery) = (None, None, None);
             Ok(task.with(config))
@@ -234,7 +235,7 @@ impl<'a> Campaign<'a> {
         Ok(())
     }
 
-    /// Of valid runs only what is small stays, and that of the last few.
+    /// Deletes the large files of a valid run, and the oldest valid runs entirely.
     fn lighten(&self, trial: &Trial) {
         if self.args.keep_all || trial.verdict != Verdict::Valid {
             return;
@@ -252,8 +253,8 @@ impl<'a> Campaign<'a> {
         keep::thin_out(&valid);
     }
 
-    /// Reduces a trial that failed, where that is wanted and was not done: each, or the first, as far as the budget of
-    /// the whole goes.
+    /// Reduces an invalid trial that is not yet reduced. Without `--reduce`, only the first is reduced, within the
+    /// campaign's remaining budget.
     fn reduce(&self, task: &NamedRun, trial: &Trial) -> Result<()> {
         if self.args.no_reduce || trial.verdict != Verdict::Illegal || self.attempts.interrupted() {
             return Ok(());
@@ -325,7 +326,7 @@ impl<'c> Strategy for Remaining<'c, '_> {
     }
 }
 
-/// Whether no trial before this one was illegal.
+/// Whether no trial before this one was invalid.
 fn is_first_violation(trials: &[Trial], trial: &Trial) -> bool {
     let first = trials.iter().find(|other| other.verdict == Verdict::Illegal);
     first.is_none_or(|first| first.arguments == trial.arguments)

@@ -14,7 +14,7 @@ use super::{Campaign, Edition, Ending, ManyArgs, NamedRun, STOPPED, Tally, Trial
 use crate::config::{RunConfig, RunOptions, Settings};
 use crate::record::folder::write_whole;
 
-/// The first seed where none is given: the same command must mean the same runs when it goes on.
+/// The default first seed. It is fixed, so that a resumed command refers to the same runs.
 pub(crate) const FIRST_SEED: u64 = 1;
 
 /// Flags of `soak`.
@@ -87,19 +87,19 @@ pub(crate) fn repeat(config: Settings, args: &SoakArgs) -> Result<u8> {
     Ok(tally.exit_code(&ending))
 }
 
-/// The settings of a run, all but the seed.
+/// The settings of a run, without the seed.
 pub(crate) fn settings(config: &Settings) -> Vec<String> {
     let mut words = Settings {
         seed: 0,
         ..config.clone()
     }
     .arguments();
-    // A plan may change while its name stays.
+    // Include the plan's contents, which may change while its file name stays the same.
     words.extend(config.plan.iter().map(|(_, plan)| plan.to_json()));
     words
 }
 
-/// Where runs with these settings are kept: named, or in the store under a name of their own.
+/// The campaign's directory: `--out`, or else one in the results directory that is named after the settings.
 pub(crate) fn folder(args: &ManyArgs, kind: &str, name: &str, settings: &[String]) -> PathBuf {
     (args.out.clone()).unwrap_or_else(|| named_folder(&args.run.store, kind, name, settings))
 }
@@ -116,7 +116,7 @@ pub(crate) fn seeds(args: &ManyArgs, runs: u32) -> impl Iterator<Item = u64> + C
     (0..u64::from(runs)).map(move |more| first.saturating_add(more))
 }
 
-/// What is left to do, and where everything is.
+/// The closing message: which runs remain, and where the results are.
 pub(crate) fn remainder(ending: &Ending, out: &Path) -> String {
     let more = match ending {
         Ending {
@@ -140,7 +140,7 @@ pub(crate) struct Failure {
     reduced: Option<Reduced>,
 }
 
-/// Those of the trials that did not pass.
+/// The trials that did not pass.
 pub(crate) fn failures(campaign: &Campaign<'_>, trials: &[&Trial]) -> Vec<Failure> {
     let failed = trials.iter().filter(|trial| trial.verdict != Verdict::Valid);
     failed
@@ -178,7 +178,7 @@ impl std::fmt::Display for Failure {
 struct Summary<'a> {
     test: String,
     tally: &'a Tally,
-    /// Seeds that were not run, or not yet.
+    /// The number of seeds that have not been run.
     left_out: usize,
     failures: Vec<Failure>,
 }

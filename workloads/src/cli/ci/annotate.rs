@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 
-use super::{Found, Worth, runs};
+use super::{Found, Severity, runs};
 use crate::config::latest;
 
 /// Flags of `annotate`.
@@ -34,18 +34,18 @@ pub enum Form {
     Plain,
 }
 
-/// One remark.
+/// One annotation.
 #[derive(Debug, PartialEq, Eq)]
-struct Remark {
-    /// GitHub's word for how grave it is.
+struct Annotation {
+    /// GitHub's severity level.
     level: &'static str,
     title: String,
     text: String,
-    /// Of the system file, where the repository has it.
+    /// The path of the system file, if it is in the repository.
     file: Option<String>,
 }
 
-/// Says of each run what came of it, the worst first, and adds their summaries to a file.
+/// Prints the result of each run, worst first, and appends their summaries to a file.
 ///
 /// # Errors
 /// When there is no run, a run's results cannot be read, or the summary cannot be written.
@@ -57,9 +57,9 @@ pub fn annotate(args: &AnnotateArgs) -> Result<()> {
             _ => Form::Plain,
         });
     let runs = runs(&args.paths)?;
-    for remark in runs.iter().flat_map(remarks) {
-        // The only workflow commands that we print; their text is escaped already.
-        nemesis::out::text(remark.said(form) + "\n");
+    for annotation in runs.iter().flat_map(annotations) {
+        // These are the only workflow commands that the program prints; their text is already escaped.
+        nemesis::out::text(annotation.said(form) + "\n");
     }
     let Some(path) = &args.summary else { return Ok(()) };
     let cannot = || format!("cannot append to the summary {}", path.display());
@@ -80,9 +80,9 @@ pub fn annotate(args: &AnnotateArgs) -> Result<()> {
     Ok(())
 }
 
-/// What there is to say of a run: the verdict first, then what else is wrong.
-fn remarks(run: &Found) -> Vec<Remark> {
-    let remark = |level, title: String, text: String| Remark {
+/// The annotations for a run: the verdict, then any other findings.
+fn annotations(run: &Found) -> Vec<Annotation> {
+    let annotation = |level, title: String, text: String| Annotation {
         level,
         title: format!("Ordeal: {title}"),
         text,
@@ -93,7 +93,7 @@ fn remarks(run: &Found) -> Vec<Remark> {
             "the run in {} ended without a verdict; see its node logs",
             run.path.display()
         );
-        return vec![remark("error", "no verdict".into(), text)];
+        return vec![annotation("error", "no verdict".into(), text)];
     };
     let again = |text: &str| {
         if results.again.is_empty() {
@@ -102,11 +102,11 @@ fn remarks(run: &Found) -> Vec<Remark> {
             format!("{text}\nreproduce with: {}", results.again)
         }
     };
-    let (level, what, text) = match run.worth() {
-        Worth::Illegal => {
+    let (level, what, text) = match run.severity() {
+        Severity::Illegal => {
             let what = results.analysis.anomaly().unwrap_or("invalid");
             let text = match &results.analysis.counterexample {
-                // The sentence of older results has the explanation in it.
+                // In results from older versions, the sentence already includes the explanation.
                 Some(found) if !results.sentence.contains(&found.sentence) => {
                     format!("{}\n{}", results.sentence, found.sentence)
                 }
@@ -114,8 +114,8 @@ fn remarks(run: &Found) -> Vec<Remark> {
             };
             ("error", what, again(&text))
         }
-        Worth::Valid => ("notice", "valid", results.sentence.clone()),
-        Worth::Unknown | Worth::NoVerdict => {
+        Severity::Valid => ("notice", "valid", results.sentence.clone()),
+        Severity::Unknown | Severity::NoVerdict => {
             let doubts: String = results
                 .doubts
                 .iter()
@@ -134,18 +134,18 @@ fn remarks(run: &Found) -> Vec<Remark> {
         format!(" in {}", results.test)
     };
     let anomalies = results.anomalies.iter().map(|anomaly| {
-        remark(
+        annotation(
             "error",
             format!("{}{test}", anomaly.kind),
             again(&anomaly.sentence),
         )
     });
     let text = [&[text], &results.coverage.summary[..]].concat().join("\n");
-    let first = remark(level, format!("{what}{test}"), text);
+    let first = annotation(level, format!("{what}{test}"), text);
     std::iter::once(first).chain(anomalies).collect()
 }
 
-impl Remark {
+impl Annotation {
     fn said(&self, form: Form) -> String {
         match form {
             Form::Github => {
@@ -172,12 +172,12 @@ impl Remark {
     }
 }
 
-/// Text after the second pair of colons; a line break would end the command, and could begin another one.
+/// Escapes the message of a workflow command. A line break would end the command, and could start another.
 fn message(text: &str) -> String {
     nemesis::out::inert(&text.replace('%', "%25").replace('\r', "%0D").replace('\n', "%0A"))
 }
 
-/// Text before it, where commas and colons have a meaning.
+/// Escapes a property of a workflow command, in which commas and colons are also special.
 fn property(text: &str) -> String {
     message(text).replace(':', "%3A").replace(',', "%2C")
 }
@@ -217,13 +217,13 @@ mod tests {
             ),
         ];
         for (valid, expected) in cases {
-            let said: Vec<_> = remarks(&found(Some(results(valid))))
+            let said: Vec<_> = annotations(&found(Some(results(valid))))
                 .iter()
-                .map(|remark| remark.said(Form::Github))
+                .map(|annotation| annotation.said(Form::Github))
                 .collect();
             assert_eq!(said, [expected]);
         }
-        let said = remarks(&found(None))[0].said(Form::Plain);
+        let said = annotations(&found(None))[0].said(Form::Plain);
         assert!(
             said.starts_with("error: Ordeal: no verdict: the run in store/t/1"),
             "{said}"
@@ -234,9 +234,9 @@ mod tests {
     fn what_is_wrong_beside_the_history_is_an_error_of_its_own() {
         let results = json!({"valid": false, "sentence": "Invalid: n2 died", "test": "t", "again": "", "doubts": [],
             "anomalies": [{"kind": "crash", "sentence": "n2 died"}], "analysis": {"counterexample": {"anomaly": "stale-read", "sentence": "why"}}});
-        let said: Vec<_> = remarks(&found(Some(results)))
+        let said: Vec<_> = annotations(&found(Some(results)))
             .iter()
-            .map(|remark| remark.said(Form::Plain))
+            .map(|annotation| annotation.said(Form::Plain))
             .collect();
         assert_eq!(
             said,

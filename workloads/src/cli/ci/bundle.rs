@@ -1,7 +1,7 @@
 //! `workloads bundle`: copies the files of runs into a size-limited directory.
 //!
-//! Files are taken in a stated order: what is small and says most first, logs of nodes last. One that does not fit
-//! into what is left is dropped whole, and said to be: a history that was cut off in silence would pass for one.
+//! Files are added in a fixed order: small, informative ones first, and node logs last. A file that does not fit is
+//! dropped entirely and reported, because a silently truncated history could be mistaken for a complete one.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -16,11 +16,11 @@ use super::{Found, runs};
 use crate::config::latest;
 use crate::record::folder::folders;
 
-/// The list of what is in a bundle and what is not.
+/// The file that lists what the bundle includes and omits.
 const LIST: &str = "bundle.txt";
-/// Room that is kept for that list.
+/// The space reserved for that list, in bytes.
 const LIST_ROOM: u64 = 64 * 1024;
-/// Longer lists name so many files of a kind, and count the others.
+/// The maximum number of files named in each section of the list; the rest are only counted.
 const LISTED: usize = 200;
 
 /// Flags of `bundle`.
@@ -37,7 +37,7 @@ pub struct BundleArgs {
     pub cap: u64,
 }
 
-/// The order in which files are taken, of all runs those of one kind before the next kind.
+/// The order in which files are added. One kind is taken from all runs before the next kind.
 const KINDS: [Kind; 4] = [
     Kind {
         what: "results and settings",
@@ -47,7 +47,7 @@ const KINDS: [Kind; 4] = [
             "junit.xml",
             "test.toml",
             "plan.json",
-            // What `reduce` made of a run that failed: the smaller plan, and the command that carries it out.
+            // The output of `reduce` for a failed run: the smaller plan, and the command that runs it.
             "reduced/plan.json",
             "reduced/reduced.json",
         ],
@@ -72,23 +72,23 @@ const KINDS: [Kind; 4] = [
 
 struct Kind {
     what: &'static str,
-    /// Its files in the folder of a run; none for the logs in the folders of its nodes.
+    /// The file names in a run's directory; empty for the logs in the nodes' directories.
     names: &'static [&'static str],
-    /// Whether it is packed (gzip, which the checker reads as it is).
+    /// Whether the files are compressed with gzip, which the checker reads directly.
     packed: bool,
 }
 
-/// What became of the files.
+/// The names and sizes of the files that were kept and dropped.
 #[derive(Debug, Default)]
 struct Tally {
     kept: Vec<(String, u64)>,
     dropped: Vec<(String, u64)>,
 }
 
-/// Copies what runs left, the worst run first, and says what had to stay behind.
+/// Copies the files of runs, worst run first, and reports those that did not fit.
 ///
 /// # Errors
-/// When there is no run, the folder is there already and not empty, or the disk refuses.
+/// When there is no run, the output directory is not empty, or a file cannot be copied.
 pub fn bundle(args: &BundleArgs) -> Result<()> {
     let runs = runs(&args.paths)?;
     let out = &args.out;
@@ -134,7 +134,8 @@ pub fn bundle(args: &BundleArgs) -> Result<()> {
 }
 
 impl Kind {
-    /// Its files of one run, in a fixed order. Only plain files: a store under test may leave anything.
+    /// A run's files of this kind, in a fixed order. Only regular files count, since the system under test may leave
+    /// anything.
     fn files(&self, run: &Found) -> Vec<PathBuf> {
         if !self.names.is_empty() {
             let paths = self.names.iter().map(|name| run.path.join(name));
@@ -176,7 +177,7 @@ impl Tally {
     }
 }
 
-/// Where a file of a run stands in a bundle: `<test>/<start>/...`, as in a store.
+/// The path of a run's file in the bundle: `<test>/<start>/...`, as in the results directory.
 fn place(run: &Found, file: &Path) -> Result<String> {
     let store = run.path.ancestors().nth(2).unwrap_or(Path::new("/"));
     let place = file
@@ -189,7 +190,7 @@ fn is_plain(path: &Path) -> bool {
     fs::symlink_metadata(path).is_ok_and(|meta| meta.is_file())
 }
 
-/// Copies a file, packed or as it is, if that takes at most `room` bytes; returns how many.
+/// Copies a file, compressed if `packed`, and returns the bytes written. Returns `None` if it needs more than `room`.
 fn copy(from: &Path, to: &Path, packed: bool, room: u64) -> Result<Option<u64>> {
     let failed = || format!("cannot copy {} to {}", from.display(), to.display());
     let folder = to.parent().unwrap_or(Path::new("."));
@@ -210,7 +211,7 @@ fn copy(from: &Path, to: &Path, packed: bool, room: u64) -> Result<Option<u64>> 
         Ok(()) => Ok(Some(sink.written)),
         Err(error) if error.kind() == ErrorKind::QuotaExceeded => {
             fs::remove_file(to).with_context(failed)?;
-            // Only where it is empty, which is when nothing else of the run was kept.
+            // This succeeds only if the directory is empty, that is, if nothing else in it was kept.
             let _ = fs::remove_dir(folder);
             Ok(None)
         }
@@ -218,7 +219,7 @@ fn copy(from: &Path, to: &Path, packed: bool, room: u64) -> Result<Option<u64>> 
     }
 }
 
-/// A file that refuses to grow past its room.
+/// A writer that fails if the file would exceed `room` bytes.
 struct Capped {
     file: File,
     written: u64,
@@ -275,7 +276,7 @@ mod tests {
     const RESULTS: &str = r#"{"valid": VALID, "sentence": "s", "test": "t", "again": "", "doubts": [],
         "anomalies": [], "analysis": {}}"#;
 
-    /// Bytes that do not pack.
+    /// Incompressible bytes.
     fn noise(length: usize) -> Vec<u8> {
         let mut state = 1_u64;
         let next = || {
@@ -363,7 +364,7 @@ mod tests {
             .expect("unpacked");
         assert_eq!(history.len(), 3_000_000);
 
-        // Both reports fit, and the log of the illegal run, but not that of the other one.
+        // Both reports fit, and the log of the invalid run, but not that of the other one.
         let out = folder.path().join("some");
         let some = bundled(&store, &out, "400kB");
         expected.retain(|name| name != "t/1/n1/node.log.gz");
@@ -375,7 +376,7 @@ mod tests {
             "{list}"
         );
 
-        // Of two reports the one of the illegal run is kept; smaller things after it still fit.
+        // Only the invalid run's report is kept; smaller files after it still fit.
         let few = bundled(&store, &folder.path().join("few"), "180kB");
         assert!(
             few.contains(&"t/2/report.html".to_owned()) && !few.contains(&"t/1/report.html".to_owned()),

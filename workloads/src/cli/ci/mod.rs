@@ -1,7 +1,7 @@
 //! Output for CI systems: annotations, a job summary and size-limited artifacts.
 //!
-//! Everything is read from the folders that runs leave; nothing is judged here. `ci/action/run` puts the parts
-//! together for GitHub, GitLab and our own gate.
+//! Everything is read from the directories of runs; no history is checked here. `ci/action/run` combines the parts for
+//! GitHub, GitLab and this project's own CI.
 
 mod annotate;
 mod bundle;
@@ -19,13 +19,13 @@ use crate::record::results::{Results, Validity};
 pub use annotate::{AnnotateArgs, Form, annotate};
 pub use bundle::{BundleArgs, bundle};
 
-/// A folder that a run left.
+/// The directory of a run.
 #[derive(Debug)]
 struct Found {
     path: PathBuf,
-    /// What it says in `results.json`; none where it came to no verdict.
+    /// The contents of `results.json`; `None` if the run reached no verdict.
     results: Option<Results>,
-    /// The system file as it was typed, where `test.toml` names one that is there.
+    /// The path of the system file as `test.toml` gives it, if that file exists.
     file: Option<String>,
 }
 
@@ -34,9 +34,9 @@ struct Settings {
     system: String,
 }
 
-/// What a run amounts to, the worst first.
+/// The verdict of a run, ordered worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Worth {
+enum Severity {
     Illegal,
     NoVerdict,
     Unknown,
@@ -55,17 +55,17 @@ impl Found {
         Ok(Self { path, results, file })
     }
 
-    fn worth(&self) -> Worth {
+    fn severity(&self) -> Severity {
         match self.results.as_ref().map(|results| results.valid) {
-            None => Worth::NoVerdict,
-            Some(Validity::Valid) => Worth::Valid,
-            Some(Validity::Invalid) => Worth::Illegal,
-            Some(Validity::Unknown) => Worth::Unknown,
+            None => Severity::NoVerdict,
+            Some(Validity::Valid) => Severity::Valid,
+            Some(Validity::Invalid) => Severity::Illegal,
+            Some(Validity::Unknown) => Severity::Unknown,
         }
     }
 }
 
-/// The runs at these places, each the folder of a run or a store: the worst first, then by their paths.
+/// The runs at these paths, each a run's directory or a results directory. They are sorted worst first, then by path.
 fn runs(places: &[PathBuf]) -> Result<Vec<Found>> {
     let nothing =
         |place: String| format!("{place}: no run found; give the directory of a run, or a results directory");
@@ -88,6 +88,6 @@ fn runs(places: &[PathBuf]) -> Result<Vec<Found>> {
     paths.sort();
     paths.dedup();
     let mut runs = paths.into_iter().map(Found::at).collect::<Result<Vec<_>>>()?;
-    runs.sort_by_key(Found::worth);
+    runs.sort_by_key(Found::severity);
     Ok(runs)
 }

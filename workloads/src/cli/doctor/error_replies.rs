@@ -3,16 +3,16 @@
 use super::Finding;
 use crate::system::{Answer, Bindings, CallTemplate, DriverKind, Outcome, Ruling, System, classify, is_read};
 
-/// Statuses behind which a write may have happened: the store, or something before it, gave up waiting.
+/// Statuses after which a write may have taken effect: the system, or a proxy in front of it, gave up waiting.
 const OPEN: [u16; 5] = [500, 502, 503, 504, 408];
-/// Statuses that send the client to another node: nothing was done here, nor compared.
+/// Statuses that redirect the client to another node. This node neither wrote nor compared anything.
 const ELSEWHERE: [u16; 2] = [307, 421];
-/// What proxies, and servers that have no routes yet, say of whatever they are asked.
+/// Bodies of the 404 that proxies, and servers that have no routes yet, return for any request.
 const NOT_FOUND: [&str; 3] = ["", "<html>Not Found</html>", "{\"detail\":\"Not Found\"}"];
-/// Bodies that say nothing about that.
+/// Bodies that do not show whether a write took effect.
 const BODIES: [&str; 3] = ["", "{}", "<html>Service Unavailable</html>"];
 
-/// The rules of `system` that call certain what is not. No node is needed for it.
+/// Finds the rules of `system` that give an ambiguous response a definite outcome. It needs no running node.
 #[must_use]
 pub fn too_trusting(system: &System) -> Vec<Finding> {
     unsafe_rules(system, false)
@@ -39,7 +39,7 @@ pub(super) fn unsafe_rules(system: &System, bare_404: bool) -> Vec<Finding> {
                 1 => String::new(),
                 _ => format!("step {}: ", number + 1),
             };
-            // Here NATS's own server says that nobody was there to hear the request.
+            // In NATS, the server itself returns 503 if no subscriber received the request.
             let unheard = |status: &u16| system.driver == DriverKind::Nats && *status == 503;
             let open = OPEN
                 .iter()
@@ -51,7 +51,7 @@ pub(super) fn unsafe_rules(system: &System, bare_404: bool) -> Vec<Finding> {
                 Outcome::Ok { .. } => Some((status, body, "ok")),
                 _ => None,
             });
-            // One example says it.
+            // One example is enough.
             if let Some((status, body, claim)) = claimed.into_iter().next() {
                 let shown = if body.is_empty() { "an empty body" } else { body };
                 let why = match claim {
@@ -102,7 +102,7 @@ pub(super) fn unsafe_rules(system: &System, bare_404: bool) -> Vec<Finding> {
                     ),
                 ));
             }
-            // Only behind HTTP may somebody else answer.
+            // Only over HTTP can an unrelated server send the response.
             if is_read(name)
                 && over_http
                 && let Some(Outcome::Ok { value, .. }) = ruled(200, "<html>It works!</html>")

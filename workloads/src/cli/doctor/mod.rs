@@ -35,7 +35,7 @@ use crate::system::{
     CallTemplate, Clients, Method, Outcome, Step, System, SystemSpec, is_elsewhere, is_read, reply_status,
 };
 
-/// How long a cluster may take to have a leader, from when it is ready.
+/// How long a ready cluster may take to elect a leader.
 const ELECTED: Duration = Duration::from_secs(5);
 
 /// Flags of `doctor`.
@@ -70,7 +70,7 @@ pub struct DoctorArgs {
 }
 
 impl DoctorArgs {
-    /// The store to examine.
+    /// The name or path of the system to examine.
     #[must_use]
     pub fn system(&self) -> &str {
         let named = self.system.as_deref().or(self.named.as_deref());
@@ -78,12 +78,12 @@ impl DoctorArgs {
     }
 }
 
-/// Something about a system file that should be mended.
+/// A problem in a system file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
-    /// The operation that it is about, or another part of the file.
+    /// The operation, or other section of the file, that has the problem.
     pub operation: String,
-    /// What is wrong, and what would mend it, in one line.
+    /// The problem and how to fix it, in one line.
     pub message: String,
 }
 
@@ -99,7 +99,7 @@ impl Finding {
 /// Examines `system` on a running cluster. Returns 0 if it finds no problem, else 1.
 ///
 /// # Errors
-/// When the node cannot be started: then the file says wrongly how, and the error says what was seen.
+/// When the node cannot be started, which means that the file's start command is wrong. The error says what happened.
 pub fn run(args: &DoctorArgs, system: &System) -> Result<u8> {
     run_with(args, system, &Placement::default())
 }
@@ -127,7 +127,7 @@ pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: 
             ref sizes => nodes = sizes[0],
         }
     }
-    // The disk that a run would use: a store may work on a real one only.
+    // Use the same disk as a run would: a system may work only on a real one.
     let power = FaultKind::PowerFailure {
         target: Target::All,
         torn: false,
@@ -155,7 +155,7 @@ pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: 
         cluster.stop();
         findings
     });
-    // No run: `latest` stays with the last of those.
+    // This is not a run, so `latest` keeps pointing at the last run.
     dir.release()
         .context("cannot update the links in the results directory")?;
     let code = report(args, system, &findings?);
@@ -187,7 +187,7 @@ fn report(args: &DoctorArgs, system: &SystemSpec, findings: &[Finding]) -> u8 {
     u8::from(!findings.is_empty())
 }
 
-/// Everything that can be seen on a node that runs, one that is paused and one that is dead.
+/// Runs all checks against a running node, a paused node and a dead node.
 async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> Result<Vec<Finding>> {
     let client = cluster.client(system, args.timeout)?;
     cluster.wait_ready(system, &client).await?;
@@ -209,8 +209,8 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
     if system.clients == Clients::All {
         findings.extend(through_the_others(system, &client, node, others).await);
     }
-    findings.extend(who_leads(system, &client, cluster).await);
-    findings.extend(what_it_shows(system, &client, node.client).await);
+    findings.extend(check_leader(system, &client, cluster).await);
+    findings.extend(check_state_digest(system, &client, node.client).await);
     if let Some(request) = cluster.replica_request(system) {
         let error = client.replica(system, request, node.client).await.err();
         nemesis::say!(
@@ -285,7 +285,7 @@ async fn served_first<'a>(system: &System, client: &Client, cluster: &'a Cluster
     members
 }
 
-/// A store that no workload can ask anything is fine as far as it goes, and cannot be tested.
+/// Reports a system file that supports no workload, and so cannot be tested.
 fn no_load(system: &SystemSpec) -> Option<Finding> {
     next_step::first_workload(system).is_none().then(|| {
         Finding::new(
@@ -296,7 +296,7 @@ fn no_load(system: &SystemSpec) -> Option<Finding> {
 }
 
 /// Exactly one leader must be reported, or faults cannot target it.
-async fn who_leads(system: &System, client: &Client, cluster: &Cluster) -> Option<Finding> {
+async fn check_leader(system: &System, client: &Client, cluster: &Cluster) -> Option<Finding> {
     let prober = cluster.council(system, client)?;
     let begun = Instant::now();
     let (mut leaders, mut stranger) = (BTreeSet::new(), None);
@@ -341,8 +341,8 @@ async fn who_leads(system: &System, client: &Client, cluster: &Cluster) -> Optio
     (mark == "!").then(|| Finding::new(section, format!("{seen}. {advice}")))
 }
 
-/// Where replicas show a digest of their state, both of its numbers must be there.
-async fn what_it_shows(system: &System, client: &Client, node: SocketAddr) -> Option<Finding> {
+/// If the replicas expose a digest of their state, checks that it has both the applied index and the hash.
+async fn check_state_digest(system: &System, client: &Client, node: SocketAddr) -> Option<Finding> {
     let state = system.state.as_ref()?;
     let complaint = match client.get(node, &state.path).await {
         Err(error) => Some(format!("no response from {}: {error}", state.path)),
@@ -358,7 +358,7 @@ async fn what_it_shows(system: &System, client: &Client, node: SocketAddr) -> Op
     complaint.map(|message| Finding::new("state", message))
 }
 
-/// Carries the trials out, one after another, and prints each.
+/// Runs the trials against one node, in order, and prints each result.
 pub async fn on_a_node(system: &System, client: &Client, node: SocketAddr) -> Vec<Finding> {
     let mut findings = Vec::new();
     for trial in trials(system) {
@@ -379,7 +379,7 @@ pub async fn on_a_node(system: &System, client: &Client, node: SocketAddr) -> Ve
     findings
 }
 
-/// Whether an operation, or the `set` before a read, is sent with the method that is taken where none is said.
+/// Whether an operation, or for a read the preceding `set`, is sent with GET, the default method.
 fn is_written_by_get(system: &System, f: &str) -> bool {
     let f = if is_read(f) { "set" } else { f };
     let by_get = |step: &Step| {
@@ -392,7 +392,7 @@ fn is_written_by_get(system: &System, f: &str) -> bool {
     operation.is_some_and(|operation| operation.steps.iter().all(by_get))
 }
 
-/// Runs speak to every node, and not all of a cluster answer like the first.
+/// Tests the other nodes: a run sends requests to all of them, and they may respond differently from the first.
 async fn through_the_others(
     system: &System,
     client: &Client,
@@ -443,7 +443,7 @@ async fn through_the_others(
     findings
 }
 
-/// Reads until a successful write is visible. Stale reads are for a run to report; they are no fault of the file.
+/// Reads until a successful write is visible. Stale reads are not an error in the file; a run reports them.
 async fn settled_read(
     system: &System,
     client: &Client,

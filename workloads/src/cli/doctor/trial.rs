@@ -7,40 +7,40 @@ use crate::system::{ErrorCode, Operation, Outcome, System, reply_status};
 use crate::workload::Workload;
 use crate::workload::transactions::{Step, results, transaction};
 
-/// One question and what its answer must be.
+/// A request and its expected outcome.
 #[derive(Debug, Clone)]
 pub struct Trial {
-    /// What is tried, for people.
+    /// A human-readable description.
     pub what: String,
-    /// What is asked.
+    /// The request to send.
     pub invocation: Invocation,
     expected: Expected,
 }
 
-/// What an answer must be.
+/// The expected outcome of a trial.
 #[derive(Debug, Clone, PartialEq)]
 enum Expected {
-    /// It read this.
+    /// A read of this value.
     Read(Value),
-    /// It read this, and not twice what was asked for twice under one name.
+    /// A read of this value, which shows that a request repeated with the same id was applied only once.
     Once(Value),
-    /// It was done.
+    /// A success.
     Done,
-    /// It was compared and not done; a plain fail will do, too.
+    /// A mismatch, with `holds` as the current value if one is reported. A plain fail is also accepted.
     Missed { holds: Value },
-    /// It was compared and not done, whatever it shows; a plain fail will do, too.
+    /// A mismatch with any current value. A plain fail is also accepted.
     Refused,
-    /// It was compared and done; a plain fail will do, too, where the store cannot do that.
+    /// A successful comparison. A plain fail is also accepted, since the system may not support it.
     Hit,
-    /// It told something.
-    Told,
-    /// It was done or it was not, and which is certain.
+    /// A success that returns results.
+    Results,
+    /// Any definite outcome.
     Certain,
-    /// Whatever some rule makes of it.
+    /// Any outcome, as long as some rule matches.
     Anything,
 }
 
-/// The operations whose meaning is known here.
+/// The operations whose semantics the doctor knows.
 const KNOWN: [&str; 8] = ["get", "set", "cas", "create", "delete", "append", "txn", "watch"];
 
 /// The trials of a system, in their order.
@@ -92,7 +92,7 @@ pub fn trials(system: &System) -> Vec<Trial> {
         missed,
     );
     if !has("set") {
-        // Without a value that was set there is nothing to find or to compare with.
+        // Without `set`, there is no value to read or to compare with.
         trials.truncate(1);
     }
     if has("delete") {
@@ -108,7 +108,7 @@ pub fn trials(system: &System) -> Vec<Trial> {
     trials
 }
 
-/// What is known of the other operations that workloads use, and what is not known at all.
+/// The trials of the remaining known operations, and of operations with unknown semantics.
 fn others(system: &System) -> Vec<Trial> {
     let mut trials = Vec::new();
     let mut trial = |what: &str, invocation: Invocation, expected: Expected| {
@@ -171,18 +171,18 @@ fn others(system: &System) -> Vec<Trial> {
             &[(fresh(), Value::Nil)],
             &[Step::Set(fresh(), Value::Int(1)), Step::Get(fresh())],
         ),
-        Expected::Told,
+        Expected::Results,
     );
     let one = (key(), Value::Int(1));
     trial(
         "txn that sets and reads",
         transaction(&[], &steps),
-        Expected::Told,
+        Expected::Results,
     );
     trial(
         "txn with a true condition (should succeed)",
         transaction(&[one], &steps),
-        Expected::Told,
+        Expected::Results,
     );
     let two = (key(), Value::Int(2));
     trial(
@@ -195,7 +195,7 @@ fn others(system: &System) -> Vec<Trial> {
         (Value::from("from"), Value::Int(0)),
     ];
     let watch = Invocation::new("watch", "", Value::map(all));
-    trial("watch of these writes from revision 0", watch, Expected::Told);
+    trial("watch of these writes from revision 0", watch, Expected::Results);
     let unknown = system
         .operation
         .keys()
@@ -204,7 +204,7 @@ fn others(system: &System) -> Vec<Trial> {
     trials.extend(unknown.map(|name| Trial {
         what: format!("{name} with the value 1"),
         invocation: Invocation::new(
-            // Names live as long as the program; a doctor's visit leaks a handful of them.
+            // An invocation needs a `'static` name; the doctor leaks only a few.
             Box::leak(name.clone().into_boxed_str()),
             format!("doctor-{name}"),
             Value::Int(1),
@@ -214,13 +214,14 @@ fn others(system: &System) -> Vec<Trial> {
     trials
 }
 
-/// Whether the answer to a transaction that set and read ends in the 1 that was set.
-fn tells_the_one(answer: Option<&Value>) -> bool {
+/// Whether the result of a set-then-read transaction ends with the 1 that was set.
+fn ends_with_one(answer: Option<&Value>) -> bool {
     results(answer, 2).is_ok_and(|read| read.last() == Some(&Value::Int(1)))
 }
 
 impl Trial {
-    /// Whether nobody knows what the outcome should be, and it is none that says anything.
+    /// Whether the trial is inconclusive: it expects no particular outcome, and the request failed or was
+    /// indeterminate.
     #[must_use]
     pub fn is_open(&self, outcome: &Outcome) -> bool {
         self.expected == Expected::Anything && matches!(outcome, Outcome::Fail { .. } | Outcome::Info { .. })
@@ -248,7 +249,7 @@ impl Trial {
         let plain = |seen| Some((seen, None));
         let advised = |seen, advice| Some((seen, Some(advice)));
         let what = &self.what;
-        let told = match outcome {
+        let error_text = match outcome {
             Outcome::Fail { error } | Outcome::Info { error } => error.as_str(),
             _ => "",
         };
@@ -258,10 +259,10 @@ impl Trial {
             } => value.to_string(),
             _ => "no value".to_owned(),
         };
-        let status = reply_status(told).map(|(status, _)| status);
-        if let (Some(ErrorCode::Unmatched), answer) = ErrorCode::split(told) {
-            let mend = match &self.expected {
-                // Not here, whatever it was.
+        let status = reply_status(error_text).map(|(status, _)| status);
+        if let (Some(ErrorCode::Unmatched), answer) = ErrorCode::split(error_text) {
+            let fix_hint = match &self.expected {
+                // A redirect needs the same rule, whatever was expected.
                 _ if matches!(status, Some(300..310 | 421)) => {
                     "this is a redirect: add a rule with outcome \"elsewhere\" that matches it"
                 }
@@ -280,12 +281,12 @@ impl Trial {
                     "add a matching rule to [operation.create], with outcome \"fail\" if the system cannot do \
                      this"
                 }
-                Expected::Told => "add a rule with outcome \"ok\" whose `value` points at the result",
+                Expected::Results => "add a rule with outcome \"ok\" whose `value` points at the result",
                 Expected::Certain => "add a rule that matches it, with outcome \"ok\" or \"fail\"",
                 Expected::Done | Expected::Anything => "add a rule that matches it",
             };
             return plain(format!(
-                "no rule for {what}: the system returned {answer}; {mend}"
+                "no rule for {what}: the system returned {answer}; {fix_hint}"
             ));
         }
         match (&self.expected, outcome) {
@@ -316,18 +317,18 @@ impl Trial {
                  cannot"),
             (Expected::Hit, Outcome::Info { error }) => advised(format!("{what} was indeterminate ({error})"), "add a rule for it to [operation.create]"),
             // Every transaction that is tried ends with a read of what it wrote.
-            (Expected::Told, Outcome::Ok { value, .. })
-                if self.invocation.f == "txn" && !tells_the_one(value.as_ref()) =>
+            (Expected::Results, Outcome::Ok { value, .. })
+                if self.invocation.f == "txn" && !ends_with_one(value.as_ref()) =>
             {
                 advised(format!("{what} did not return the 1 that it wrote"), "check `value` in the rule and in `parts`")
             }
             (
-                Expected::Told,
+                Expected::Results,
                 Outcome::Ok {
-                    value: Some(told), ..
+                    value: Some(value), ..
                 },
-            ) if told.as_list().is_some_and(|told| !told.is_empty()) => None,
-            (Expected::Told, Outcome::Ok { .. }) => advised(format!("{what} returned no results, but there should be some"), "check the rule's `value`, or `stream`"),
+            ) if value.as_list().is_some_and(|value| !value.is_empty()) => None,
+            (Expected::Results, Outcome::Ok { .. }) => advised(format!("{what} returned no results, but there should be some"), "check the rule's `value`, or `stream`"),
             (Expected::Refused, Outcome::Mismatch { .. } | Outcome::Fail { .. }) => None,
             (Expected::Refused, Outcome::Ok { .. }) => advised(format!("{what} was classified as ok"), "make the ok rule match only when the comparison succeeded"),
             (Expected::Refused, Outcome::Info { error }) => advised(format!("{what} was indeterminate ({error})"), "add a rule with outcome \"mismatch\" for it"),
@@ -341,9 +342,9 @@ impl Trial {
             (Expected::Missed { .. }, Outcome::Ok { .. }) => advised(format!("{what} was classified as ok"), "check that the request sends {old}, and that the ok rule matches only when the comparison \
                  succeeded"),
             (Expected::Missed { .. }, Outcome::Info { error }) => advised(format!("{what} was indeterminate ({error})"), "add a rule with outcome \"mismatch\" (or \"fail\") for it"),
-            (Expected::Done | Expected::Told, Outcome::Mismatch { .. }) => advised(format!("{what} was classified as mismatch, but the expected value was there"), "check the request and the mismatch rule"),
+            (Expected::Done | Expected::Results, Outcome::Mismatch { .. }) => advised(format!("{what} was classified as mismatch, but the expected value was there"), "check the request and the mismatch rule"),
             (
-                Expected::Done | Expected::Told | Expected::Read(_) | Expected::Once(_),
+                Expected::Done | Expected::Results | Expected::Read(_) | Expected::Once(_),
                 Outcome::Fail { error } | Outcome::Info { error },
             ) => plain(format!("{what} did not succeed: {error}")),
             (Expected::Read(_) | Expected::Once(_), Outcome::Mismatch { .. }) => plain(format!("{what} was classified as mismatch, which a read cannot be")),
