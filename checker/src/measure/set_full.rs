@@ -139,12 +139,12 @@ pub fn set_full(history: &History, stale: Stale) -> Result<SetFull, HistoryError
     sets.sort_unstable_by_key(|(key, _)| *key);
     let init = history.header().init.clone().unwrap_or_default();
     let init = init.as_list().unwrap_or_default().iter().cloned().collect();
-    let mut told = Told::default();
+    let mut tally = Tally::default();
     for (key, mut set) in sets {
         let key = key.present().map(|key| history.pool.value(key));
-        set.judge(history, key, &init, &mut told);
+        set.judge(history, key, &init, &mut tally);
     }
-    Ok(told.conclude(stale))
+    Ok(tally.conclude(stale))
 }
 
 /// The adds and reads of one set.
@@ -227,7 +227,7 @@ impl Set {
         Ok(())
     }
 
-    fn judge(&mut self, history: &History, key: Option<Value>, init: &FxHashSet<Value>, told: &mut Told) {
+    fn judge(&mut self, history: &History, key: Option<Value>, init: &FxHashSet<Value>, tally: &mut Tally) {
         // Include initial elements that no operation mentions.
         for value in init {
             self.element(value);
@@ -239,7 +239,7 @@ impl Set {
                 followed,
                 began_there: init.contains(&followed.value),
             };
-            subject.judge(key.clone(), told);
+            subject.judge(key.clone(), tally);
         }
     }
 }
@@ -264,7 +264,7 @@ impl<'a> Subject<'a> {
         seen.map(|&place| self.operation(self.set.reads[place as usize]))
     }
 
-    fn judge(&self, key: Option<Value>, told: &mut Told) {
+    fn judge(&self, key: Option<Value>, tally: &mut Tally) {
         let followed = self.followed;
         let named = |add: Option<OpId>, latency_ms: f64| Element {
             key: key.clone(),
@@ -273,7 +273,7 @@ impl<'a> Subject<'a> {
             latency_ms,
         };
         if followed.most > 1 {
-            told.duplicated.push(Duplicate {
+            tally.duplicated.push(Duplicate {
                 key: key.clone(),
                 element: followed.value.clone(),
                 times: followed.most,
@@ -285,28 +285,28 @@ impl<'a> Subject<'a> {
             .filter(|add| add.outcome() != Outcome::Fail)
             .min_by_key(|add| add.record().invoked);
         let first_seen = self.seen().min_by_key(|read| read.record().completed);
-        told.attempts += usize::from(!followed.adds.is_empty());
+        tally.attempts += usize::from(!followed.adds.is_empty());
         let acknowledged = adds()
             .filter(|add| add.outcome() == Outcome::Ok)
             .min_by_key(|add| add.record().completed);
-        told.acknowledged += usize::from(acknowledged.is_some());
+        tally.acknowledged += usize::from(acknowledged.is_some());
         // An initial element is known from the start, even if it is added again.
         let Some(asked) = asked.filter(|_| !self.began_there) else {
             let element = named(followed.adds.first().copied(), 0.0);
             match self.began_there {
-                true => self.judge_initial(element, told),
-                false if first_seen.is_some() => told.unexpected.push(element),
+                true => self.judge_initial(element, tally),
+                false if first_seen.is_some() => tally.unexpected.push(element),
                 false => {}
             }
             return;
         };
         let seen_before = first_seen.is_some_and(|read| read.record().completed < asked.record().invoked);
         if seen_before {
-            told.unexpected.push(named(Some(asked.id()), 0.0));
+            tally.unexpected.push(named(Some(asked.id()), 0.0));
         }
         if let (None, Some(seen)) = (acknowledged, first_seen) {
             let took = milliseconds(asked.invoked_at(), completed(seen));
-            told.recovered.push(named(Some(asked.id()), took));
+            tally.recovered.push(named(Some(asked.id()), took));
         }
         let known = [acknowledged, first_seen].into_iter().flatten();
         let known = known.min_by_key(|event| event.record().completed);
@@ -322,29 +322,29 @@ impl<'a> Subject<'a> {
                 let took = missed.map_or(0.0, |(absent, known)| {
                     milliseconds(completed(known), absent.invoked_at())
                 });
-                told.stable.push(took);
+                tally.stable.push(took);
                 if missed.is_some() {
-                    told.stale.push(named(Some(asked.id()), took));
+                    tally.stale.push(named(Some(asked.id()), took));
                 }
             }
             (present, Some(absent)) if is_known_by(absent) => {
                 let known = completed(known.expect("known by then"));
                 let took = present.map_or(0.0, |present| milliseconds(known, present.invoked_at()));
-                told.lost.push(named(Some(asked.id()), took));
+                tally.lost.push(named(Some(asked.id()), took));
             }
-            _ => told.never_read.push(named(Some(asked.id()), 0.0)),
+            _ => tally.never_read.push(named(Some(asked.id()), 0.0)),
         }
     }
 
     /// Classifies an initial element. Every read must see it, because nothing is ever removed.
-    fn judge_initial(&self, element: Element, told: &mut Told) {
+    fn judge_initial(&self, element: Element, tally: &mut Tally) {
         let (seen, reads) = (&self.followed.seen, self.set.reads.len());
         if seen.len() == reads {
             return;
         }
         match seen.last().is_some_and(|&last| last as usize + 1 == reads) {
-            true => told.stale.push(element),
-            false => told.lost.push(element),
+            true => tally.stale.push(element),
+            false => tally.lost.push(element),
         }
     }
 
@@ -381,7 +381,7 @@ fn milliseconds(from: Nanos, to: Nanos) -> f64 {
 
 /// The results accumulated so far.
 #[derive(Debug, Default)]
-struct Told {
+struct Tally {
     attempts: usize,
     acknowledged: usize,
     stable: Vec<f64>,
@@ -393,7 +393,7 @@ struct Told {
     unexpected: Vec<Element>,
 }
 
-impl Told {
+impl Tally {
     fn conclude(mut self, stale: Stale) -> SetFull {
         let bad = !self.lost.is_empty()
             || !self.duplicated.is_empty()

@@ -110,11 +110,11 @@ pub fn stale_bound(
     }
     let mut keys: Vec<(Word, Key)> = keys.into_iter().collect();
     keys.sort_unstable_by_key(|(key, _)| *key);
-    let mut told = Told::default();
+    let mut tally = Tally::default();
     for (_, key) in keys {
-        key.judge(history, &domain, &mut told);
+        key.judge(history, &domain, &mut tally);
     }
-    Ok(told.conclude(history, &domain, limits))
+    Ok(tally.conclude(history, &domain, limits))
 }
 
 /// A deadline by which something had certainly happened, as a position in the event order and as a time.
@@ -216,12 +216,12 @@ impl Key {
         }
     }
 
-    fn judge(mut self, history: &History, domain: &Registers, told: &mut Told) {
+    fn judge(mut self, history: &History, domain: &Registers, tally: &mut Tally) {
         self.effects_by_reads(history, &domain.rules.init);
         let replaced = Replaced::of(&self.writes);
         let mut questions: Vec<(u32, u32, usize)> = Vec::new();
         for (op, value) in &self.reads {
-            told.reads += 1;
+            tally.reads += 1;
             let read = history.operation(*op);
             let invoked = read.record().invoked;
             let mut candidates: Vec<Option<usize>> = Vec::new();
@@ -232,18 +232,18 @@ impl Key {
             // A cas cannot have read its own write.
             let others = writers.iter().filter(|&&writer| self.writes[writer].op != *op);
             candidates.extend(others.map(|&writer| Some(writer)));
-            told.ambiguous += usize::from(candidates.len() > 1);
+            tally.ambiguous += usize::from(candidates.len() > 1);
             if candidates.is_empty() {
-                told.phantoms += 1;
-                told.impossible.push(*op);
+                tally.phantoms += 1;
+                tally.impossible.push(*op);
                 continue;
             }
             candidates.retain(|writer| {
                 writer.is_none_or(|writer| self.writes[writer].invoked < read.record().completed)
             });
             if candidates.is_empty() {
-                told.early += 1;
-                told.impossible.push(*op);
+                tally.early += 1;
+                tally.impossible.push(*op);
                 continue;
             }
             // The writer that was replaced last, or never, makes the read least stale.
@@ -263,8 +263,8 @@ impl Key {
                 .expect("there is one");
             let first = first_after.and_then(|place| replaced.earliest_from(place as usize));
             let stale = first.filter(|(by, _)| by.place < invoked);
-            let number = told.measured.len();
-            told.measured.push(Measured {
+            let number = tally.measured.len();
+            tally.measured.push(Measured {
                 read: *op,
                 ms: stale.map_or(0.0, |(by, _)| {
                     read.invoked_at().0.saturating_sub(by.at.0) as f64 / 1e6
@@ -276,12 +276,12 @@ impl Key {
                 questions.push((invoked, place, number));
             }
         }
-        self.count_versions(questions, told);
+        self.count_versions(questions, tally);
     }
 
     /// For each query (event position, write index, read number), counts the writes from that index on that had
     /// taken effect before that position.
-    fn count_versions(&self, mut questions: Vec<(u32, u32, usize)>, told: &mut Told) {
+    fn count_versions(&self, mut questions: Vec<(u32, u32, usize)>, tally: &mut Tally) {
         questions.sort_unstable();
         let mut effects: Vec<(u32, usize)> = self
             .writes
@@ -298,7 +298,7 @@ impl Key {
                 counts.add(at);
                 all += 1;
             }
-            told.measured[number].versions = all - counts.below(from as usize);
+            tally.measured[number].versions = all - counts.below(from as usize);
         }
     }
 }
@@ -362,7 +362,7 @@ struct Measured {
 }
 
 #[derive(Debug, Default)]
-struct Told {
+struct Tally {
     reads: usize,
     phantoms: usize,
     early: usize,
@@ -371,7 +371,7 @@ struct Told {
     impossible: Vec<OpId>,
 }
 
-impl Told {
+impl Tally {
     fn conclude(mut self, history: &History, domain: &Registers, limits: StaleLimits) -> StaleBound {
         let stale = || self.measured.iter().filter(|read| read.versions > 0);
         let too_stale = |read: &Measured| {

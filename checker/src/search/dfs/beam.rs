@@ -201,7 +201,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
                 }
                 Run::There => {
                     trouble = Trouble::none(calm);
-                    self.lessons.forget_half();
+                    self.heuristic.forget_half();
                     continue;
                 }
                 Run::Exhausted(limit) => return Some(self.exhausted(limit)),
@@ -210,7 +210,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
                 Run::GaveUp => unreachable!("only a proof gives up"),
             };
             trouble.again(at);
-            self.lessons.learn(&self.window, self.needed_at(at));
+            self.heuristic.learn(&self.window, self.needed_at(at));
             if trouble.tried >= DOUBTFUL {
                 let from = at.saturating_sub(span << (trouble.tried / 2).min(FURTHEST));
                 let tries = PROOF << trouble.tried.min(FURTHEST);
@@ -224,7 +224,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
             if trouble.tried > LOCAL
                 && let Some((class, used)) = self.wasted(&frontier, level.trail)
             {
-                self.lessons.spare(class);
+                self.heuristic.spare(class);
                 to = used.saturating_sub(span);
                 trouble.elsewhere(used, calm);
             }
@@ -272,7 +272,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
     /// The class and position of the last indeterminate operation on a trail that produced a state which is now
     /// lacking.
     fn wasted(&self, frontier: &Frontier<B>, mut trail: u32) -> Option<(ClassId, usize)> {
-        let classes = self.lessons.wanted(self.window.supply.as_ref()?);
+        let classes = self.heuristic.wanted(self.window.supply.as_ref()?);
         while let Some(link) = frontier.links.get(trail as usize) {
             if let Taken::Optional(class) = link.step.what
                 && classes.contains(&class)
@@ -400,7 +400,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
                     let slot = self.window.slot(call);
                     self.furthest = self.furthest.max(level.at);
                     if level.kept.iter().any(|kept| !kept.here.done.has(slot)) {
-                        self.lessons.forget_blame();
+                        self.heuristic.forget_blame();
                         if let Err(limit) = self.pass(frontier, level, slot, breadth, meter) {
                             return Run::Exhausted(limit);
                         }
@@ -560,7 +560,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         let written = here.done.common(&self.window.traceless).slots().count() as i64;
         let spare = here.spare.slots().count() as i64;
         let flexible = 3 * settled + 2 * spare + written - 4 * self.usages.size(here.used);
-        flexible + self.lessons.worth(&self.window, here, &self.usages)
+        flexible + self.heuristic.worth(&self.window, here, &self.usages)
     }
 }
 

@@ -160,7 +160,7 @@ struct Search<'p, M, B> {
     /// A cache of `use_of` by target state, valid while one configuration's moves are listed.
     uses: Vec<(StateId, Option<Rank>)>,
     scratch: Vec<u32>,
-    lessons: Heuristic,
+    heuristic: Heuristic,
     /// Whether uses of indeterminate operations go uncounted while their class has plenty left.
     counts_loosely: bool,
     effort: Effort,
@@ -208,7 +208,7 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
             }
         }
         let window = Window::new(problem, slots, count);
-        let lessons = Heuristic::new(window.supply.as_ref());
+        let heuristic = Heuristic::new(window.supply.as_ref());
         // Loose counting terminates only if the states are known in advance, and so finite. With unlimited
         // indeterminate enqueues, a queue would grow forever.
         let counts_loosely = window.supply.is_some();
@@ -227,7 +227,7 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
             tried: Vec::new(),
             uses: Vec::new(),
             scratch: Vec::new(),
-            lessons,
+            heuristic,
             counts_loosely,
             effort: Effort::default(),
         }

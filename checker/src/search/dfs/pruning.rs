@@ -72,7 +72,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
                         .map(|slot| self.deadlines[self.window.call(slot).0 as usize])
                         .min();
                     if first.is_some_and(|first| value.made_before(first, 1) == 0) {
-                        self.lessons.blame(place);
+                        self.heuristic.blame(place);
                         return false;
                     }
                 }
@@ -94,7 +94,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
                 for (before, &deadline) in self.scratch.iter().enumerate().skip(makers) {
                     let wanted = before + 1 - makers;
                     if value.made_before(deadline, wanted) < wanted {
-                        self.lessons.blame(place);
+                        self.heuristic.blame(place);
                         return false;
                     }
                 }

@@ -4,8 +4,8 @@ use rustc_hash::FxHashMap;
 
 use crate::search::problem::ClassId;
 
-/// How many operations of each class were used, numbered: operations of one class are interchangeable, and of
-/// several the one that was invoked first is the one to use.
+/// An interned count of the operations used from each class. Operations of one class are interchangeable, and the
+/// earliest-invoked one is used first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct UsageId(pub(crate) u32);
 

@@ -87,7 +87,7 @@ const SLOTS: u32 = 64;
 /// The number of indeterminate operations considered. Later ones are ignored.
 const UNKNOWN: usize = 64;
 /// The number of recent choice points that are always kept.
-const TURNINGS: usize = 256;
+const CHOICE_POINTS: usize = 256;
 /// The size of the dead-end cache.
 const DEAD_ENDS: usize = 512;
 /// The maximum number of moves without progress.
@@ -98,7 +98,7 @@ const PASSED_AGAIN_EACH: usize = 16;
 
 #[derive(Clone, Copy, Debug)]
 struct Call {
-    deed: RegisterOp,
+    effect: RegisterOp,
     slot: u8,
     /// The moment at which it completes.
     deadline: u32,
@@ -177,7 +177,7 @@ pub(crate) struct FastPath {
     taken: usize,
     /// The calls linearized with no observable effect, as (number of steps before it, call).
     traceless: Vec<(u32, u32)>,
-    turnings: Vec<ChoicePoint>,
+    choice_points: Vec<ChoicePoint>,
     dead_ends: Vec<u64>,
     /// Whether `dead_ends` has any entry.
     failed: bool,
@@ -199,7 +199,7 @@ impl Default for FastPath {
             steps: Vec::new(),
             taken: 0,
             traceless: Vec::new(),
-            turnings: Vec::new(),
+            choice_points: Vec::new(),
             dead_ends: vec![0; DEAD_ENDS],
             failed: false,
         }
@@ -223,7 +223,7 @@ impl FastPath {
         self.about = [[0; KINDS]; VALUES as usize];
         self.taken = 0;
         self.traceless.clear();
-        self.turnings.clear();
+        self.choice_points.clear();
         if std::mem::take(&mut self.failed) {
             self.dead_ends.fill(0);
         }
@@ -231,13 +231,13 @@ impl FastPath {
 
     /// Adds the invocation of a required operation. Returns `false` if too many operations are open.
     #[inline]
-    pub(crate) fn invoked(&mut self, op: OpId, nth: Nth, deed: RegisterOp) -> bool {
+    pub(crate) fn invoked(&mut self, op: OpId, nth: Nth, effect: RegisterOp) -> bool {
         let slot = self.free.trailing_zeros();
         if slot == SLOTS {
             return false;
         }
         self.free &= self.free - 1;
-        let number = self.call(nth, deed, slot, u32::MAX);
+        let number = self.call(nth, effect, slot, u32::MAX);
         self.waiting.put(op, CallId(number));
         self.moments.push(number << 1);
         true
@@ -246,19 +246,19 @@ impl FastPath {
     /// Adds a required operation that completes immediately after its invocation. If another operation is open,
     /// adds nothing and returns `false`.
     #[inline]
-    pub(crate) fn alone(&mut self, nth: Nth, deed: RegisterOp) -> bool {
+    pub(crate) fn alone(&mut self, nth: Nth, effect: RegisterOp) -> bool {
         if self.free != u64::MAX {
             return false;
         }
-        let number = self.call(nth, deed, 0, self.moments.len() as u32 + 1);
+        let number = self.call(nth, effect, 0, self.moments.len() as u32 + 1);
         self.moments.extend([number << 1, number << 1 | 1]);
         true
     }
 
     #[inline]
-    fn call(&mut self, nth: Nth, deed: RegisterOp, slot: u32, deadline: u32) -> u32 {
+    fn call(&mut self, nth: Nth, effect: RegisterOp, slot: u32, deadline: u32) -> u32 {
         self.calls.push(Call {
-            deed,
+            effect,
             slot: slot as u8,
             deadline,
             spared: 0,
@@ -280,10 +280,10 @@ impl FastPath {
     }
 
     /// Adds the invocation of an indeterminate write or exchange.
-    pub(crate) fn offered(&mut self, nth: Nth, deed: RegisterOp) {
+    pub(crate) fn offered(&mut self, nth: Nth, effect: RegisterOp) {
         if self.unknown.len() < UNKNOWN {
             self.moments.push(OFFERED | self.unknown.len() as u32);
-            self.unknown.push((deed, nth));
+            self.unknown.push((effect, nth));
         }
     }
 
@@ -313,7 +313,7 @@ impl FastPath {
             };
             if tried.is_none() {
                 let from = here.at;
-                here = self.turn_back(from)?;
+                here = self.backtrack(from)?;
                 patience = patience.checked_sub((from - here.at) as usize)?;
             }
         }
@@ -340,7 +340,7 @@ impl FastPath {
             }
             let (number, completes) = (moment >> 1, u64::from(moment & 1));
             let call = self.calls[number as usize];
-            let (value, kind) = (call.deed.value, call.deed.kind);
+            let (value, kind) = (call.effect.value, call.effect.kind);
             if completes & !(here.done >> call.slot) == 1 {
                 return Some(number);
             }
@@ -369,7 +369,7 @@ impl FastPath {
             && let Some(call) = self.calls.get((moment >> 1) as usize)
             && call.deadline as usize == at + 1
         {
-            let RegisterOp { kind, value, to } = call.deed;
+            let RegisterOp { kind, value, to } = call.effect;
             let same = value == here.value;
             if kind != Kind::Writes && same == (kind == Kind::Differs) {
                 break;
@@ -385,12 +385,12 @@ impl FastPath {
     /// Toggles a call between open and closed.
     #[inline]
     fn turn(&mut self, number: u32, call: Call) {
-        let Call { deed, slot, .. } = call;
-        let (bit, kind) = (1u64 << slot, deed.kind as usize);
+        let Call { effect, slot, .. } = call;
+        let (bit, kind) = (1u64 << slot, effect.kind as usize);
         self.slots[usize::from(slot)] = number;
         self.open ^= bit;
         self.kinds[kind] ^= bit;
-        self.about[usize::from(deed.value)][kind] ^= bit;
+        self.about[usize::from(effect.value)][kind] ^= bit;
     }
 
     /// Records a step.
@@ -412,10 +412,10 @@ impl FastPath {
         };
         let chosen = self.choose(here, demanded, &mut moves)?;
         if moves.calls != 0 || moves.unknown != 0 || moves.spare {
-            if self.turnings.len() >= 2 * TURNINGS {
-                self.turnings.drain(..TURNINGS);
+            if self.choice_points.len() >= 2 * CHOICE_POINTS {
+                self.choice_points.drain(..CHOICE_POINTS);
             }
-            self.turnings.push(ChoicePoint {
+            self.choice_points.push(ChoicePoint {
                 here: *here,
                 steps: self.taken as u32,
                 traceless: self.traceless.len() as u32,
@@ -430,7 +430,7 @@ impl FastPath {
     fn choose(&self, here: &Here, demanded: u32, moves: &mut Moves) -> Option<Move> {
         let call = self.calls[demanded as usize];
         let own = 1u64 << call.slot;
-        let RegisterOp { kind, value, .. } = call.deed;
+        let RegisterOp { kind, value, .. } = call.effect;
         if moves.calls & own != 0 && kind == Kind::Writes && value != here.value && self.lets(here, value) {
             moves.calls &= !self.alike(demanded);
             return Some(Move::Slot(u32::from(call.slot)));
@@ -451,13 +451,13 @@ impl FastPath {
         }
         let mut best: Option<(bool, u32, u32)> = None;
         for slot in bits(moves.calls) {
-            let Call { deed, deadline, .. } = self.calls[self.slots[slot as usize] as usize];
-            let value = deed.value;
+            let Call { effect, deadline, .. } = self.calls[self.slots[slot as usize] as usize];
+            let value = effect.value;
             if value == here.value || !self.lets(here, value) {
                 moves.calls &= !(1 << slot);
                 continue;
             }
-            let rank = (!enables(value, call.deed), deadline, slot);
+            let rank = (!enables(value, call.effect), deadline, slot);
             best = Some(best.map_or(rank, |best| best.min(rank)));
         }
         if let Some((_, _, slot)) = best {
@@ -477,7 +477,7 @@ impl FastPath {
             };
             // Among those that produce the same value, trying the earliest-invoked one is enough.
             known |= 1 << to;
-            let rank = (!enables(to, call.deed), number);
+            let rank = (!enables(to, call.effect), number);
             best = Some(best.map_or(rank, |best| best.min(rank)));
         }
         best.map(|(_, number)| {
@@ -497,9 +497,9 @@ impl FastPath {
     /// The open calls that are interchangeable with this one.
     #[inline]
     fn alike(&self, call: u32) -> u64 {
-        let Call { deed, slot, .. } = self.calls[call as usize];
-        match deed.kind {
-            Kind::Writes => self.about[usize::from(deed.value)][WRITES],
+        let Call { effect, slot, .. } = self.calls[call as usize];
+        match effect.kind {
+            Kind::Writes => self.about[usize::from(effect.value)][WRITES],
             Kind::Reads | Kind::Differs | Kind::Exchanges => 1 << slot,
         }
     }
@@ -513,7 +513,7 @@ impl FastPath {
 
     #[inline]
     fn take(&mut self, here: &mut Here, demanded: u32, chosen: Move) {
-        let deed = match chosen {
+        let effect = match chosen {
             Move::Spare => {
                 let Call { slot, spared, .. } = self.calls[demanded as usize];
                 here.done |= 1 << slot;
@@ -526,7 +526,7 @@ impl FastPath {
                 here.done |= 1 << slot;
                 here.spare &= !(1 << slot);
                 self.step(call);
-                self.calls[call as usize].deed
+                self.calls[call as usize].effect
             }
             Move::Unknown(number) => {
                 here.unused &= !(1 << number);
@@ -535,11 +535,11 @@ impl FastPath {
             }
         };
         let undone = self.open & !here.done;
-        here.value = deed.to;
+        here.value = effect.to;
         // Any open write may have come right before a write. After an exchange, writes of the new value are no-ops.
-        let (spare, steps) = match deed.kind {
+        let (spare, steps) = match effect.kind {
             Kind::Writes => (self.kinds[WRITES], self.taken - 1),
-            Kind::Exchanges => (self.about[usize::from(deed.to)][WRITES], self.taken),
+            Kind::Exchanges => (self.about[usize::from(effect.to)][WRITES], self.taken),
             Kind::Reads | Kind::Differs => unreachable!("what only observes is no move"),
         };
         self.spare(here, undone & spare, steps as u32);
@@ -567,7 +567,7 @@ impl FastPath {
     }
 
     /// Backtracks to the latest choice point with an untried move, and makes that move.
-    fn turn_back(&mut self, at: u32) -> Option<Here> {
+    fn backtrack(&mut self, at: u32) -> Option<Here> {
         let mut at = at;
         loop {
             let ChoicePoint {
@@ -575,7 +575,7 @@ impl FastPath {
                 steps,
                 traceless,
                 mut moves,
-            } = *self.turnings.last()?;
+            } = *self.choice_points.last()?;
             self.back_to(&mut at, here.at);
             self.taken = steps as usize;
             self.traceless.truncate(traceless as usize);
@@ -583,12 +583,12 @@ impl FastPath {
             let mut next = here;
             match self.choose(&here, demanded, &mut moves) {
                 Some(chosen) => {
-                    self.turnings.last_mut().expect("just seen").moves = moves;
+                    self.choice_points.last_mut().expect("just seen").moves = moves;
                     self.take(&mut next, demanded, chosen);
                     return Some(next);
                 }
                 None => {
-                    self.turnings.pop();
+                    self.choice_points.pop();
                     let (place, mark) = mark(&here);
                     self.dead_ends[place] = mark;
                     self.failed = true;
@@ -657,10 +657,10 @@ fn mark(here: &Here) -> (usize, u64) {
 }
 
 /// Whether `value` is one that the operation needs in order to succeed.
-fn enables(value: u8, deed: RegisterOp) -> bool {
-    match deed.kind {
-        Kind::Reads | Kind::Exchanges => value == deed.value,
-        Kind::Differs => value != deed.value,
+fn enables(value: u8, effect: RegisterOp) -> bool {
+    match effect.kind {
+        Kind::Reads | Kind::Exchanges => value == effect.value,
+        Kind::Differs => value != effect.value,
         Kind::Writes => false,
     }
 }

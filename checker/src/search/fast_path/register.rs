@@ -38,7 +38,7 @@ pub(crate) fn linearize_register(
         let record = operation.record();
         let known = moments.has_completed(operation) && record.outcome != Outcome::Info;
         let failed = record.outcome == Outcome::Fail;
-        let deed = match functions[usize::from(record.f)]? {
+        let effect = match functions[usize::from(record.f)]? {
             Function::Cas => {
                 let details = operation.details();
                 if details.is_some_and(|details| details.asked_rev.is_some()) {
@@ -69,10 +69,10 @@ pub(crate) fn linearize_register(
             return None;
         }
         if !known {
-            fast_path.offered(nth, deed);
-        } else if completes_next && fast_path.alone(nth, deed) {
+            fast_path.offered(nth, effect);
+        } else if completes_next && fast_path.alone(nth, effect) {
             all.next();
-        } else if !fast_path.invoked(op, nth, deed) {
+        } else if !fast_path.invoked(op, nth, effect) {
             return None;
         }
     }
