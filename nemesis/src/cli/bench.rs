@@ -1,7 +1,7 @@
 //! `nemesis bench`: measures the lab's overhead on this machine.
 //!
-//! Each part runs in a lab of its own, in a process of its own, with this very
-//! program as its nodes; but `docker` needs a running compose cluster.
+//! Each benchmark runs in its own process and lab, with this executable as the nodes. The exception is `docker`,
+//! which needs a running Compose cluster.
 
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader, IoSliceMut, Read, Write};
@@ -31,11 +31,11 @@ const ECHO: u16 = 7000;
 const ORDERS: u16 = 7001;
 const SINK: u16 = 7002;
 const CLOCK: u16 = 7003;
-/// The part that has no lab.
+/// The one benchmark that does not use a lab.
 const DOCKER: &str = "docker";
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The parts, and how many nodes each takes.
+/// The lab benchmarks, each with its number of nodes.
 const PARTS: [(&str, usize); 9] = [
     ("up-5", 5),
     ("up-50", 50),
@@ -48,7 +48,7 @@ const PARTS: [(&str, usize); 9] = [
     ("switch-iptables", 2),
 ];
 
-/// Runs these parts, or every part, and prints what was measured.
+/// Runs the named benchmarks, or all of them, and prints the results.
 pub(super) fn run(parts: &[String], project: Option<&str>) -> anyhow::Result<bool> {
     let labs = PARTS.iter().map(|(part, _)| *part);
     let known: Vec<&str> = labs.chain([DOCKER]).collect();
@@ -76,7 +76,7 @@ pub(super) fn run(parts: &[String], project: Option<&str>) -> anyhow::Result<boo
     Ok(true)
 }
 
-/// Runs one part, in a lab.
+/// Runs one benchmark in a lab.
 pub(super) fn part(name: &str) -> anyhow::Result<bool> {
     let (_, nodes) = PARTS
         .iter()
@@ -137,7 +137,7 @@ fn specs(folder: &Path, nodes: usize) -> anyhow::Result<Vec<NodeSpec>> {
     Ok((0..nodes).map(spec).collect())
 }
 
-/// Has a node measure something.
+/// Sends a benchmark command to the node at index `place`, and returns its response.
 fn order(lab: &Lab, place: usize, what: &str) -> anyhow::Result<String> {
     let address = lab.address(&lab.nodes()[place]).context("no such node")?;
     let mut stream = TcpStream::connect((address, ORDERS))?;
@@ -148,7 +148,7 @@ fn order(lab: &Lab, place: usize, what: &str) -> anyhow::Result<String> {
     Ok(line.trim().to_owned())
 }
 
-/// On the containers of a compose project.
+/// Runs the partition benchmark on the containers of a Compose project.
 fn docker(project: Option<&str>) -> anyhow::Result<String> {
     let backend = DockerBackend::find(project).map_err(bad)?;
     let folder = std::env::temp_dir().join(format!("nemesis-bench-{}", std::process::id()));
@@ -158,8 +158,7 @@ fn docker(project: Option<&str>) -> anyhow::Result<String> {
     measured
 }
 
-/// A partition into halves, applied and healed over and over: the links alone, and
-/// then all that a nemesis does.
+/// Times applying and healing a partition into halves: first in the backend alone, then through a nemesis.
 fn partition(mut backend: Box<dyn Backend>, folder: &Path, rounds: usize) -> anyhow::Result<String> {
     let nodes = backend.nodes().to_vec();
     let good = LinkMatrix::good(&nodes);
@@ -201,7 +200,7 @@ fn partition(mut backend: Box<dyn Backend>, folder: &Path, rounds: usize) -> any
     ))
 }
 
-/// What came of it, and how long it took.
+/// Runs `work`, and returns its result and duration.
 fn timed<T, E>(work: impl FnOnce() -> Result<T, E>) -> Result<(T, Duration), E> {
     let before = Instant::now();
     work().map(|done| (done, before.elapsed()))
@@ -235,7 +234,7 @@ fn switch(lab: &Lab) -> anyhow::Result<String> {
     ))
 }
 
-/// The kernel's own path, to compare.
+/// Round-trip time over the kernel bridge, for comparison with the switch.
 fn bridge(lab: &Lab) -> anyhow::Result<String> {
     Ok(format!(
         "round trip over the bridge {}",
@@ -243,9 +242,8 @@ fn bridge(lab: &Lab) -> anyhow::Result<String> {
     ))
 }
 
-/// One packet at a time over each of four links, from when it is sent until the
-/// receiver's kernel has it. A link keeps the order of its packets, so those of a
-/// dense stream would wait for each other.
+/// Measures the one-way delay of four links, from sending to arrival in the receiver's kernel. It sends one packet
+/// at a time: a link preserves order, so packets in a dense stream would queue behind each other.
 fn delay(lab: &Lab, folder: &Path) -> anyhow::Result<String> {
     let mut nemesis = Nemesis::new(Box::new(lab.backend()), &folder.join("journal"), 0)?;
     let fault = serde_json::from_str(
@@ -260,7 +258,7 @@ fn delay(lab: &Lab, folder: &Path) -> anyhow::Result<String> {
     ))
 }
 
-/// A node: echoes, swallows, and measures when told to.
+/// Runs a benchmark node: an echo server, a packet sink, and a listener for benchmark commands.
 pub(super) fn node() -> anyhow::Result<bool> {
     let echo = TcpListener::bind((Ipv4Addr::UNSPECIFIED, ECHO))?;
     let sink = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, SINK))?;
@@ -323,7 +321,7 @@ fn rtt(whom: Ipv4Addr, count: usize) -> anyhow::Result<String> {
     Ok(spread(times))
 }
 
-/// Mean and percentiles of milliseconds.
+/// Formats the mean and percentiles of times in milliseconds.
 fn spread(mut times: Vec<f64>) -> String {
     times.sort_by(f64::total_cmp);
     let at = |share: f64| times[((times.len() - 1) as f64 * share) as usize];
@@ -336,7 +334,7 @@ fn spread(mut times: Vec<f64>) -> String {
     )
 }
 
-/// How long single packets to each of these are on their way, to all at once.
+/// Measures the one-way delay of single packets to each address, in parallel.
 fn flights(count: usize, whom: &[&str]) -> anyhow::Result<String> {
     let to_one = |address: &&str| -> anyhow::Result<Vec<f64>> {
         let address: Ipv4Addr = address.parse()?;
@@ -356,14 +354,14 @@ fn flights(count: usize, whom: &[&str]) -> anyhow::Result<String> {
     Ok(spread(times.concat()))
 }
 
-/// Nanoseconds by the clock by which the kernel stamps what arrives.
+/// Nanoseconds since the Unix epoch, on the clock that the kernel uses to timestamp packets.
 fn since_1970() -> anyhow::Result<u64> {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?;
     Ok(u64::try_from(since.as_nanos())?)
 }
 
-/// Answers each packet with how long it was on its way, as the kernel saw it come:
-/// when this process gets to look is its own affair.
+/// Replies to each packet with its one-way delay. It uses the kernel's receive timestamp, which excludes this
+/// process's scheduling delay.
 fn clock(socket: &UdpSocket) -> anyhow::Result<()> {
     setsockopt(socket, sockopt::ReceiveTimestampns, &true)?;
     let (mut buffer, mut space) = ([0; 8], cmsg_space!(TimeSpec));

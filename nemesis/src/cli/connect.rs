@@ -1,9 +1,8 @@
 //! Finds the running cluster and connects to its nemesis, starting one in the background if necessary.
 //!
-//! A cluster with a `cluster.json` has an owner who serves a control socket. A
-//! compose cluster that was started by hand has none, nor have other machines or pods: then
-//! a warden is started in the background, which owns the nemesis until the last
-//! fault is undone. Should the warden be killed, its watchdog heals.
+//! A cluster with a `cluster.json` normally has an owner process that serves a control socket. A Compose cluster
+//! that was started manually has none, nor do remote hosts or pods. For those, a background process, the *warden*,
+//! owns the nemesis until the last fault is undone. If the warden is killed, its watchdog heals the cluster.
 
 use std::fmt::Display;
 use std::os::unix::process::CommandExt;
@@ -28,19 +27,19 @@ use crate::injector::Nemesis;
 use crate::injector::ticker::Ticker;
 use crate::os::current_exe::this_program;
 
-/// How long a warden may take to be there.
+/// How long to wait for a warden to start.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// How long a warden without faults waits for more before it ends.
+/// How long a warden stays idle before it exits.
 const IDLE: Duration = Duration::from_secs(3);
 
-/// A line to the nemesis of the running cluster.
+/// A connection to the nemesis of the running cluster.
 pub(super) struct Connection {
     client: Client,
 }
 
 impl Connection {
-    /// Finds the cluster: the one named, else `store/current/cluster.json` from
-    /// here upwards, else the only compose project of kvnode. `injects` says whether a fault is going to be applied.
+    /// Connects to the cluster that the arguments name. The default is the nearest `store/current/cluster.json`, and
+    /// then the only Compose project of kvnode. `injects` says whether a fault is going to be applied.
     pub(super) fn reach(args: &Args, injects: bool) -> anyhow::Result<Connection> {
         if let Some(site) = PodSite::of(args, injects)? {
             let mut connection = Connection::of_warden(&site.folder, &site, None)?;
@@ -68,7 +67,7 @@ impl Connection {
         match found {
             Ok((path, file)) => Connection::of_file(&path, &file),
             Err(none @ ClusterFileError::None(_)) => {
-                // No file: perhaps somebody ran docker-compose up.
+                // There is no cluster file, but the user may have run `docker compose up`.
                 let project = match crate::backend::docker::only_running_project() {
                     Ok(project) => project,
                     Err(DockerError::NoProject | DockerError::Missing) => return Err(bad(none)),
@@ -91,7 +90,7 @@ impl Connection {
         let folder = path.parent().unwrap_or(Path::new("."));
         match (Client::connect(folder), &file.backend) {
             (Ok(client), _) => Ok(Connection { client }),
-            // Containers and machines outlive who started them.
+            // Containers and remote hosts outlive the process that started them.
             (Err(ClientError::Gone { .. }), BackendKind::Docker { project, .. }) => {
                 Connection::of_site(&Site::Project {
                     project: project.clone(),
@@ -130,7 +129,7 @@ impl Connection {
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(output);
-        // A session of its own: it stays when this terminal goes.
+        // Start a new session, so that the warden survives when this terminal closes.
         // SAFETY: setsid is a system call that touches no memory.
         unsafe { command.pre_exec(|| nix::unistd::setsid().map(drop).map_err(Into::into)) };
         let mut warden = command.spawn().context("starting the background nemesis")?;
@@ -162,7 +161,7 @@ impl Connection {
         }
     }
 
-    /// Asks one question.
+    /// Sends one request and waits for the response.
     pub(super) fn ask(&mut self, question: &Question) -> anyhow::Result<Answer> {
         Ok(self.client.ask(question)?)
     }
@@ -172,7 +171,7 @@ impl Connection {
 /// the user's state folder.
 fn warden_folder(site: &Site) -> PathBuf {
     if let Some(folder) = site.described().and_then(Path::parent) {
-        // An empty path is the folder that we are in.
+        // Joining to `.` turns an empty path into the current directory.
         return Path::new(".").join(folder);
     }
     let folder = state_folder();
@@ -182,7 +181,7 @@ fn warden_folder(site: &Site) -> PathBuf {
     }
 }
 
-/// Owns the nemesis of a cluster as long as a fault is in force.
+/// Runs a warden: owns the nemesis of a cluster while any fault is active.
 pub(super) fn warden(site: &str) -> anyhow::Result<bool> {
     if let Ok(site) = serde_json::from_str::<PodSite>(site) {
         // It needs no watchdog: the agents in the pods undo their faults when it is gone.
@@ -192,7 +191,7 @@ pub(super) fn warden(site: &str) -> anyhow::Result<bool> {
         serde_json::from_str(site).map_err(|error| bad(format!("invalid cluster description: {error}")))?;
     let folder = warden_folder(&site);
     let journal = folder.join(JOURNAL_NAME);
-    // Chance goes by the journal's numbers: what `--dry-run` shows is what the next fault will do.
+    // Random choices depend on the journal's fault IDs, so `--dry-run` shows what the next fault will do.
     let nemesis = site.open(&journal, 0).map_err(bad)?;
     let watchdog = Watchdog::start(&site, &journal).context("starting the watchdog")?;
     serve(nemesis, &folder)?;

@@ -9,7 +9,7 @@ use super::args::Args;
 use crate::fault::Ability;
 use crate::plan::{FAULT_NAMES, Preset, faults_named};
 
-/// Verbs that are no faults.
+/// Subcommands that are not faults.
 const OTHERS: [&str; 11] = [
     "status",
     "watch",
@@ -23,7 +23,7 @@ const OTHERS: [&str; 11] = [
     "completion",
     "bench",
 ];
-/// What says how much, how long or in which of several ways, and not what.
+/// Flags that tune a fault (amount, duration or variant) rather than select one.
 const MEASURES: [&str; 13] = [
     "for",
     "down",
@@ -50,7 +50,7 @@ fn cells(line: &str) -> Vec<&str> {
     line.trim_matches('|').split(" | ").map(str::trim).collect()
 }
 
-/// The tables whose first heading is this: their rows.
+/// The rows of every table whose first column is titled `heading`.
 fn rows<'a>(page: &'a str, heading: &str) -> Vec<Vec<&'a str>> {
     let mut rows = Vec::new();
     let mut inside = false;
@@ -66,12 +66,12 @@ fn rows<'a>(page: &'a str, heading: &str) -> Vec<Vec<&'a str>> {
     rows
 }
 
-/// What stands between backticks.
+/// The spans between backticks.
 fn code(cell: &str) -> impl Iterator<Item = &str> {
     cell.split('`').skip(1).step_by(2)
 }
 
-/// What can be asked for, as the page writes it: `disk full`, `links --loss`.
+/// The faults that the command accepts, in the page's notation: `disk full`, `links --loss`.
 fn askable() -> BTreeSet<String> {
     let mut all = BTreeSet::new();
     let command = Args::command();
@@ -93,7 +93,7 @@ fn askable() -> BTreeSet<String> {
         let flags = verb.get_arguments().filter_map(clap::Arg::get_long);
         let flags = flags.filter(|flag| !MEASURES.contains(flag));
         let flags: Vec<String> = flags.map(|flag| format!("{name} --{flag}")).collect();
-        // links is nothing without one of them.
+        // `links` is a fault only together with one of its flags.
         if ways.is_empty() && name != "links" {
             all.insert(name.to_owned());
         }
@@ -106,7 +106,7 @@ fn askable() -> BTreeSet<String> {
 fn every_fault_that_can_be_asked_for_has_its_row_and_the_other_way_round() {
     let page = page();
     let rows = rows(&page, "fault");
-    let mut told = BTreeSet::new();
+    let mut documented = BTreeSet::new();
     for row in &rows {
         assert!(
             row.len() >= 5 && row.iter().all(|cell| !cell.is_empty()),
@@ -114,17 +114,17 @@ fn every_fault_that_can_be_asked_for_has_its_row_and_the_other_way_round() {
         );
         let mut verb = "";
         for named in code(row[0]) {
-            // `restart`, `--rolling`; and `links --delay --jitter` is one fault.
+            // A lone flag belongs to the previous verb (`restart`, `--rolling`). `links --delay --jitter` is one fault.
             if named.starts_with("--") {
-                told.insert(format!("{verb} {named}"));
+                documented.insert(format!("{verb} {named}"));
                 continue;
             }
             verb = named.split(" --").next().expect("a word");
             let flag = named.split_whitespace().find(|word| word.starts_with("--"));
-            told.insert(flag.map_or_else(|| named.to_owned(), |flag| format!("{verb} {flag}")));
+            documented.insert(flag.map_or_else(|| named.to_owned(), |flag| format!("{verb} {flag}")));
         }
     }
-    assert_eq!(told, askable());
+    assert_eq!(documented, askable());
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn every_command_of_the_page_can_be_typed_and_every_fault_has_an_ability() {
     let mut needed = BTreeSet::new();
     for line in code(&page).filter(|code| code.starts_with("nemesis ")) {
         if let Err(error) = Args::try_parse_from(line.split(' ')) {
-            // A verb that is only mentioned goes without its arguments.
+            // The page may mention a subcommand without its required arguments.
             let mentioned = error.kind() == clap::error::ErrorKind::MissingRequiredArgument;
             assert!(mentioned, "{line}: {error}");
         }

@@ -20,7 +20,7 @@ use crate::injector::Nemesis;
 use crate::injector::journal::Journal;
 use crate::injector::ticker::Ticker;
 
-/// Enters a lab and stays until a signal ends it.
+/// Runs a lab until a signal arrives.
 pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
     if args.nodes == 0 || args.nodes > MAX_NODES {
         return Err(bad(format!(
@@ -32,7 +32,7 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
     let owner = std::process::id();
     let handle = lab::enter().map_err(bad)?;
     super::init_logging();
-    // Before any thread is started, so that no other takes the signal.
+    // Block the signals before any thread starts, so that only this thread receives them.
     let mut ends = SigSet::empty();
     [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP]
         .into_iter()
@@ -47,7 +47,7 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
         ..LabOptions::default()
     };
     let journal = args.dir.join(JOURNAL_NAME);
-    // Before the programs of a second lab work on the data of the first.
+    // Check first, so that a second lab does not start its nodes on the data of a running one.
     Journal::is_free(&journal).map_err(bad)?;
     let lab = Lab::start(handle, &options, specs(args)?).map_err(|error| match error {
         lab::LabError::Start(_) | lab::LabError::Port { .. } | lab::LabError::Unsupported(_) => bad(error),
@@ -71,7 +71,7 @@ pub(super) fn run(args: &LabArgs) -> anyhow::Result<bool> {
         _ => {}
     });
     let nemesis = Arc::new(Mutex::new(nemesis));
-    // What an earlier lab left in the journal ended with that lab.
+    // Faults that an earlier lab left in the journal ended with that lab.
     nemesis.lock().abandon()?;
     let ticker = Ticker::start(Arc::clone(&nemesis))?;
     let server = Server::start(&args.dir, Arc::clone(&nemesis))?;

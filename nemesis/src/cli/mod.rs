@@ -38,12 +38,12 @@ pub use usage_error::one_line;
 
 /// Bad arguments or input.
 const BAD_INPUT: u8 = 254;
-/// It could not be done.
+/// Any other error.
 const INTERNAL: u8 = 255;
-/// Done, but not seen to be as asked.
+/// Done, but verification failed.
 const NOT_AS_WANTED: u8 = 1;
 
-/// An error that the caller can mend by asking something else.
+/// An error that the user can fix by changing the arguments.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 struct BadInput(String);
@@ -63,7 +63,7 @@ fn state_folder() -> PathBuf {
     state.unwrap_or_else(home).join("ordeal/nemesis")
 }
 
-/// Parses the arguments, does what they say, and returns the exit code.
+/// Parses the arguments, runs the command, and returns the exit code.
 pub fn main() -> ExitCode {
     let args = match Args::try_parse() {
         Ok(args) => args,
@@ -83,7 +83,7 @@ pub fn main() -> ExitCode {
         )));
     }
     match &args.verb {
-        // Before anything that might start a thread.
+        // These must run before anything that might start a thread.
         Some(Verb::Lab(lab)) => return report(lab::run(lab)),
         Some(Verb::BenchPart { part }) => return report(bench::part(part)),
         Some(Verb::BenchNode) => return report(bench::node()),
@@ -117,7 +117,7 @@ fn report(outcome: anyhow::Result<bool>) -> ExitCode {
     }
 }
 
-/// Does it; true if what was seen is what was wanted.
+/// Runs the command. Returns whether verification succeeded.
 fn run(args: &Args) -> anyhow::Result<bool> {
     let question = match args.verb.as_ref().unwrap_or(&Verb::Status) {
         Verb::Status => Question::Status,
@@ -167,10 +167,10 @@ fn run(args: &Args) -> anyhow::Result<bool> {
     Ok(done)
 }
 
-/// How long after it was healed a cluster is looked at again: who finds his files damaged has ended by then.
+/// How long after healing the nodes are checked again. A node that detects damaged files has exited by then.
 const MOMENT: Duration = Duration::from_secs(1);
 
-/// Names the nodes that have ended since the cluster was healed.
+/// Prints the nodes that have exited since the cluster was healed. Returns true if there are none.
 fn still_runs(connection: &mut Connection) -> anyhow::Result<bool> {
     std::thread::sleep(MOMENT);
     let Answer::Status(status) = connection.ask(&Question::Status)? else {
@@ -187,7 +187,7 @@ fn still_runs(connection: &mut Connection) -> anyhow::Result<bool> {
     Ok(ended.is_empty())
 }
 
-/// Says what `question` would undo in a cluster that answers so.
+/// Prints what `question` would undo, given the cluster's status in `answer`.
 fn would_undo(question: &Question, answer: Answer, json: bool) -> anyhow::Result<bool> {
     let Answer::Status(status) = answer else {
         return finish(question, answer, json);
@@ -237,7 +237,7 @@ fn watch(args: &Args, every: Span) -> anyhow::Result<bool> {
         let mut connection = Connection::reach(args, false)?;
         let answer = connection.ask(&Question::Status)?;
         if std::io::stdout().is_terminal() && !args.json {
-            // Home, and clear to the end of the screen.
+            // Move the cursor home and clear the screen.
             crate::os::out::text("\x1b[H\x1b[2J");
         }
         finish(&Question::Status, answer, args.json)?;
@@ -285,7 +285,7 @@ fn print_plan(args: &PlanArgs) -> anyhow::Result<bool> {
     Ok(true)
 }
 
-/// Plays a plan against the running cluster, in its own time.
+/// Runs a plan against the running cluster, in real time.
 fn play(args: &Args, file: &std::path::Path) -> anyhow::Result<bool> {
     let text = std::fs::read_to_string(file).with_context(|| format!("plan {}", file.display()));
     let plan = FaultPlan::from_json(&text.map_err(|error| bad(format!("{error:#}")))?)
@@ -306,7 +306,7 @@ fn play(args: &Args, file: &std::path::Path) -> anyhow::Result<bool> {
             fault: (&step.fault).into(),
             lasting,
         };
-        // Nobody may lead just now; what is left to do is done, and undone, all the same.
+        // A step can fail, for example if there is no leader. Still run the remaining steps and heal.
         let done = connection
             .ask(&question)
             .and_then(|answer| finish(&question, answer, args.json));

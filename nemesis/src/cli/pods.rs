@@ -17,7 +17,7 @@ use crate::injector::Nemesis;
 /// How long a command may take. Undoing a kill waits for the kubelet's back-off.
 pub(super) const RESPONSE_LIMIT: Duration = Duration::from_secs(1800);
 
-/// The file in a warden's folder that has its flags.
+/// The file in a warden's folder that stores its flags.
 const FLAGS: &str = "flags.json";
 
 /// The pods that a warden works on.

@@ -9,7 +9,7 @@ use crate::fault::probe::Probe;
 use crate::fault::record::{InForce, Status};
 use crate::fault::{FaultKind, FaultSpec, MembershipChange};
 
-/// Prints what was done and what was seen.
+/// Prints a response and its probes.
 pub(super) fn answer(question: &Question, answer: &Answer) {
     match answer {
         Answer::Able => {}
@@ -117,7 +117,7 @@ fn beat(rhythm: &Rhythm) -> String {
     format!("fault on for {}, off for {}", rhythm.on, rhythm.off)
 }
 
-/// What undoing would undo.
+/// The `--dry-run` output of `undo`, `heal` and `resume`.
 pub(super) fn would_undo(question: &Question, meant: &[&InForce], status: &Status) -> String {
     if let Question::Resume { target } = question {
         let paused = status
@@ -138,7 +138,7 @@ pub(super) fn would_undo(question: &Question, meant: &[&InForce], status: &Statu
     format!("would undo:\n{lines}")
 }
 
-/// Who reaches whom: a row for each sender, a column for each receiver.
+/// The connectivity matrix: a row for each sender, a column for each receiver.
 fn matrix(status: &Status) -> String {
     let leader = status
         .leader

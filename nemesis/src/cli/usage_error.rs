@@ -1,17 +1,17 @@
 //! Formats a command-line usage error as one line.
 
-/// What is wrong with a command line of `program`, in one line: what, and what
-/// would mend it. clap takes several, with the usage among them.
+/// Formats a usage error of `program` as one line that states the problem and the fix. clap's own message has
+/// several lines, including the usage.
 #[must_use]
 pub fn one_line(error: &clap::Error, program: &str) -> String {
     let text = error.to_string();
-    let told = text
+    let parts = text
         .lines()
         .map(str::trim)
         .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more information"))
         .filter(|line| !line.is_empty());
-    let line = told.collect::<Vec<_>>().join("; ");
-    // A list that clap puts on lines of its own begins with a colon.
+    let line = parts.collect::<Vec<_>>().join("; ");
+    // clap introduces a multi-line list with a colon.
     let line = line.trim_start_matches("error: ").replace(":; ", ": ");
     let usage = text.lines().find_map(|line| line.trim().strip_prefix("Usage: "));
     let command = usage

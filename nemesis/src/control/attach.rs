@@ -1,7 +1,7 @@
 //! Attaches a nemesis to a cluster that outlives it: containers, or other machines.
 //!
-//! The lab ends with its owner. These do not: whoever comes along opens the
-//! cluster where it stands, with the journal of who came before.
+//! Unlike a lab, these clusters keep running when their owner exits. A later process can open one and continue
+//! from the previous owner's journal.
 
 use std::path::{Path, PathBuf};
 
@@ -14,20 +14,20 @@ use crate::control::cluster_file::{BackendKind, ClusterFile, ClusterFileError};
 use crate::injector::journal::JournalError;
 use crate::injector::{Nemesis, NemesisError};
 
-/// Where such a cluster is.
+/// The location of a cluster that outlives its nemesis.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Site {
-    /// A compose project, and the `cluster.json` that describes it, if one does.
+    /// A Docker Compose project.
     Project {
-        /// Its name.
+        /// The project's name.
         project: String,
-        /// The file.
+        /// The path of its `cluster.json`, if it has one.
         described: Option<PathBuf>,
     },
-    /// The machines of a `cluster.json`.
+    /// Remote hosts, reached by ssh.
     Machines {
-        /// The file.
+        /// The path of the `cluster.json` that lists them.
         described: PathBuf,
     },
 }
@@ -35,19 +35,19 @@ pub enum Site {
 /// Why a cluster could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum SiteError {
-    /// There is no such cluster, or not all of it.
+    /// The Docker cluster is missing, incomplete or unavailable.
     #[error(transparent)]
     Docker(#[from] DockerError),
-    /// Its machines are not reached.
+    /// The hosts cannot be reached.
     #[error(transparent)]
     Ssh(#[from] SshError),
-    /// Its description cannot be used.
+    /// The cluster file cannot be used.
     #[error(transparent)]
     File(#[from] ClusterFileError),
-    /// It describes a cluster that nobody but its owner can open.
+    /// The cluster file describes a lab, which only its owner can open.
     #[error("{0} describes a lab, which can be reached only through the process that started it")]
     Lab(PathBuf),
-    /// No HTTP client can be made.
+    /// The HTTP client cannot be created.
     #[error("cannot create an HTTP client: {0}")]
     Http(std::io::Error),
     /// Its journal cannot be used.
@@ -56,8 +56,8 @@ pub enum SiteError {
 }
 
 impl SiteError {
-    /// True if it may be another matter in a while: another nemesis works on the cluster now, nobody is reached, or a
-    /// container was removed while the cluster was being opened.
+    /// True if a retry may succeed: another nemesis holds the cluster, the cluster is unreachable, or a container was
+    /// removed while the cluster was being opened.
     pub fn is_passing(&self) -> bool {
         matches!(
             self,
@@ -70,10 +70,10 @@ impl SiteError {
 }
 
 impl Site {
-    /// Opens the cluster, with the journal that lies there.
+    /// Opens the cluster with the journal at `journal`.
     ///
     /// # Errors
-    /// If it is gone, not reached, or another nemesis works on it.
+    /// If the cluster is gone, unreachable, or held by another nemesis.
     pub fn open(&self, journal: &Path, seed: u64) -> Result<Nemesis, SiteError> {
         let (backend, asker): (Box<dyn Backend>, _) = match self {
             Site::Project { project, described } => {
@@ -103,11 +103,11 @@ impl Site {
         Ok(nemesis)
     }
 
-    /// Whether somebody has taken the cluster away: none of its containers is left, running or not. Of machines that
-    /// are not reached nobody knows.
+    /// Whether the cluster was removed: none of its containers exists, running or not. Always false for remote
+    /// hosts, which may only be unreachable.
     ///
     /// # Errors
-    /// If the engine does not say.
+    /// If the Docker engine cannot be queried.
     pub fn is_gone(&self) -> Result<bool, SiteError> {
         match self {
             Site::Project { project, .. } => Ok(!DockerBackend::has_containers(project)?),

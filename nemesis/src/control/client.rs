@@ -12,23 +12,23 @@ use nix::unistd::Pid;
 use crate::control::cluster_file::SOCKET_NAME;
 use crate::control::{Answer, Question, short_path};
 
-/// Longest that an answer may take: killing and probing take seconds at worst.
+/// Default response timeout. Killing and probing take seconds at worst.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Why there is no answer.
+/// Why a request got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// Nobody serves there.
+    /// No process is listening on the socket.
     #[error(
         "the cluster in {folder} is no longer running: cannot connect to its control socket ({source}); start one with `workloads up`"
     )]
     Gone {
         /// Folder of the cluster file.
         folder: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// Somebody else's.
+    /// The socket belongs to another user.
     #[error(
         "permission denied on the control socket in {folder}: run as the user who started the cluster, or with sudo"
     )]
@@ -36,22 +36,22 @@ pub enum ClientError {
         /// Folder of the cluster file.
         folder: PathBuf,
     },
-    /// The owner went away or was silent in the middle.
+    /// The owner disconnected, timed out or sent a malformed response.
     #[error("the process that runs the cluster did not respond: {0}")]
     Broken(String),
 }
 
-/// A line to the owner of a cluster.
+/// A connection to the process that owns a cluster.
 #[derive(Debug)]
 pub struct Client {
     stream: BufReader<UnixStream>,
 }
 
 impl Client {
-    /// Calls the owner of the cluster whose `cluster.json` lies in `folder`.
+    /// Connects to the owner of the cluster whose `cluster.json` is in `folder`.
     ///
     /// # Errors
-    /// If nobody serves there.
+    /// If no process is listening, or permission is denied.
     pub fn connect(folder: &Path) -> Result<Client, ClientError> {
         let gone = |source: std::io::Error| {
             let folder = folder.to_owned();
@@ -73,16 +73,16 @@ impl Client {
         self.stream.get_ref().set_read_timeout(Some(timeout))
     }
 
-    /// The process that serves there; none if it is in a container that we cannot look into.
+    /// The server's process ID, or `None` if it is not visible from this PID namespace.
     pub fn owner(&self) -> Option<Pid> {
         let served = getsockopt(self.stream.get_ref(), PeerCredentials).ok()?;
         Some(Pid::from_raw(served.pid())).filter(|pid| pid.as_raw() > 0)
     }
 
-    /// Asks one question.
+    /// Sends one request and waits for the response.
     ///
     /// # Errors
-    /// If no answer comes. A refusal is an answer.
+    /// If no response arrives. A refusal is a response, not an error.
     pub fn ask(&mut self, question: &Question) -> Result<Answer, ClientError> {
         let broken = |error: &dyn std::fmt::Display| ClientError::Broken(error.to_string());
         let mut text = serde_json::to_vec(question).expect("questions are plain data");

@@ -1,7 +1,7 @@
 //! `cluster.json`, which describes a running cluster to other processes.
 //!
-//! It lies in the store folder of the run, with the journal and the control
-//! socket of the owner beside it. `nemesis` reads nothing else.
+//! It is in the run's results directory, next to the journal and the control socket of the cluster's owner (the
+//! process that started it). `nemesis` needs no other configuration.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,9 +17,9 @@ use crate::os::https::Identity;
 
 /// Name of the file.
 pub const FILE_NAME: &str = "cluster.json";
-/// Where to look for it from a project's folder.
+/// Its default path, relative to a project's directory.
 pub const CURRENT: &str = "store/current/cluster.json";
-/// The environment's name for the store, as `workloads` takes it.
+/// The environment variable that names the results directory, as in `workloads`.
 const STORE: &str = "ORDEAL_STORE";
 /// Name of the control socket beside it.
 pub const SOCKET_NAME: &str = "control.sock";
@@ -29,7 +29,7 @@ pub const JOURNAL_NAME: &str = "nemesis.journal";
 /// A running cluster, as its owner describes it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ClusterFile {
-    /// Version of this form: 1.
+    /// The format version: 1.
     pub ordeal: u32,
     /// How the cluster is run.
     pub backend: BackendKind,
@@ -39,10 +39,10 @@ pub struct ClusterFile {
     pub owner: u32,
     /// The nodes, in order.
     pub nodes: Vec<ClusterNode>,
-    /// What the system can be asked.
+    /// The admin requests that the system supports.
     #[serde(default)]
     pub requests: Requests,
-    /// What clients show, where the nodes want certificates.
+    /// The clients' TLS identity, if the nodes require certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<Identity>,
 }
@@ -51,7 +51,7 @@ pub struct ClusterFile {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 pub enum BackendKind {
-    /// In the lab of its owner, who alone can reach it.
+    /// In a lab, which only the owner can reach.
     Lab,
     /// By Docker Compose.
     Docker {
@@ -67,7 +67,7 @@ pub enum BackendKind {
 /// Why a cluster file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterFileError {
-    /// None was found.
+    /// No cluster file was found.
     #[error(
         "no running cluster: looked for {CURRENT} in {0} and its parents, or under ${STORE} if that is set; start one with `workloads up`, or pass --cluster PATH"
     )]
@@ -77,10 +77,10 @@ pub enum ClusterFileError {
     Io {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
-    /// It is not in the form that this version knows.
+    /// It is malformed or has an unsupported version.
     #[error("cluster file {path}: {message}")]
     Malformed {
         /// The file.
@@ -91,7 +91,7 @@ pub enum ClusterFileError {
 }
 
 impl ClusterFile {
-    /// Writes it to `folder`, whole or not at all, and returns its path.
+    /// Writes it atomically to `folder` and returns its path.
     ///
     /// # Errors
     /// If it cannot be written.
@@ -115,7 +115,7 @@ impl ClusterFile {
     /// Reads the file at `path`, or in the folder `path`.
     ///
     /// # Errors
-    /// If it cannot be read, or is not of this form.
+    /// If it cannot be read, is malformed or has an unsupported version.
     pub fn read(path: &Path) -> Result<ClusterFile, ClusterFileError> {
         let path = if path.is_dir() {
             path.join(FILE_NAME)
@@ -141,8 +141,8 @@ impl ClusterFile {
         Ok(file)
     }
 
-    /// The running cluster: that of the store which the environment names, as `workloads` takes it, or, where it names
-    /// none, `store/current/cluster.json` from `folder` upwards.
+    /// Finds the running cluster: under `$ORDEAL_STORE` if that is set, and otherwise at
+    /// `store/current/cluster.json` in `folder` or one of its ancestors.
     ///
     /// # Errors
     /// If there is none, or the first one found cannot be read.
@@ -173,10 +173,10 @@ impl ClusterFile {
         Err(ClusterFileError::None(folder.to_owned()))
     }
 
-    /// An asker that reaches the nodes as the owner does.
+    /// An admin client that uses the same node URLs as the owner.
     ///
     /// # Errors
-    /// If no HTTP client can be made.
+    /// If the HTTP client cannot be created.
     pub fn asker(&self) -> io::Result<AdminClient> {
         let endpoint = |node: &ClusterNode| Endpoint {
             url: node.url.clone(),

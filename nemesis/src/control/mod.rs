@@ -1,8 +1,8 @@
 //! Control of a nemesis from other processes: the control socket and its protocol.
 //!
-//! One nemesis per cluster: it belongs to the process that owns the cluster (in
-//! the lab nobody else can reach it). A question and its answer are one line of
-//! JSON each, over a Unix socket beside `cluster.json` that only its owner may open.
+//! Each cluster has one nemesis, in the process that owns the cluster (no other process can reach a lab). A request
+//! and its response are one line of JSON each, sent over a Unix socket next to `cluster.json` that only the owning
+//! user may open.
 
 pub mod attach;
 mod client;
@@ -27,82 +27,81 @@ use crate::plan::Plan;
 pub use client::{Client, ClientError};
 pub use server::Server;
 
-/// What can be asked.
+/// A request on the control socket.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "lowercase")]
 pub enum Question {
-    /// How is the cluster?
+    /// Report the cluster's status.
     Status,
     /// Apply a fault.
     Apply {
-        /// Which.
+        /// The fault to apply.
         fault: Fault,
-        /// Undo it by itself after so long.
+        /// If set, the fault is undone automatically after this time.
         #[serde(default, rename = "for", skip_serializing_if = "Option::is_none")]
         lasting: Option<Span>,
     },
-    /// What would a fault do?
+    /// Resolve a fault without applying it.
     Preview {
-        /// Which.
+        /// The fault to resolve.
         fault: Fault,
     },
-    /// Can all of a plan be done here?
+    /// Check that the cluster supports every step of a plan.
     Check {
-        /// Which.
+        /// The plan to check.
         plan: Plan,
     },
     /// Undo one fault.
     Undo {
-        /// Which.
+        /// The fault's ID.
         id: FaultId,
     },
-    /// Continue paused nodes.
+    /// Resume paused nodes.
     Resume {
-        /// Which.
+        /// The nodes to resume.
         target: Target,
     },
     /// Undo everything.
     Heal,
 }
 
-/// What is answered.
+/// A response on the control socket.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "answer", rename_all = "lowercase")]
 pub enum Answer {
-    /// To [`Question::Status`].
+    /// Response to [`Question::Status`].
     Status(Status),
-    /// To [`Question::Apply`].
+    /// Response to [`Question::Apply`].
     Applied(Applied),
-    /// To [`Question::Preview`].
+    /// Response to [`Question::Preview`].
     Preview {
-        /// What it would do.
+        /// What the fault would do.
         effect: Effect,
-        /// In words.
+        /// A description of the affected nodes.
         sentence: String,
     },
-    /// To [`Question::Check`]: yes. (No is a refusal that names everything.)
+    /// Response to [`Question::Check`] if the plan is supported. Otherwise a refusal lists every problem.
     Able,
-    /// To [`Question::Undo`].
+    /// Response to [`Question::Undo`].
     Undone(Undone),
-    /// To [`Question::Resume`].
+    /// Response to [`Question::Resume`].
     Resumed {
-        /// What was seen.
+        /// The probes of the resumed nodes.
         seen: Vec<Probe>,
     },
-    /// To [`Question::Heal`].
+    /// Response to [`Question::Heal`].
     Healed(Healed),
-    /// It was not done.
+    /// The request failed.
     Refused {
-        /// Why.
+        /// The error message.
         message: String,
-        /// True if the question made no sense here (an unknown node), false if
-        /// the cluster could not do it.
+        /// True if the request was invalid (an unknown node, for example); false if executing it failed.
         bad_input: bool,
     },
 }
 
-/// A path to `name` in `folder` that is short however deep the folder lies: the
-/// address of a Unix socket has 108 bytes at most.
+/// A short path to `name` in `folder`, valid while the returned file is open. A Unix socket address is limited to
+/// 108 bytes.
 fn short_path(folder: &Path, name: &str) -> std::io::Result<(File, PathBuf)> {
     let folder = File::open(folder)?;
     let path = PathBuf::from(format!("/proc/self/fd/{}/{name}", folder.as_raw_fd()));

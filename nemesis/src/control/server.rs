@@ -15,7 +15,7 @@ use crate::control::cluster_file::SOCKET_NAME;
 use crate::control::{Answer, Question, short_path};
 use crate::injector::{Nemesis, NemesisError};
 
-/// Longest question: a partition of all names there can be is far shorter.
+/// Maximum request size in bytes. Even a partition that names every node is far smaller.
 const LONGEST: u64 = 1 << 20;
 
 /// Serves the control socket until dropped; then the socket is removed.
@@ -29,11 +29,11 @@ pub struct Server {
 }
 
 impl Server {
-    /// Serves `nemesis` on `control.sock` in `folder`. Faults asked for with a
-    /// time of their own are undone by the [`Ticker`](crate::Ticker), so have one.
+    /// Serves `nemesis` on `control.sock` in `folder`. Faults with a duration expire only if a
+    /// [`Ticker`](crate::Ticker) is running.
     ///
     /// # Errors
-    /// If another owner serves there already, or the socket cannot be made.
+    /// If another process is already listening there, or the socket cannot be created.
     pub fn start(folder: &Path, nemesis: Arc<Mutex<Nemesis>>) -> std::io::Result<Server> {
         let (_open, path) = short_path(folder, SOCKET_NAME)?;
         let listener = match UnixListener::bind(&path) {
@@ -45,7 +45,7 @@ impl Server {
                     );
                     return Err(std::io::Error::new(ErrorKind::AddrInUse, message));
                 }
-                // Left by an owner that was killed.
+                // A stale socket, left by an owner that was killed.
                 std::fs::remove_file(&path)?;
                 UnixListener::bind(&path)?
             }
@@ -69,12 +69,12 @@ impl Server {
         })
     }
 
-    /// True while someone is connected.
+    /// True while a client is connected.
     pub fn is_busy(&self) -> bool {
         self.callers.load(Ordering::Acquire) > 0
     }
 
-    /// Where the socket is.
+    /// The socket's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -83,7 +83,7 @@ impl Server {
 impl Drop for Server {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Release);
-        // Wakes the thread, which waits for the next caller.
+        // Wake the thread, which is blocked in `accept`.
         let _ = short_path(&self.folder, SOCKET_NAME).and_then(|(_open, path)| UnixStream::connect(path));
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
@@ -92,7 +92,7 @@ impl Drop for Server {
     }
 }
 
-/// Counts a caller until it is dropped, be it by a panic.
+/// Counts a connected client until dropped, even during a panic.
 struct Calling<'c>(&'c AtomicUsize);
 
 impl Calling<'_> {
@@ -159,7 +159,7 @@ fn serve(caller: &UnixStream, nemesis: &Mutex<Nemesis>) {
     }
 }
 
-/// Does what is asked.
+/// Executes one request.
 pub(super) fn answer(question: &Question, nemesis: &mut Nemesis) -> Answer {
     let answer = match question {
         Question::Status => nemesis.status().map(Answer::Status),

@@ -1,8 +1,8 @@
 //! Watchdog process that heals the cluster if its nemesis dies.
 //!
-//! The lab needs none: it ends with its owner. Containers and other machines, and
-//! the rules in them, do not, so the owner starts a copy of its own program that
-//! waits, at the other end of a pipe, for the owner to say goodbye or to be gone.
+//! The lab needs none, because it stops with its owner. Containers and remote hosts outlive the owner, and so do
+//! their firewall rules. The owner therefore starts a copy of its own executable, which reads a pipe until the
+//! owner dismisses it or dies.
 
 use std::io::{Read, Write};
 use std::os::unix::process::CommandExt;
@@ -16,15 +16,15 @@ use crate::control::attach::{Site, SiteError};
 use crate::injector::journal::Journal;
 use crate::os::current_exe::this_program;
 
-/// Carries the order to be a watchdog.
+/// The environment variable that makes a process a watchdog. It holds an [`Order`] as JSON.
 const ORDER: &str = "NEMESIS_WATCHDOG";
-/// What an owner says that has healed by itself.
+/// The byte that the owner sends to dismiss the watchdog.
 const GOODBYE: u8 = b'.';
-/// How long a machine may take to be reached again, and the dead owner's claims to be freed: healing meets both.
+/// How long to retry healing. Hosts may be unreachable for a while, and the dead owner's locks take time to clear.
 const PATIENCE: Duration = Duration::from_secs(300);
-/// Longest time between two tries.
+/// Maximum backoff between attempts.
 const PAUSE: Duration = Duration::from_secs(2);
-/// Where it says, beside the journal, why it gave up.
+/// The file next to the journal that records why healing failed.
 const LOG: &str = "watchdog.log";
 
 #[derive(Serialize, Deserialize)]
@@ -33,7 +33,7 @@ struct Order {
     journal: PathBuf,
 }
 
-/// A watchdog, as its owner holds it.
+/// The owner's handle to a watchdog process.
 #[derive(Debug)]
 pub struct Watchdog {
     child: Child,
@@ -52,7 +52,7 @@ impl Watchdog {
         };
         let order = serde_json::to_string(&order).expect("an order is plain data");
         let mut command = this_program()?;
-        // A group of its own: a Ctrl-C meant for the owner must not end it.
+        // Use a separate process group, so that a Ctrl-C for the owner does not reach the watchdog.
         command.env(ORDER, order).process_group(0);
         command
             .stdin(Stdio::piped())
@@ -63,7 +63,7 @@ impl Watchdog {
         })
     }
 
-    /// Ends it: the owner has healed, or leaves its faults in force on purpose.
+    /// Stops the watchdog without healing: the owner has healed, or leaves its faults active on purpose.
     pub fn dismiss(mut self) {
         if let Some(mut line) = self.child.stdin.take() {
             let _ = line.write_all(&[GOODBYE]);
@@ -72,15 +72,14 @@ impl Watchdog {
     }
 }
 
-/// If this process was started as a watchdog, is one and returns its exit code;
-/// else returns `None` at once.
+/// Runs the watchdog and returns its exit code, if this process was started as one. Otherwise returns `None`.
 pub fn serve_if_watchdog() -> Option<ExitCode> {
     let order = std::env::var(ORDER).ok()?;
     let Ok(order) = serde_json::from_str::<Order>(&order) else {
         return Some(ExitCode::from(254));
     };
     let mut said = Vec::new();
-    // Ends with the owner, whatever ended it.
+    // The pipe closes when the owner exits, for whatever reason.
     let heard = std::io::stdin().read_to_end(&mut said);
     if heard.is_ok() && said.contains(&GOODBYE) {
         return Some(ExitCode::SUCCESS);
@@ -105,7 +104,7 @@ fn heal(order: &Order) -> bool {
         },
     );
     match healed {
-        // Nothing is left to heal, and the next cluster of its name must not meet these faults.
+        // The cluster is gone. Clear the journal, so that a new cluster of the same name does not inherit its faults.
         _ if order.site.is_gone().unwrap_or(false) => {
             if let Ok((mut journal, entries)) = Journal::open(&order.journal) {
                 entries.iter().for_each(|entry| drop(journal.end(entry.id)));
@@ -121,8 +120,7 @@ fn heal(order: &Order) -> bool {
     }
 }
 
-/// Opens a cluster, as soon as nobody else has it, and heals it, until that is done or
-/// patience runs out; then says what hindered it last.
+/// Opens a cluster and heals it, retrying until that succeeds or `patience` expires. Returns the last error.
 fn heal_within<C, E>(
     patience: Duration,
     mut open: impl FnMut() -> Result<C, E>,
@@ -133,7 +131,7 @@ fn heal_within<C, E>(
     let mut pause = Duration::from_millis(50);
     let mut was_open = false;
     loop {
-        // Closed before the next try: others may want to heal it as well.
+        // Close the cluster between attempts, because another process may want to heal it too.
         let error = match open().map(|mut cluster| heal(&mut cluster)) {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => {
@@ -155,8 +153,8 @@ fn heal_within<C, E>(
 mod tests {
     use super::*;
 
-    /// Opened after so many times busy and healed after so many failures: whether it
-    /// was, and how often each was tried.
+    /// Heals a cluster that is busy `busy` times and fails to heal `failing` times. Returns whether it was healed,
+    /// and the number of attempts to open and to heal it.
     fn tried(patience: Duration, busy: u32, failing: u32) -> (bool, u32, u32) {
         let (mut opens, mut heals) = (0, 0);
         let open = || {
@@ -178,7 +176,7 @@ mod tests {
         assert_eq!(tried(long, 2, 3), (true, 6, 4));
         assert!(!tried(Duration::ZERO, 0, 1000).0);
         assert!(!tried(Duration::ZERO, 1000, 0).0);
-        // What is not busy but gone will not come back.
+        // A permanent error is not retried.
         let gone = heal_within(long, || Err::<(), _>("gone"), |_| false, |()| Ok(()));
         assert_eq!(gone, Err("gone"));
     }

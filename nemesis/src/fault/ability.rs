@@ -4,38 +4,36 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What a backend may or may not be able to do, by the name used in plans,
-/// options and the doctor's table.
+/// A kind of fault that a backend may support, named as in plans, options and the output of `doctor`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Ability {
     /// Cutting links.
     Partition,
-    /// Worsening links in every way: delay, duplication, reordering, corruption, and
-    /// the two below.
+    /// Degrading links in any way: delay, duplication, reordering, corruption, loss and bandwidth limits.
     Links,
-    /// Losing some packets of a link.
+    /// Dropping some of a link's packets.
     Loss,
-    /// Making a link narrow.
+    /// Limiting a link's bandwidth.
     Bandwidth,
     /// SIGKILL and start.
     Kill,
     /// SIGSTOP and SIGCONT.
     Pause,
-    /// Losing what was not synced.
+    /// Discarding unsynced writes.
     PowerFailure,
-    /// Disks that fail, fill up, slow down or rot.
+    /// Disks that fail, fill up, slow down or corrupt data.
     Disk,
     /// Damaging the files of a dead node.
     Damage,
-    /// Wrong wall clocks.
+    /// Skewing wall clocks.
     Clock,
     /// Membership changes.
     Membership,
 }
 
 impl Ability {
-    /// Every ability, in the order of tables.
+    /// Every ability, in display order.
     pub const ALL: [Ability; 11] = [
         Ability::Partition,
         Ability::Links,

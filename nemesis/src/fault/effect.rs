@@ -13,21 +13,21 @@ use crate::fault::node::{NodeId, NodeState, join};
 use crate::fault::target::Target;
 use crate::fault::{ClockFault, Damage, DiskFault, FaultKind, MembershipChange};
 
-/// How the released formats write a hold of fsyncs in [`Effect::disks`]. It is never read back as one: a disk may really
-/// be this slow, so only the fault's kind says that fsyncs are held.
+/// How the released formats represent held fsyncs in [`Effect::disks`]. It is never decoded back: a disk may really
+/// be this slow, so only the fault's kind shows that fsyncs are held.
 pub(crate) const HELD_FSYNC: DiskFault = DiskFault::Slow {
     fsync: Span::from_secs(24 * 60 * 60),
 };
 
-/// A fault with every choice made. It is journalled before it is applied, so
-/// that it can be undone by whoever finds the journal.
+/// A fault with every choice resolved. It is journalled before it is applied, so that any process that opens the
+/// journal can undo it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Effect {
     /// Links that change.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub links: Vec<LinkChange>,
-    /// The links change back and forth with this rhythm.
+    /// If set, the link changes are switched on and off on this cycle.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rhythm: Option<Rhythm>,
     /// Processes that are killed, stopped or restarted.
@@ -39,10 +39,10 @@ pub struct Effect {
     /// Files that are damaged. Their nodes are killed, and stay dead: see `processes`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub damaged: BTreeMap<NodeId, Damage>,
-    /// Clocks that are wrong.
+    /// Clocks that are skewed.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub clocks: BTreeMap<NodeId, ClockFault>,
-    /// Members that come or go.
+    /// Membership changes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub members: BTreeMap<NodeId, MembershipChange>,
 }
@@ -54,21 +54,21 @@ pub struct LinkChange {
     pub from: NodeId,
     /// The receiver.
     pub to: NodeId,
-    /// What befalls the packets.
+    /// What happens to the packets.
     pub link: Link,
 }
 
-/// On and off, over and over, beginning with on.
+/// A repeating on/off cycle that starts with the on phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rhythm {
-    /// Length of the time in which the fault is there.
+    /// How long the fault is on in each cycle.
     pub on: Span,
-    /// Length of the time in which it is not.
+    /// How long the fault is off in each cycle.
     pub off: Span,
 }
 
 impl Rhythm {
-    /// Whether the fault is there this long after it began.
+    /// Whether the fault is on at `elapsed` after its start.
     pub fn is_on(&self, elapsed: Duration) -> bool {
         let period = (self.on.0 + self.off.0).as_nanos().max(1);
         elapsed.as_nanos() % period < self.on.0.as_nanos()
@@ -93,21 +93,21 @@ impl Rhythm {
 pub enum ProcessChange {
     /// Killed; stays dead.
     Kill,
-    /// Stopped.
+    /// Paused with SIGSTOP.
     Pause,
-    /// Killed and started, `after` this long.
+    /// Killed and started again.
     Restart {
-        /// For rolling restarts.
+        /// The delay before this node's restart. Nonzero only in rolling restarts.
         after: Span,
     },
-    /// Killed and started over and over.
+    /// Killed and started repeatedly.
     CrashLoop {
-        /// When it is dead and when not.
+        /// The cycle; the process is dead during the on phase.
         rhythm: Rhythm,
     },
     /// Killed, and what was not synced is lost; stays dead.
     PowerFailure {
-        /// Some sectors that were not synced got to the disk nevertheless.
+        /// Whether some unsynced sectors survive.
         torn: bool,
     },
 }
@@ -162,7 +162,7 @@ impl Effect {
                 )
             }
             FaultKind::Kill { target } => processes(target, ProcessChange::Kill, rng)?,
-            // Who else is hit shows only once the leader is dead.
+            // The second target is known only after the leader is dead.
             FaultKind::KillElection => processes(&Target::Leader, ProcessChange::Kill, rng)?,
             FaultKind::Pause { target } => processes(target, ProcessChange::Pause, rng)?,
             FaultKind::CrashLoop { target, up, down } => {
@@ -215,7 +215,7 @@ impl Effect {
         Ok((effect, sentence))
     }
 
-    /// Adds this effect to the links that are desired, `elapsed` after it began.
+    /// Adds this effect, as it is at `elapsed` after its start, to the desired links in `matrix`.
     pub fn worsen(&self, matrix: &mut LinkMatrix, elapsed: Duration) {
         if self.rhythm.is_some_and(|rhythm| !rhythm.is_on(elapsed)) {
             return;
@@ -225,8 +225,8 @@ impl Effect {
         }
     }
 
-    /// Whether it can make a difference where nodes and links were in such a state: to kill, pause, slow down or cut off
-    /// who is dead is to do nothing, and so is to pause who stands still, or to delay what is cut off.
+    /// Whether it can have any effect, given these node and link states. Killing, pausing, slowing or isolating a
+    /// dead node has none, nor has pausing a paused node or delaying a cut link.
     pub fn can_touch(&self, states: &BTreeMap<NodeId, NodeState>, links: &LinkMatrix) -> bool {
         let living = |node: &NodeId| states.get(node).is_some_and(|state| state.is_alive());
         let strikes = |(node, change): (&NodeId, &ProcessChange)| match change {
@@ -247,8 +247,7 @@ impl Effect {
             })
     }
 
-    /// The state that it wants `node` to be in, `elapsed` after it began; none
-    /// if it does not care.
+    /// The state that it requires of `node` at `elapsed` after its start, if any.
     pub fn wants(&self, node: &NodeId, elapsed: Duration) -> Option<NodeState> {
         let dead = NodeState::Dead {
             asked: true,

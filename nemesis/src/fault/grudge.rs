@@ -1,8 +1,7 @@
 //! Partition shapes, as pure functions from nodes to the links that are cut.
 //!
-//! A *grudge* (Jepsen's word) is the set of directed links over which nothing
-//! gets through. Which nodes stand where is chosen with the caller's random
-//! source, so a seed gives the same partition again.
+//! A *grudge* (Jepsen's term) is the set of directed links that drop every packet. Nodes are assigned to groups with
+//! the caller's random number generator, so the same seed gives the same partition.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,49 +13,48 @@ use serde::{Deserialize, Serialize};
 
 use crate::fault::node::{NodeId, join};
 
-/// How the cluster is taken apart.
+/// How the cluster is divided.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Shape {
-    /// One node, this or a random one, alone.
+    /// Isolates the given node, or a random one.
     One(Option<NodeId>),
-    /// A random group, smaller than half, apart from the rest.
+    /// Separates a random minority from the rest.
     Minority,
-    /// Two groups as equal as can be: of an even number, neither has a majority.
+    /// Two groups as equal in size as possible. With an even number of nodes, neither is a majority.
     Halves,
-    /// The smallest group that is a majority, apart from the rest.
+    /// Separates the smallest possible majority from the rest.
     Majority,
-    /// Every node hears a majority, and no two hear the same one: nodes on a
-    /// ring reach their neighbours. (Jepsen's `majorities-ring`. Of three nodes
-    /// this is only possible one way round: each hears its predecessor.)
+    /// Jepsen's `majorities-ring`: nodes on a ring reach only their neighbours, so that each receives from a
+    /// different majority. With three nodes the ring is one-way: each receives from its predecessor.
     MajoritiesRing,
     /// Two halves that see each other only through one node between them.
     Bridge,
-    /// The leader alone.
+    /// Isolates the leader.
     Leader,
-    /// Each pair of nodes cut with even chances, at least one pair.
+    /// Cuts each pair of nodes with probability 1/2, and at least one pair.
     Random,
-    /// These groups apart from each other. Nodes not named keep all their links.
+    /// Separates these groups from each other. Nodes in no group keep all their links.
     Groups(Vec<Vec<NodeId>>),
 }
 
-/// Whether both directions of a link are cut, or which.
+/// The directions of a link that are cut.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Direction {
     /// Nothing gets through either way.
     #[default]
     Both,
-    /// What the first (isolated) group sends is lost; it still hears the others.
+    /// Packets from the first (isolated) group are dropped; it still receives.
     Out,
-    /// The first (isolated) group hears nothing; what it sends arrives.
+    /// Packets to the first (isolated) group are dropped; it can still send.
     In,
 }
 
-/// Why a shape cannot be laid over these nodes.
+/// Why a shape cannot be applied to these nodes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ShapeError {
-    /// The text names no shape.
+    /// The string is not a shape.
     #[error(
         "{0:?} is not a partition shape: use one [NODE], minority, halves, majority, majorities-ring, bridge, leader, random, or groups like n1,n2/n3,n4,n5"
     )]
@@ -66,10 +64,10 @@ pub enum ShapeError {
     UnknownNode {
         /// The name that was given.
         node: NodeId,
-        /// The names there are.
+        /// The names of the existing nodes.
         known: String,
     },
-    /// A node stands in two groups, or twice in one.
+    /// A node appears in two groups, or twice in one.
     #[error("node {0} is named twice: a node belongs to one group")]
     Overlap(NodeId),
     /// The shape needs more nodes.
@@ -79,18 +77,18 @@ pub enum ShapeError {
         shape: Shape,
         /// How many nodes it needs.
         needs: usize,
-        /// How many there are.
+        /// How many nodes the cluster has.
         nodes: usize,
     },
-    /// No node is known to lead right now.
+    /// No leader is currently known.
     #[error("no node reports a leader: try again, or name a node")]
     NoLeader,
-    /// It would change nothing.
+    /// The fault would have no effect.
     #[error("this fault would have no effect: {0}")]
     Nothing(&'static str),
 }
 
-/// The directed links that are cut, and in which groups that leaves the nodes.
+/// The directed links that are cut, and a description of the resulting groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grudge {
     /// Cut links: nothing gets from the first node to the second.
@@ -99,7 +97,7 @@ pub struct Grudge {
     pub sentence: String,
 }
 
-/// Lays `shape` over `nodes`. `leader` is who leads now, where known.
+/// Applies `shape` to `nodes`. `leader` is the current leader, if known.
 ///
 /// # Errors
 /// A [`ShapeError`] if the shape names unknown or overlapping nodes, needs more
@@ -150,7 +148,7 @@ fn alone(nodes: &[NodeId], node: &NodeId) -> Result<Vec<Vec<NodeId>>, ShapeError
     Ok(vec![vec![node.clone()], rest])
 }
 
-/// Every named node exists and is named once.
+/// Checks that every named node exists and appears only once.
 pub(crate) fn check_groups(groups: &[Vec<NodeId>], nodes: &[NodeId]) -> Result<(), ShapeError> {
     let mut seen = BTreeSet::new();
     for node in groups.iter().flatten() {
@@ -167,7 +165,7 @@ pub(crate) fn check_groups(groups: &[Vec<NodeId>], nodes: &[NodeId]) -> Result<(
     Ok(())
 }
 
-/// Cuts the link from `a` to `b` as the direction says, `a` being on the first side.
+/// Cuts the links between `a` and `b` in `direction`. `a` is in the first group.
 fn cut(cuts: &mut BTreeSet<(NodeId, NodeId)>, a: &NodeId, b: &NodeId, direction: Direction) {
     if direction != Direction::In {
         cuts.insert((a.clone(), b.clone()));
@@ -200,7 +198,7 @@ fn apart(groups: &[Vec<NodeId>], direction: Direction) -> Grudge {
     }
 }
 
-/// Nodes on a ring hear their neighbours up to the distance that makes a majority.
+/// Each node on the ring receives from just enough neighbours to form a majority.
 fn ring(ring: &[NodeId], direction: Direction) -> Grudge {
     let n = ring.len();
     let reach = (n / 2).div_ceil(2);
@@ -212,8 +210,8 @@ fn ring(ring: &[NodeId], direction: Direction) -> Grudge {
                 3 => ahead <= 1,
                 _ => ahead.min(n - ahead) <= reach,
             };
-            // One way: of two nodes out of reach, only the link that points
-            // forward on the ring is cut, so each still hears a majority.
+            // For a one-way cut between two distant nodes, cut only the link that points forward on the ring (backward
+            // for `In`). Each node still receives from a majority.
             let forward = ahead * 2 < n || (ahead * 2 == n && i < j);
             let pointed = match direction {
                 Direction::Both => true,
@@ -360,7 +358,7 @@ mod tests {
         .expect("it fits")
     }
 
-    /// The nodes that each node hears, itself included.
+    /// The nodes that each node receives from, including itself.
     fn heard(grudge: &Grudge, n: usize) -> Vec<BTreeSet<NodeId>> {
         let hears = |to: &NodeId| {
             nodes(n)

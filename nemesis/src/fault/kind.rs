@@ -134,7 +134,7 @@ pub enum FaultKind {
     },
 }
 
-/// The `target` of a kind, borrowed as the kind is.
+/// The `target` of a kind, as a shared or mutable reference to match `$kind`.
 macro_rules! target_of {
     ($kind:expr) => {
         match $kind {
@@ -221,7 +221,7 @@ impl FaultKind {
         Some(name)
     }
 
-    /// What a backend must be able to do for it.
+    /// The backend ability that it requires.
     pub fn needs(&self) -> Ability {
         match self {
             Self::Partition { .. } | Self::Flap { .. } => Ability::Partition,
@@ -235,7 +235,7 @@ impl FaultKind {
             Self::Disk { .. } | Self::HoldFsync { .. } => Ability::Disk,
             Self::Damage { .. } => Ability::Damage,
             Self::Clock { .. } => Ability::Clock,
-            // The system performs both, and the backend neither.
+            // The system under test performs both of these, not the backend.
             Self::Membership { .. } | Self::Action { .. } => Ability::Membership,
         }
     }
@@ -308,7 +308,7 @@ impl FaultKind {
         self.lasting() == Lasting::Isolating
     }
 
-    /// Why it would change nothing, if that is so.
+    /// The reason why it would have no effect, if any.
     pub(crate) fn is_nothing(&self) -> Option<&'static str> {
         const SAME_CLOCK: &str = "it leaves the clock unchanged";
         const NO_BITS: &str = "it flips no bits";

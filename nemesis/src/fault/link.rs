@@ -21,7 +21,7 @@ impl Probability {
     /// Always.
     pub const ALWAYS: Probability = Probability(1.0);
 
-    /// The probability `value`, if it is one.
+    /// Returns `None` unless `value` is from 0 to 1.
     pub fn new(value: f64) -> Option<Probability> {
         (0.0..=1.0).contains(&value).then_some(Probability(value))
     }
@@ -31,7 +31,7 @@ impl Probability {
         self.0
     }
 
-    /// At least one of two independent things happens.
+    /// The probability that at least one of two independent events happens.
     pub(crate) fn or(self, other: Probability) -> Probability {
         Probability((1.0 - (1.0 - self.0) * (1.0 - other.0)).clamp(0.0, 1.0))
     }
@@ -71,8 +71,7 @@ impl FromStr for Probability {
 
 impl fmt::Display for Probability {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Six digits of a percentage are finer than any link; rounding keeps
-        // 0.07 from printing as 7.000000000000001%.
+        // Round to six decimal places, so that 0.07 does not print as 7.000000000000001%.
         write!(f, "{}%", (self.0 * 1e8).round() / 1e6)
     }
 }
@@ -86,11 +85,11 @@ pub enum Distribution {
     Uniform,
     /// Normal with jitter as its standard deviation, never below zero.
     Normal,
-    /// A long tail: most delays a little under the mean, a few many jitters above.
+    /// Long-tailed: most delays are a little under the mean, and a few exceed it by many times the jitter.
     Pareto,
 }
 
-/// Time that each packet of a link takes longer.
+/// Extra latency for each packet on a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delay {
     /// Mean delay.
@@ -115,31 +114,30 @@ impl Delay {
     }
 }
 
-/// What befalls the packets from one node to another. The default is a good link.
+/// What happens to the packets from one node to another. The default is a healthy link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Link {
     /// Nothing gets through.
     #[serde(skip_serializing_if = "is_false")]
     pub cut: bool,
-    /// Each packet is late.
+    /// Extra latency for each packet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delay: Option<Delay>,
-    /// Share of packets that vanish.
+    /// Fraction of packets that are dropped.
     #[serde(skip_serializing_if = "is_never")]
     pub loss: Probability,
-    /// Share of packets that arrive twice.
+    /// Fraction of packets that are duplicated.
     #[serde(skip_serializing_if = "is_never")]
     pub duplicate: Probability,
-    /// Share of packets that overtake those sent before them: they skip the
-    /// delay. Without it a delayed link keeps its order, as a real path mostly does.
+    /// Fraction of packets that skip the delay and overtake earlier ones. Otherwise a delayed link preserves order,
+    /// as real networks mostly do.
     #[serde(skip_serializing_if = "is_never")]
     pub reorder: Probability,
-    /// Share of packets in which one bit is flipped; the receiver's checksum
-    /// then throws nearly all of them away.
+    /// Fraction of packets in which one bit is flipped. The receiver's checksum rejects nearly all of them.
     #[serde(skip_serializing_if = "is_never")]
     pub corrupt: Probability,
-    /// Bits per second that fit through; what exceeds a short queue is dropped.
+    /// Bandwidth limit in bits per second. Packets that overflow a short queue are dropped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<u64>,
 }
@@ -153,7 +151,7 @@ fn is_never(value: &Probability) -> bool {
 }
 
 impl Link {
-    /// A link through which nothing gets.
+    /// A link that drops every packet.
     pub const CUT: Link = Link {
         cut: true,
         delay: None,
@@ -169,7 +167,7 @@ impl Link {
         *self == Link::default()
     }
 
-    /// What a backend must be able to do for it.
+    /// The backend ability that it requires.
     pub fn needs(&self) -> Ability {
         let Link {
             delay,
@@ -190,7 +188,7 @@ impl Link {
         }
     }
 
-    /// What befalls the packets, in one word.
+    /// The name of its fault family, such as `delay` or `loss`.
     pub(crate) fn family(&self) -> &'static str {
         let never = |share: Probability| share == Probability::NEVER;
         match self {
@@ -205,8 +203,8 @@ impl Link {
         }
     }
 
-    /// The link under both faults at once: delays add, the narrower bandwidth
-    /// counts, and chances combine as those of independent accidents.
+    /// Combines two faults on one link: delays add up, the lower bandwidth applies, and probabilities combine as
+    /// independent events.
     pub fn and(&self, other: &Link) -> Link {
         Link {
             cut: self.cut || other.cut,
@@ -312,11 +310,10 @@ impl fmt::Display for Bandwidth {
     }
 }
 
-/// The state of every link of a cluster: one full matrix, so that applying it
-/// leaves no question about what was there before.
+/// The state of every link in a cluster. The matrix is complete, so the result of applying it does not depend on
+/// the previous state.
 ///
-/// Invariants: a square over a fixed list of distinct nodes; a node's link to
-/// itself is good.
+/// Invariants: it is square, over a fixed list of distinct nodes; a node's link to itself is healthy.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LinkMatrix {
     nodes: Vec<NodeId>,
@@ -324,7 +321,7 @@ pub struct LinkMatrix {
 }
 
 impl LinkMatrix {
-    /// Every link of `nodes` good.
+    /// A matrix in which every link between `nodes` is healthy.
     ///
     /// # Panics
     /// If a node is named twice.
@@ -343,7 +340,7 @@ impl LinkMatrix {
         &self.nodes
     }
 
-    /// Place of `node` among the nodes.
+    /// The row and column index of `node`.
     pub fn index_of(&self, node: &NodeId) -> Option<usize> {
         self.nodes.iter().position(|other| other == node)
     }
@@ -375,7 +372,7 @@ impl LinkMatrix {
         self.links.iter().all(Link::is_good)
     }
 
-    /// The links that are not good.
+    /// The links that are cut or degraded.
     pub fn worsened(&self) -> impl Iterator<Item = (&NodeId, &NodeId, &Link)> {
         self.pairs().filter(|(_, _, link)| !link.is_good())
     }
@@ -389,7 +386,7 @@ impl LinkMatrix {
     }
 }
 
-/// One link with its ends, as it stands in files.
+/// The serialized form of one link and its endpoints.
 #[derive(Serialize, Deserialize)]
 struct Entry {
     from: NodeId,

@@ -1,4 +1,4 @@
-//! What a power failure took from a node's disk.
+//! The data that a node's disk lost in a power failure.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -29,9 +29,9 @@ pub enum Loss {
     Writes,
     /// Some sectors of the writes since its last sync are gone, and others survived.
     Torn,
-    /// Writes are gone whose sync had failed. Later syncs succeeded without them.
+    /// Writes were lost because their sync failed. Later syncs succeeded without them.
     FailedSync,
-    /// It was synced under this earlier path, which it has again.
+    /// A rename was lost: the file is back at this earlier path, under which it was synced.
     Rename(PathBuf),
     /// It was synced under an earlier path that now names another file, and so it is missing.
     Name,

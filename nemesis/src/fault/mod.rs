@@ -35,29 +35,29 @@ use crate::fault::link::Probability;
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum DiskFault {
-    /// Every write that needs room fails with ENOSPC.
+    /// Every write that needs space fails with ENOSPC.
     Full,
-    /// These calls fail with EIO, with this probability each.
+    /// Calls fail at random with EIO.
     Errors {
-        /// `read`.
+        /// Probability that a `read` fails.
         #[serde(default)]
         read: Probability,
-        /// `write`, and whatever else changes a file or a name.
+        /// Probability that a `write`, or any other call that changes a file or a name, fails.
         #[serde(default)]
         write: Probability,
-        /// `fsync` and `fdatasync`.
+        /// Probability that an `fsync` or `fdatasync` fails.
         #[serde(default)]
         fsync: Probability,
     },
-    /// Each fsync takes this much longer.
+    /// Fsyncs are slow.
     Slow {
-        /// How much.
+        /// Extra latency of each fsync.
         fsync: Span,
     },
-    /// Random bits of the node's files are flipped, on disk and in cache. There
-    /// is no undo: the node must notice.
+    /// Random bits of the node's files are flipped, on disk and in the cache. This cannot be undone: the node must
+    /// detect it.
     BitFlip {
-        /// How many.
+        /// Number of bits to flip.
         bits: u32,
     },
 }
@@ -73,37 +73,37 @@ impl DiskFault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Damage {
-    /// One file loses its last bytes (all, if it has no more).
+    /// One file loses its last bytes. A shorter file becomes empty.
     Truncate {
-        /// How many.
+        /// Number of bytes to remove.
         bytes: u64,
     },
     /// Random bits of the files are flipped.
     BitFlip {
-        /// How many.
+        /// Number of bits to flip.
         bits: u32,
     },
 }
 
-/// How a wall clock is wrong.
+/// How a wall clock is skewed.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum ClockFault {
-    /// It is off by this much.
+    /// The clock is shifted by a fixed offset.
     Jump {
         /// Milliseconds ahead (or behind, if negative) of the true time.
         offset_ms: i64,
     },
-    /// It runs at another speed from now on.
+    /// The clock runs faster or slower.
     Rate {
-        /// Clock seconds per second; 1 is a good clock.
+        /// Clock seconds per real second; 1 is a correct clock.
         rate: f64,
     },
-    /// It jumps forth and back.
+    /// The clock alternates between an offset and the true time.
     Strobe {
-        /// Milliseconds it is off in every other period.
+        /// The offset in milliseconds, applied in every other period.
         offset_ms: i64,
-        /// Length of a period.
+        /// Time between switches.
         period: Span,
     },
 }
@@ -112,13 +112,13 @@ pub enum ClockFault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MembershipChange {
-    /// Make it a member.
+    /// Add the node to the cluster.
     Add,
-    /// Make it a member no longer.
+    /// Remove the node from the cluster.
     Remove,
-    /// Hand leadership to it.
+    /// Transfer leadership to the node.
     Transfer,
-    /// Remove it, throw its data away, and add it as a new machine.
+    /// Remove the node, wipe its data, and add it back as a new member.
     Replace,
 }
 

@@ -6,21 +6,21 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// Name of a node, as the cluster's owner chose it: `n1`, `n2`, ...
+/// Name of a node: `n1`, `n2`, ...
 ///
-/// Letters, digits, `-`, `_` and `.` only, so that a name can stand in a
-/// partition (`n1,n2/n3`), in a file name and in a command line unquoted.
+/// Only letters, digits, `-`, `_` and `.` are allowed, so that a name can appear unquoted in a partition
+/// (`n1,n2/n3`), a file name or a command line.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct NodeId(String);
 
 impl NodeId {
-    /// The `number`th node of a cluster with the usual names, counted from 1.
+    /// The default name of the `number`th node, counted from 1.
     pub fn numbered(number: usize) -> NodeId {
         NodeId(format!("n{number}"))
     }
 
-    /// A name that may hold any character, and so be that of no node.
+    /// Skips validation, so the result can be a name that no real node has.
     pub(super) fn unchecked(name: String) -> NodeId {
         NodeId(name)
     }
@@ -31,7 +31,7 @@ impl NodeId {
     }
 }
 
-/// A node's name holds a character that it must not, or none at all.
+/// A node name is empty or contains an invalid character.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a node name: use letters, digits, '-', '_' and '.'")]
 pub struct BadNodeName(String);
@@ -73,11 +73,11 @@ impl fmt::Display for NodeId {
 pub struct ClusterNode {
     /// Its name.
     pub id: NodeId,
-    /// Its address among the nodes.
+    /// The address at which the other nodes reach it.
     pub address: String,
-    /// Its base URL for the owner of the cluster (in the lab, from inside).
+    /// Its base URL for the process that owns the cluster. In the lab, it works only inside the lab.
     pub url: String,
-    /// Its base URL for everyone else on this machine, if it has one.
+    /// Its base URL for other processes on this machine, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host_url: Option<String>,
     /// Its log file, if it has one.
@@ -85,20 +85,19 @@ pub struct ClusterNode {
     pub log: Option<PathBuf>,
 }
 
-/// What a node's process is doing, read back from the system and not from what
-/// was asked for.
+/// The observed state of a node's process, which may differ from the desired state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "lowercase")]
 pub enum NodeState {
-    /// It runs.
+    /// The process is running.
     Running,
     /// It is stopped by SIGSTOP and holds its memory, files and sockets.
     Paused,
-    /// It has ended, or was never started.
+    /// The process has exited, or was never started.
     Dead {
-        /// True if its end was asked of us; false is a crash, and evidence.
+        /// True if it was stopped on purpose; false if it crashed.
         asked: bool,
-        /// How it ended, where that is known.
+        /// Its exit status, if known.
         status: Option<EndStatus>,
     },
 }
@@ -109,7 +108,7 @@ impl NodeState {
         matches!(self, NodeState::Running | NodeState::Paused)
     }
 
-    /// How it ended, if it is dead and that is known.
+    /// The exit status, if the process is dead and its status is known.
     pub fn end_status(self) -> Option<EndStatus> {
         match self {
             NodeState::Dead { status, .. } => status,
@@ -117,7 +116,7 @@ impl NodeState {
         }
     }
 
-    /// True for a process that ended without being told to.
+    /// True for a process that exited unexpectedly.
     pub fn has_crashed(self) -> bool {
         matches!(self, NodeState::Dead { asked: false, .. })
     }
@@ -149,7 +148,7 @@ impl fmt::Display for NodeState {
 pub enum EndStatus {
     /// It exited with this code.
     Exited(i32),
-    /// This signal ended it.
+    /// It was terminated by this signal.
     Signaled(i32),
 }
 
@@ -165,7 +164,7 @@ impl fmt::Display for EndStatus {
     }
 }
 
-/// Names joined as people write them: `n1, n2, n3`.
+/// Joins names with commas: `n1, n2, n3`.
 pub(crate) fn join<'a>(nodes: impl IntoIterator<Item = &'a NodeId>) -> String {
     nodes
         .into_iter()

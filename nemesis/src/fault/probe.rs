@@ -13,23 +13,23 @@ use crate::fault::node::{NodeId, NodeState};
 pub enum Probe {
     /// Packets were sent over a link.
     Link(LinkProbe),
-    /// A process was looked at.
+    /// The state of a process was read.
     Process {
-        /// Whose.
+        /// The probed node.
         node: NodeId,
-        /// What it was seen doing.
+        /// The observed state.
         #[serde(flatten)]
         seen: NodeState,
-        /// True if that is what was wanted.
+        /// True if the observed state is the expected one.
         as_wanted: bool,
     },
-    /// Something else was tried: a disk, a clock, a membership list.
+    /// Any other check, such as of a disk, a clock or a membership list.
     Trial {
-        /// Whose.
+        /// The probed node.
         node: NodeId,
-        /// What was tried and what came of it.
+        /// A description of the check and its result.
         seen: String,
-        /// True if that is what was wanted.
+        /// True if the result is the expected one.
         as_wanted: bool,
     },
 }
@@ -45,7 +45,7 @@ impl Probe {
         }
     }
 
-    /// True if what was seen is what was wanted.
+    /// True if the observation is the expected one.
     pub fn as_wanted(&self) -> bool {
         match self {
             Probe::Link(probe) => probe.as_wanted,
@@ -54,30 +54,29 @@ impl Probe {
     }
 }
 
-/// What became of packets sent over one link to see how it fares.
+/// The result of sending test packets over one link.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LinkProbe {
     /// The sender.
     pub from: NodeId,
     /// The receiver.
     pub to: NodeId,
-    /// How the link was meant to be.
+    /// The desired state of the link.
     pub wanted: Link,
     /// Packets sent.
     pub sent: u32,
     /// Packets that arrived, duplicates not counted.
     pub arrived: u32,
-    /// Mean time of those that arrived, in microseconds.
+    /// Mean latency of the packets that arrived, in microseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mean_us: Option<u64>,
-    /// Bits a second at which they came through, where the link is meant to be narrow.
+    /// Measured throughput in bits per second, if the link has a bandwidth limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rate: Option<u64>,
-    /// Packets of any kind that the link is known to have stopped since it was
-    /// last changed, where the backend counts them.
+    /// Packets of any kind that the link has dropped since it last changed, if the backend counts them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<u64>,
-    /// True if the link behaves as wanted.
+    /// True if the link behaves as expected.
     pub as_wanted: bool,
 }
 

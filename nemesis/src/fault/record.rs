@@ -21,7 +21,7 @@ impl fmt::Display for FaultId {
     }
 }
 
-/// Something that happened to the cluster by our hand, or in spite of it.
+/// An event in the cluster: a fault applied or undone, a node exit, or a failure of the nemesis.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "lowercase")]
 pub enum Record {
@@ -29,128 +29,125 @@ pub enum Record {
     Applied(Applied),
     /// A fault was undone.
     Undone(Undone),
-    /// A node died without being told to.
+    /// A node exited unexpectedly.
     Crashed {
-        /// Which.
+        /// The node that exited.
         node: NodeId,
-        /// How, where that is known.
+        /// Its exit status, if known.
         status: Option<EndStatus>,
     },
-    /// A node ended for something that was done to it, as it may. It is started again when that is over.
+    /// A node exited during a fault that allows it to. It is restarted when the fault is over.
     Ended {
-        /// Which.
+        /// The node that exited.
         node: NodeId,
-        /// How, where that is known.
+        /// Its exit status, if known.
         status: Option<EndStatus>,
-        /// What was done to it.
+        /// Why the exit is allowed.
         reason: String,
-        /// Whether that is certainly why. Where its files were damaged, it may have died of anything else.
+        /// Whether the fault is certainly the cause. A node with damaged files may have exited for another reason.
         certain: bool,
     },
-    /// Something that had to be done between faults (an expiry, the next turn of
-    /// a flapping link, rules laid again) could not be done.
+    /// Background work failed: expiring a fault, toggling a flapping link, or reapplying rules.
     Trouble {
-        /// What and why.
+        /// What failed, and why.
         message: String,
     },
 }
 
 impl Record {
-    /// What is said of a node that [ended](Record::Ended).
+    /// The message for an [allowed exit](Record::Ended).
     pub fn as_it_may(node: &NodeId, status: Option<EndStatus>, reason: &str) -> String {
         let how = status.map_or_else(String::new, |status| format!(" with {status}"));
         format!("{node} exited{how}, which is allowed because {reason}")
     }
 }
 
-/// A fault, applied and looked at.
+/// A fault that was applied, with the result of verifying it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Applied {
-    /// The number by which to undo it.
+    /// The ID to undo it with.
     pub id: FaultId,
-    /// What was asked for.
+    /// The requested fault.
     pub fault: Fault,
-    /// Whom it hit: `n1, n2 | n3, n4, n5`.
+    /// The affected nodes: `n1, n2 | n3, n4, n5`.
     pub description: String,
-    /// What it means for each link, process, disk and clock.
+    /// The changes to each link, process, disk and clock.
     pub effect: Effect,
-    /// What was seen when looking whether it is there.
+    /// The probes that verified the fault.
     pub seen: Vec<Probe>,
-    /// True if everything looked at was as the fault wants it, and somebody was there to feel it.
+    /// True if the fault took effect: every probe matched, and it was not [idle](Self::idle).
     pub bit: bool,
-    /// True if all whom it aims at were dead already.
+    /// True if all its targets were already dead, paused or cut off.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub idle: bool,
     /// True if nothing remains to be undone (a restart).
     pub over: bool,
-    /// How long ago it struck, in milliseconds: it is told of once it was looked at.
+    /// Milliseconds between the injection and this record, which is made after verification.
     #[serde(default)]
     pub took_ms: u64,
 }
 
-/// A fault, undone and looked at.
+/// A fault that was undone, with the result of verifying that.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Undone {
-    /// Its number.
+    /// The fault's ID.
     pub id: FaultId,
-    /// What it was.
+    /// The fault that was undone.
     pub fault: Fault,
-    /// Whom it had hit.
+    /// The nodes that it had affected.
     pub description: String,
-    /// What was seen when looking whether it is gone.
+    /// The probes that verified the undo.
     pub seen: Vec<Probe>,
-    /// True if everything looked at was as it should be without it. (Other
-    /// faults may still be in force: "should be" includes them.)
+    /// True if every probe matched the expected state, which includes the faults that are still active.
     pub healed: bool,
 }
 
-/// All faults undone and the whole cluster looked at.
+/// The result of undoing all faults and verifying the whole cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Healed {
-    /// What was undone.
+    /// The faults that were undone.
     pub undone: Vec<Undone>,
-    /// Every link and every process.
+    /// Probes of every link and every process.
     pub seen: Vec<Probe>,
-    /// True if every link carries packets and every node that we had taken down
-    /// or stopped runs again.
+    /// True if every link carries packets and every node that the nemesis killed or paused is running again.
     pub healed: bool,
 }
 
-/// The cluster at a glance.
+/// A snapshot of the cluster's state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Status {
-    /// `lab`, `docker`.
+    /// The backend's name, such as `lab` or `docker`.
     pub backend: String,
-    /// Who leads, where the cluster says so.
+    /// The leader, if the cluster reports one.
     pub leader: Option<NodeId>,
-    /// Each node and what its process is doing.
+    /// The process state of each node.
     pub nodes: Vec<(NodeId, NodeState)>,
-    /// How each link is meant to be.
+    /// The desired state of each link.
     pub links: LinkMatrix,
-    /// What became of packets sent over every link just now.
+    /// A fresh probe of every link.
     pub reach: Vec<LinkProbe>,
-    /// The faults in force.
+    /// The active faults.
     pub faults: Vec<InForce>,
 }
 
-/// A fault in force.
+/// An active fault.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct InForce {
-    /// Its number.
+    /// The fault's ID.
     pub id: FaultId,
-    /// What it is.
+    /// The requested fault.
     pub fault: Fault,
-    /// Whom it hits.
+    /// The affected nodes.
     pub description: String,
     /// Milliseconds since it was applied, or since it was found in the journal.
     pub since_ms: u64,
-    /// Milliseconds until it is undone by itself, if it will be.
+    /// Milliseconds until it expires, if it has a duration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_ms: Option<u64>,
 }
 
 impl Applied {
-    /// Nothing if it bit; else how it did not.
+    /// A suffix for messages that says the fault had no effect. Empty if it took effect.
     pub fn doubt(&self) -> &'static str {
         match (self.bit, self.idle) {
             (true, _) => "",

@@ -1,8 +1,8 @@
 //! The adapter between [`FaultSpec`] and the released [`Fault`], whose variants are frozen.
 //!
-//! Released records and signatures hold a [`Fault`]. One that has no variant there is given to them as the variant that
-//! is scheduled like it, with a target that no node can have: its label, a space and its JSON. Only this file knows that,
-//! and no other file matches on a [`Fault`]. In JSON and in messages every fault appears as itself.
+//! Released records and signatures hold a [`Fault`]. A newer fault with no variant there is encoded as the variant that
+//! is scheduled the same way, with a target that is not a valid node name: its label, a space and its JSON. Only this
+//! file knows the encoding, and no other file matches on a [`Fault`]. JSON and messages show the decoded fault.
 
 use std::fmt;
 
@@ -31,19 +31,19 @@ use super::{Ability, ClockFault, Damage, DiskFault, MembershipChange};
     deny_unknown_fields
 )]
 pub enum Fault {
-    /// Links cut. Undone by opening them.
+    /// Cuts links. Undone by restoring them.
     Partition {
-        /// How the cluster is taken apart.
+        /// How the cluster is divided.
         shape: Shape,
-        /// Both directions of each link, or one.
+        /// The directions of each link that are cut.
         #[serde(default)]
         direction: Direction,
     },
-    /// A partition that comes and goes. Undone by opening the links for good.
+    /// Cuts and restores links repeatedly. Undone by leaving them restored.
     Flap {
-        /// How the cluster is taken apart.
+        /// How the cluster is divided.
         shape: Shape,
-        /// Both directions of each link, or one.
+        /// The directions of each link that are cut.
         #[serde(default)]
         direction: Direction,
         /// How long the links stay cut each time.
@@ -51,15 +51,15 @@ pub enum Fault {
         /// How long they stay open in between.
         up: Span,
     },
-    /// Links that still work, badly. Undone by making them good again.
+    /// Degrades links. Undone by restoring them.
     Links {
-        /// Senders; each link from one of these ...
+        /// The senders.
         from: Target,
-        /// ... to one of these other nodes is worsened.
+        /// The receivers.
         to: Target,
         /// What happens to the packets.
         link: Link,
-        /// The links the other way as well.
+        /// Whether the opposite direction is degraded too.
         #[serde(default)]
         both: bool,
     },
@@ -68,23 +68,22 @@ pub enum Fault {
         /// The nodes that it targets.
         target: Target,
     },
-    /// SIGKILL to the leader, and then to whoever is first seen to stand for
-    /// election or to lead in its place. Both stay dead. Undone by starting them.
+    /// Kills the leader, and then the first node that becomes a candidate or the leader. Undone by starting both.
     KillElection,
     /// SIGSTOP. Undone by SIGCONT.
     Pause {
         /// The nodes that it targets.
         target: Target,
     },
-    /// SIGKILL and started again at once. Nothing is left to undo.
+    /// Sends SIGKILL and starts the nodes again at once. Nothing is left to undo.
     Restart {
         /// The nodes that it targets.
         target: Target,
-        /// One after the other, each this long after the last, instead of all at once.
+        /// The time between two nodes; by default all restart together.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         rolling: Option<Span>,
     },
-    /// Killed and started again, over and over. Undone by leaving it running.
+    /// Kills and starts nodes repeatedly. Undone by leaving them running.
     CrashLoop {
         /// The nodes that it targets.
         target: Target,
@@ -98,7 +97,7 @@ pub enum Fault {
     PowerFailure {
         /// The nodes that it targets.
         target: Target,
-        /// Of the writes not yet synced, some 512-byte sectors did reach the disk.
+        /// Whether some 512-byte sectors of the unsynced writes survive.
         #[serde(default)]
         torn: bool,
     },
@@ -106,30 +105,29 @@ pub enum Fault {
     Disk {
         /// The nodes that it targets.
         target: Target,
-        /// What happens to them.
+        /// What their disks do.
         disk: DiskFault,
     },
-    /// SIGKILL, and the node's files are damaged while it is dead, by plain file
-    /// operations. Undone by starting it; the damage stays, for the node to notice.
+    /// Kills nodes and damages their files with ordinary file operations. Undone by starting them; the damage
+    /// stays, and the nodes should detect it.
     Damage {
         /// The nodes that it targets.
         target: Target,
-        /// What happens to them.
+        /// The kind of damage.
         damage: Damage,
     },
-    /// The wall clock is wrong. Undone by setting it right.
+    /// Skews wall clocks. Undone by resetting them.
     Clock {
         /// The nodes that it targets.
         target: Target,
-        /// What happens to them.
+        /// How their clocks are skewed.
         clock: ClockFault,
     },
-    /// The cluster's membership is changed by its own requests. Undone by the
-    /// opposite request.
+    /// Changes the membership through the cluster's admin API. Undone by the opposite request.
     Membership {
         /// The nodes that it targets.
         target: Target,
-        /// What happens to them.
+        /// The membership change.
         change: MembershipChange,
     },
 }
@@ -149,17 +147,17 @@ pub enum ExtendedFault {
     },
     /// Like [`Fault::Damage`], but only to the files that match a pattern.
     Damage {
-        /// Whose files.
+        /// The nodes whose files are damaged.
         target: Target,
         /// How they are damaged.
         damage: Damage,
-        /// Which files.
+        /// The files to choose from.
         files: FilePattern,
     },
     /// Every fsync waits until the fault is undone, and is then performed. Under load, `workloads` cuts the power if a
     /// write is acknowledged meanwhile.
     HoldFsync {
-        /// Whose fsyncs.
+        /// The nodes whose fsyncs wait.
         target: Target,
     },
 }
@@ -264,7 +262,7 @@ impl Fault {
         self.spec().kind.needs()
     }
 
-    /// Why it would change nothing, if that is so.
+    /// The reason why it would have no effect, if any.
     pub fn is_nothing(&self) -> Option<&'static str> {
         self.spec().kind.is_nothing()
     }
@@ -390,7 +388,7 @@ impl fmt::Display for ExtendedFault {
     }
 }
 
-// The derived functions stay inherent ones: see `remote` at the type.
+// `remote = "Self"` on the type makes the derived functions inherent, so the traits are implemented here.
 impl Serialize for Fault {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.spec().serialize(serializer)

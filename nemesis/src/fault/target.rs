@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::fault::grudge::{ShapeError, check_groups};
 use crate::fault::node::NodeId;
 
-/// The nodes that a fault hits, before anyone knows which they are.
+/// Selects the nodes that a fault targets. It is resolved to names when the fault is injected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Target {
@@ -20,18 +20,18 @@ pub enum Target {
     One,
     /// A random group smaller than half, at least one node.
     Minority,
-    /// A random group that is just a majority.
+    /// A random majority of the smallest size.
     Majority,
     /// Every node.
     All,
-    /// Who leads when the fault strikes.
+    /// The leader at the time of injection.
     Leader,
-    /// Everyone but the leader.
+    /// Every node except the leader.
     Followers,
 }
 
 impl Target {
-    /// The nodes it means now, in the order of `nodes`.
+    /// The nodes that it selects now. Named nodes keep their order; others are in the order of `nodes`.
     ///
     /// # Errors
     /// If it names a node that does not exist or one twice, or needs a leader
@@ -70,13 +70,13 @@ impl Target {
         })
     }
 
-    /// True if it can only be resolved by asking the cluster who leads.
+    /// True if resolving it requires the current leader.
     pub fn needs_leader(&self) -> bool {
         matches!(self, Target::Leader | Target::Followers)
     }
 }
 
-/// The text names no target.
+/// The string is not a target.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a target: use node names (n1,n3), or one, minority, majority, all, leader, followers")]
 pub struct BadTarget(String);

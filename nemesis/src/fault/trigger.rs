@@ -154,7 +154,7 @@ impl Trigger {
         Target::Named(vec![NodeId::unchecked(OTHERS.to_owned())])
     }
 
-    /// A fault that brings the event about, for events that a healthy cluster does not cause.
+    /// A fault that provokes the event, for events that do not occur in a healthy cluster.
     pub fn provoked_by(&self) -> Option<FaultKind> {
         let target = match self.event {
             Event::LeaderChange => Target::Leader,
@@ -164,7 +164,7 @@ impl Trigger {
         Some(FaultKind::Kill { target })
     }
 
-    /// Checks that its fields fit together.
+    /// Checks that its fields are consistent.
     ///
     /// # Errors
     /// What is wrong, and how to correct it.
@@ -223,7 +223,7 @@ impl fmt::Display for Side {
     }
 }
 
-/// A trigger as JSON has it.
+/// The JSON representation of a trigger.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object such as {\"event\":\"rejoin\"}")]
 pub(super) struct Fields {

@@ -11,7 +11,7 @@ use crate::fault::probe::Probe;
 use crate::fault::record::{Applied, Record};
 use crate::fault::target::Target;
 
-/// Performs an action on a node, or says why that failed.
+/// Performs an action on a node, or returns why it failed.
 pub(super) type Action = Box<dyn FnMut(&NodeId) -> Result<(), String> + Send>;
 
 impl Nemesis {
@@ -60,7 +60,7 @@ impl Nemesis {
             let reasons: Vec<String> = seen.iter().map(Probe::to_string).collect();
             return Err(failed(reasons.join("; ")).into());
         }
-        // There is nothing to undo, but the journal numbers the faults.
+        // There is nothing to undo, but fault IDs come from the journal.
         let (effect, description) = (Effect::default(), join(&nodes));
         let instances = self.backend.instances();
         let id = (self
@@ -79,7 +79,7 @@ impl Nemesis {
             over: true,
             took_ms: millis(begun.elapsed()),
         };
-        self.tell(&Record::Applied(applied.clone()));
+        self.notify(&Record::Applied(applied.clone()));
         Ok(applied)
     }
 }

@@ -9,14 +9,13 @@ use crate::fault::node::NodeId;
 use crate::fault::probe::Probe;
 use crate::fault::record::FaultId;
 
-/// How long an election may take to begin after its leader is dead. Stores with
-/// slow failure detectors take seconds.
+/// How long to wait for an election after the leader is killed. Slow failure detectors take seconds.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// How long a node may take to say how it stands. It is asked over and over.
+/// Timeout of each poll for a node's role and term.
 const ANSWER: Duration = Duration::from_millis(250);
 
 impl Nemesis {
-    /// The newest term that any node knows.
+    /// The highest term that any node reports.
     pub(super) fn newest_term(&self) -> u64 {
         let views = self.asker.as_ref().map(|asker| asker.views(LEADER_PATIENCE));
         views
@@ -27,8 +26,7 @@ impl Nemesis {
             .unwrap_or(0)
     }
 
-    /// Waits for the election that follows on the leader's death, kills who is
-    /// seen to stand for it or to have won it, and says who that was.
+    /// Waits for the election after the leader's death, and kills its first observed candidate or winner.
     pub(super) fn kill_candidate(&mut self, id: FaultId, old_term: u64) -> Result<Probe, NemesisError> {
         let effect = self.effect_of(id);
         let dead = effect
@@ -54,7 +52,7 @@ impl Nemesis {
             .processes
             .insert(victim.clone(), ProcessChange::Kill);
         active.entry.sentence = format!("{dead}, then {victim}");
-        // On disk before it is done, as everything.
+        // As always, write to the journal before acting.
         self.journal.amend(id, &active.entry.effect)?;
         self.enforce()?;
         Ok(Probe::Trial {
@@ -80,7 +78,7 @@ impl Nemesis {
     }
 }
 
-/// Who stands for election, or has just won one, as the nodes say.
+/// The node that is a candidate or has just won an election, according to the nodes' reports.
 fn candidate(views: &[View], dead: &NodeId, old_term: u64) -> Option<(NodeId, String)> {
     let alive = || views.iter().filter(|view| view.node != *dead);
     if let Some(view) = alive().find(|view| view.candidate == Some(true)) {
@@ -88,7 +86,7 @@ fn candidate(views: &[View], dead: &NodeId, old_term: u64) -> Option<(NodeId, St
         return Some((view.node.clone(), how));
     }
     let newer = |view: &&View| view.term > old_term;
-    // Where no terms are told, another leader is all that shows.
+    // If the system reports no terms, a different leader is the only sign of an election.
     let changed = |view: &View| view.term > old_term || old_term == 0;
     let winner = alive()
         .filter(|view| changed(view))
@@ -122,17 +120,17 @@ mod tests {
     fn whoever_reaches_for_the_place_of_the_dead_is_the_next() {
         let n1 = NodeId::numbered(1);
         let who = |views: &[View]| candidate(views, &n1, 4).map(|(node, _)| node.to_string());
-        // They still believe in the dead leader.
+        // The followers still report the dead leader.
         let before = [view(2, 4, Some(1), Some(false)), view(3, 4, Some(1), None)];
         assert_eq!(who(&before), None);
         let standing = [view(2, 5, None, Some(false)), view(3, 5, None, Some(true))];
         assert_eq!(who(&standing).as_deref(), Some("n3"));
-        // A voter knows the term as well: only one that cannot say so is suspect.
+        // Voters also know the new term, so a higher term counts only for a node that does not report its role.
         assert_eq!(who(&standing[..1]), None);
         assert_eq!(who(&[view(2, 5, None, None)]).as_deref(), Some("n2"));
         let won = [view(2, 5, Some(3), Some(false))];
         assert_eq!(who(&won).as_deref(), Some("n3"));
-        // A leader of the old term is the dead one's shadow.
+        // A leader reported in the old term is stale information.
         assert_eq!(who(&[view(2, 4, Some(3), None)]), None);
         let without_terms = candidate(&[view(2, 0, Some(3), None)], &n1, 0);
         assert_eq!(without_terms.map(|(node, _)| node), Some(NodeId::numbered(3)));

@@ -1,9 +1,8 @@
 //! On-disk journal of the active faults, written before each is applied.
 //!
-//! JSON lines, only ever appended to: `begin` before a fault is applied, `amend`
-//! when part of it is undone, `end` once all of it is. What has begun and not
-//! ended must be undone by whoever opens the journal next. A torn last line is a
-//! fault that was never applied: it is cut off.
+//! The file is append-only JSON lines: `begin` before a fault is applied, `amend` when its effect changes, and `end`
+//! once it is fully undone. The next process to open the journal must undo every fault that has no `end`. A torn
+//! last line is truncated: a fault is applied only after its line is on disk.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
@@ -21,24 +20,24 @@ use crate::fault::record::FaultId;
 /// See [`Backend::instances`](crate::Backend::instances).
 pub(crate) type Instances = BTreeMap<NodeId, String>;
 
-/// A fault as the journal has it.
+/// A fault as recorded in the journal.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Its number.
+    /// The fault's ID.
     pub id: FaultId,
-    /// What was asked for.
+    /// The requested fault.
     pub fault: Fault,
-    /// What that means, by name.
+    /// The fault resolved to specific nodes and links.
     pub effect: Effect,
-    /// The same in words.
+    /// A description of the affected nodes.
     pub sentence: String,
-    /// When it is to be undone by itself, in milliseconds since 1970, so that
-    /// whoever takes the journal over keeps the appointment.
+    /// When the fault expires, in milliseconds since the Unix epoch. A process that takes over the journal honours
+    /// this deadline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_ms: Option<u64>,
 }
 
-/// A fault, and what the nodes ran on when it was applied.
+/// A fault, and the instances that the nodes ran on when it was applied.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Begun {
     #[serde(flatten)]
@@ -68,10 +67,10 @@ pub enum JournalError {
     Io {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: std::io::Error,
     },
-    /// A line before the last makes no sense, so nobody can know what to undo.
+    /// A complete line is corrupt, so the faults to undo are unknown.
     #[error(
         "journal {path}, line {line}: {message}; manually undo the faults that `nemesis status` shows, then delete the file"
     )]
@@ -94,8 +93,7 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Opens or creates the journal at `path`, and returns the faults that it
-    /// holds: applied, or about to be, and not undone.
+    /// Opens or creates the journal at `path`, and returns its faults that have begun and not ended.
     ///
     /// # Errors
     /// If another process has it open, it cannot be written, or is damaged.
@@ -147,7 +145,7 @@ impl Journal {
         ))
     }
 
-    /// That nobody has it open, for whoever does much before he opens it.
+    /// Checks that no other process has the journal open. Call it before expensive setup that precedes opening it.
     ///
     /// # Errors
     /// Those of [`Journal::open`].
@@ -155,17 +153,17 @@ impl Journal {
         Journal::open(path).map(drop)
     }
 
-    /// The number that the next fault will have.
+    /// The ID of the next fault.
     pub fn next(&self) -> u64 {
         self.next
     }
 
-    /// Where it is.
+    /// The journal's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Writes that a fault is about to be applied; returns once that is on disk.
+    /// Records that a fault is about to be applied. Returns once the record is on disk.
     ///
     /// # Errors
     /// If it could not be written: then the fault must not be applied.
@@ -203,7 +201,7 @@ impl Journal {
         Ok(entry)
     }
 
-    /// Writes that this is what is left of a fault.
+    /// Replaces the recorded effect of a fault, for example after part of it was undone.
     ///
     /// # Errors
     /// If it could not be written.
@@ -214,7 +212,7 @@ impl Journal {
         })
     }
 
-    /// Writes that a fault has been undone.
+    /// Records that a fault has been undone.
     ///
     /// # Errors
     /// If it could not be written.
@@ -230,7 +228,7 @@ impl Journal {
             file.write_all(&text)
                 .and_then(|()| file.sync_data())
                 .inspect_err(|_| {
-                    // Half a line would spoil the next one, and with it the undoing of all.
+                    // Remove the partial line. It would corrupt the next one and make the whole journal unreadable.
                     let _ = file.set_len(whole);
                     let _ = file.seek(SeekFrom::End(0));
                 })
@@ -242,7 +240,7 @@ impl Journal {
     }
 }
 
-/// The entries that have begun and not ended, and the highest number given.
+/// The entries that have begun and not ended, and the highest ID used.
 fn replay(text: &[u8]) -> Result<(Vec<Begun>, u64), (usize, String)> {
     let mut held: Vec<Begun> = Vec::new();
     let mut last = 0;

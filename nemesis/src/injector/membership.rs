@@ -1,7 +1,7 @@
 //! Membership faults, made through the cluster's admin API.
 //!
-//! A request that was agreed to proves nothing: whoever can be asked for the list
-//! of members is, until it shows the change.
+//! An accepted request does not prove that the change happened. If the system can list its members, the list is
+//! polled until it shows the change.
 
 use std::time::{Duration, Instant};
 
@@ -13,12 +13,11 @@ use crate::fault::node::{NodeId, join};
 use crate::fault::probe::Probe;
 use crate::fault::{Ability, MembershipChange};
 
-/// Time between two looks at the list of members, or two requests to take a node
-/// back that is just starting.
+/// Interval for polling the member list, and for retrying to add a node that is still starting.
 const LOOK: Duration = Duration::from_millis(50);
 
 impl Nemesis {
-    /// Whether the cluster can be asked for such a change, and for its undoing.
+    /// Checks that the system defines the requests to make and to undo this change.
     pub(super) fn can_change_member(&self, change: MembershipChange) -> Result<(), Unsupported> {
         let needed: &[(MembershipChange, &str)] = match change {
             MembershipChange::Transfer => &[(MembershipChange::Transfer, "transfer")],
@@ -45,7 +44,7 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Asks for a change and looks whether it came about.
+    /// Requests a change and verifies it.
     pub(super) fn change_member(
         &mut self,
         node: &NodeId,
@@ -71,7 +70,7 @@ impl Nemesis {
 
     fn ask_and_look(&self, node: &NodeId, change: MembershipChange) -> Result<String, String> {
         let asker = self.asker.as_ref().ok_or("no admin requests are configured")?;
-        // Between two leaders every cluster refuses.
+        // Wait for a leader: a cluster without one refuses every change.
         let deadline = Instant::now() + LEADER_PATIENCE * 5;
         while asker.knows_leader() && asker.leader(LEADER_PATIENCE).is_none() && self.may_wait(deadline) {
             std::thread::sleep(LOOK);
@@ -110,7 +109,7 @@ impl Nemesis {
         }
     }
 
-    /// Out with the old machine, in with a new one of the same name.
+    /// Removes a node and adds an empty one of the same name.
     fn replace(&mut self, node: &NodeId) -> Result<Result<String, String>, NemesisError> {
         if let Err(why) = self.ask_and_look(node, MembershipChange::Remove) {
             return Ok(Err(why));
@@ -118,13 +117,12 @@ impl Nemesis {
         self.make_new(node)
     }
 
-    /// Has a node start again without anything that it knew, and taken in.
+    /// Wipes a removed node's data, restarts it and adds it to the cluster.
     fn make_new(&mut self, node: &NodeId) -> Result<Result<String, String>, NemesisError> {
         self.outside.insert(node.clone());
         self.backend.kill(node)?;
-        // A request that nobody answered in time may have come about after all. A
-        // member that forgets what it promised is a fault that nobody asked for: it
-        // could vote twice.
+        // An earlier request to add the node may have succeeded despite a timeout. Never wipe a member: it would forget
+        // its votes and could vote twice, which is not the requested fault.
         if let Some(seen) = self.is_as_before(node, MembershipChange::Replace) {
             self.backend.start(node)?;
             return Ok(Err(format!(
@@ -141,8 +139,8 @@ impl Nemesis {
         Ok(taken)
     }
 
-    /// Asks for a node to be added until that is done: it may be starting, or be turned
-    /// away by a member that has not heard yet that the one before it is gone.
+    /// Retries adding a node until that succeeds or times out. The node may still be starting, or a member that has
+    /// not yet learned of the removal may reject it.
     fn take_in(&mut self, node: &NodeId) -> Result<Result<String, String>, NemesisError> {
         let deadline = Instant::now() + self.member_patience;
         loop {
@@ -156,8 +154,7 @@ impl Nemesis {
         }
     }
 
-    /// True while nobody counts on a node: it was made new, or was about to be, and
-    /// the cluster has not been seen to take it in.
+    /// True while a node is being replaced and is not yet known to have rejoined the cluster.
     pub(super) fn is_outside(&self, node: &NodeId) -> bool {
         let replaced = |active: &Active| {
             let change = active.entry.effect.members.get(node);
@@ -166,18 +163,17 @@ impl Nemesis {
         self.outside.contains(node) || self.active.iter().any(replaced)
     }
 
-    /// Whether a fault has taken it out of the cluster, and is in force. Many stores end there.
+    /// Whether an active fault has removed the node from the cluster. In many systems such a node exits.
     pub(super) fn is_removed(&self, node: &NodeId) -> bool {
         let removed = Some(&MembershipChange::Remove);
         self.desired()
             .any(|active| active.entry.effect.members.get(node) == removed)
     }
 
-    /// Undoes what an effect did to the membership.
+    /// Reverts the membership changes of an effect.
     ///
     /// # Errors
-    /// If the cluster does not agree: then nothing is forgotten, and it can be
-    /// tried again.
+    /// If the cluster refuses. The fault then stays recorded, so the call can be retried.
     pub(super) fn change_members_back(&mut self, effect: &Effect) -> Result<Vec<Probe>, NemesisError> {
         let mut seen = Vec::new();
         for (node, change) in &effect.members {
@@ -191,7 +187,7 @@ impl Nemesis {
                 (MembershipChange::Transfer, None) => continue,
                 (MembershipChange::Add, None) => self.ask_and_look(node, MembershipChange::Remove),
                 (MembershipChange::Remove, None) => match self.ask_and_look(node, MembershipChange::Add) {
-                    // Many stores never take back who has seen them before.
+                    // Many systems accept a removed member again only if its data is wiped.
                     Err(_) if self.backend.can(Ability::Damage).is_ok() => self.make_new(node)?,
                     outcome => outcome,
                 },
@@ -202,7 +198,7 @@ impl Nemesis {
                 why,
             })?;
             self.outside.remove(node);
-            // Killed to be made new, and then a member after all; or it ended when it saw that it was none.
+            // Restart a dead member. It was killed for a replacement, or it exited when it was removed.
             if matches!(change, MembershipChange::Replace | MembershipChange::Remove)
                 && self.desired_state(node).is_none()
                 && !self.backend.state(node)?.is_alive()
@@ -215,20 +211,18 @@ impl Nemesis {
         Ok(seen)
     }
 
-    /// Does what is left of a replacement that was not completed, or that nobody
-    /// lived to complete.
+    /// Completes a replacement that failed partway or was interrupted by a crash of the nemesis.
     fn replace_the_rest(&mut self, node: &NodeId) -> Result<Result<String, String>, NemesisError> {
         let knows_members = self.asker.as_ref().is_some_and(AdminClient::knows_members);
         if knows_members || self.outside.contains(node) {
             return self.make_new(node);
         }
-        // Nobody can say whether it was removed: then its data are not ours to throw away.
+        // It is unknown whether the node was removed, so wiping its data would be unsafe.
         self.take_in(node)
     }
 
-    /// What the list of members shows, if it shows that there is nothing to change
-    /// back: the change never came about, or somebody has undone it. Who leads is
-    /// never changed back.
+    /// Describes the member list if it shows that there is nothing to revert: the change never happened, or was
+    /// already undone. Returns `None` for a leadership transfer, which is never reverted.
     fn is_as_before(&self, node: &NodeId, change: MembershipChange) -> Option<String> {
         if change == MembershipChange::Transfer {
             return None;

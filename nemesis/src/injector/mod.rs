@@ -30,52 +30,52 @@ use crate::fault::{Ability, ClockFault, DiskFault, FaultKind, FaultSpec, Members
 use crate::injector::journal::{Begun, Entry, Instances, Journal, JournalError};
 use crate::plan::FaultPlan;
 
-/// A process that we ended.
+/// The state of a process that the nemesis killed.
 const KILLED: NodeState = NodeState::Dead {
     asked: true,
     status: None,
 };
-/// How long the cluster is asked who leads before a fault gives up on knowing.
+/// Timeout for finding the leader.
 const LEADER_PATIENCE: Duration = Duration::from_secs(1);
-/// Time until something that could not be done is tried again.
+/// Delay before a failed undo or enforcement is retried.
 const AGAIN: Duration = Duration::from_secs(2);
 /// See [`Nemesis::set_member_patience`].
 const MEMBER_PATIENCE: Duration = Duration::from_secs(20);
-/// How long a node may take to end for an error of its disk.
+/// How long after a disk fault ends a node's exit is still attributed to it.
 const LAST_WORDS: Duration = Duration::from_secs(2);
 
 /// Why a fault could not be applied or undone.
 #[derive(Debug, thiserror::Error)]
 pub enum NemesisError {
-    /// It names unknown nodes, does not fit them, or wants a leader unknown now.
+    /// The fault names unknown nodes, does not fit the cluster, or needs a leader and none is known.
     #[error(transparent)]
     Shape(#[from] ShapeError),
-    /// Such faults are not possible here.
+    /// The cluster does not support this kind of fault.
     #[error("{ability} faults are not supported on this cluster: {why}")]
     Unsupported {
-        /// What it needs.
+        /// The missing ability.
         ability: Ability,
         /// The reason, and how to fix it.
         why: Unsupported,
     },
-    /// The cluster refused. What had been applied was undone, if it could be.
+    /// The backend failed. Anything already applied was undone, if possible.
     #[error(transparent)]
     Backend(#[from] BackendError),
     /// The journal cannot be used; nothing was applied.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The cluster did not change its membership back. The fault stays in force.
+    /// The membership could not be restored. The fault stays active.
     #[error("could not restore the membership of {node}: {why}; fix the cluster, then run: nemesis heal")]
     Membership {
-        /// Whose membership.
+        /// The node whose membership changed.
         node: NodeId,
-        /// What the cluster said.
+        /// The cluster's error.
         why: String,
     },
-    /// A plan wants what cannot be done here: a line for each step.
+    /// A plan has steps that cannot run here, each described by one line.
     #[error("the plan was not started: {} of its steps cannot run on this cluster:{}", .0.len(), .0.concat())]
     Plan(Vec<String>),
-    /// No such fault is in force.
+    /// No active fault has this ID.
     #[error("fault {0} is not active; `nemesis status` lists the active faults")]
     NotInForce(FaultId),
 }
@@ -84,47 +84,44 @@ type Observer = Box<dyn FnMut(&Record) + Send>;
 
 /// Applies faults to one cluster and undoes them.
 ///
-/// What is desired is one full link matrix and a state for each node: the sum of
-/// the faults in force. Applying a fault adds to the sum, undoing one takes it
-/// away, and in both cases the difference between what is and what is desired is
-/// enforced. So faults may overlap, and may be undone in any order.
+/// The desired state is one full link matrix and a state for each node: the sum of the active faults. Applying or
+/// undoing a fault changes the sum, and the cluster is then reconciled with it. So faults may overlap, and may be
+/// undone in any order.
 ///
 /// Invariants:
-/// - a fault is in the journal, on disk, before anything of it is done;
+/// - a fault is in the journal, on disk, before any of it is applied;
 /// - it leaves the journal only after it has been undone, or its containers are gone;
-/// - every application and every undoing has been looked at by probe.
+/// - every application and every undo is verified by probes.
 pub struct Nemesis {
     backend: Box<dyn Backend>,
     asker: Option<AdminClient>,
     journal: Journal,
     seed: u64,
-    /// Faults that choices have been made for: each has a stream of its own, so
-    /// that what one needs does not change what the next one gets.
+    /// The RNG stream of the next fault. Each fault has its own, so that its draws do not affect later faults.
     choices: u64,
     active: Vec<Active>,
-    /// The links as they were last laid; none if nobody knows.
+    /// The link matrix that was last applied, or `None` if the links' state is unknown.
     laid: Option<LinkMatrix>,
-    /// Nodes that we hold down or stopped, disks and clocks that we hold wrong.
+    /// Nodes that the nemesis keeps killed or paused.
     held: BTreeMap<NodeId, NodeState>,
-    /// Power failures that have struck, by fault and node.
+    /// Power failures that were already injected, by fault and node.
     cut_off: BTreeSet<(FaultId, NodeId)>,
     disks: BTreeMap<NodeId, DiskState>,
     clocks: BTreeMap<NodeId, ClockFault>,
-    /// Nodes whose disk was mended after it had failed them, and when that was; until they were seen to have borne it, or
-    /// were started on the good one.
-    mended: BTreeMap<NodeId, Instant>,
+    /// When each node's disk fault ended. An entry is removed once the node has survived for [`LAST_WORDS`], or was
+    /// restarted.
+    repaired_disks: BTreeMap<NodeId, Instant>,
     /// Nodes whose last failing disk held their fsyncs.
     stalled: BTreeSet<NodeId>,
-    /// Nodes whose files we damaged, for good.
+    /// Nodes whose files were permanently damaged.
     damaged: BTreeSet<NodeId>,
     crashed: BTreeMap<NodeId, NodeState>,
-    /// Nodes that died by themselves for what we had done to them, once that was told.
+    /// Nodes whose allowed exit was already reported.
     ended: BTreeSet<NodeId>,
-    /// Nodes made new that the cluster has not taken in: nobody counts on them. The
-    /// fault that did it is in force until it has.
+    /// Replaced nodes that have not rejoined the cluster yet. Their fault stays active until they do.
     outside: BTreeSet<NodeId>,
     member_patience: Duration,
-    /// When something is enforced again that could not be.
+    /// When to retry a failed enforcement.
     again: Option<Instant>,
     observers: Vec<Observer>,
     loss_observers: Vec<losses::LossObserver>,
@@ -155,21 +152,21 @@ impl DiskState {
     }
 }
 
-/// A fault in force.
+/// An active fault.
 struct Active {
     kind: FaultKind,
     entry: Entry,
     /// The instances that it was applied to and that still exist; empty where the backend has none.
     instances: Instances,
-    /// Whether it is to be undone and could not be, or not wholly: nothing of it is desired any more.
+    /// Whether its undo has begun but not succeeded. It is no longer part of the desired state.
     withdrawn: bool,
-    /// None while it is being struck: a rhythm begins once it has been seen to bite,
-    /// however long that takes, or a slow machine would sleep through its first beat.
+    /// When it became active; `None` during injection. A cycle starts only after verification, or a slow machine
+    /// could miss the first on phase.
     since: Option<Instant>,
     until: Option<Instant>,
     /// Restarts still to come, soonest first.
     restarts: Vec<(Instant, NodeId)>,
-    /// What was seen of restarts that came after it was applied.
+    /// Probes made after it was applied, such as those of later restarts.
     later: Vec<Probe>,
 }
 
@@ -199,9 +196,8 @@ impl Active {
 }
 
 impl Nemesis {
-    /// A nemesis for the cluster behind `backend`, with its journal at
-    /// `journal`. Faults found there (of a tool that crashed) are in force
-    /// until undone: see [`Nemesis::heal`]. `seed` decides every random choice.
+    /// Creates a nemesis for the cluster behind `backend`, with its journal at `journal`. Faults that a crashed
+    /// process left there stay active until undone: see [`Nemesis::heal`]. `seed` determines every random choice.
     ///
     /// # Errors
     /// If another nemesis holds the journal, or it is damaged or not writable.
@@ -220,7 +216,7 @@ impl Nemesis {
             cut_off: BTreeSet::new(),
             disks: BTreeMap::new(),
             clocks: BTreeMap::new(),
-            mended: BTreeMap::new(),
+            repaired_disks: BTreeMap::new(),
             stalled: BTreeSet::new(),
             damaged: BTreeSet::new(),
             crashed: BTreeMap::new(),
@@ -237,16 +233,16 @@ impl Nemesis {
             nemesis.adopt(begun);
         }
         nemesis.notice_removals()?;
-        nemesis.leave_who_lives()?;
+        nemesis.release_running_nodes()?;
         Ok(nemesis)
     }
 
-    /// Takes nodes that run out of earlier faults that wanted them dead: the machine was booted since, somebody started
-    /// them, or the fault never came to strike. Whoever looks or heals now must not kill them.
-    fn leave_who_lives(&mut self) -> Result<(), NemesisError> {
+    /// Removes running nodes from inherited kill faults, so that a status check or a heal does not kill them. The
+    /// host may have rebooted, a user may have started them, or the fault may never have been applied.
+    fn release_running_nodes(&mut self) -> Result<(), NemesisError> {
         let held_dead = self.held.iter().filter(|(_, held)| !held.is_alive());
         let held_dead: Vec<NodeId> = held_dead.map(|(node, _)| node.clone()).collect();
-        // Of one that cannot be asked now nothing is known.
+        // A node whose state cannot be read stays in its fault.
         let lives = |node: &NodeId| self.backend.state(node).is_ok_and(NodeState::is_alive);
         let alive: Vec<NodeId> = held_dead.into_iter().filter(lives).collect();
         if !alive.is_empty() {
@@ -256,8 +252,7 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Takes over a fault of an earlier nemesis, so that undoing it finds out
-    /// what must be put right. Its appointment is kept.
+    /// Takes over a fault of an earlier nemesis, so that it can be undone. Its expiry time is kept.
     fn adopt(&mut self, Begun { entry, mut instances }: Begun) {
         // Older journals name no instances.
         if instances.is_empty() {
@@ -266,7 +261,7 @@ impl Nemesis {
         for node in entry.effect.processes.keys() {
             // A restart that was cut short left its node dead.
             let state = entry.effect.wants(node, Duration::ZERO).unwrap_or(KILLED);
-            // Of two faults the one that kills has prevailed.
+            // A kill takes precedence over a pause.
             if self.held.get(node).is_none_or(|held| held.is_alive()) {
                 self.held.insert(node.clone(), state);
             }
@@ -293,21 +288,20 @@ impl Nemesis {
         });
     }
 
-    /// Tells it whom to ask about leaders and membership.
+    /// Sets the client for leader queries and membership changes.
     pub fn set_asker(&mut self, asker: AdminClient) {
         self.asker = Some(asker);
     }
 
-    /// Gives requests about membership, and the list of members to show them, so much
-    /// time each. By default 20 s: a new member first copies all data.
+    /// Sets the timeout for a membership request, and for the member list to show the change. The default is 20 s,
+    /// because a new member first copies all data.
     pub fn set_member_patience(&mut self, patience: Duration) {
         self.member_patience = patience;
     }
 
-    /// Has `observer` told of everything that is done, seen or goes wrong, by
-    /// whomever it was asked for (a schedule, a person at the control socket, a
-    /// timer). It is called with the nemesis locked and must not call it back. Of nodes that have died by themselves
-    /// before, and are dead, it is told at once.
+    /// Calls `observer` with every [`Record`], whether a schedule, the control socket or a timer caused it. Nodes
+    /// that crashed earlier and are still dead are reported immediately. The observer runs with the nemesis locked
+    /// and must not call back into it.
     pub fn observe(&mut self, mut observer: impl FnMut(&Record) + Send + 'static) {
         for (node, state) in &self.crashed {
             let node = node.clone();
@@ -317,19 +311,18 @@ impl Nemesis {
         self.observers.push(Box::new(observer));
     }
 
-    /// Has chance choose, for the next fault, as it does at this place of a schedule: whatever befell the faults before
-    /// it, it hits whom it hit the last time that the schedule was carried out.
+    /// Seeds the next fault's random choices with its position in a schedule. A replay then targets the same nodes,
+    /// whatever happened to earlier faults.
     pub fn set_turn(&mut self, turn: u64) {
         self.choices = turn;
     }
 
-    /// Turned true, it ends what is waited for just now, by whoever has the nemesis, and nothing is told any more:
-    /// the cluster is being taken down.
+    /// The shutdown flag. Setting it aborts any current wait and stops reports to observers.
     pub(crate) fn over(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.over)
     }
 
-    /// Whether something that is waited for until `deadline` may still come.
+    /// Whether to keep waiting: `deadline` has not passed, and the cluster is not being taken down.
     fn may_wait(&self, deadline: Instant) -> bool {
         Instant::now() < deadline && !self.over.load(Ordering::Acquire)
     }
@@ -347,7 +340,7 @@ impl Nemesis {
     /// Whether faults that need `ability` can be applied here.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason why they cannot.
     pub fn can(&self, ability: Ability) -> Result<(), Unsupported> {
         if ability != Ability::Membership {
             return self.backend.can(ability);
@@ -383,14 +376,14 @@ impl Nemesis {
         }
     }
 
-    /// Whether everything that a plan wants can be done here, and means something.
+    /// Checks that every step of a plan is supported here and would have an effect.
     ///
     /// # Errors
-    /// All that cannot, at once: nothing has been started then.
+    /// Every step that cannot run. Nothing is applied.
     pub fn check_plan(&self, plan: &FaultPlan) -> Result<(), NemesisError> {
         let mut wrong: Vec<String> = Vec::new();
         for (number, step) in (1..).zip(&plan.steps) {
-            // Any leader will do to find out whether the rest makes sense.
+            // Any node can stand in for the leader when validating a step.
             let leader = self.backend.nodes().first();
             let why = match self.supports(&step.fault) {
                 Err(why) => why.to_string(),
@@ -409,12 +402,12 @@ impl Nemesis {
         Err(NemesisError::Plan(wrong))
     }
 
-    /// Who leads now, where the cluster can be asked and says so.
+    /// The current leader, if the cluster reports one.
     pub fn leader(&self) -> Option<NodeId> {
         self.asker.as_ref()?.leader(LEADER_PATIENCE)
     }
 
-    /// The nodes that `target` means now.
+    /// The nodes that `target` selects now.
     ///
     /// # Errors
     /// If it names unknown nodes, or needs a leader and none is known.
@@ -423,7 +416,7 @@ impl Nemesis {
         Ok(target.resolve(self.backend.nodes(), leader.as_ref(), &mut self.rng())?)
     }
 
-    /// See [`Backend::trap_disk_call`]. A trap is no fault, and is not journalled.
+    /// See [`Backend::trap_disk_call`]. A trap is not a fault, and is not journalled.
     ///
     /// # Errors
     /// If the node has no simulated disk.
@@ -450,7 +443,7 @@ impl Nemesis {
         )?)
     }
 
-    /// The faults that are to be there.
+    /// The active faults that have not been withdrawn.
     fn desired(&self) -> impl Iterator<Item = &Active> {
         self.active.iter().filter(|active| !active.withdrawn)
     }
@@ -461,7 +454,7 @@ impl Nemesis {
         rng
     }
 
-    /// The faults in force.
+    /// The active faults.
     pub fn in_force(&self) -> Vec<InForce> {
         let now = Instant::now();
         self.active
@@ -478,10 +471,10 @@ impl Nemesis {
             .collect()
     }
 
-    /// Looks at the whole cluster: every process, every link, who leads.
+    /// Probes every process and every link, and finds the leader.
     ///
     /// # Errors
-    /// If it cannot be looked at.
+    /// If the cluster cannot be probed.
     pub fn status(&mut self) -> Result<Status, NemesisError> {
         self.notice_removals()?;
         let nodes = self.backend.nodes().to_vec();
@@ -503,10 +496,10 @@ impl Nemesis {
 
     fn trouble(&mut self, message: String) {
         tracing::warn!("{message}");
-        self.tell(&Record::Trouble { message });
+        self.notify(&Record::Trouble { message });
     }
 
-    fn tell(&mut self, record: &Record) {
+    fn notify(&mut self, record: &Record) {
         if self.over.load(Ordering::Acquire) {
             return;
         }
@@ -524,7 +517,7 @@ impl Nemesis {
     /// A [`NemesisError`]; the fault is then not active.
     pub fn inject(&mut self, fault: &FaultSpec, lasting: Option<Duration>) -> Result<Applied, NemesisError> {
         let instances = self.notice_removals()?;
-        // Who died by itself must not be taken for one whom this fault killed.
+        // Detect crashes first, so that they are not mistaken for kills by this fault.
         self.notice_crashes();
         if let (FaultKind::Action { name, target }, None) = (&fault.kind, &fault.trigger) {
             return self.act(fault, name, target);
@@ -537,7 +530,7 @@ impl Nemesis {
             self.journal
                 .begin_on(instances.clone(), &fault.into(), &effect, &description, until_ms)?;
         let id = entry.id;
-        // To whom, and to what, it can still do something.
+        // Snapshot the nodes and links, to decide later whether the fault could have any effect.
         let (mut states, links) = (BTreeMap::new(), self.desired_links());
         for node in self.backend.nodes().to_vec() {
             if let Ok(state) = self.backend.state(&node) {
@@ -555,7 +548,7 @@ impl Nemesis {
             restarts: Vec::new(),
             later: Vec::new(),
         });
-        let seen = self.strike(id, &fault.kind, &effect).and_then(|mut seen| {
+        let seen = self.apply_effect(id, &fault.kind, &effect).and_then(|mut seen| {
             let mut effect = self.effect_of(id);
             effect.processes.retain(|_, change| !is_to_come(change));
             seen.extend(self.look(&effect)?);
@@ -567,8 +560,8 @@ impl Nemesis {
         let seen = match seen {
             Ok(seen) => seen,
             Err(error) => {
-                // Half a fault is worse than none. If it cannot be taken back it
-                // stays in force and in the journal, for heal to try again.
+                // Roll back a partly applied fault. If that fails, it stays active and in the journal, for
+                // `heal` to retry.
                 if let Err(also) = self.withdraw(id) {
                     tracing::warn!(%id, %also, "could not undo a partly applied fault");
                 }
@@ -599,11 +592,11 @@ impl Nemesis {
             over,
             took_ms: millis(begun.elapsed()),
         };
-        self.tell(&Record::Applied(applied.clone()));
+        self.notify(&Record::Applied(applied.clone()));
         Ok(applied)
     }
 
-    /// What a fault in force means by now.
+    /// The current effect of an active fault.
     fn effect_of(&self, id: FaultId) -> Effect {
         let effect = self.find(id).map(|active| active.entry.effect.clone());
         effect.unwrap_or_default()
@@ -617,14 +610,14 @@ impl Nemesis {
         self.active.iter_mut().find(|active| active.entry.id == id)
     }
 
-    /// The ids of the faults in force that are `wanted`, oldest first.
+    /// The IDs of the active faults that match `wanted`, oldest first.
     fn ids(&self, wanted: impl Fn(&Active) -> bool) -> Vec<FaultId> {
         let wanted = self.active.iter().filter(|active| wanted(active));
         wanted.map(|active| active.entry.id).collect()
     }
 
-    /// Does what is done once, then enforces what is desired.
-    fn strike(
+    /// Performs the fault's one-time actions, then enforces the desired state.
+    fn apply_effect(
         &mut self,
         id: FaultId,
         fault: &FaultKind,
@@ -677,12 +670,12 @@ impl Nemesis {
         let released = self.release(std::slice::from_ref(node), |_| true)?;
         let mut seen = Vec::new();
         let state = self.backend.state(node)?;
-        // It may have died by itself since the last look, unless it was to be dead.
+        // Unless it is held down, it may have crashed since the last check.
         if self.held.get(node).is_none_or(|held| held.is_alive()) {
             self.notice_death(node, state);
         }
         if state.is_alive() {
-            // Whatever goes wrong from here on, it is ours to start again.
+            // Mark it as killed first, so that it is started again even if a later step fails.
             self.held.insert(node.clone(), KILLED);
             self.backend.kill(node)?;
             let dead = self.backend.state(node)?;
@@ -695,16 +688,16 @@ impl Nemesis {
         }
         self.backend.start(node)?;
         self.started(node);
-        self.tell_released(released, std::slice::from_ref(node))?;
+        self.notify_released(released, std::slice::from_ref(node))?;
         Ok(seen)
     }
 
-    /// Tells of faults that ended because all of their nodes were taken out of them.
-    fn tell_released(&mut self, released: Vec<Entry>, nodes: &[NodeId]) -> Result<(), NemesisError> {
+    /// Reports as undone the faults that ended because all their nodes were released.
+    fn notify_released(&mut self, released: Vec<Entry>, nodes: &[NodeId]) -> Result<(), NemesisError> {
         for entry in released {
             let seen = nodes.iter().map(|node| self.look_at_process(node));
             let seen: Vec<Probe> = seen.collect::<Result<_, _>>()?;
-            self.tell(&Record::Undone(Undone {
+            self.notify(&Record::Undone(Undone {
                 id: entry.id,
                 fault: entry.fault,
                 description: entry.sentence,
@@ -715,8 +708,8 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Takes `nodes` out of the process faults in force that `which` picks, and
-    /// writes down what is left of them; returns those of which nothing is. It enforces nothing.
+    /// Removes `nodes` from the active process faults that `which` selects, and journals what remains. Returns the
+    /// faults that became empty. Does not enforce the new state.
     fn release(
         &mut self,
         nodes: &[NodeId],
@@ -746,11 +739,10 @@ impl Nemesis {
         Ok(spent)
     }
 
-    /// Continues the paused ones among `target`, whatever paused them, and says
-    /// what was seen.
+    /// Resumes the paused nodes in `target`, whatever paused them, and returns their probes.
     ///
     /// # Errors
-    /// If the target cannot be resolved, or a process not be continued.
+    /// If the target cannot be resolved, or a process cannot be resumed.
     pub fn resume(&mut self, target: &Target) -> Result<Vec<Probe>, NemesisError> {
         let nodes = self.select(target)?;
         self.choices += 1;
@@ -761,23 +753,23 @@ impl Nemesis {
                 self.backend.resume(node)?;
             }
         }
-        self.tell_released(released, &nodes)?;
+        self.notify_released(released, &nodes)?;
         nodes.iter().map(|node| self.look_at_process(node)).collect()
     }
 
     // ---- Undoing faults ----
 
-    /// Undoes one fault and looks whether it is gone.
+    /// Undoes one fault and verifies the result.
     ///
     /// # Errors
-    /// If it is not in force, or cannot be undone wholly: then nothing more of it is done, and the rest is tried again
-    /// in a while.
+    /// If it is not active, or cannot be fully undone. In the latter case it is no longer enforced, and the undo is
+    /// retried later.
     pub fn undo(&mut self, id: FaultId) -> Result<Undone, NemesisError> {
-        // While it still shows what they died of.
+        // Detect exits while the fault that may explain them is still active.
         self.notice_crashes();
         let active = self.find(id).ok_or(NemesisError::NotInForce(id))?;
         let (entry, mut seen) = (active.entry.clone(), active.later.clone());
-        // What did not happen is told as well: the fault says that all of them are restarted.
+        // Report the skipped restarts, because the fault's description lists every node.
         let skipped = "not restarted: the rolling restart ended before its turn";
         for (_, node) in &active.restarts {
             seen.push(Probe::trial(node, skipped, true));
@@ -795,17 +787,17 @@ impl Nemesis {
             seen,
             healed,
         };
-        self.tell(&Record::Undone(undone.clone()));
+        self.notify(&Record::Undone(undone.clone()));
         Ok(undone)
     }
 
-    /// Undoes a fault of which nobody needs to hear.
+    /// Undoes a fault without notifying observers.
     fn withdraw(&mut self, id: FaultId) -> Result<Vec<Probe>, NemesisError> {
         let undone = self.take_back(id);
         self.settle(id, undone)
     }
 
-    /// Takes a fault out of what is desired, and enforces the rest.
+    /// Removes a fault from the desired state, and enforces the rest.
     fn take_back(&mut self, id: FaultId) -> Result<Vec<Probe>, NemesisError> {
         let Some(at) = self.active.iter().position(|active| active.entry.id == id) else {
             return Ok(Vec::new());
@@ -813,18 +805,18 @@ impl Nemesis {
         self.active[at].withdrawn = true;
         self.active[at].restarts.clear();
         let effect = self.active[at].entry.effect.clone();
-        // Processes first: who is to be a member again must run. Without knowing
-        // what was laid, as after a crash, all links are laid again.
+        // Enforce first, because a node must be running to rejoin. If the links' state is unknown, as after a crash,
+        // this reapplies all of them.
         let mut seen = self.enforce()?;
         seen.extend(self.change_members_back(&effect)?);
-        // Who had to run to be taken back may be one whom another fault wants dead.
+        // A node that was started to rejoin may have to be dead under another fault.
         if !effect.members.is_empty() {
             seen.extend(self.enforce()?);
         }
         Ok(seen)
     }
 
-    /// Strikes a fault from the journal once it is undone. Where that failed, it is tried again in a while.
+    /// Ends a fault in the journal if `undone` succeeded, and otherwise schedules a retry.
     fn settle(
         &mut self,
         id: FaultId,
@@ -844,7 +836,7 @@ impl Nemesis {
         }
     }
 
-    /// The cluster is gone, and every fault with it: the next one of its name must not meet them.
+    /// Drops all faults without undoing them, because their cluster is gone. A new one must not inherit them.
     ///
     /// # Errors
     /// If the journal cannot be written.
@@ -862,16 +854,15 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Undoes every fault in force, those found in the journal included, and
-    /// looks at the whole cluster.
+    /// Undoes every active fault, including those found in the journal, and verifies the whole cluster.
     ///
     /// # Errors
-    /// The first thing that could not be undone, after trying all of them.
+    /// The first error, after every fault has been tried.
     pub fn heal(&mut self) -> Result<Healed, NemesisError> {
         self.notice_removals()?;
         let mut undone = Vec::new();
         let mut failed = None;
-        // Newest first, but membership last: to change it the cluster must be well.
+        // Newest first, but membership changes last, because they need a healthy cluster.
         let of_members = self.ids(|active| !active.entry.effect.members.is_empty());
         let others = self.ids(|active| active.entry.effect.members.is_empty());
         for id in others.into_iter().rev().chain(of_members.into_iter().rev()) {
@@ -880,7 +871,7 @@ impl Nemesis {
                 Err(error) => failed = failed.or(Some(error)),
             }
         }
-        // Lay good links even if nobody thinks that there are others.
+        // Reapply the links even if they are believed to be healthy.
         self.laid = None;
         let enforced = self.enforce();
         if let Some(error) = failed {
@@ -889,8 +880,8 @@ impl Nemesis {
         enforced?;
         let mut seen = self.probe_all()?;
         for node in self.backend.nodes().to_vec() {
-            // Whoever paused it: perhaps one who did not live to resume it, and had struck that off already. And one who
-            // died of us only after we had given up on that.
+            // Recover nodes that no fault accounts for: those left paused, perhaps by a nemesis that crashed, and those
+            // whose kill completed only after it had timed out.
             if self.desired_state(&node).is_none() {
                 match self.backend.state(&node)? {
                     NodeState::Paused => self.backend.resume(&node)?,
@@ -915,7 +906,7 @@ impl Nemesis {
 
     // ---- Enforcing and verifying the desired state ----
 
-    /// The sum of the faults in force, for the links.
+    /// The desired state of the links: the sum of the active faults.
     pub fn desired_links(&self) -> LinkMatrix {
         let mut matrix = LinkMatrix::good(self.backend.nodes());
         for active in self.desired() {
@@ -924,7 +915,7 @@ impl Nemesis {
         matrix
     }
 
-    /// The sum of the faults in force for one node's process; none if it may run.
+    /// The state that the active faults require of a node's process, or `None` if it should run.
     fn desired_state(&self, node: &NodeId) -> Option<NodeState> {
         let wants: Vec<NodeState> = self
             .desired()
@@ -937,10 +928,10 @@ impl Nemesis {
             .copied()
     }
 
-    /// Makes what is be what is desired, as far as it can: what fails in one place is no reason to leave the others.
+    /// Reconciles the cluster with the desired state. A failure on one node does not stop work on the others.
     ///
     /// # Errors
-    /// The first that failed.
+    /// The first error.
     fn enforce(&mut self) -> Result<Vec<Probe>, NemesisError> {
         let (mut seen, mut failed) = (Vec::new(), None);
         let links = self.desired_links();
@@ -951,12 +942,12 @@ impl Nemesis {
                 Err(error) => failed = Some(error.into()),
             }
         }
-        // One moment for all: killing takes time, in which a rhythm may turn, and those
-        // who come last would never have their beat.
+        // Sample all desired states at once. Killing takes time, during which a crash loop may change phase, and the
+        // last nodes would then never be killed.
         let nodes = self.backend.nodes().to_vec();
         let desired: Vec<Option<NodeState>> = nodes.iter().map(|node| self.desired_state(node)).collect();
         for (node, desired) in nodes.iter().zip(desired) {
-            // The machine first: who ended for a bad disk is to find a good one when it starts.
+            // Disk and clock first: a node that exited on a disk fault must find a healthy disk when it restarts.
             let machine = self.enforce_machine(node).map(|probes| seen.extend(probes));
             let process = machine.and_then(|()| self.enforce_process(node, desired));
             match process {
@@ -964,7 +955,7 @@ impl Nemesis {
                 Err(error) => failed = failed.or(Some(error)),
             }
         }
-        // Who was started has its network anew where each process has its own.
+        // If each process has its own network namespace, a restart discards its link rules.
         if failed.is_none() && !links.is_good() && self.backend.forgot_links() {
             self.laid = None;
             self.backend.set_links(&links)?;
@@ -984,12 +975,12 @@ impl Nemesis {
                 let is = self.backend.state(node)?;
                 match is {
                     NodeState::Paused => self.backend.resume(node)?,
-                    // Something that came to it since may run, and hide that the rest of it stands still.
+                    // A process started since the pause may be running while the rest of the node is still stopped.
                     NodeState::Running if was_paused => self.backend.resume(node)?,
-                    // It would end again.
+                    // A removed node would only exit again.
                     NodeState::Dead { .. } if self.is_removed(node) => return Ok(None),
                     NodeState::Dead { .. } => {
-                        // Nobody wanted it dead.
+                        // It was only paused, so its exit is unexpected.
                         if was_paused {
                             self.notice_death(node, is);
                         }
@@ -1006,12 +997,12 @@ impl Nemesis {
         let held = self.held.insert(node.clone(), want);
         let is = self.backend.state(node)?;
         if held.is_none() {
-            // Just before its turn came: from now on it would be taken for one whom we killed.
+            // Report a crash just before this fault. Later it would look like a kill.
             self.notice_death(node, is);
         }
         match (want, is) {
             (NodeState::Dead { .. }, is) => {
-                // Also of one that is dead already: what it had not synced is in its machine's memory.
+                // Cut the power even if it is already dead: its unsynced writes are still in the machine's cache.
                 if let Some((cuts, torn)) = self.new_power_failure(node) {
                     let seen = self.backend.power_off(node, torn)?;
                     self.report_losses(node);
@@ -1027,9 +1018,9 @@ impl Nemesis {
             (_, NodeState::Running) => self.backend.pause(node)?,
             (_, NodeState::Paused) => {}
             (_, NodeState::Dead { .. }) => {
-                // Held down by a fault now undone, and to be paused by another.
+                // The fault that killed it was undone, but another fault requires it to be paused.
                 if held.is_some_and(|held| !held.is_alive()) {
-                    // Until that is done it is one whom we killed.
+                    // It counts as killed until it has started.
                     self.held.insert(node.clone(), KILLED);
                     self.backend.start(node)?;
                     self.started(node);
@@ -1041,15 +1032,15 @@ impl Nemesis {
         Ok(None)
     }
 
-    /// Notes that a node was started anew: whatever ends it from here on is no work of ours.
+    /// Records that a node was restarted, so that a later exit is not attributed to an earlier fault.
     fn started(&mut self, node: &NodeId) {
         self.held.remove(node);
         self.crashed.remove(node);
         self.ended.remove(node);
-        self.mended.remove(node);
+        self.repaired_disks.remove(node);
     }
 
-    /// The power failures of this node that have not struck yet, and whether one of them is torn.
+    /// The power failures of this node that are not injected yet, and whether any of them tears writes.
     fn new_power_failure(&self, node: &NodeId) -> Option<(Vec<(FaultId, NodeId)>, bool)> {
         let mut new = Vec::new();
         let mut any_torn = false;
@@ -1086,7 +1077,7 @@ impl Nemesis {
             }
             let was = self.disks.insert(node.clone(), disk).unwrap_or_default();
             if was.may_end_its_node() {
-                self.mended.insert(node.clone(), Instant::now());
+                self.repaired_disks.insert(node.clone(), Instant::now());
             }
         }
         let clock = self
@@ -1103,7 +1094,7 @@ impl Nemesis {
         Ok(seen)
     }
 
-    /// Looks at what an effect touches: is it as desired now?
+    /// Probes the links and processes that an effect touches.
     fn look(&mut self, effect: &Effect) -> Result<Vec<Probe>, NemesisError> {
         let mut seen = Vec::new();
         if !effect.links.is_empty() {
@@ -1128,7 +1119,7 @@ impl Nemesis {
 
     fn look_at_process(&mut self, node: &NodeId) -> Result<Probe, NemesisError> {
         let seen = self.backend.state(node)?;
-        // As was enforced: what is desired may have turned with a rhythm since.
+        // Compare with the last enforced state: a crash loop may have changed phase since.
         let as_wanted = match self.held.get(node) {
             None => seen == NodeState::Running,
             Some(NodeState::Dead { .. }) => !seen.is_alive(),
@@ -1143,18 +1134,16 @@ impl Nemesis {
 
     // ---- Periodic work: expiry, flapping, rolling restarts and crash detection ----
 
-    /// Does what is due: undoes faults whose time is over, turns flapping links
-    /// and crash loops, restarts the next of a rolling restart, lays rules again
-    /// where a node came back without them, and notices nodes that died by
-    /// themselves. Returns how long nothing more is due, if anything ever is.
+    /// Does the work that is due: undoes expired faults, toggles flapping links and crash loops, continues rolling
+    /// restarts, reapplies link rules that a restarted node lost, and detects crashes. Returns the time until more
+    /// work is due, if any is scheduled.
     ///
-    /// Whoever owns the nemesis calls it often, or has a
-    /// [`Ticker`](crate::Ticker) do so.
+    /// Call it often, or use a [`Ticker`](crate::Ticker).
     pub fn tick(&mut self) -> Option<Duration> {
         if let Err(error) = self.notice_removals() {
             self.trouble(format!("could not end the faults of removed containers: {error}"));
         }
-        // Before anything is enforced: who is to be dead anyway would not be seen to have died by itself.
+        // Detect crashes before enforcing, which would hide the crash of a node that is about to be killed.
         self.notice_crashes();
         let now = Instant::now();
         for id in self.ids(|active| active.until.is_some_and(|until| until <= now)) {
@@ -1208,7 +1197,7 @@ impl Nemesis {
         }
     }
 
-    /// Undoes what is over; what cannot be undone now is tried again in a while.
+    /// Undoes an expired fault. A failure is reported, and retried later.
     fn end(&mut self, id: FaultId) {
         if let Err(error) = self.undo(id) {
             self.trouble(format!("could not undo {id}: {error}"));
@@ -1221,18 +1210,18 @@ impl Nemesis {
             .any(|active| active.entry.effect.processes.values().any(loops))
     }
 
-    /// Whether a node ended for what was done to its disk, and nothing hinders it any more.
+    /// Whether a node exited because of a disk fault and can now be restarted.
     fn is_owed_a_start(&self) -> bool {
         let ended = |node: &&NodeId| self.held.contains_key(*node) && !self.damaged.contains(*node);
-        let mut mended = self.mended.keys().filter(ended);
-        mended.any(|node| !self.has_failing_disk(node) && self.desired_state(node).is_none())
+        let mut repaired_disks = self.repaired_disks.keys().filter(ended);
+        repaired_disks.any(|node| !self.has_failing_disk(node) && self.desired_state(node).is_none())
     }
 
-    /// Tells of nodes that died by themselves. Who had reason to, by what we did to its disk, is no crash: it is
-    /// ours to start again, with the next thing that is enforced.
+    /// Reports nodes that exited on their own. An exit that a disk fault explains is not a crash, and the next
+    /// enforcement restarts that node.
     fn notice_crashes(&mut self) {
         for node in self.backend.nodes().to_vec() {
-            // A member that lags may turn it away for what it remembers of the one before.
+            // A replaced node may exit when a lagging member still takes it for its removed predecessor.
             if self.is_outside(&node) {
                 continue;
             }
@@ -1246,19 +1235,20 @@ impl Nemesis {
                 Ok(NodeState::Running) => {
                     self.crashed.remove(&node);
                     self.ended.remove(&node);
-                    // Whoever started it: from now on its end is its own. Who was paused may only seem to run.
+                    // It was started again, so a later exit is a crash. A paused node stays held: it may only
+                    // seem to run.
                     let was_dead = self.held.get(&node).is_some_and(|state| !state.is_alive());
                     if was_dead && self.desired_state(&node).is_none() {
                         self.held.remove(&node);
                     }
-                    // Who lives as long as this has got over it. Who was not looked at for a while may have died at
-                    // any moment of it, so that the time of this look says nothing.
+                    // The node has survived its disk fault. Expire the entry only when the node is seen
+                    // running: one that is found dead may have exited at any time since the last check.
                     if self
-                        .mended
+                        .repaired_disks
                         .get(&node)
                         .is_some_and(|at| at.elapsed() >= LAST_WORDS)
                     {
-                        self.mended.remove(&node);
+                        self.repaired_disks.remove(&node);
                     }
                 }
                 _ => {}
@@ -1266,7 +1256,7 @@ impl Nemesis {
         }
     }
 
-    /// Tells of a node that died by itself, if this one did and nobody was told yet.
+    /// Reports a node's unrequested exit, unless it was already reported.
     fn notice_death(&mut self, node: &NodeId, state: NodeState) {
         let NodeState::Dead { asked: false, status } = state else {
             return;
@@ -1277,12 +1267,12 @@ impl Nemesis {
         let node = node.clone();
         if let Some((reason, certain)) = self.reason_to_end(&node, status) {
             self.held.entry(node.clone()).or_insert(KILLED);
-            // Who was paused is held so still, and is seen dead at every look.
+            // A node that exited while paused is still held as paused, so every check gets here. Report it once.
             if !self.ended.insert(node.clone()) {
                 return;
             }
             let reason = reason.to_owned();
-            self.tell(&Record::Ended {
+            self.notify(&Record::Ended {
                 node,
                 status,
                 reason,
@@ -1291,16 +1281,16 @@ impl Nemesis {
             return;
         }
         self.crashed.insert(node.clone(), state);
-        self.tell(&Record::Crashed { node, status });
+        self.notify(&Record::Crashed { node, status });
     }
 
-    /// Whether a fault wants it dead, and it was killed for that.
+    /// Whether the node was killed by a fault that still requires it to be dead.
     fn is_to_be_dead(&self, node: &NodeId) -> bool {
         let is_dead = |state: &NodeState| !state.is_alive();
         self.held.get(node).is_some_and(is_dead) && self.desired_state(node).as_ref().is_some_and(is_dead)
     }
 
-    /// Somebody else has started a node that is to be dead.
+    /// Kills a node that something else restarted during a kill fault.
     fn kill_again(&mut self, node: &NodeId) {
         let seen = "it was restarted during a kill fault; disable automatic restarts, for example by systemd";
         for active in &mut self.active {
@@ -1314,23 +1304,23 @@ impl Nemesis {
         }
     }
 
-    /// What we did to a node for which it does right to end, and whether that is certainly why it did: damaged files may
-    /// be read at any time, or never.
+    /// The fault that allows a node to exit, if any, and whether it is certainly the cause. Damaged files are not:
+    /// they may be read at any time, or never.
     fn reason_to_end(&self, node: &NodeId, status: Option<EndStatus>) -> Option<(&'static str, bool)> {
-        // A program that panics, aborts or is ended by a signal does not leave, it breaks. Some do that with codes that
-        // others leave with, as Go does.
+        // A panic, an abort or a fatal signal is not a deliberate exit. Some exit codes are ambiguous: a Go panic, for
+        // example, exits with 2.
         let broke = match status {
             Some(EndStatus::Exited(code)) => matches!(code, 101 | 129..=192),
             Some(EndStatus::Signaled(_)) => true,
             None => false,
         };
         let may_have_panicked = matches!(status, Some(EndStatus::Exited(2 | 255)));
-        if self.stalled.contains(node) && (self.has_failing_disk(node) || self.mended.contains_key(node)) {
-            // Some stores exit when their disk stalls, by design.
+        if self.stalled.contains(node) && (self.has_failing_disk(node) || self.repaired_disks.contains_key(node)) {
+            // Some systems exit by design when their disk stalls.
             Some(("its fsyncs were held", false))
         } else if self.has_failing_disk(node) {
             Some(("a disk fault is active", true))
-        } else if self.mended.contains_key(node) {
+        } else if self.repaired_disks.contains_key(node) {
             Some(("a disk fault had just ended", true))
         } else if self.is_removed(node) && !broke {
             Some(("it was removed from the cluster", !may_have_panicked))
@@ -1424,7 +1414,7 @@ impl Nemesis {
     }
 }
 
-/// A restart that has its turn later.
+/// Whether this is a delayed step of a rolling restart.
 fn is_to_come(change: &ProcessChange) -> bool {
     matches!(change, ProcessChange::Restart { after } if after.0 > Duration::ZERO)
 }
@@ -1438,7 +1428,7 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The wall clock, for appointments that must survive this process.
+/// Milliseconds since the Unix epoch, for deadlines that must outlive this process.
 fn since_1970_ms() -> u64 {
     std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)

@@ -10,11 +10,10 @@ use parking_lot::Mutex;
 
 use crate::injector::Nemesis;
 
-/// Longest time between two looks at the cluster.
+/// Maximum time between two ticks.
 const PULSE: Duration = Duration::from_millis(100);
 
-/// Calls [`Nemesis::tick`] whenever something is due, from a thread of its own,
-/// until dropped.
+/// A background thread that calls [`Nemesis::tick`] whenever work is due, until dropped.
 #[derive(Debug)]
 pub struct Ticker {
     stop: Option<Sender<()>>,
@@ -23,10 +22,10 @@ pub struct Ticker {
 }
 
 impl Ticker {
-    /// Starts keeping `nemesis`.
+    /// Starts the thread for `nemesis`.
     ///
     /// # Errors
-    /// If no thread can be started.
+    /// If the thread cannot be started.
     pub fn start(nemesis: Arc<Mutex<Nemesis>>) -> std::io::Result<Ticker> {
         let (stop, stopped) = channel();
         let over = nemesis.lock().over();
@@ -37,7 +36,7 @@ impl Ticker {
                 let mut wait = Duration::ZERO;
                 while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(wait) {
                     let mut nemesis = nemesis.lock();
-                    // That took as long as a fault under way.
+                    // The ticker may have been retired while it waited for the lock.
                     if retired.load(Ordering::Acquire) {
                         return;
                     }
@@ -53,9 +52,9 @@ impl Ticker {
         })
     }
 
-    /// The cluster is about to be taken down: from now on nothing is due, and a fault under way, which may wait for
-    /// the cluster to agree to something, waits no longer. What it has asked of a node ends with that node, so drop
-    /// the ticker after the cluster.
+    /// Stops ticking because the cluster is about to be taken down, and makes a fault in progress stop waiting for
+    /// the cluster. A request that is already in flight ends only when its node exits, so drop the ticker after the
+    /// cluster.
     pub fn retire(&mut self) {
         self.over.store(true, Ordering::Release);
         drop(self.stop.take());

@@ -7,14 +7,14 @@ use crate::fault::link::{Delay, Distribution, Link, Probability};
 use crate::fault::target::Target;
 use crate::fault::{ClockFault, Damage, DiskFault, FaultKind, FaultSpec, MembershipChange};
 
-/// A set of faults with a purpose.
+/// A named set of faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Preset {
     /// Its name.
     pub name: &'static str,
     /// The names of its faults.
     pub faults: &'static [&'static str],
-    /// Most faults at once.
+    /// Maximum number of faults active at the same time.
     pub at_once: usize,
     /// What it is for.
     pub purpose: &'static str,
@@ -101,7 +101,8 @@ static TRIGGERED: Preset = Preset {
     purpose: "crashes during syncs, recoveries and elections",
 };
 
-/// The names that [`specs_named`] knows for help and messages, besides [`triggered_names`](triggered::triggered_names).
+/// The names that [`specs_named`] accepts besides [`triggered_names`](triggered::triggered_names), for help and
+/// messages.
 pub const FAULT_NAMES: [&str; 42] = [
     "partition",
     "partition-one",
@@ -158,15 +159,14 @@ impl Preset {
         Preset::all().find(|preset| preset.name == name)
     }
 
-    /// Its faults, a family a name.
+    /// Its faults, as one family for each name.
     pub fn specs(&self) -> Vec<Vec<FaultSpec>> {
         self.faults.iter().filter_map(|name| specs_named(name)).collect()
     }
 }
 
-/// The faults that a name stands for: of a fault, or of a family of faults.
-/// None if there is no such name. (Presets have names of their own, of which
-/// `membership` is also that of a family: see [`Preset::named`].)
+/// The faults that a fault or family name stands for, or `None` if the name is unknown. Presets have separate
+/// names (see [`Preset::named`]); `membership` is both a preset and a family.
 pub fn specs_named(name: &str) -> Option<Vec<FaultSpec>> {
     let shapes = |shapes: &[Shape], direction: Direction| -> Vec<FaultKind> {
         shapes

@@ -1,9 +1,8 @@
 //! Fault schedules, generated from a seed.
 //!
-//! A plan is a list of steps: at this time this fault, for so long, and after it
-//! so much time to recover. It says *whom* only by target ("the leader", "a
-//! minority"); the nemesis resolves that when the step is due, again by seed.
-//! Every plan ends with a calm stretch in which nothing is wrong.
+//! A plan is a list of steps, each with a start time, a fault, a duration and a recovery time. Steps name targets
+//! ("the leader", "a minority"), which the nemesis resolves to nodes when the step is due, also from a seed. Every
+//! plan ends with a fault-free period.
 
 mod catalogue;
 mod released;
@@ -30,13 +29,13 @@ pub use triggered::triggered_names;
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct FaultStep {
-    /// When, from the beginning of the run. A fault with a [trigger](FaultSpec::trigger) starts to wait for its event then.
+    /// Start time within the run. A fault with a [trigger](FaultSpec::trigger) starts to wait for its event then.
     pub at: Span,
-    /// What, and whom.
+    /// The fault to inject.
     pub fault: FaultSpec,
-    /// How long until it is undone. Zero for faults that strike once.
+    /// How long until it is undone. Zero for momentary faults.
     pub lasting: Span,
-    /// How long after that its place stays empty.
+    /// Time from the undo until another fault may take its slot.
     pub recovery: Span,
 }
 
@@ -59,37 +58,36 @@ impl FaultStep {
 pub struct FaultPlan {
     /// The seed that it was made from.
     pub seed: u64,
-    /// Length of the whole run. Nothing is in force from the end of the last
-    /// step until then.
+    /// Length of the whole run, including the fault-free period after the last step.
     pub length: Span,
-    /// The steps, in the order of their time.
+    /// The steps, ordered by start time.
     pub steps: Vec<FaultStep>,
 }
 
-/// What a plan is to be like.
+/// Options for generating a plan.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct FaultPlanOptions {
-    /// The faults to choose from, by family: `kill` is one, however many ways to kill it has. Each family has its
-    /// turn before any comes again, those of a kind that had none first, and so has each fault of a family.
+    /// The faults to choose from, grouped by family (all variants of `kill` are one family). Every family is used
+    /// before any repeats, starting with one of each kind. Faults within a family also take turns.
     pub families: Vec<Vec<FaultSpec>>,
     /// Length of the whole run.
     pub length: Span,
-    /// Quiet time at the beginning.
+    /// Fault-free time at the start.
     pub first: Span,
-    /// Shortest and longest time that a fault is in force.
+    /// Shortest and longest time that a fault is active.
     pub lasting: (Span, Span),
     /// Shortest and longest time to recover after a fault.
     pub recovery: (Span, Span),
-    /// Calm at the end.
+    /// Fault-free time at the end.
     pub calm: Span,
-    /// Most faults in force at once.
+    /// Maximum number of faults active at the same time.
     pub at_once: usize,
 }
 
 impl FaultPlanOptions {
-    /// Times that fit a run of this length: faults of a sixth to a quarter of it
-    /// but not over 15 s, with half of that to recover, and the last sixth calm.
+    /// Scales the times to a run of this length. A fault lasts a tenth to a fifth of it (at most 15 s), recovery
+    /// takes about half as long, and the last sixth (at most 10 s) is fault-free.
     pub fn for_length(length: Duration, families: Vec<Vec<FaultSpec>>) -> FaultPlanOptions {
         let part = |share: u32, most_ms: u64| Span((length / share).min(Duration::from_millis(most_ms)));
         FaultPlanOptions {
@@ -104,34 +102,34 @@ impl FaultPlanOptions {
     }
 }
 
-/// Why there is no such plan.
+/// Why a plan cannot be generated or read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PlanError {
-    /// Nothing to choose from, or no room for anything.
+    /// The options allow no fault, or leave no time for one.
     #[error("{0}")]
     Empty(String),
     /// A range that ends before it begins.
     #[error("{what} ranges from {from} to {to}: write the shorter duration first")]
     Range {
-        /// Which.
+        /// The name of the range.
         what: &'static str,
         /// Its beginning.
         from: Span,
         /// Its end.
         to: Span,
     },
-    /// A plan from a file contradicts itself.
+    /// A step of a saved plan is inconsistent.
     #[error("step {step} of the plan: {message}")]
     Step {
-        /// Which, counted from 1.
+        /// The step's number, counted from 1.
         step: usize,
         /// What is wrong.
         message: String,
     },
-    /// The text is no plan.
+    /// The input cannot be parsed as a plan.
     #[error("plan, line {line}: {message}")]
     Malformed {
-        /// Where.
+        /// The line number of the error.
         line: usize,
         /// What is wrong.
         message: String,
@@ -148,10 +146,10 @@ impl FaultPlan {
         }
     }
 
-    /// Makes the plan of this seed.
+    /// Generates the plan for `seed`.
     ///
     /// # Errors
-    /// If there is no fault to choose from, or no room for one.
+    /// If there is no fault to choose from, or no time for one.
     pub fn make(seed: u64, options: &FaultPlanOptions) -> Result<FaultPlan, PlanError> {
         options.check()?;
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -160,7 +158,7 @@ impl FaultPlan {
         let mut turns = Deck::new(0..families.len());
         turns.left = first_turns(&options.families, &mut rng);
         let mut steps: Vec<FaultStep> = Vec::new();
-        // When each of the places for a fault is free again.
+        // The time at which each of the `at_once` slots is free again.
         let mut free = vec![options.first.0; options.at_once];
         for place in free.iter_mut().skip(1) {
             *place += between(options.recovery, &mut rng);
@@ -204,7 +202,7 @@ impl FaultPlan {
         })
     }
 
-    /// Adds, after each step with a trigger, the fault that brings its event about.
+    /// Adds, after each step with a trigger, the fault that provokes its event.
     pub(crate) fn add_provocations(&mut self) {
         let with_provocation = |step: FaultStep| {
             let kind = step.fault.trigger.as_ref().and_then(Trigger::provoked_by);
@@ -217,8 +215,7 @@ impl FaultPlan {
         self.steps = self.steps.drain(..).flat_map(with_provocation).collect();
     }
 
-    /// What is to be done, in order: steps begin and end. At the same instant
-    /// ends come first.
+    /// The starts and ends of the steps, in order. At the same instant, ends come first.
     fn events(&self) -> Vec<(Span, PlanEvent)> {
         let mut events = Vec::new();
         for (number, step) in self.steps.iter().enumerate() {
@@ -231,7 +228,7 @@ impl FaultPlan {
         events
     }
 
-    /// When the last fault ends and the calm begins.
+    /// When the last fault ends.
     pub fn calm_from(&self) -> Span {
         Span(
             self.steps
@@ -242,7 +239,7 @@ impl FaultPlan {
         )
     }
 
-    /// The plan as JSON, a step a line, to be replayed by [`FaultPlan::from_json`].
+    /// The plan as JSON, one step per line, for [`FaultPlan::from_json`].
     pub fn to_json(&self) -> String {
         let steps: Vec<String> = self
             .steps
@@ -263,7 +260,7 @@ impl FaultPlan {
     /// Reads a plan back.
     ///
     /// # Errors
-    /// If the text is none, or its steps are not in order or outlast the run.
+    /// If the input is malformed, or its steps are out of order or outlast the run.
     pub fn from_json(text: &str) -> Result<FaultPlan, PlanError> {
         let text = text.trim_start_matches('\u{feff}');
         let plan: FaultPlan = serde_json::from_str(text).map_err(|error| PlanError::Malformed {
@@ -288,7 +285,7 @@ impl FaultPlan {
     }
 }
 
-/// Things dealt like cards: in random order, each once before any comes again.
+/// Deals items in random order, each once before any repeats.
 struct Deck<T> {
     all: Vec<T>,
     left: Vec<T>,
@@ -311,7 +308,7 @@ impl<T: Copy> Deck<T> {
     }
 }
 
-/// Something that a plan wants done.
+/// The start or end of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PlanEvent {
     /// The fault of this step is to be undone.
@@ -336,7 +333,7 @@ impl FaultPlanOptions {
                 return Err(PlanError::Range { what, from, to });
             }
         }
-        // Else nothing would ever end, and the plan would never be complete.
+        // Otherwise time would never advance, and generation would not terminate.
         if self.lasting.1.0 + self.recovery.1.0 == Duration::ZERO
             || self.recovery.1.0 == Duration::ZERO
                 && self
@@ -353,8 +350,8 @@ impl FaultPlanOptions {
     }
 }
 
-/// Who has the first turns, last first: one of each kind, then the rest. A run may name many faults of a kind, each
-/// a family, and be over before all have struck; that there was no pause at all would be worse than one kill less.
+/// The first round of families, reversed for popping: one of each kind, then the rest. A run may name many families
+/// of one kind and end before all are used. Skipping one of several kills is better than having no pause at all.
 fn first_turns(families: &[Vec<FaultSpec>], rng: &mut ChaCha8Rng) -> Vec<usize> {
     let mut turns: Vec<usize> = (0..families.len()).collect();
     turns.shuffle(rng);
@@ -365,7 +362,7 @@ fn first_turns(families: &[Vec<FaultSpec>], rng: &mut ChaCha8Rng) -> Vec<usize> 
     first.into_iter().chain(rest).rev().collect()
 }
 
-/// A random time of the range, in whole milliseconds.
+/// A random duration in the range, in whole milliseconds.
 fn between((from, to): (Span, Span), rng: &mut ChaCha8Rng) -> Duration {
     let millis = |span: Span| u64::try_from(span.0.as_millis()).unwrap_or(u64::MAX);
     Duration::from_millis(rng.random_range(millis(from)..=millis(to)))

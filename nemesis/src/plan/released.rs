@@ -44,15 +44,15 @@ pub struct PlanOptions {
     pub families: Vec<Vec<Fault>>,
     /// Length of the whole run.
     pub length: Span,
-    /// Quiet time at the beginning.
+    /// Fault-free time at the start.
     pub first: Span,
-    /// Shortest and longest time that a fault is in force.
+    /// Shortest and longest time that a fault is active.
     pub lasting: (Span, Span),
     /// Shortest and longest time to recover after a fault.
     pub recovery: (Span, Span),
-    /// Calm at the end.
+    /// Fault-free time at the end.
     pub calm: Span,
-    /// Most faults in force at once.
+    /// Maximum number of faults active at the same time.
     pub at_once: usize,
 }
 
@@ -118,7 +118,7 @@ impl Plan {
         Plan::from(&FaultPlan::calm(seed, length))
     }
 
-    /// Makes the plan of this seed.
+    /// Generates the plan for `seed`.
     ///
     /// # Errors
     /// As [`FaultPlan::make`].
@@ -145,7 +145,7 @@ impl Plan {
         FaultPlan::from(self).calm_from()
     }
 
-    /// What this plan wants that cannot be done, all of it at once.
+    /// Every ability that this plan requires and `can` rejects, with the reason.
     pub fn unsupported(
         &self,
         can: impl Fn(Ability) -> Result<(), Unsupported>,

@@ -5,11 +5,11 @@ use crate::fault::grudge::{Direction, Shape};
 use crate::fault::target::Target;
 use crate::fault::{Event, FaultKind, FaultSpec, Side, Trigger};
 
-/// The first parts of the names `FAULT-at-EVENT`.
+/// The values of `FAULT` in the names `FAULT-at-EVENT`.
 const FAULTS: [&str; 5] = ["kill", "pause", "partition", "power-failure", "torn-write"];
-/// Their second parts.
+/// The values of `EVENT`.
 const EVENTS: [&str; 5] = ["fsync", "rename", "rejoin", "leader-change", "snapshot"];
-/// How stores commonly log that a snapshot arrives from another node.
+/// Matches the lines that databases commonly log when they receive a snapshot from another node.
 const SNAPSHOT: &str = r"(?i)\b(install|appl[yi]|receiv)\w*[ _-](\w+[ _-]){0,2}snapshot";
 /// How long a named fault waits for its event.
 const WITHIN: Span = Span::from_secs(10);

@@ -7,26 +7,26 @@ use rand::{Rng, RngExt};
 
 use super::Zipf;
 
-/// The exponent where only `zipf` is said: Zipf's law itself.
+/// The default exponent of `zipf`, as in Zipf's law.
 const LAW: f64 = 1.0;
-/// The most that makes sense: of ten keys the first is then asked for 999 times of 1000.
+/// The largest useful exponent: the first of ten keys then gets 999 of 1000 operations.
 const STEEPEST: f64 = 10.0;
 
-/// How unequal the keys in use are.
+/// How operations are distributed over the keys in use.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub enum KeyChoice {
-    /// All alike.
+    /// All keys are equally likely.
     #[default]
     Uniform,
-    /// The `n`-th as often as 1 / n^s: a few are asked for all the time, most hardly ever.
+    /// The `n`-th key has a probability proportional to 1 / n^s, so a few keys are hot and most are cold.
     Zipf(f64),
 }
 
 impl KeyChoice {
-    /// A choice among so many places.
+    /// This distribution over the indexes `0..places`.
     ///
     /// # Panics
-    /// When there is none.
+    /// When `places` is 0.
     #[must_use]
     pub fn among(self, places: usize) -> Places {
         assert!(places > 0, "a choice needs places");
@@ -65,7 +65,7 @@ impl FromStr for KeyChoice {
     }
 }
 
-/// So many places, drawn from as a [`KeyChoice`] says.
+/// A [`KeyChoice`] applied to a fixed number of indexes.
 #[derive(Debug, Clone)]
 pub struct Places(Drawn);
 
@@ -76,7 +76,7 @@ enum Drawn {
 }
 
 impl Places {
-    /// One of them, counted from 0.
+    /// Draws an index, counted from 0.
     pub fn draw(&self, rng: &mut impl Rng) -> usize {
         match &self.0 {
             Drawn::Evenly(places) => rng.random_range(0..*places),

@@ -1,7 +1,6 @@
 //! Generator combinators: mixes, sequences, subsets of workers and limits.
 //!
-//! Each worker has at most one operation under way, so that a completion belongs to the part that was asked
-//! last by its worker.
+//! Each worker has at most one operation in flight, so a completion belongs to the part that last served that worker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,21 +15,21 @@ use crate::system::Outcome;
 /// A generator of any kind.
 pub type AnyGenerator = Box<dyn Generator>;
 
-/// Several at once, each chosen by its weight; one that has ended is chosen no more.
+/// Chooses among several generators at random, by weight. One that has ended is no longer chosen.
 pub struct Mix {
     rng: ChaCha12Rng,
     parts: Vec<(u32, AnyGenerator)>,
-    /// The pairs of a part and a worker for which it has ended.
+    /// The (part, worker) pairs for which the part has ended.
     ended: BTreeSet<(usize, usize)>,
-    /// Which part each worker asked last.
+    /// The part that last served each worker.
     asked: BTreeMap<usize, usize>,
 }
 
 impl Mix {
-    /// A mix of `parts` by their weights; `seed` decides.
+    /// Mixes `parts` by their weights, with choices determined by `seed`.
     ///
     /// # Panics
-    /// When nothing weighs anything.
+    /// When all weights are zero.
     #[must_use]
     pub fn new(seed: u64, parts: Vec<(u32, AnyGenerator)>) -> Self {
         assert!(
@@ -79,7 +78,7 @@ impl Generator for Mix {
     }
 }
 
-/// One after the other. A worker goes on to the next part as soon as the one before has nothing for it.
+/// Runs generators in sequence. Each worker moves to the next part as soon as the current one has ended for it.
 pub struct Then {
     parts: Vec<AnyGenerator>,
     at: BTreeMap<usize, usize>,
@@ -116,19 +115,19 @@ impl Generator for Then {
     }
 }
 
-/// One after the other, all workers together: a part begins when the one before has ended for every worker and
-/// nothing of it is under way.
+/// Runs generators in sequence, with a barrier: a part starts when the previous one has ended for every worker and has
+/// no operation in flight.
 pub struct Phases {
     parts: Vec<AnyGenerator>,
     at: usize,
     /// Per worker, whether the part has ended for it.
     ended: Vec<bool>,
-    /// Per worker, whether an operation is under way.
+    /// Per worker, whether an operation is in flight.
     open: Vec<bool>,
 }
 
 impl Phases {
-    /// These parts in this order, for so many workers.
+    /// Runs `parts` in order, for this number of workers.
     #[must_use]
     pub fn new(workers: usize, parts: Vec<AnyGenerator>) -> Self {
         Self {
@@ -180,7 +179,7 @@ impl Generator for Phases {
     }
 }
 
-/// Some workers for one generator, the rest for another.
+/// Assigns some workers to one generator, and the rest to another.
 pub struct Reserve {
     workers: usize,
     some: AnyGenerator,
@@ -213,14 +212,14 @@ impl Generator for Reserve {
     }
 }
 
-/// Those operations of another generator that are called `f`.
+/// Restricts a generator to the operations named `f`.
 pub struct Only<G> {
     inner: G,
     f: &'static str,
 }
 
 impl<G> Only<G> {
-    /// What `inner` does that is called `f`.
+    /// Keeps only the operations of `inner` that are named `f`.
     #[must_use]
     pub fn new(inner: G, f: &'static str) -> Self {
         Self { inner, f }
@@ -237,7 +236,7 @@ impl<G: Generator> Generator for Only<G> {
     }
 }
 
-/// One generator in several places: clones are the same.
+/// A shared generator: all clones use the same state.
 pub struct Shared<G: ?Sized>(Arc<Mutex<G>>);
 
 impl<G> Shared<G> {
@@ -247,7 +246,7 @@ impl<G> Shared<G> {
         Self(Arc::new(Mutex::new(inner)))
     }
 
-    /// What is shared, for a moment.
+    /// Locks the generator for reading.
     pub fn look(&self) -> impl std::ops::Deref<Target = G> {
         self.0.lock()
     }
@@ -273,7 +272,7 @@ impl<G: Generator + ?Sized> Generator for Shared<G> {
     }
 }
 
-/// Ends after so many operations.
+/// Ends after a fixed number of operations.
 pub struct Limit<G> {
     inner: G,
     left: u64,
@@ -315,7 +314,7 @@ impl<G: Generator> Generator for Limit<G> {
     }
 }
 
-/// Every operation again and again until it is ok or a mismatch, each worker its own.
+/// Makes each worker retry its operation until the outcome is ok or a mismatch.
 pub struct UntilOk<G> {
     inner: G,
     failed: BTreeMap<usize, Invocation>,
@@ -341,7 +340,7 @@ impl<G: Generator> Generator for UntilOk<G> {
     }
 
     fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        // One of another name waits until somebody wants it.
+        // A failed operation with another name stays pending until it is requested.
         match self.failed.get(&context.worker) {
             Some(invocation) if invocation.f == f => self.next(context),
             _ => self.inner.next_of(context, f),
@@ -356,7 +355,7 @@ impl<G: Generator> Generator for UntilOk<G> {
     }
 }
 
-/// Whatever `inner` does, on keys of a choice's own: each operation goes to one of `keys` keys.
+/// Replaces the key of each operation with one drawn from a fixed set.
 pub struct OnKeys<G> {
     inner: G,
     rng: ChaCha12Rng,
@@ -364,7 +363,7 @@ pub struct OnKeys<G> {
 }
 
 impl<G> OnKeys<G> {
-    /// Sends the operations of `inner` to keys `k0`, `k1`, ... by the popularity that `keys` says.
+    /// Sends the operations of `inner` to the keys `k0`, `k1`, ..., distributed according to `keys`.
     #[must_use]
     pub fn new(seed: u64, keys: super::Zipf, inner: G) -> Self {
         Self {

@@ -8,37 +8,37 @@ use checker::history::{Nanos, Value};
 use super::{Context, Generator, Invocation, Next, at_once};
 use crate::system::{ErrorCode, Outcome, is_elsewhere};
 
-/// How long a worker waits before it looks again whether a read under way came back, in nanoseconds.
+/// How long a worker waits before it checks again for reads to retry, in nanoseconds.
 const AGAIN_NS: u64 = 20_000_000;
-/// How long a node is left alone that could not answer, in nanoseconds: one that is down for good would be asked a
-/// thousand times a second, and the history would be full of it.
+/// Backoff after a failed read, in nanoseconds. Without it, a dead node would fill the history with a thousand failed
+/// reads a second.
 const LEFT_ALONE_NS: u64 = 200_000_000;
 
-/// Reads everything through every node, each until it succeeds, for as long as the node gets anywhere. A node that sends
-/// its clients to another is asked only for what no other has told yet.
+/// Reads everything through every node, retrying each read for as long as the node makes progress. A node that
+/// redirects its clients gets only the reads that no other node has served yet.
 ///
-/// This is what finds an acknowledged write that was lost while nobody looked.
+/// This detects lost writes that no read during the load happened to observe.
 #[derive(Debug)]
 pub struct FinalReads {
-    /// Per node, what it was not yet asked.
+    /// Per node, the reads that remain.
     left: Vec<VecDeque<Invocation>>,
-    /// Per node, how many reads are under way.
+    /// Per node, the number of reads in flight.
     open: Vec<usize>,
-    /// Per node, when it may be asked again.
+    /// Per node, when its backoff ends.
     from: Vec<Nanos>,
-    /// Per node, when it is given up unless a read succeeds before.
+    /// Per node, when to give up unless a read succeeds first.
     until: Vec<Nanos>,
-    /// Per node, whether it sent its last client to another.
+    /// Per node, whether its last response was a redirect.
     sends_on: Vec<bool>,
-    /// What some node has told.
-    told: HashSet<(&'static str, String, Value)>,
+    /// The reads that have succeeded on some node.
+    served: HashSet<(&'static str, String, Value)>,
     patience: Duration,
     deadline: Nanos,
 }
 
 impl FinalReads {
-    /// What `reads` says is read through each of `nodes` nodes, from `now` on. A node through which no read succeeds
-    /// for as long as `patience` is given up, and all are at `deadline`; both are on the run's clock.
+    /// Performs `reads(node)` through each of `nodes` nodes, starting at `now`. Gives up on a node after `patience`
+    /// without a successful read, and on all nodes at `deadline`. Times are on the run's clock.
     #[must_use]
     pub fn new(
         reads: impl Fn(usize) -> Vec<Invocation>,
@@ -47,7 +47,7 @@ impl FinalReads {
         patience: Duration,
         deadline: Nanos,
     ) -> Self {
-        // Nodes begin at different places, so that they do not all read the same key at the same time.
+        // Start each node at a different offset, so that they do not all read the same key at the same time.
         let left = (0..nodes)
             .map(|node| {
                 let mut reads = VecDeque::from(reads(node));
@@ -61,7 +61,7 @@ impl FinalReads {
             from: vec![Nanos(0); nodes],
             until: vec![after(now, patience); nodes],
             sends_on: vec![false; nodes],
-            told: HashSet::new(),
+            served: HashSet::new(),
             patience,
             deadline,
         }
@@ -85,9 +85,9 @@ impl FinalReads {
             .sum()
     }
 
-    /// Whether the node still has to be asked that.
+    /// Whether `read` must still be sent to `node`.
     fn is_due(&self, node: usize, read: &Invocation) -> bool {
-        !self.sends_on[node] || takes(read) || !self.told.contains(&about(read))
+        !self.sends_on[node] || takes(read) || !self.served.contains(&about(read))
     }
 }
 
@@ -100,7 +100,8 @@ impl Generator for FinalReads {
         if context.now.0 < from.0 && !self.left[context.node].is_empty() {
             return Next::Wait { until: from };
         }
-        // What others have told stays: who sends clients on may lead before all is read, and is asked for it then.
+        // Keep the reads that other nodes have served: a redirecting node may become the leader, and then gets
+        // them too.
         let due = self.left[context.node]
             .iter()
             .position(|read| self.is_due(context.node, read));
@@ -109,7 +110,7 @@ impl Generator for FinalReads {
                 self.open[context.node] += 1;
                 at_once(context, invocation)
             }
-            // A read under way may fail and come back, or what was to be taken out elsewhere may come here.
+            // A read in flight may fail and be requeued, or another node's dequeues may move here.
             None if self.open.iter().any(|&open| open > 0) || self.left.iter().flatten().any(takes) => {
                 Next::Wait {
                     until: Nanos(context.now.0 + AGAIN_NS),
@@ -123,8 +124,8 @@ impl Generator for FinalReads {
         self.open[context.node] -= 1;
         self.sends_on[context.node] = matches!(outcome, Outcome::Fail { error } if is_elsewhere(error));
         if matches!(outcome, Outcome::Ok { .. }) {
-            self.told.insert(about(invocation));
-            // Who sends clients on waits for the one that serves them.
+            self.served.insert(about(invocation));
+            // Progress here also extends the deadlines of the nodes that redirect.
             for (node, until) in self.until.iter_mut().enumerate() {
                 if node == context.node || self.sends_on[node] {
                     *until = after(context.now, self.patience);
@@ -133,7 +134,8 @@ impl Generator for FinalReads {
         } else if !matches!(outcome, Outcome::Fail { error } if ErrorCode::of(error) == Some(ErrorCode::Compacted))
         {
             self.left[context.node].push_back(invocation.clone());
-            // What one node takes out no other finds, so all of it is due, at whoever serves.
+            // A dequeue removes its element, so none may be skipped. Move this node's reads on until they reach
+            // one that serves.
             if self.sends_on[context.node] && takes(invocation) {
                 let all = std::mem::take(&mut self.left[context.node]);
                 let next = (context.node + 1) % self.left.len();
@@ -144,7 +146,7 @@ impl Generator for FinalReads {
     }
 }
 
-/// Whether it takes out what it tells.
+/// Whether the read removes what it returns.
 fn takes(read: &Invocation) -> bool {
     read.f == "dequeue"
 }

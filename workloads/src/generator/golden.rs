@@ -1,6 +1,6 @@
 //! Golden tests of the generators, against `golden/<name>.txt`.
 //!
-//! After a change that is meant: `UPDATE_GOLDEN=1 cargo test -p workloads golden`, and read what changed.
+//! After an intended change, run `UPDATE_GOLDEN=1 cargo test -p workloads golden` and review the diff.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -15,11 +15,10 @@ const TAKES: u64 = 3_000_000;
 /// How many operations a trace shows.
 const SHOWN: usize = 40;
 
-/// Asks `generator` for `workers` workers until all have ended or enough was seen. Operations take 3 ms; every
-/// fifth fails.
+/// Simulates `workers` workers until all have ended or the trace is full. Operations take 3 ms; every fifth fails.
 fn trace(mut generator: impl Generator, workers: usize) -> String {
     let mut out = String::new();
-    // Per worker: when it is free, and what it has under way.
+    // Per worker: when it is free, and its operation in flight.
     let mut free = vec![0_u64; workers];
     let mut under_way: Vec<Option<Invocation>> = vec![None; workers];
     let mut ended = vec![false; workers];

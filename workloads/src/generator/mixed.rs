@@ -11,24 +11,23 @@ use rand::{RngExt, SeedableRng};
 use super::{Context, Generator, Invocation, KeyChoice, Next, Repeat, Window, at_once, is_to_be, soon};
 use crate::system::Outcome;
 
-/// What is done to a key, as long as it is in use. A key keeps to one kind, so that its subhistory stays as
-/// simple to judge as it can be.
+/// The operations that a key receives. A key never changes its kind, which keeps its subhistory simple to check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// `get` and `set`.
     Plain,
     /// `get`, `set` and `cas`.
     Register,
-    /// The same, and `delete`.
+    /// `get`, `set`, `cas` and `delete`.
     Mortal,
     /// `get` and `append`.
     Text,
-    /// The same, and each `append` may be sent more than once, under one name.
+    /// `get` and `append`, where each `append` may be retried under one request id.
     Repeated,
 }
 
 impl Kind {
-    /// What changes such a key, and the share of each among its changes, 0 to 1.
+    /// The mutations of this kind of key, each with its fraction of all mutations.
     fn changes(self) -> &'static [(&'static str, f64)] {
         match self {
             Self::Plain => &[("set", 1.0)],
@@ -43,7 +42,7 @@ impl Kind {
         self.changes().iter().any(|(change, _)| *change == f)
     }
 
-    /// One of its changes; `dice` is from 0 to 1.
+    /// Picks a mutation. `dice` is a random number from 0 to 1.
     fn change(self, mut dice: f64) -> &'static str {
         let changes = self.changes();
         let found = changes.iter().find(|(_, share)| {
@@ -55,25 +54,25 @@ impl Kind {
     }
 }
 
-/// What the mix is made of.
+/// Options of a [`Mixed`] generator.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MixedOptions {
-    /// Decides every choice.
+    /// The seed for every random choice.
     pub seed: u64,
     /// How many keys are in use at any time; at least 1.
     pub keys: usize,
-    /// How unequal they are.
+    /// How operations are distributed over those keys.
     pub choice: KeyChoice,
-    /// After how many operations a key is left alone and a fresh one takes its place; at least 1. Keys that
-    /// grow with every write retire after half as many.
+    /// The number of operations after which a key is replaced; at least 1. Keys that grow with every write retire
+    /// after half as many.
     pub operations_per_key: u32,
-    /// The kinds of keys and their weights; at least one weighs something.
+    /// The kinds of keys and their weights. At least one weight must be positive.
     pub kinds: Vec<(Kind, u32)>,
     /// Share of reads, 0 to 1.
     pub reads: f64,
     /// Share of compare-and-sets that expect a value known to be old, 0 to 1.
     pub hopeless: f64,
-    /// Share of the operations that may be sent again whose first answer counts as lost, 0 to 1.
+    /// Share of the retryable operations whose first response is discarded, 0 to 1.
     pub lost: f64,
 }
 
@@ -92,12 +91,12 @@ impl Default for MixedOptions {
     }
 }
 
-/// How many of the last known values of a key are kept: the newest to expect, the others to expect in vain.
+/// How many recent values of a key are kept. A `cas` expects the newest, or an older one if it is meant to fail.
 const KNOWN: usize = 4;
-/// How many clients name requests. Few, so that several requests of one client are under way at once.
+/// The number of client ids in request ids. It is small, so that one client has several requests in flight.
 const CLIENTS: u64 = 3;
-/// Of the answers that count as lost, the share whose client asks again only after a while, when the node that
-/// knew the request may have been restarted, or may have had a snapshot.
+/// The share of discarded responses that are retried only after a delay. By then the node that handled the request may
+/// have restarted or taken a snapshot.
 const LATE: f64 = 0.15;
 /// How long such a client waits, in milliseconds.
 const LATE_MS: std::ops::Range<u64> = 500..4_000;
@@ -108,7 +107,7 @@ const LATE_MS: std::ops::Range<u64> = 500..4_000;
 /// its subhistory stays small; retired keys are read again at the end of the run. A `cas` expects the
 /// newest value that any client saw, which makes it succeed often and makes concurrent ones race for the
 /// same value: at most one of those may succeed. What is appended is unique for its key and ends in a comma,
-/// so that a text says which appends it has seen, how often, and in which order.
+/// so that a string shows which appends were applied, how often, and in which order.
 #[derive(Debug)]
 pub struct Mixed {
     options: MixedOptions,
@@ -118,8 +117,8 @@ pub struct Mixed {
     next_request: u64,
 }
 
-/// The kinds of keys, dealt like cards: as many of each as it weighs before any comes again, and one of each first.
-/// So a short run has some of every kind, and none is evidence of less than it says.
+/// A shuffled deck of key kinds. Each round has every kind as often as its weight, and starts with one of each, so that
+/// even a short run covers every kind.
 #[derive(Debug, Default)]
 struct Deck(Vec<Kind>);
 
@@ -151,10 +150,10 @@ struct Key {
 }
 
 impl Mixed {
-    /// A mix that has not begun.
+    /// Creates the generator.
     ///
     /// # Panics
-    /// When `keys` or `operations_per_key` is 0, or no kind of key weighs anything.
+    /// When `keys` or `operations_per_key` is 0, or all weights are zero.
     #[must_use]
     pub fn new(options: MixedOptions) -> Self {
         assert!(
@@ -185,7 +184,7 @@ impl Mixed {
         self.window.used()
     }
 
-    /// The name of the next request that may be sent again, and what becomes of its first answer.
+    /// Assigns the next request id, and decides whether the first response is discarded.
     fn repeat(&mut self) -> Repeat {
         let number = self.next_request;
         self.next_request += 1;
@@ -228,12 +227,12 @@ impl MixedOptions {
         sums.into_iter().collect()
     }
 
-    /// A key that nobody has used, and after how many operations it retires.
+    /// A new key, and the number of operations after which it retires.
     fn fresh_key(&self, deck: &mut Deck, rng: &mut ChaCha12Rng) -> (Key, u32) {
         self.key(deck.deal(&self.kinds, rng))
     }
 
-    /// A key of this kind that nobody has used, and after how many operations it retires.
+    /// A new key of this kind, and the number of operations after which it retires.
     fn key(&self, kind: Kind) -> (Key, u32) {
         let operations = match kind {
             Kind::Plain | Kind::Register | Kind::Mortal => self.operations_per_key,
@@ -249,7 +248,7 @@ impl MixedOptions {
 }
 
 impl Key {
-    /// What the change `f` of the key is asked with.
+    /// The input value for the mutation `f`. `hopeless` selects a possibly stale value for a `cas` to expect.
     fn changed_by(&mut self, f: &str, hopeless: Option<usize>) -> Value {
         if f == "delete" {
             return Value::Nil;
@@ -268,7 +267,7 @@ impl Key {
 }
 
 impl Mixed {
-    /// What comes next: `wanted`, where somebody wants one operation only.
+    /// Generates the next operation, restricted to `wanted` if that is set.
     fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
         let mut place = self.window.draw(&mut self.rng);
         let read = self.rng.random_bool(self.options.reads);

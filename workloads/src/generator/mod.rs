@@ -1,13 +1,11 @@
 //! Generators: pure values that decide each client's next operation.
 //!
-//! A [`Generator`] is asked for the next operation of a free worker and told of
-//! every completion; it reads no clock and holds its own seeded randomness, so
-//! one seed and one sequence of questions give one sequence of answers. When an
-//! operation is due is part of the answer: the runner waits, the generator
-//! never does.
+//! A [`Generator`] returns the next operation for an idle worker, and is notified of every completion. It reads no
+//! clock and has its own seeded random number generator, so the same seed and the same calls give the same
+//! operations. Each operation comes with its start time: the runner waits, and the generator never blocks.
 //!
-//! Every written value is unique for its key. That is what makes verdicts sharp
-//! (a value says which write it came from) and checking fast.
+//! Every written value is unique for its key. A value therefore identifies its write, which makes checking both
+//! precise and fast.
 
 mod choice;
 mod compose;
@@ -38,9 +36,9 @@ use crate::system::Outcome;
 pub struct Invocation {
     /// The operation's name in histories: `get`, `set`, `cas`.
     pub f: &'static str,
-    /// The key it is about; empty for operations over several keys, which name them in their value.
+    /// The key. Empty for multi-key operations, which name their keys in the value.
     pub key: String,
-    /// The invoked value, as the model of the history wants it.
+    /// The input value, in the format of the history's model.
     pub value: Value,
     /// Whether it may be sent more than once.
     pub repeat: Option<Repeat>,
@@ -59,45 +57,45 @@ impl Invocation {
     }
 }
 
-/// Permission to send an operation again, under one name, until there is an answer: the store must do it once.
+/// Allows an operation to be retried under one request id until it gets a response. The system must apply it only once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Repeat {
-    /// The name that all attempts share: `client:number`.
+    /// The request id that all attempts share: `client:number`.
     pub name: String,
-    /// Where the first answer counts as lost on its way: how long it takes the client to ask again.
+    /// If set, the client discards the first response as if it were lost, and retries after this delay.
     pub lost: Option<Duration>,
 }
 
-/// Who asks, and when.
+/// The worker that calls a generator, and the time of the call.
 #[derive(Debug, Clone, Copy)]
 pub struct Context {
     /// Now, on the run's clock.
     pub now: Nanos,
     /// The worker, from 0.
     pub worker: usize,
-    /// The index of the node that the worker speaks to.
+    /// The index of the node that the worker sends to.
     pub node: usize,
 }
 
 #[cfg(test)]
 impl Context {
-    /// This worker of this node, at `now_ns`.
+    /// The context of this worker and node at `now_ns`.
     pub(crate) fn at(now_ns: u64, worker: usize, node: usize) -> Self {
         let now = Nanos(now_ns);
         Self { now, worker, node }
     }
 }
 
-/// A generator's answer.
+/// What a worker should do next.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Next {
     /// Invoke this, no earlier than `at`.
     Invoke {
-        /// When, on the run's clock; in the past means now.
+        /// The start time on the run's clock. A time in the past means now.
         at: Nanos,
-        /// Since when it was due, where the load is open: latency counts from here.
+        /// The scheduled start in an open loop, from which latency is measured.
         intended: Option<Nanos>,
-        /// What.
+        /// The operation to invoke.
         invocation: Invocation,
     },
     /// Nothing for this worker now; ask again at `until` or later.
@@ -105,16 +103,16 @@ pub enum Next {
         /// When to ask again, on the run's clock.
         until: Nanos,
     },
-    /// Nothing for this worker ever again.
+    /// The generator has ended for this worker.
     Done,
 }
 
-/// How many operations are passed over at a time.
+/// The most operations that one call to [`Generator::next_of`] skips.
 const PASSED_OVER: usize = 1000;
-/// How long a worker waits before it asks again whether there is something for it, in nanoseconds.
+/// How long an idle worker waits before it polls the generator again, in nanoseconds.
 const AGAIN_NS: u64 = 1_000_000;
 
-/// This operation, without delay.
+/// Invokes this operation without delay.
 pub(crate) fn at_once(context: Context, invocation: Invocation) -> Next {
     Next::Invoke {
         at: context.now,
@@ -123,27 +121,27 @@ pub(crate) fn at_once(context: Context, invocation: Invocation) -> Next {
     }
 }
 
-/// Nothing now; there may be something later.
+/// Makes the worker wait briefly and poll again.
 pub(crate) fn soon(context: Context) -> Next {
     Next::Wait {
         until: Nanos(context.now.0 + AGAIN_NS),
     }
 }
 
-/// Whether it is to be `f`: as somebody wants it, or by chance.
+/// Whether the next operation is `f`. `wanted` decides if it is set, and `by_chance` otherwise.
 pub(crate) fn is_to_be(f: &str, wanted: Option<&str>, by_chance: bool) -> bool {
     wanted.map_or(by_chance, |wanted| wanted == f)
 }
 
 /// A source of operations.
 pub trait Generator: Send {
-    /// The next operation for the worker that asks.
+    /// The next operation for the worker in `context`.
     fn next(&mut self, context: Context) -> Next;
 
-    /// The next operation called `f`, for workers that do nothing else: to wait, where there is none yet.
+    /// The next operation named `f`, for workers that perform only that one. Returns a wait if there is none yet.
     ///
-    /// Left as it is, it passes over everything else, as if that had never been asked for. A generator that remembers
-    /// what it has given out, or that ends, must know better.
+    /// The default implementation generates and discards other operations. A generator that tracks the operations it
+    /// has issued, or that is finite, must override it.
     fn next_of(&mut self, context: Context, f: &'static str) -> Next {
         for _ in 0..PASSED_OVER {
             match self.next(context) {
@@ -154,7 +152,7 @@ pub trait Generator: Send {
         soon(context)
     }
 
-    /// Told of each completion, so that later operations can build on what was seen.
+    /// Called for each completion, so that later operations can depend on earlier results.
     fn update(&mut self, _context: Context, _invocation: &Invocation, _outcome: &Outcome) {}
 }
 
@@ -191,7 +189,7 @@ mod tests {
         }
     }
 
-    /// More than any test has of time.
+    /// Longer than any test runs.
     const LONG: Duration = Duration::from_secs(3600);
 
     /// The first `n` invocations when every operation succeeds.
@@ -348,13 +346,13 @@ mod tests {
         let reads = ["a", "b"].map(|key| Invocation::new("get", key, Value::Nil));
         let mut generator = FinalReads::new(|_| reads.to_vec(), 2, Nanos(0), LONG, Nanos(10_000_000_000));
         let mut asked = Vec::new();
-        // The first node leads, and after its first answer the second.
+        // The first node is the leader until its first response, and then the second.
         for (now, node, leads) in [
             (0, 1, false),
             (1, 0, true),
             (2, 0, false),
             (1_000_000_000, 1, true),
-            // It serves now, and so is asked for what the other had told.
+            // It serves now, so it also gets the read that the other node had served.
             (1_000_000_001, 1, true),
         ] {
             let Next::Invoke { invocation, .. } = generator.next(context(now, node)) else {
@@ -390,7 +388,7 @@ mod tests {
             Next::Wait { .. } => {}
         };
         let refused = || Outcome::fail("no leader");
-        // The first node gets on, the second does not.
+        // The first node makes progress, and the second does not.
         for now in [8, 16, 24, 32, 40, 48] {
             ask(now, 0, Outcome::told(Value::Nil));
             if now < PATIENCE {

@@ -10,25 +10,25 @@ use rand::{RngExt, SeedableRng};
 use super::{Context, Generator, Invocation, Next};
 use crate::system::Outcome;
 
-/// What becomes of the operations that were due while every worker was busy.
+/// How to handle operations that become due while every worker is busy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pace {
-    /// They are not sent: a stalled store is asked less.
+    /// Closed loop: they are skipped, so a stalled system gets fewer requests.
     Closed,
-    /// They are sent late, and their latency counts from when they were due: a stalled store is charged for
-    /// the wait ("coordinated omission", Tene 2013). Nothing is due before the first client of the run has asked.
+    /// Open loop: they are sent late, and their latency counts from their scheduled start. This avoids coordinated
+    /// omission (Tene 2013). The schedule starts when the first client requests an operation.
     Open,
 }
 
-/// How the operations of a rate follow each other.
+/// How operations are spaced at a given rate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Arrivals {
     /// At equal intervals.
     #[default]
     Even,
-    /// At random intervals, between nothing and twice the mean.
+    /// At random intervals, from zero to twice the mean.
     Stagger,
-    /// So many at once, then nothing until the next so many are due; at least 1.
+    /// In bursts of this size, which is at least 1.
     Burst(u32),
 }
 
@@ -67,7 +67,7 @@ pub struct Paced<G> {
     interval_ns: f64,
     due_ns: f64,
     end_ns: f64,
-    /// Of the burst that is under way, how many were due, and since when.
+    /// The number of operations scheduled in the current burst, which started at `burst_ns`.
     arrived: u32,
     burst_ns: f64,
 }
@@ -93,7 +93,7 @@ impl<G> Paced<G> {
         }
     }
 
-    /// The same rate on average, spaced otherwise; `seed` decides where chance does.
+    /// Sets the spacing, keeping the mean rate. `seed` determines random intervals.
     #[must_use]
     pub fn arriving(self, arrivals: Arrivals, seed: u64) -> Self {
         Self {
@@ -103,8 +103,8 @@ impl<G> Paced<G> {
         }
     }
 
-    /// The same, with its first operation due at `begin` on the run's clock, and none due at `end` or later: it is over
-    /// before it asks for one that would be dropped. What an open load owes at `end` is still sent.
+    /// Schedules operations from `begin` up to but excluding `end`, on the run's clock. It never draws an operation
+    /// from `inner` that it would drop. An open loop still sends its backlog after `end`.
     #[must_use]
     pub fn between(self, begin: Nanos, end: Nanos) -> Self {
         Self {
@@ -128,7 +128,7 @@ impl<G> Paced<G> {
                     return due_ns;
                 }
                 self.arrived = 0;
-                // From beginning to beginning, however long the clients took over it.
+                // Bursts are spaced from start to start, however long each one takes.
                 self.burst_ns + f64::from(size) * self.interval_ns
             }
         }
@@ -139,7 +139,7 @@ impl<G: Generator> Paced<G> {
     fn ask(&mut self, context: Context, ask: impl FnOnce(&mut G) -> Next) -> Next {
         let due_ns = match self.pace {
             Pace::Closed => self.due_ns.max(context.now.0 as f64),
-            // The run's clock is older than its clients: the time that they take to start is not the store's.
+            // Start the schedule at the first call, so that the clients' startup time does not count as latency.
             Pace::Open if self.due_ns == 0.0 => context.now.0 as f64,
             Pace::Open => self.due_ns,
         };
@@ -156,7 +156,7 @@ impl<G: Generator> Paced<G> {
                     invocation,
                 }
             }
-            // What cannot be asked is not owed.
+            // After the end, do not wait for a backlog that the inner generator cannot supply.
             Next::Wait { .. } if context.now.0 as f64 >= self.end_ns => Next::Done,
             other => other,
         }
@@ -185,7 +185,7 @@ pub struct TimeLimit<G> {
 }
 
 impl<G> TimeLimit<G> {
-    /// Lets `inner` go on until `end` on the run's clock.
+    /// Runs `inner` until `end` on the run's clock.
     #[must_use]
     pub fn new(inner: G, end: Nanos) -> Self {
         Self { inner, end }
@@ -224,7 +224,7 @@ mod tests {
     use crate::generator::at_once;
     use checker::history::Value;
 
-    /// Operations without end.
+    /// An endless sequence of reads.
     struct Endless;
 
     impl Generator for Endless {
@@ -252,7 +252,7 @@ mod tests {
         }
     }
 
-    /// When the first `count` operations are due at 1000 a second, in an open loop asked at once.
+    /// The start times of the first `count` operations of an open loop at 1000 a second, all requested at time zero.
     fn due_ms(arrivals: Arrivals, count: usize) -> Vec<f64> {
         let mut paced = Paced::new(Endless, Pace::Open, 1000.0).arriving(arrivals, 7);
         let context = Context::at(0, 0, 0);
@@ -295,7 +295,7 @@ mod tests {
             })
         };
         assert_eq!(due_ms(0), [5, 6, 7]);
-        // Who comes late to a later phase was held up by the store.
+        // In a later phase, a late client was delayed by the system under test, so the schedule does not move.
         assert_eq!(due_ms(2), [2, 3, 4]);
     }
 

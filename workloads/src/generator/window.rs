@@ -4,9 +4,9 @@ use rand::Rng;
 
 use super::{KeyChoice, Places};
 
-/// The keys in use, with what a generator remembers of each.
+/// The keys in use, with a generator's state for each.
 ///
-/// Few keys at a time make operations contend; short lives keep what is done to one key small enough to judge.
+/// Using few keys at a time creates contention. Retiring them early keeps each key's history small enough to check.
 #[derive(Debug)]
 pub struct Window<K> {
     slots: Vec<Slot<K>>,
@@ -22,8 +22,8 @@ struct Slot<K> {
 }
 
 impl<K> Window<K> {
-    /// A window of `size` keys, drawn from by `choice`; `fresh` makes one and says after how many operations it
-    /// retires.
+    /// A window of `size` keys, drawn according to `choice`. `fresh` returns a new key's state and the number of
+    /// operations after which it retires.
     ///
     /// # Panics
     /// When `size` is 0.
@@ -45,13 +45,12 @@ impl<K> Window<K> {
         window
     }
 
-    /// The place of a key in use. A key that is drawn often retires soon, and the fresh one in its place is drawn as
-    /// often.
+    /// Draws the index of a key in use. A hot key retires sooner, and its replacement is equally hot.
     pub fn draw(&self, rng: &mut impl Rng) -> usize {
         self.places.draw(rng)
     }
 
-    /// The key at a place that was drawn, for one operation more; where it had its last, a `fresh` one.
+    /// Uses the key at `place` for one operation. If it has retired, it is first replaced by a `fresh` one.
     pub fn take(&mut self, place: usize, fresh: impl FnOnce() -> (K, u32)) -> (&str, &mut K) {
         if self.slots[place].left == 0 {
             let (key, left) = fresh();
@@ -63,8 +62,8 @@ impl<K> Window<K> {
         (&slot.name, &mut slot.key)
     }
 
-    /// The place from `place` on, around the window, of a key in use that `fits`. Where none does, the one that `fresh`
-    /// makes takes the place of the key that was drawn.
+    /// The index of the first key in use that `fits`, searching from `place` and wrapping around. If none fits, a
+    /// `fresh` key replaces the one at `place`.
     pub fn find(
         &mut self,
         place: usize,
@@ -81,7 +80,7 @@ impl<K> Window<K> {
         })
     }
 
-    /// What is remembered of a key, while it is in use.
+    /// The state of a key, if it is still in use.
     pub fn known(&mut self, name: &str) -> Option<&mut K> {
         let slot = self.slots.iter_mut().find(|slot| slot.name == name);
         slot.map(|slot| &mut slot.key)

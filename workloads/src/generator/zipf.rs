@@ -2,20 +2,19 @@
 
 use rand::{Rng, RngExt};
 
-/// The numbers from 0 on, the `n`-th as often as 1 / (n+1)^s.
+/// Draws integers from 0 upwards, `n` with a probability proportional to 1 / (n+1)^s.
 ///
-/// Drawn by looking a random share up in the sums of all shares: exact, and fast enough for the few thousand
-/// keys that a load has.
+/// It uses binary search in the cumulative weights, which is exact, and fast enough for a few thousand keys.
 #[derive(Debug, Clone)]
 pub struct Zipf {
     sums: Vec<f64>,
 }
 
 impl Zipf {
-    /// So many numbers; `exponent` 0 makes them all alike, 1 is Zipf's law.
+    /// A distribution over `0..numbers`. An `exponent` of 0 is uniform, and 1 is Zipf's law.
     ///
     /// # Panics
-    /// When there is no number, or the exponent is none.
+    /// When `numbers` is 0, or the exponent is not finite.
     #[must_use]
     pub fn new(numbers: usize, exponent: f64) -> Self {
         assert!(numbers > 0 && exponent.is_finite(), "a choice needs numbers");

@@ -17,11 +17,11 @@ pub struct RunDir {
 }
 
 impl RunDir {
-    /// Makes the folder for a run of `test` that starts at `started`, and points `current` at it, unless that leads to a
-    /// cluster that somebody plays with.
+    /// Creates the directory for a run of `test` that starts at `started`. Points `current` at it, unless `current`
+    /// belongs to a running interactive cluster.
     ///
     /// # Errors
-    /// When the store cannot be written.
+    /// When the results directory cannot be written.
     pub fn create(root: &Path, test: &str, started: jiff::Timestamp) -> Result<Self> {
         let what = || {
             format!(
@@ -52,7 +52,7 @@ impl RunDir {
         Ok(dir)
     }
 
-    /// The folder itself, absolute.
+    /// The directory's absolute path.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
@@ -67,14 +67,14 @@ impl RunDir {
     /// The folder of one node: its log and its data.
     ///
     /// # Errors
-    /// When it cannot be made.
+    /// When it cannot be created.
     pub fn node(&self, name: &str) -> io::Result<PathBuf> {
         let path = self.path.join(name);
         fs::create_dir_all(&path)?;
         Ok(path)
     }
 
-    /// The cluster is gone: `latest` points here, `current` nowhere.
+    /// Marks the run as finished: points `latest` here and removes `current`.
     ///
     /// # Errors
     /// When the links cannot be changed.
@@ -84,7 +84,7 @@ impl RunDir {
         Ok(self.root.join("latest"))
     }
 
-    /// Takes `current` away where it still points here.
+    /// Removes `current` if it still points here.
     ///
     /// # Errors
     /// When the link cannot be removed.
@@ -96,7 +96,7 @@ impl RunDir {
         }
     }
 
-    /// Points a link of the store here; replaced by renaming, so that it is never missing.
+    /// Points the link `name` at this run. It is replaced by a rename, so that it is never missing.
     fn link(&self, name: &str) -> io::Result<()> {
         let target = self.path.strip_prefix(&self.root).unwrap_or(&self.path);
         let aside = self.root.join(format!(".{name}.{}", std::process::id()));
@@ -106,25 +106,25 @@ impl RunDir {
     }
 }
 
-/// Whether a folder is that of a cluster whose owner answers: `down` and `nemesis` must find it.
+/// Whether the directory belongs to a cluster whose owner is running, which `down` and `nemesis` must be able to find.
 fn has_an_owner(folder: &Path) -> bool {
     folder.join(cluster_file::FILE_NAME).exists() && Client::connect(folder).is_ok()
 }
 
-/// How deep runs lie at most: `soak/NAME/runs/TEST/TIME`, and one more.
+/// Maximum search depth for runs: that of `soak/NAME/runs/TEST/TIME`, plus one.
 const DEPTH: usize = 6;
-/// Runs that are looked at; beyond that, the oldest folders by name are left out.
+/// Maximum number of runs to find. Beyond it, the directories that sort first by name are omitted.
 const MOST: usize = 20_000;
 
-/// Files of which every run has one at least.
+/// Every run has at least one of these files.
 pub(crate) const RUN_FILES: [&str; 3] = ["test.toml", "history.jsonl", "results.json"];
 
-/// Whether a run left this folder.
+/// Whether this is the directory of a run.
 pub(crate) fn is_run(folder: &Path) -> bool {
     RUN_FILES.iter().any(|name| folder.join(name).is_file())
 }
 
-/// The folders of the runs in a folder, itself included, the last by name first.
+/// The run directories in and below `folder`, in reverse order of name.
 pub(crate) fn runs_below(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     walk(folder, DEPTH, &mut found);
@@ -154,10 +154,10 @@ pub(crate) fn folders(folder: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// Writes a file whole or not at all.
+/// Writes a file atomically, by renaming a temporary file.
 ///
 /// # Errors
-/// When the disk refuses.
+/// When the file cannot be written.
 pub fn write_whole(path: &Path, bytes: &[u8]) -> Result<()> {
     let aside = path.with_extension("part");
     fs::write(&aside, bytes)

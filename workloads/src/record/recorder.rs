@@ -1,12 +1,11 @@
 //! Writes a run's history to its file.
 //!
-//! Recording decides verdicts. An event is stamped, numbered and put in its line under one lock, so that the order
-//! of the file is the order of the stamps. An invocation is recorded before its request is written and a
-//! completion after the whole answer was read: stamping an invocation later would shrink its interval and
-//! accuse the innocent.
+//! Verdicts depend on the recorded order. An event is timestamped, numbered and serialized under one lock, so the
+//! file is in timestamp order. An invocation is recorded before its request is written, and a completion after the
+//! whole response is read. A narrower interval could cause a false positive.
 //!
-//! The disk has a lock of its own. Whoever waits for it keeps nobody from recording, or a slow disk would look like a
-//! slow store.
+//! The file has a separate lock, so that writing does not block recording. Otherwise a slow disk would look like a slow
+//! system under test.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -20,7 +19,7 @@ use parking_lot::Mutex;
 use crate::generator::Invocation;
 use crate::system::Outcome;
 
-/// Lines that may wait for the disk, in bytes: minutes of most loads. Beyond, clients wait with them.
+/// Maximum size of the unwritten lines in bytes: minutes of most loads. Beyond it, clients block on the disk.
 const MOST_WAITING: usize = 64 << 20;
 
 /// Records one run.
@@ -28,26 +27,26 @@ const MOST_WAITING: usize = 64 << 20;
 pub struct Recorder {
     start: Instant,
     inner: Mutex<Inner>,
-    /// Taken before `inner` by whoever writes, so that lines stay in order.
+    /// Locked before `inner` when flushing, so that lines stay in order.
     disk: Mutex<Disk>,
 }
 
 #[derive(Debug)]
 struct Disk {
     file: File,
-    /// What was written last. It changes places with the lines that wait: a buffer that began empty each time would be
-    /// grown and copied by clients, between the stamp of an invocation and its request.
+    /// The buffer that was written last, swapped with `Inner::lines` to reuse its capacity. Otherwise clients would
+    /// reallocate the buffer between an invocation's timestamp and its request.
     written: Vec<u8>,
 }
 
 #[derive(Debug)]
 struct Inner {
-    /// Who sees every event as it is recorded.
+    /// Receives every event as it is recorded.
     listener: Option<Sender<Event>>,
-    /// What is not handed to the system yet.
+    /// The lines that are not written to the file yet.
     lines: Vec<u8>,
     next_index: u64,
-    /// The first error of the disk; nothing is recorded after it, so that what is there stays checkable.
+    /// The first write error. Nothing is recorded after it, so that the written prefix can still be checked.
     broken: Option<io::Error>,
 }
 
@@ -108,7 +107,7 @@ impl Recorder {
         self.record(event)
     }
 
-    /// Records what the operation came to; to be called after the whole answer was read.
+    /// Records an operation's outcome; to be called after the whole response was read.
     pub fn complete(
         &self,
         process: ProcessId,
@@ -131,7 +130,7 @@ impl Recorder {
             }
             Outcome::Fail { error } => {
                 event.kind = EventKind::Fail;
-                // A reason that happens to read `mismatch` must not become an observation.
+                // A failure whose message happens to be `mismatch` must not be read as a cas mismatch.
                 event.error = Some(if error == "mismatch" {
                     "refused: mismatch".into()
                 } else {
@@ -154,11 +153,11 @@ impl Recorder {
         self.record(event)
     }
 
-    /// Hands what was recorded to the system, so that a killed run can be checked up to here. Recording goes on
-    /// meanwhile.
+    /// Writes the buffered events to the file, so that a killed run can be checked up to here. Does not block
+    /// recording.
     ///
     /// # Errors
-    /// The first error that the disk ever gave: the run should stop.
+    /// The first write error, on this and every later call. The run should then stop.
     pub fn flush(&self) -> io::Result<()> {
         let Disk { file, written } = &mut *self.disk.lock();
         written.clear();
@@ -169,17 +168,17 @@ impl Recorder {
             }
             std::mem::swap(&mut inner.lines, written);
         }
-        // Of a line that is written in part the checker takes no notice.
+        // The checker ignores a partly written last line.
         file.write_all(written).map_err(|e| {
-            let told = io::Error::new(e.kind(), e.to_string());
+            let reported = io::Error::new(e.kind(), e.to_string());
             let mut inner = self.inner.lock();
             inner.lines = Vec::new();
             inner.broken = Some(e);
-            told
+            reported
         })
     }
 
-    /// Stamps, numbers and encodes under one lock.
+    /// Timestamps, numbers and serializes an event under one lock.
     fn record(&self, mut event: Event) -> Nanos {
         let mut inner = self.inner.lock();
         let now = self.now();
@@ -191,7 +190,7 @@ impl Recorder {
         inner.next_index += 1;
         serde_json::to_writer(&mut inner.lines, &event).expect("events are plain data");
         inner.lines.push(b'\n');
-        // A listener that is gone has heard enough.
+        // Stop sending once the listener has disconnected.
         if inner
             .listener
             .as_ref()
@@ -202,14 +201,14 @@ impl Recorder {
         let too_many = inner.lines.len() > MOST_WAITING;
         drop(inner);
         if too_many {
-            // Whoever flushes next is told as well.
+            // The next flush returns the same error.
             let _ = self.flush();
         }
         now
     }
 }
 
-/// The field of an invocation that names what all attempts of the operation share.
+/// The field of an invocation that holds its request id.
 pub(crate) const REQUEST: &str = "request";
 
 fn of_client(process: ProcessId, node: &str, invocation: &Invocation, kind: EventKind) -> Event {
@@ -243,7 +242,7 @@ mod tests {
         let mut text = vec![0; 4096];
         let reading = thread::scope(|scope| {
             let flushing = scope.spawn(|| recorder.flush());
-            // Some of it has arrived, so that the rest is on its way, and stuck.
+            // Once some bytes have arrived, the flush has started and is blocked on the full pipe.
             there.read_exact(&mut text).expect("the first events");
             (first..first + 10).for_each(set);
             let reading = thread::spawn(move || there.read_to_end(&mut text).map(|_| text));

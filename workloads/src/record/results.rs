@@ -81,9 +81,9 @@ impl From<Validity> for Value {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Finding {
-    /// One word: `crash`, `divergence`.
+    /// A short name, such as `crash` or `divergence`.
     pub kind: String,
-    /// What was found, for a person.
+    /// A human-readable description.
     pub sentence: String,
 }
 
@@ -91,9 +91,9 @@ pub struct Finding {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Cause {
-    /// In a word: `stale-read`, `lost-after-power-failure`, `divergence`, `crash`, ...
+    /// A short name: `stale-read`, `lost-after-power-failure`, `divergence`, `crash`, ...
     pub class: String,
-    /// What kind of bug would explain the violation, for a person.
+    /// A human-readable description of the kind of bug that would explain the violation.
     pub sentence: String,
 }
 
@@ -166,7 +166,7 @@ impl<Figures: DeserializeOwned + Default> Results<Figures> {
     /// Reads the results of the run in `folder`.
     ///
     /// # Errors
-    /// When the file is missing, or no run wrote it.
+    /// When the file is missing, or is not the results of a run.
     pub fn read(folder: &Path) -> Result<Self> {
         let path = folder.join(FILE);
         let bytes = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;

@@ -1,7 +1,7 @@
 //! The end of a run: checks its history, prints the verdict, writes the reports, and picks the exit code.
 //!
-//! A run that has just ended and one that is judged again years later go the same way: everything comes
-//! from `history.jsonl` and the logs beside it.
+//! A run that has just ended and one that is analyzed again later take the same path: all input comes from
+//! `history.jsonl` and the logs next to it.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -30,37 +30,37 @@ use crate::report::{
     self, Brief, Details, FaultSpan, LogExcerpt, NodeReport, NodeState, ReportInput, RunInfo, RunOutcome,
 };
 
-/// How long a check may go on once somebody has asked to end.
+/// How long the check may continue after a signal.
 const MOMENT: Duration = Duration::from_millis(700);
-/// How long the last look at a history may take whose check was given up.
+/// Time limit of the quick check that replaces an interrupted one.
 const GLANCE: Duration = Duration::from_millis(200);
-/// How often the check looks up whether somebody has asked to end.
+/// How often to poll for a signal during the check.
 const LOOK_UP: Duration = Duration::from_millis(20);
 /// How much of the nodes' logs around a violation a report shows, on either side.
 const LOG_WINDOW: jiff::SignedDuration = jiff::SignedDuration::from_millis(500);
 
-/// What the header of a run's history says beyond the checker's needs.
+/// The fields of a history's header that the checker does not need.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct RunMetadata {
     /// The test's name.
     pub(crate) test: String,
-    /// What the run must have done to count.
+    /// What the run must do to be conclusive.
     pub(crate) plan: Plan,
     /// Every setting by name.
     pub(crate) settings: Vec<(String, String)>,
-    /// What took part.
+    /// The version of each component.
     pub(crate) versions: Vec<(String, String)>,
-    /// The command that repeats the run.
+    /// The command that reproduces the run.
     pub(crate) again: String,
     /// Where each node served clients.
     pub(crate) addresses: Vec<String>,
-    /// What this machine could not do.
+    /// Notes on what this machine does not support.
     pub(crate) notes: Vec<String>,
 }
 
 impl RunMetadata {
-    /// Adds them to a header.
+    /// Adds the metadata to a header.
     pub(crate) fn into_header(self, header: &mut Header) {
         let json = serde_json::to_value(self).expect("particulars are plain data");
         if let serde_json::Value::Object(map) = json {
@@ -68,11 +68,11 @@ impl RunMetadata {
         }
     }
 
-    /// Those of a header, and why they are not known where they cannot be read.
+    /// Reads the metadata from a header. If that fails, returns the defaults and the reason.
     fn of(header: &Header) -> (Self, Option<String>) {
         let json = serde_json::Value::Object(header.other.clone());
         match serde_json::from_value(json) {
-            Ok(particulars) => (particulars, None),
+            Ok(metadata) => (metadata, None),
             Err(error) => (
                 Self::default(),
                 Some(format!(
@@ -102,7 +102,7 @@ impl Violation {
 
 /// Everything that is concluded from a history.
 struct Assessment {
-    particulars: RunMetadata,
+    metadata: RunMetadata,
     analysis: Analysis,
     conduct: Conduct,
     coverage: Coverage,
@@ -126,7 +126,7 @@ pub(super) fn conclude(dir: &Path, check_limit: Duration, signals: Option<&Signa
         run: &run,
     };
     let (outcome, brief) = (input.outcome(), Brief::with(&input, &assessment.details));
-    // Before anything is written: a full disk must not keep the verdict back.
+    // Print first, so that a full disk cannot suppress the verdict.
     print(&brief, outcome, &assessment);
     match save(dir, input, &assessment, &brief) {
         Err(error) if outcome == RunOutcome::Invalid => complain_unsaved(dir, &error),
@@ -151,12 +151,12 @@ fn assess(
         ..CheckOptions::default()
     };
     let (analysis, interrupted) = checked(history, options(check_limit), signals)?;
-    let (particulars, unread) = RunMetadata::of(history.header());
+    let (metadata, unread) = RunMetadata::of(history.header());
     let conduct = Conduct::of(history);
     let coverage = Coverage::of(history);
     let failed_at = violation(&analysis).map(|(_, at)| at);
     let mut details = Details::default();
-    // Reading every log takes time, which a run without any sign of trouble is spared.
+    // Reading the logs is slow, so skip it unless something went wrong.
     let is_suspicious = failed_at.is_some() || conduct.cut_short.is_some() || !conduct.crashes.is_empty();
     if is_suspicious {
         details.logs = node_logs::digests(dir, history, &conduct, failed_at);
@@ -166,9 +166,9 @@ fn assess(
     let (incidents, unrecovered) = incidents(history, &conduct, &coverage, last_log_line);
     let mut anomalies: Vec<Finding> = incidents.into_iter().map(|incident| incident.finding).collect();
 
-    let mut doubts = doubts(&conduct, &coverage.adjust(&particulars.plan));
+    let mut doubts = doubts(&conduct, &coverage.adjust(&metadata.plan));
     doubts.extend(coverage.doubt().filter(|_| conduct.cut_short.is_none()));
-    // An outage is why operations and faults are missing, unless it follows from the end of a node or of the run.
+    // List an outage first, since it explains missing operations and faults, unless a node or the run ended early.
     let is_root = conduct.cut_short.is_none() && conduct.crashes.is_empty() && conduct.suspect.is_empty();
     let place = if is_root { 0 } else { doubts.len() };
     doubts.splice(place..place, unrecovered);
@@ -184,7 +184,7 @@ fn assess(
     }
 
     if let Some(violated) = &conduct.violated {
-        // A user who has pressed Ctrl-C waits for no more than a glance.
+        // After Ctrl-C, allow only a quick check.
         let (limit, signals) = match interrupted {
             Some(_) => (GLANCE, None),
             None => (check_limit, signals),
@@ -210,7 +210,7 @@ fn assess(
     details.diagnosis = diagnose(history, &analysis, &conduct, &anomalies, &errors);
     Ok(Assessment {
         details,
-        particulars,
+        metadata,
         analysis,
         conduct,
         coverage,
@@ -225,7 +225,7 @@ fn print(brief: &Brief, outcome: RunOutcome, assessment: &Assessment) {
         nemesis::say!("{}", one_line(&line));
     }
     nemesis::say!("\n{}", assessment.coverage.summary().join("\n"));
-    let again = &assessment.particulars.again;
+    let again = &assessment.metadata.again;
     if !again.is_empty() && outcome != RunOutcome::Valid {
         nemesis::say!("reproduce with: {again}");
     }
@@ -234,7 +234,7 @@ fn print(brief: &Brief, outcome: RunOutcome, assessment: &Assessment) {
 /// Writes `results.json` and the reports.
 fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, brief: &Brief) -> Result<()> {
     let Assessment {
-        particulars,
+        metadata,
         analysis,
         conduct,
         coverage,
@@ -252,11 +252,11 @@ fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, brief: &Bri
             RunOutcome::Unknown => Validity::Unknown,
         },
         sentence: brief.sentence(),
-        test: particulars.test.clone(),
+        test: metadata.test.clone(),
         started: header.started.clone(),
         seed: header.seed,
-        settings: particulars.settings.iter().cloned().collect(),
-        versions: particulars.versions.iter().cloned().collect(),
+        settings: metadata.settings.iter().cloned().collect(),
+        versions: metadata.versions.iter().cloned().collect(),
         anomalies: anomalies.clone(),
         doubts: doubts.clone(),
         violation: Violation::of(analysis, conduct, details.diagnosis.as_ref()),
@@ -266,7 +266,7 @@ fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, brief: &Bri
         conduct,
         coverage,
         figures: report::figures(&input),
-        again: particulars.again.clone(),
+        again: metadata.again.clone(),
     };
     write(dir, &results, &input, details, brief)
 }
@@ -285,7 +285,7 @@ fn complain_unsaved(dir: &Path, error: &anyhow::Error) {
     nemesis::complain!("{error:#}; {fix}, then run `workloads analyze {}`", dir.display());
 }
 
-/// Writes everything that is said about a run.
+/// Writes the results and every report format.
 fn write(
     dir: &Path,
     results: &Results<'_>,
@@ -293,7 +293,7 @@ fn write(
     details: &Details,
     brief: &Brief,
 ) -> Result<()> {
-    let results = json::told(results).context("results.json")?;
+    let results = json::to_vec(results).context("results.json")?;
     write_whole(&dir.join("results.json"), &results)?;
     write_whole(
         &dir.join("report.html"),
@@ -310,8 +310,8 @@ fn write(
     )
 }
 
-/// Checks a history, and says by which signal the check was cut short, if one came: then it goes on for a moment,
-/// and what is found by then is what is known.
+/// Checks a history. After a signal the check gets [`MOMENT`] to finish; if it does not, this returns the result of
+/// a quick check and the signal's name.
 fn checked(
     history: &Arc<History>,
     options: CheckOptions,
@@ -320,9 +320,9 @@ fn checked(
     let Some(signals) = signals else {
         return Ok((consistency::check(history, &options)?, None));
     };
-    let (told, found) = mpsc::channel();
+    let (sender, found) = mpsc::channel();
     let (theirs, wanted) = (history.clone(), options.clone());
-    let work = move || drop(told.send(consistency::check(&theirs, &wanted)));
+    let work = move || drop(sender.send(consistency::check(&theirs, &wanted)));
     thread::Builder::new()
         .name("check".into())
         .spawn(work)
@@ -337,7 +337,7 @@ fn checked(
         if let Some(name) = signals.came()
             && Instant::now() > *give_up.get_or_insert_with(|| Instant::now() + MOMENT)
         {
-            // The thread goes on until the program ends. What a glance shows is found beside it.
+            // The thread cannot be cancelled and runs until the program exits. Do a quick check alongside it.
             let options = CheckOptions {
                 time_limit: Some(GLANCE),
                 threads: Some(1),
@@ -363,7 +363,7 @@ pub fn last_line(code: u8) -> &'static str {
     }
 }
 
-/// Judges a recorded run again: its folder, or its `history.jsonl`.
+/// Checks a recorded run again, given its directory or its `history.jsonl`.
 ///
 /// # Errors
 /// When there is no history there, it cannot be read, or the files cannot be written.
@@ -385,7 +385,7 @@ pub fn analyze(path: &Path, check_limit: Duration) -> Result<u8> {
     Ok(code)
 }
 
-/// Says where the report is, if it could be written.
+/// Prints the report's path, if the report exists.
 pub(super) fn report_is_in(folder: &Path) {
     let report = folder.join("report.html");
     if report.is_file() {
@@ -395,7 +395,7 @@ pub(super) fn report_is_in(folder: &Path) {
 
 fn run_info(dir: &Path, history: &History, assessment: &Assessment) -> RunInfo {
     let Assessment {
-        particulars,
+        metadata,
         analysis,
         conduct,
         ..
@@ -416,7 +416,7 @@ fn run_info(dir: &Path, history: &History, assessment: &Assessment) -> RunInfo {
     });
     let nodes = header.nodes.iter().enumerate().map(|(place, name)| NodeReport {
         name: name.clone(),
-        address: particulars.addresses.get(place).cloned().unwrap_or_default(),
+        address: metadata.addresses.get(place).cloned().unwrap_or_default(),
         log_path: format!("{name}/node.log"),
         log: excerpt(&dir.join(name).join("node.log"), window),
     });
@@ -430,7 +430,7 @@ fn run_info(dir: &Path, history: &History, assessment: &Assessment) -> RunInfo {
         healed: fault.healed,
         seen_healed: fault.seen_healed.clone(),
     });
-    let mut notes = particulars.notes.clone();
+    let mut notes = metadata.notes.clone();
     if let Some(why) = &conduct.cut_short {
         let load_end = Nanos(conduct.load_end_ns);
         notes.push(format!("The run was cut short at {load_end}: {why}"));
@@ -453,14 +453,14 @@ fn run_info(dir: &Path, history: &History, assessment: &Assessment) -> RunInfo {
     }
     RunInfo {
         available: conduct.available,
-        name: particulars.test.clone(),
+        name: metadata.test.clone(),
         started,
         seed: header.seed,
         length: Nanos(conduct.end_ns),
         load_end: (conduct.load_end_ns > 0).then_some(Nanos(conduct.load_end_ns)),
-        command: particulars.again.clone(),
-        settings: particulars.settings.clone(),
-        versions: particulars.versions.clone(),
+        command: metadata.again.clone(),
+        settings: metadata.settings.clone(),
+        versions: metadata.versions.clone(),
         nodes: nodes.collect(),
         node_states: node_states(conduct),
         faults: faults.collect(),
@@ -472,7 +472,7 @@ fn run_info(dir: &Path, history: &History, assessment: &Assessment) -> RunInfo {
     }
 }
 
-/// What each node was for how long.
+/// Each node's role over time.
 fn node_states(conduct: &Conduct) -> Vec<NodeState> {
     let mut states = Vec::new();
     for (place, (from, standing)) in conduct.standings.iter().enumerate() {
@@ -496,7 +496,7 @@ fn node_states(conduct: &Conduct) -> Vec<NodeState> {
     states
 }
 
-/// From when to when the operations ran that prove a violation.
+/// The time span of the operations in the counterexample.
 fn violation(analysis: &Analysis) -> Option<(Nanos, Nanos)> {
     let Verdict::Illegal(found) = &analysis.verdict else {
         return None;
@@ -514,7 +514,7 @@ fn violation(analysis: &Analysis) -> Option<(Nanos, Nanos)> {
     Some((from, to))
 }
 
-/// What matters of a log; a log that is not there has nothing to say.
+/// The relevant part of a log. A missing log gives an empty excerpt.
 fn excerpt(path: &Path, window: Option<(jiff::Timestamp, jiff::Timestamp)>) -> LogExcerpt {
     match File::open(path).and_then(|file| LogExcerpt::read(file, window)) {
         Ok(excerpt) => excerpt,
@@ -526,7 +526,7 @@ fn excerpt(path: &Path, window: Option<(jiff::Timestamp, jiff::Timestamp)>) -> L
     }
 }
 
-/// The kernel, as `/proc` names it.
+/// The kernel release, from `/proc`.
 pub(crate) fn kernel() -> String {
     fs::read_to_string("/proc/sys/kernel/osrelease")
         .map_or_else(|_| "unknown".into(), |text| text.trim().to_owned())
@@ -566,7 +566,7 @@ mod tests {
             "{:?}",
             analysis.verdict
         );
-        // What is judged before anybody can notice is judged.
+        // A check that finishes within the grace period is not reported as interrupted.
         fs::write(&path, "{\"ordeal\":1,\"model\":\"register\"}\n").expect("written");
         let history = Arc::new(History::open(&path, &Default::default()).expect("a history"));
         let (_, name) =
@@ -578,7 +578,7 @@ mod tests {
     fn a_violation_is_told_though_nothing_can_be_written() {
         let dir = tempfile::tempdir().expect("a folder");
         let history = dir.path().join("history.jsonl");
-        // Where `results.json` would be written aside.
+        // Block the temporary file of `results.json`.
         fs::create_dir(dir.path().join("results.part")).expect("a folder");
         fs::write(&history, suspicion::judged(&suspicion::STALE)).expect("written");
         let limit = Duration::from_secs(60);

@@ -1,9 +1,9 @@
 //! Records the assertions that nodes report through the Antithesis SDK's local output.
 //!
 //! Some SDKs truncate the file when their process starts, so it is followed during the run instead of read at its end.
-//! A child process inherits the file's name and truncates it too. Its parent then goes on at its old offset: after NUL
-//! bytes, or in the middle of what the child wrote.
-//! The format is that of <https://antithesis.com/docs/using_antithesis/sdk/fallback/>: one JSON object a line.
+//! A child process inherits the file's name and truncates it too. Its parent then keeps writing at its old
+//! offset: after NUL bytes, or in the middle of what the child wrote. The format is that of
+//! <https://antithesis.com/docs/using_antithesis/sdk/fallback/>: one JSON object a line.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -30,7 +30,7 @@ const DETAILS: usize = 500;
 pub(super) struct Assertions {
     state: Mutex<State>,
     recorder: Arc<Recorder>,
-    /// What to turn true when an assertion fails.
+    /// Set to true when an assertion fails.
     stop: Option<watch::Sender<bool>>,
 }
 
@@ -39,7 +39,7 @@ struct State {
     /// The nodes and their directories.
     nodes: Vec<(String, PathBuf)>,
     files: BTreeMap<(String, PathBuf), Tail>,
-    /// The node, message and result of what is recorded. Each comes once, although a restarted node reports it again.
+    /// The node, message and result of each recorded assertion, to drop the duplicates that a restarted node reports.
     recorded: BTreeSet<(String, String, bool)>,
     /// The first node whose assertion failed.
     failed: Option<String>,
@@ -115,7 +115,7 @@ fn assertions_in(node: &str, lines: &[u8]) -> Vec<Assertion> {
     objects.filter_map(|object| parse(node, &object)).collect()
 }
 
-/// The JSON object that a line is. If two processes have written to the line, the assertions that are intact in it.
+/// Parses a line as a JSON object. If two processes have written to the line, returns its intact assertions.
 fn objects_in(line: &str) -> Vec<Value> {
     if let Ok(whole) = serde_json::from_str(line.trim_start_matches('\0')) {
         return vec![whole];
@@ -160,7 +160,7 @@ struct Tail {
 }
 
 impl Tail {
-    /// How many bytes are compared to detect that. An earlier change is found when the run ends.
+    /// How many bytes are compared to detect a rewrite. An earlier change is found when the run ends.
     const COMPARED: usize = 1 << 20;
 
     fn new(path: PathBuf) -> Self {
@@ -171,7 +171,7 @@ impl Tail {
         }
     }
 
-    /// The whole lines that are new.
+    /// The complete lines added since the last call.
     fn lines(&mut self) -> std::io::Result<Vec<u8>> {
         let mut file = File::open(&self.path)?;
         let mut there = vec![0; self.last.len()];

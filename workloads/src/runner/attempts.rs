@@ -1,21 +1,21 @@
 //! Retries of an operation that carries a request id.
 //!
-//! Only for operations that carry a name which all attempts share: the store promises to do such an operation
-//! once. However many attempts there are, the history has one invocation and one completion, and once any
-//! attempt was left without an answer, a later "not applied" says nothing about that one.
+//! All attempts share the id, and the system promises to apply the operation at most once. The history has one
+//! invocation and one completion, however many attempts there are. Once an attempt has an unknown outcome, a later
+//! definite failure does not rule out that the earlier one took effect.
 
 use std::time::Duration;
 
 use crate::generator::Repeat;
 use crate::system::Outcome;
 
-/// How often an operation is sent at most.
+/// The maximum number of attempts.
 const ATTEMPTS: usize = 4;
 /// How long an attempt may take; the next one goes to another node.
 const PATIENCE: Duration = Duration::from_millis(700);
 
-/// Calls `send` for one of the `nodes` after the other, starting at `first`, until there is a definite outcome. Also returns
-/// the node that was tried last.
+/// Calls `send` for each node in turn, starting at `first`, until the outcome is definite or the attempts run out. Also
+/// returns the node that was tried last.
 pub(super) async fn until_answered<F: Future<Output = Outcome>>(
     send: impl Fn(usize) -> F,
     nodes: usize,
@@ -42,7 +42,7 @@ pub(super) async fn until_answered<F: Future<Output = Outcome>>(
     (so_far.expect("there is at least one attempt"), node)
 }
 
-/// What an attempt comes to after those before it, none of which was answered.
+/// Combines an attempt's outcome with the unknown outcome of the earlier attempts, if any.
 fn after(before: Option<Outcome>, outcome: Outcome) -> Outcome {
     match (before, outcome) {
         (Some(Outcome::Info { error }), Outcome::Fail { error: refused }) => {

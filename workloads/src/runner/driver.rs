@@ -26,18 +26,18 @@ use crate::config::schedule::Turn;
 use crate::config::{Settings, promises_recovery};
 use crate::record::recorder::Recorder;
 
-/// How often the driver looks at the cluster.
+/// The driver's polling interval.
 const TICK: Duration = Duration::from_millis(20);
-/// How often a fault that needs a leader is tried while there is none.
+/// The retry interval for a fault that needs a leader while there is none.
 const RETRY: Duration = Duration::from_millis(100);
 /// How much longer than its own duration such a fault waits for a leader.
 const LEADERLESS: Duration = Duration::from_secs(3);
 /// Writes that the system should acknowledge between two faults, so that each fault has new data to lose.
 const FRESH_WRITES: u64 = 10;
-/// The least that a node is down to provoke a log line: long enough to fall behind by a snapshot.
+/// Minimum downtime of a node to provoke a log line: long enough that it needs a snapshot to catch up.
 const LONG_ABSENCE: Duration = Duration::from_secs(3);
 
-/// What the driver needs of the runner.
+/// The parts of the run that the driver uses.
 pub(super) struct Context<'a> {
     pub(super) config: &'a Settings,
     pub(super) nemesis: Arc<Mutex<Nemesis>>,
@@ -45,22 +45,22 @@ pub(super) struct Context<'a> {
     pub(super) live: Arc<Live>,
     pub(super) observer: Arc<Observer>,
     pub(super) events: Arc<Events>,
-    /// Turns true when the load ends, in time or early.
+    /// Set to true when the load ends, on time or early.
     pub(super) stop: watch::Sender<bool>,
 }
 
-/// All times are on the run's clock.
+/// Executes the fault schedule. All times are on the run's clock.
 pub(super) struct Driver<'a> {
     run: Context<'a>,
     pub(super) pacing: Pacing<'a>,
     waiting: Vec<Waiting>,
     /// What was applied, and when.
     executed: Vec<FaultStep>,
-    /// By their place in `executed`, the faults with a trigger and its outcome.
+    /// The triggered faults with their outcomes, by index in `executed`.
     outcomes: Vec<(usize, FaultSpec)>,
     /// Seeds the nemesis' choice of nodes: the number of a step in `plan.json`.
     number: u64,
-    /// Whether the user knows that the load is being extended.
+    /// Whether the extension of the load has been announced.
     announced: bool,
 }
 
@@ -77,8 +77,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Applies and undoes faults until the load ends, and ends a load without a time limit. What is active then is left to
-    /// the final heal. `ready` waits until all nodes are ready.
+    /// Applies and undoes faults until the load ends, and stops a load that has no time limit. Faults still active then
+    /// are left to the final heal. `ready` waits until all nodes are ready.
     pub(super) async fn carry_out<F: Future<Output = bool>>(&mut self, ready: impl Fn() -> F) {
         while !self.stopped() {
             let now = self.observe();
@@ -112,7 +112,7 @@ impl<'a> Driver<'a> {
                 }
             }
         }
-        // A caught disk call must not hold up the last operations.
+        // A trapped disk call must not block the last operations.
         self.waiting.iter_mut().for_each(Waiting::release);
         // Without a time limit the load ends here; an explicit one is left to the generator.
         if self.run.config.longest_load() > self.run.config.time_limit {
@@ -131,8 +131,8 @@ impl<'a> Driver<'a> {
         (self.executed.iter()).all(|step| promises_recovery(&self.run.config.system, &step.fault))
     }
 
-    /// Records what is still open and what was measured; returns the plan that was really carried out. Unless the load
-    /// was `cut_short`, the faults that the run still owes are recorded as skipped.
+    /// Records the open faults and the measurements, and returns the plan as executed. Unless the load was `cut_short`,
+    /// required faults that did not run are recorded as skipped.
     pub(super) fn finish(&mut self, cut_short: bool, rate: f64) -> FaultPlan {
         let now = self.observe();
         for ended in self.pacing.end_all(now) {
@@ -192,14 +192,14 @@ impl<'a> Driver<'a> {
         *self.run.stop.borrow()
     }
 
-    /// Takes in what the clients have seen; returns the time.
+    /// Updates the pacing from the observer, and returns the current time.
     fn observe(&mut self) -> Duration {
         let now = self.now();
         self.pacing.observe(now);
         now
     }
 
-    /// Starts the next fault that is owed or that there is time for; false if there is none.
+    /// Starts the next fault that is required or fits in the remaining time. Returns false if there is none.
     async fn start_next<F: Future<Output = bool>>(&mut self, ready: &impl Fn() -> F) -> bool {
         let now = self.now();
         let Some(turn) = self.pacing.take_turn(now) else {
@@ -239,7 +239,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Appends a step to the executed plan, and returns its place.
+    /// Appends a step to the executed plan, and returns its index.
     fn add_step(&mut self, at: Duration, fault: &FaultSpec, lasting: Duration) -> usize {
         (self.executed).push(FaultStep::new(whole_millis(at), fault.clone(), lasting));
         self.executed.len() - 1
@@ -263,7 +263,7 @@ impl<'a> Driver<'a> {
             lasting: turn.lasting.max(least),
             ..turn.clone()
         });
-        // A step that starts late still has the time that its plan left it, and no more.
+        // A step that starts late waits as long as its plan allowed, but no longer.
         let config = self.run.config;
         let planned = (config.plan.as_ref()).and_then(|(_, plan)| plan.steps.get(number as usize));
         let left = planned.map(|step| config.time_limit.saturating_sub(step.at.0));
@@ -285,7 +285,7 @@ impl<'a> Driver<'a> {
         provocation
     }
 
-    /// Once the system is ready again, the events that were provoked have a limited time to come.
+    /// Starts the timeouts of provoked events, once no fault is active.
     fn resume_countdowns(&mut self) {
         let now = self.now();
         if self.pacing.is_calm() {
@@ -293,7 +293,7 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// A waiting step whose fault is due, or whose time is over.
+    /// The index of a waiting step whose fault is due, or whose trigger has timed out.
     fn due_trigger(&self, now: Duration) -> Option<usize> {
         (self.waiting.iter()).position(|waiting| waiting.due().is_some_and(|due| due <= now))
     }
@@ -316,7 +316,7 @@ impl<'a> Driver<'a> {
         self.explain(&waiting.turn.fault, &fired.detail);
         let deadline = now + waiting.turn.lasting + LEADERLESS;
         let applied = self.apply(&fault, waiting.number, deadline).await;
-        // Only now does a caught disk call go on.
+        // Release a trapped disk call only after the fault is injected.
         waiting.release();
         let Some(applied) = applied else {
             self.pacing.recovery.is_owed |= waiting.provoked;
@@ -348,7 +348,7 @@ impl<'a> Driver<'a> {
         self.end(place).await;
     }
 
-    /// Takes in the applied fault of a step. Returns whether it is to be undone before the load ends.
+    /// Tracks the applied fault of a step. Returns whether it must be undone before the load ends.
     fn activate(&mut self, turn: Turn, step: usize, applied: (Applied, Before), searching: bool) -> bool {
         if applied.0.over {
             self.run.events.ended(&applied.0.effect);
@@ -448,8 +448,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Waits for the acknowledgement of a write that started at `since` or later. Returns false when the load ends first;
-    /// a load without a time limit is ended once the system has had its time to recover.
+    /// Waits for the acknowledgement of a write that started at `since` or later. Returns false if the load ends first.
+    /// Stops a load without a time limit once the recovery deadline has passed.
     async fn await_writes(&mut self, since: Duration) -> bool {
         while !self.stopped() {
             let now = self.observe();
@@ -470,7 +470,7 @@ impl<'a> Driver<'a> {
         false
     }
 
-    /// Says once that the load outlasts its usual length, if it will go on `until` then.
+    /// Announces, once, that the load is extended, if `until` is past its usual length.
     fn announce_extension(&mut self, until: Duration) {
         let (usual, longest) = (self.run.config.time_limit, self.run.config.longest_load());
         if until > usual && longest > usual && !std::mem::replace(&mut self.announced, true) {

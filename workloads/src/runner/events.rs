@@ -42,8 +42,8 @@ pub(super) struct Fired {
     pub(super) detail: String,
 }
 
-/// Waits for one trigger's event until it is dropped. A disk call that fired the trigger is blocked until then, or until
-/// its traps are removed.
+/// Waits for one trigger's event. A disk call that fired the trigger stays blocked until the watcher is dropped or its
+/// traps are removed.
 pub(super) struct Watcher {
     tally: Arc<Tally>,
     tasks: JoinSet<()>,
@@ -85,7 +85,7 @@ impl Tally {
     }
 }
 
-/// Everything through which a cluster's events are seen. Nodes are numbered by their place in the cluster.
+/// The sources of a cluster's events. Nodes are identified by their index in the cluster.
 pub(super) struct Events {
     members: Vec<Member>,
     /// For each node that serves clients, the system with its readiness probe.
@@ -97,7 +97,7 @@ pub(super) struct Events {
     recorder: Arc<Recorder>,
     /// The nodes whose fault has just ended.
     returning: broadcast::Sender<usize>,
-    /// The same, for the load.
+    /// The same nodes, for the load's rereads.
     pub(super) returned: Returned,
     wake: Arc<Notify>,
 }
@@ -135,7 +135,7 @@ impl Events {
         let nodes: Vec<NodeId> = self.members.iter().map(|it| it.id.clone()).collect();
         for place in returning(&nodes, effect) {
             self.returned.lock().insert(place);
-            // It fails when no trigger waits for that.
+            // Sending fails if no trigger is waiting for a rejoin.
             let _ = self.returning.send(place);
         }
     }
@@ -203,7 +203,7 @@ impl Events {
         Ok(spawn_blocking(set).await??)
     }
 
-    /// Reads logs on a thread of its own, since a node may log a lot. The thread ends with the tally.
+    /// Reads logs on a separate thread, since a node may log a lot. The thread exits when the tally is dropped.
     fn follow_logs(&self, places: &[usize], pattern: Regex, tally: &Arc<Tally>) -> Result<()> {
         let open = |place: &usize| {
             let Member { id, log, .. } = &self.members[*place];
@@ -223,7 +223,7 @@ impl Events {
         Some(Claim::of(&self.members[place].id, &standing))
     }
 
-    /// A leader that is silent for a while and then leads in the same term is no new leader.
+    /// Polls a node until it becomes the leader. One that only resumes responding in the same term does not count.
     async fn watch_role(self: Arc<Self>, place: usize, mut last: Option<Claim>, tally: Arc<Tally>) {
         let mut has_answered = last.is_some() || self.observer.has_claims();
         loop {
@@ -261,7 +261,8 @@ impl Events {
         }
     }
 
-    /// Whether a node is ready and, if it reports terms, has learnt the leader's. One without clients cannot be asked.
+    /// Whether a node is ready and, if it reports terms, has reached the leader's. A node without clients
+    /// counts as ready.
     async fn has_rejoined(&self, place: usize) -> bool {
         let Some(system) = self.ready_probes.get(place) else {
             return true;
@@ -292,7 +293,7 @@ fn match_lines(mut tails: Vec<(NodeId, LogTail)>, pattern: &Regex, tally: &Weak<
             let Some(line) = tail.next_line() else { continue };
             is_idle = false;
             if let Some(found) = pattern.find(&line) {
-                // Of a long line, the part that matched is quoted.
+                // For a long line, quote from the start of the match.
                 let from = if found.end() > QUOTED { found.start() } else { 0 };
                 let quoted: String = line[from..].chars().take(QUOTED).collect();
                 tally.occurred(node, &format!("logged: {quoted}"));

@@ -12,20 +12,19 @@ use super::progress::Live;
 use crate::analysis::{DiskLoss, Note};
 use crate::record::recorder::Recorder;
 
-/// Writes down what the nemesis does, whoever asked for it: the schedule, or a person at the command line.
+/// Records what the nemesis does, whether the schedule or a user of the `nemesis` command requested it.
 #[derive(Clone)]
 pub(super) struct Watch {
     recorder: Arc<Recorder>,
     live: Arc<Live>,
     in_force: Arc<Mutex<BTreeMap<FaultId, String>>>,
-    /// What to turn true when a node dies that nobody killed.
+    /// Set to true when a node crashes.
     stop: Option<watch::Sender<bool>>,
     died: watch::Sender<Option<String>>,
 }
 
 impl Watch {
-    /// Ends the load through `stop`, where there is one, when a node dies that nobody killed: the run is invalid
-    /// whatever comes.
+    /// If `stop` is given, a node crash ends the load through it, since the run is then invalid in any case.
     pub(super) fn new(recorder: Arc<Recorder>, live: Arc<Live>, stop: Option<watch::Sender<bool>>) -> Self {
         Self {
             recorder,
@@ -36,12 +35,12 @@ impl Watch {
         }
     }
 
-    /// Which node died that nobody had killed, and that the load was ended for it.
+    /// Why the load was stopped, if a node crashed.
     pub(super) fn ended_by(&self) -> Option<String> {
         self.died.borrow().clone().filter(|_| self.stop.is_some())
     }
 
-    /// Has `nemesis` tell everything.
+    /// Subscribes to the records and disk losses of `nemesis`.
     pub(super) fn over(&self, nemesis: &mut Nemesis) {
         let watch = self.clone();
         nemesis.observe(move |record| watch.notice(record));

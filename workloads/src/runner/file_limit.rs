@@ -7,13 +7,13 @@ use anyhow::{Context, Result, bail};
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// Files that are open besides the clients' connections: logs, the lab's devices, the history, libraries.
+/// File descriptors reserved for everything but client connections: logs, lab devices, the history, libraries.
 const BESIDES: u64 = 512;
 
-/// Asks for as many open files as so many clients may need.
+/// Raises the limit on open files to what this many clients may need.
 ///
 /// # Errors
-/// When the system does not allow so many: a client without a connection would say that of the store.
+/// When the hard limit is too low. Failed connections would otherwise be blamed on the system under test.
 pub(super) fn make_room(clients: usize) -> Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).context("cannot raise the limit on open files")?;
     if let Some(limit) = enough(clients as u64, soft, hard)? {
@@ -22,14 +22,14 @@ pub(super) fn make_room(clients: usize) -> Result<()> {
     Ok(())
 }
 
-/// Has the kernel's table of open files grow now to what [`make_room`] allowed so many clients.
+/// Grows the kernel's file descriptor table up front, to the size that [`make_room`] allowed for these clients.
 ///
-/// Left to itself it doubles when it is full, and in a process with threads whoever opens that file waits for a grace
-/// period of RCU, tens of milliseconds (Linux, `expand_fdtable`). Clients open connections when the store is slow, which
-/// would be charged for it. A child does not inherit the size: this is for the process that is in the lab.
+/// Otherwise the table doubles when it is full, and in a multi-threaded process that `open` waits tens of milliseconds
+/// for an RCU grace period (Linux, `expand_fdtable`). Clients open connections when the system is slow, so the wait
+/// would count as its latency. A child does not inherit the size, so call this in the process that is in the lab.
 ///
 /// # Errors
-/// When no room was made.
+/// When the limit on open files is too low.
 pub(super) fn reserve(clients: usize) -> Result<()> {
     let last = RawFd::try_from(needed(clients as u64) - 1)?;
     let any = File::open("/dev/null").context("/dev/null")?;
@@ -39,11 +39,11 @@ pub(super) fn reserve(clients: usize) -> Result<()> {
 }
 
 fn needed(clients: u64) -> u64 {
-    // One that is in use, and one to another node that waits for the next turn.
+    // Each client has one connection in use, and one idle connection to another node.
     2 * clients + BESIDES
 }
 
-/// The limit to be asked for; none where the present one will do.
+/// The limit to request, or `None` if the current one is enough.
 fn enough(clients: u64, soft: u64, hard: u64) -> Result<Option<u64>> {
     let wanted = needed(clients);
     if wanted > hard {

@@ -9,7 +9,7 @@ use nemesis::NodeId;
 
 use super::observer::Observer;
 
-/// A hold of fsyncs that is active.
+/// An active fsync hold.
 #[derive(Debug)]
 pub(super) struct Hold {
     /// When every target's disk was known to hold its fsyncs.
@@ -26,7 +26,7 @@ impl Hold {
         }
     }
 
-    /// Why the power is to fail now, if it is.
+    /// The reason to cut the power now, if any.
     ///
     /// No held node has synced a write that was sent during the hold. One that was sent earlier may be synced, so the
     /// hold runs to its end in case a later write is acknowledged too.
@@ -45,7 +45,7 @@ impl Hold {
 /// The nodes that lose power together with the `held` ones, and return later.
 ///
 /// A write that a held majority lacks survives on any other node that has it. So those nodes stay down until the
-/// majority has gone on without them. A held minority cannot go on alone, and only its own disks are tested.
+/// majority has made progress without them. A held minority cannot make progress alone, so only its disks are tested.
 pub(super) fn bystanders(nodes: &[NodeId], held: &[NodeId]) -> Vec<NodeId> {
     let others = nodes.iter().filter(|node| !held.contains(node));
     others.filter(|_| held.len() * 2 > nodes.len()).cloned().collect()

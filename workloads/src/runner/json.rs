@@ -7,11 +7,11 @@ use std::io::{self, Write};
 use serde::Serialize;
 use serde_json::ser::{Formatter, PrettyFormatter, Serializer};
 
-/// A value as text.
+/// Serializes a value in this format.
 ///
 /// # Errors
-/// When it has a map whose keys are no texts.
-pub(super) fn told(value: &impl Serialize) -> serde_json::Result<Vec<u8>> {
+/// When it contains a map whose keys are not strings.
+pub(super) fn to_vec(value: &impl Serialize) -> serde_json::Result<Vec<u8>> {
     let mut text = Vec::new();
     value.serialize(&mut Serializer::with_formatter(
         &mut text,
@@ -52,7 +52,7 @@ mod tests {
     #[test]
     fn fields_have_lines_and_lists_have_one() {
         let value = json!({ "a": [1, 2, 3], "b": { "c": [] }, "d": [{ "e": 1 }] });
-        let text = super::told(&value).expect("text");
+        let text = super::to_vec(&value).expect("text");
         let text = String::from_utf8(text).expect("text");
         assert_eq!(
             serde_json::from_str::<serde_json::Value>(&text).expect("JSON"),

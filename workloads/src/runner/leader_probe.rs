@@ -11,14 +11,14 @@ use crate::analysis::{Note, Role, Standing};
 use crate::cluster::LeaderProber;
 use crate::record::recorder::Recorder;
 
-/// How often the nodes are asked.
+/// The polling interval.
 const EVERY: Duration = Duration::from_millis(200);
-/// A node that does not answer within this is silent.
+/// A node that does not respond within this time is recorded as silent.
 const PATIENCE: Duration = Duration::from_millis(400);
 
-/// Asks until it is aborted.
+/// Spawns a task that polls until it is aborted.
 pub(super) fn watch(
-    council: LeaderProber,
+    prober: LeaderProber,
     recorder: Arc<Recorder>,
     observer: Arc<Observer>,
 ) -> JoinHandle<()> {
@@ -28,7 +28,7 @@ pub(super) fn watch(
         beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             beat.tick().await;
-            for (place, (node, said)) in council.standings(PATIENCE).await.into_iter().enumerate() {
+            for (place, (node, said)) in prober.standings(PATIENCE).await.into_iter().enumerate() {
                 let claim = said.as_ref().map(|said| Claim::of(&node, said));
                 let role = match claim {
                     Some(Claim { leads: true, .. }) => Role::Leader,

@@ -1,9 +1,9 @@
 //! Runs one test, from starting the cluster to the verdict.
 //!
-//! The order is fixed: start the cluster, wait until it is ready, load it while the schedule of faults is
-//! carried out, heal, wait until it is ready again, read every key through every node, compare the replicas,
-//! end the cluster, check the history, write the report. Ctrl-C at any moment ends the cluster as it stands, and
-//! what there is gets checked for a moment; a second one ends the program, and the lab with it.
+//! The order is fixed: start the cluster, wait until it is ready, run the load and the fault schedule, heal, wait
+//! until it is ready again, read every key through every node, compare the replicas, stop the cluster, check the
+//! history, write the report. Ctrl-C stops the cluster at any point and briefly checks the history so far. A second
+//! Ctrl-C exits the program, which also ends the lab.
 
 mod analyze;
 mod assertions;
@@ -68,35 +68,34 @@ use rereads::Rereads;
 use signals::Signals;
 use workers::{Workers, client_threads};
 
-/// For how long faults that cannot be undone at the end are tried again.
+/// How long to retry a final heal that fails.
 const HEALING: Duration = Duration::from_secs(5);
-/// Time between two tries.
+/// The interval between those retries.
 const HEAL_AGAIN: Duration = Duration::from_secs(1);
-/// When a healed cluster has settled: longer than elections take, and than leases last.
+/// How long a healed cluster needs to settle: longer than an election or a lease.
 const SETTLED: Duration = Duration::from_secs(1);
-/// How long a node may leave every final read without an answer. In all they may take as long, or as long as the
-/// load where that was longer: it may have written more keys than can be read in that time.
+/// How long a node may go without a successful final read. The final reads as a whole get this long, or as long as the
+/// load if that is longer, since a long load writes more keys.
 const FINAL_READS: Duration = Duration::from_secs(20);
-/// The same if a node is known not to answer, so that the run cannot be valid.
+/// Replaces [`FINAL_READS`] if a node is known not to respond, so that the run cannot be valid.
 const READ_AGAIN: Duration = Duration::from_secs(5);
-/// How long a healed cluster may take to be ready once a violation was found: it is waited for only since what it says
-/// then shows more of it.
+/// How long to wait for a healed cluster after a violation. The wait is short, as the final reads only add detail.
 const READY_AGAIN: Duration = Duration::from_secs(5);
-/// How long replicas may take to stand at one applied index.
+/// How long replicas may take to reach the same applied index.
 const LEVEL: Duration = Duration::from_secs(5);
-/// The same where somebody is not ready, who will hardly get there.
+/// Replaces [`LEVEL`] if a node is not ready, since it is unlikely to catch up.
 const LEVEL_AGAIN: Duration = Duration::from_secs(1);
-/// Of the operations that the rate would allow, the share that must have succeeded.
+/// The fraction of the operations allowed by the rate that must succeed.
 const LEAST_SHARE: f64 = 0.02;
-/// A greater rate, in operations a second, asks for as many as can be: how many that is nobody knows before.
+/// Caps the rate, in operations per second, used for that minimum. A system may not be able to reach a higher one.
 const GREATEST_RATE: f64 = 2500.0;
 /// The longest that final reads wait for a system to recover.
 const LONGEST_RECOVERY: Duration = Duration::from_secs(180);
 
-/// Runs a test; returns its exit code: 0 valid, 1 illegal, 2 unknown.
+/// Runs a test, and returns its exit code: 0 valid, 1 invalid, 2 unknown.
 ///
 /// # Errors
-/// When the cluster could not be started, or the harness broke: no verdict then.
+/// When the cluster could not be started, or the harness failed. There is no verdict then.
 pub fn run(config: &RunConfig) -> Result<u8> {
     run_with(config, &RunOptions::default())
 }
@@ -149,7 +148,7 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
     };
     let cluster = provisioner.start(&plan, &runtime);
     let live = Arc::new(Live::new(config.time_limit));
-    let signals = Signals::heed(&runtime, &live)?;
+    let signals = Signals::install(&runtime, &live)?;
     let outcome = cluster.and_then(|cluster| {
         let outcome = plan_faults(config, &cluster, &dir).and_then(|schedule| {
             let run = Run {
@@ -173,7 +172,7 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
     }
     outcome.with_context(|| format!("no verdict; the run's files are in {}", dir.path().display()))?;
     let code = conclude(dir.path(), config.check_limit, Some(&signals))?;
-    // A full disk takes no links either; that is no reason to keep the verdict back.
+    // On a full disk the links cannot be updated, but the verdict must still be reported.
     let folder = latest.unwrap_or_else(|error| {
         nemesis::complain!("cannot update the links in the results directory: {error}");
         dir.path().to_owned()
@@ -183,12 +182,12 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
     }
     report_is_in(&folder);
     nemesis::say!("{}", last_line(code));
-    // What was interrupted may still be under way; it ends with us.
+    // Do not wait for interrupted tasks; they end with the process.
     runtime.shutdown_background();
     Ok(code)
 }
 
-/// Where everything runs but the clients, which have threads of their own (`workers`).
+/// The runtime for everything except the clients, which have their own threads (see `workers`).
 fn runtime() -> Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
@@ -208,8 +207,8 @@ struct Run<'a> {
     launched: Instant,
 }
 
-/// Draws the schedule of faults, or takes the plan given, and checks that the cluster can do all of it. `plan.json` holds
-/// the schedule until the load is over, and then what was really done.
+/// Generates the fault schedule, or takes the given plan, and checks that the cluster supports it. `plan.json` holds
+/// the schedule until the load ends, and then the faults as executed.
 fn plan_faults(config: &Settings, cluster: &Cluster, dir: &RunDir) -> Result<Schedule> {
     let schedule = Schedule::of(config)?;
     let plan = schedule.plan(config.time_limit);
@@ -241,7 +240,7 @@ fn check_plan(plan: &nemesis::FaultPlan, nemesis: &nemesis::Nemesis) -> Result<(
 struct Recording {
     recorder: Arc<Recorder>,
     live: Arc<Live>,
-    /// Turns true when the load ends, in time or early.
+    /// Set to true when the load ends, on time or early.
     stop: watch::Sender<bool>,
     /// The online checker's first violation.
     violation: watch::Receiver<Option<Violated>>,
@@ -272,7 +271,7 @@ impl Recording {
     /// Records how the run ended: with the note of the final phase, or else by a signal.
     fn record_end(&self, over: Option<Note>, signals: &Signals) {
         self.assertions.finish();
-        // The final check may run out of time before it comes to that key.
+        // Record it, because the final check may time out before it reaches that key.
         if let Some(found) = self.violation.borrow().clone() {
             Note::Violated(found).record(&self.recorder, "violation");
         }
@@ -285,7 +284,7 @@ impl Recording {
         };
     }
 
-    /// Writes the rest of the history. Failing to is no error after a violation, which the written part may prove.
+    /// Flushes the rest of the history. After a violation a failure is only printed: the written part may prove it.
     fn close(&self, violated: bool) -> Result<()> {
         self.live.finish();
         let flushed = self.recorder.flush().context(
@@ -309,12 +308,12 @@ impl Run<'_> {
         let startup = self.await_cluster(&client, signals).await?;
 
         let recording = self.start_recording(live)?;
-        let mut crew = self.crew(&client, &recording, signals);
+        let mut workers = self.workers(&client, &recording, signals);
         let leader_watch = self.watch_leaders(&client, &recording);
-        let pulse = Pulse::start(&recording.recorder, live, &crew.tally, recording.stop.clone())?;
-        let mut driver = self.fault_driver(&crew, &recording, startup);
+        let pulse = Pulse::start(&recording.recorder, live, &workers.tally, recording.stop.clone())?;
+        let mut driver = self.fault_driver(&workers, &recording, startup);
 
-        let load = self.load_under_faults(&mut crew, &mut driver, &recording).await?;
+        let load = self.load_under_faults(&mut workers, &mut driver, &recording).await?;
         self.end_load(&*load, &mut driver, &recording, signals);
 
         let violated = recording.violation.borrow().is_some();
@@ -322,14 +321,14 @@ impl Run<'_> {
         let awaits_recovery = !decided && !self.config.families.is_empty() && driver.is_recovery_promised();
         let recovery = awaits_recovery.then_some(&driver.pacing);
         // The final reads go to every node.
-        crew.follows_leader = false;
+        workers.follows_leader = false;
         let final_reads = |node| load.final_reads(node);
         let over = tokio::select! {
-            over = self.heal_and_read(&mut crew, final_reads, recovery, violated, decided) => Some(over?),
+            over = self.heal_and_read(&mut workers, final_reads, recovery, violated, decided) => Some(over?),
             _ = signals.first() => None,
         };
 
-        // Undone here, so that the history shows it. `Cluster::stop` tries again, and reports a failure.
+        // Heal here, so that the history shows it. `Cluster::stop` tries again, and reports a failure.
         if over.is_none() && self.cluster.outlives_run() {
             let _ = self.heal_once().await;
         }
@@ -404,8 +403,8 @@ impl Run<'_> {
             })
     }
 
-    /// The workers that perform the operations.
-    fn crew(&self, client: &Client, recording: &Recording, signals: &Signals) -> Workers {
+    /// Creates the workers that perform the operations.
+    fn workers(&self, client: &Client, recording: &Recording, signals: &Signals) -> Workers {
         Workers {
             system: Arc::new(System::clone(&self.config.system)),
             nodes: self.served().map(|it| (it.id.to_string(), it.client)).collect(),
@@ -424,15 +423,15 @@ impl Run<'_> {
 
     /// Starts recording each node's role, if the system file says how to find the leader.
     fn watch_leaders(&self, client: &Client, recording: &Recording) -> Option<tokio::task::JoinHandle<()>> {
-        let council = self.cluster.council(&self.config.system, client)?;
+        let prober = self.cluster.council(&self.config.system, client)?;
         Some(leader_probe::watch(
-            council,
+            prober,
             recording.recorder.clone(),
             recording.observer.clone(),
         ))
     }
 
-    fn fault_driver(&self, crew: &Workers, recording: &Recording, startup: Duration) -> Driver<'_> {
+    fn fault_driver(&self, workers: &Workers, recording: &Recording, startup: Duration) -> Driver<'_> {
         let context = driver::Context {
             config: self.config,
             nemesis: self.cluster.nemesis.clone(),
@@ -443,7 +442,7 @@ impl Run<'_> {
             events: Events::new(
                 self.cluster,
                 &self.config.system,
-                &crew.client,
+                &workers.client,
                 recording.observer.clone(),
                 recording.recorder.clone(),
             ),
@@ -455,7 +454,7 @@ impl Run<'_> {
                 .iter()
                 .map(|member| member.id.clone())
                 .collect(),
-            clients: crew.nodes.len(),
+            clients: workers.nodes.len(),
             startup,
         };
         let pacing = Pacing::new(
@@ -470,23 +469,23 @@ impl Run<'_> {
     /// Runs the load and the schedule of faults side by side. Returns the load, which knows what to read at the end.
     async fn load_under_faults(
         &self,
-        crew: &mut Workers,
+        workers: &mut Workers,
         driver: &mut Driver<'_>,
         recording: &Recording,
     ) -> Result<Box<dyn Load>> {
-        let (client, signals, stop) = (crew.client.clone(), crew.signals.clone(), &recording.stop);
+        let (client, signals, stop) = (workers.client.clone(), workers.signals.clone(), &recording.stop);
         let ready = || async {
             self.cluster
                 .wait_ready(&self.config.system, &client)
                 .await
                 .is_ok()
         };
-        // A user who has said which operations to do, or how many, gets exactly those.
+        // If the user specified the operations or their number, add no rereads.
         let config = self.config;
         let is_shaped = config.ops.is_some() || !config.weights.is_empty() || !config.reserve.is_empty();
         let load = Rereads::new(self.load(config.longest_load()), driver.returned(), !is_shaped);
         let load = async {
-            let load = crew.work(load, stop.subscribe()).await;
+            let load = workers.work(load, stop.subscribe()).await;
             // The load has the time limit; faults end with it.
             stop.send_replace(true);
             Ok(load?.load)
@@ -520,30 +519,30 @@ impl Run<'_> {
         }
     }
 
-    /// What comes after the load: heals, reads everything through every node, compares the replicas. Where a violation or a
-    /// dead node has `decided` the run, nobody who is silent is waited for long. Otherwise a node that serves nothing is
-    /// asked until the limit that `recovery` gives.
+    /// The final phase: heals, reads every key through every node, and compares the replicas. If a violation or a node
+    /// failure has `decided` the run, unresponsive nodes get a short timeout. Otherwise a node that does not serve is
+    /// retried until the deadline that `recovery` gives.
     async fn heal_and_read(
         &self,
-        crew: &mut Workers,
+        workers: &mut Workers,
         last: impl Fn(usize) -> Vec<Invocation>,
         recovery: Option<&Pacing<'_>>,
         violated: bool,
         decided: bool,
     ) -> Result<Note> {
-        let (recorder, node_count) = (&crew.recorder.clone(), crew.nodes.len());
+        let (recorder, node_count) = (&workers.recorder.clone(), workers.nodes.len());
         let mut patience = self.config.system.ready_within();
         if decided {
             patience = patience.min(READY_AGAIN);
         }
-        let (not_ready, healed) = self.heal(&crew.client, patience, recorder).await;
-        // Nothing that is still to come can make the run valid; who is silent now is not worth a long wait.
+        let (not_ready, healed) = self.heal(&workers.client, patience, recorder).await;
+        // The run can no longer be valid, so do not wait long for unresponsive nodes.
         let hopeless = !not_ready.is_empty() && recovery.is_none();
         Note::Healed { not_ready }.record(recorder, "healed");
-        // Every node is asked, however few workers there were.
-        crew.concurrency = crew.concurrency.max(node_count);
+        // Read through every node, even if the load had fewer workers.
+        workers.concurrency = workers.concurrency.max(node_count);
         let load_lasted = Duration::from_nanos(recorder.now().0).min(self.config.longest_load());
-        // The final reads end by themselves.
+        // The final reads have their own deadline, and need no stop signal.
         let (_running, never) = watch::channel(false);
         let reading = |patience: Duration| {
             let now = recorder.now();
@@ -564,23 +563,23 @@ impl Run<'_> {
             };
             reads = reads.awaiting_nodes_until(Nanos(deadline.as_nanos() as u64));
         }
-        let mut reads = crew.work(reads, never.clone()).await?;
+        let mut reads = workers.work(reads, never.clone()).await?;
         if violated {
-            // A leader that was cut off may not know yet that it leads no more. Once more, when it does: only then
-            // is an answer that was old told from a write that is lost.
+            // A deposed leader may not have stepped down yet. Read again after it has, to distinguish a stale read from
+            // a lost write.
             tokio::time::sleep(SETTLED).await;
-            // Who did not answer in all that time will not now.
+            // A node that did not respond in the first round is unlikely to respond now.
             let patience = if reads.unread() > 0 {
                 READ_AGAIN
             } else {
                 FINAL_READS
             };
-            reads = crew.work(reading(patience), never).await?;
+            reads = workers.work(reading(patience), never).await?;
         }
         let patience = if hopeless { LEVEL_AGAIN } else { LEVEL };
         let replicas = self
             .cluster
-            .compare_replicas(&self.config.system, &crew.client, patience)
+            .compare_replicas(&self.config.system, &workers.client, patience)
             .await;
         Ok(Note::Over {
             unread: reads.unread() as u64,
@@ -628,7 +627,7 @@ impl Run<'_> {
         ));
         let mut settings = config.settings();
         settings.extend((self.cluster.key_prefix()).map(|prefix| ("key prefix".to_owned(), prefix)));
-        let particulars = RunMetadata {
+        let metadata = RunMetadata {
             test: config.test_name(),
             plan: self.plan(),
             settings,
@@ -647,11 +646,11 @@ impl Run<'_> {
                 .map(ToString::to_string)
                 .collect(),
         };
-        particulars.into_header(&mut header);
+        metadata.into_header(&mut header);
         header
     }
 
-    /// What the run must do to count: some of everything while faults are on, and reads after them.
+    /// What the run must do to be conclusive: some of each operation under faults, and the final reads.
     fn plan(&self) -> Plan {
         let config = self.config;
         let (load, timing) = (self.load(config.time_limit), config.timing());
@@ -673,7 +672,8 @@ impl Run<'_> {
             Clients::All | Clients::First => 1,
         };
         let after = load.final_reads(0).first().map(|read| match read.f {
-            // A node may honestly keep no changes any more, and is asked for the keys as well.
+            // A node may legitimately have compacted its changes, and its keys are read as well, so one watch
+            // is enough.
             "watch" => (FINAL, read.f, 1),
             f => (FINAL, f, asked),
         });
@@ -698,7 +698,7 @@ impl Run<'_> {
         }
     }
 
-    /// What the clients do, and when, for at most `time_limit`.
+    /// Creates the load, limited to `time_limit`.
     fn load(&self, time_limit: Duration) -> Box<dyn Load> {
         let config = Settings {
             time_limit,
@@ -707,8 +707,8 @@ impl Run<'_> {
         config.load().expect("checked with the settings")
     }
 
-    /// Undoes whatever is in force, has the whole cluster looked at, and waits until it serves, for as long as
-    /// `patience`. Returns what is not well, and when the faults were undone.
+    /// Undoes all faults, verifies the cluster, and waits up to `patience` until it is ready. Returns the problems
+    /// found, and when the faults were undone.
     async fn heal(
         &self,
         client: &Client,
@@ -717,7 +717,7 @@ impl Run<'_> {
     ) -> (Vec<String>, Duration) {
         let begun = Instant::now();
         let mut healed = self.heal_once().await;
-        // What an engine or a machine refused now, it may do in a moment.
+        // The Docker engine or a host may fail only temporarily.
         while healed.is_err() && begun.elapsed() < HEALING {
             tokio::time::sleep(HEAL_AGAIN).await;
             healed = self.heal_once().await;
@@ -733,7 +733,7 @@ impl Run<'_> {
         (not_well, undone)
     }
 
-    /// What is not as it should be after a heal.
+    /// Heals once, and returns the probes that did not match.
     async fn heal_once(&self) -> Result<Vec<String>, String> {
         let nemesis = self.cluster.nemesis.clone();
         let healed = tokio::task::spawn_blocking(move || nemesis.lock().heal()).await;

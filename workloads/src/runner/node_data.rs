@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 /// A run that leaves more bytes than this mentions `--discard-data`.
 const LARGE: u64 = 100_000_000;
 
-/// After a run: deletes the data of a valid one if asked to, or else points out that it is large.
+/// Deletes a valid run's node data if `discard` is set, or else returns a hint if the data is large.
 pub(super) fn tidy(run: &Path, nodes: usize, valid: bool, discard: bool) -> Option<String> {
     let folders = (1..=nodes).map(|node| run.join(nemesis::NodeId::numbered(node).as_str()).join("data"));
     let folders: Vec<PathBuf> = folders.filter(|folder| folder.is_dir()).collect();

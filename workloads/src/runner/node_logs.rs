@@ -10,8 +10,8 @@ use nemesis::Record;
 use crate::analysis::{Conduct, Entry, Timeline};
 use crate::report::{LogDigest, Moments};
 
-/// The digests by node. A rejoin after `failed_at` is not of interest. A log that cannot be read is left out; its excerpt in
-/// the report says why.
+/// The digests by node. Rejoins after `failed_at` are ignored. An unreadable log is omitted; its excerpt in the report
+/// says why.
 pub(super) fn digests(
     dir: &Path,
     history: &History,

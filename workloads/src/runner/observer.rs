@@ -1,6 +1,6 @@
 //! Tracks recent writes and leaders, by which the fault driver paces itself.
 //!
-//! All times are on the run's clock. Nodes are numbered by their place in the cluster.
+//! All times are on the run's clock. Nodes are identified by their index in the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::client::{Leader, Standing};
 use crate::generator::Invocation;
 use crate::system::{Outcome, is_lost};
 
-/// A write that takes longer than this is waiting for something.
+/// A write that takes longer than this counts as stalled.
 const SLOW: Duration = Duration::from_millis(500);
 
 /// Collects what the workers and the leader probe report.
@@ -30,10 +30,10 @@ pub(super) struct Observer {
 #[derive(Debug, Default)]
 struct State {
     nodes: BTreeMap<usize, Writes>,
-    /// By worker, the node of its open write, and its start unless the client itself delays it.
+    /// Each worker's write in flight: its node, and its start time unless the client delays it on purpose.
     open: BTreeMap<usize, (usize, Option<Duration>)>,
     leaders: Nodes,
-    /// What each node last reported, even if it is silent now.
+    /// What each node last reported, even if it no longer responds.
     claims: BTreeMap<usize, Claim>,
     first_acknowledged: Option<Duration>,
     lost: bool,
@@ -89,7 +89,7 @@ impl Observer {
         }
     }
 
-    /// `node` is the one that answered, which after retries is not the one that was asked first.
+    /// Records a completion. `node` is the one that responded, which after retries may not be the first one tried.
     pub(super) fn completed(&self, worker: usize, node: usize, outcome: &Outcome, from: Nanos, to: Nanos) {
         let (from, to) = (Duration::from_nanos(from.0), Duration::from_nanos(to.0));
         let state = &mut *self.state.lock();
@@ -117,7 +117,7 @@ impl Observer {
         }
     }
 
-    /// Notes what a node reports about itself, or that it is silent.
+    /// Records what a node reports about itself; `None` if it did not respond.
     pub(super) fn role(&self, node: usize, claim: Option<Claim>) {
         let state = &mut *self.state.lock();
         match claim.is_some_and(|claim| claim.leads) {

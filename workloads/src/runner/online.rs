@@ -1,6 +1,6 @@
 //! The online checker: checks the history as it is recorded, so that a run stops at the first violation.
 //!
-//! What it says is a sign to stop, never the verdict: that is for the checker, which reads the file.
+//! Its result only stops the run. The verdict comes from the final check, which reads the history file.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Sender, channel};
@@ -16,25 +16,24 @@ use super::progress::{Live, nothing_found};
 use crate::analysis::Violated;
 use crate::analysis::consistency::Consistency;
 
-/// How long events gather before the judge looks again: to wake it for each would cost the clients more than the
-/// judging does.
+/// How long events are batched. Waking the checker for each one would cost the clients more than the checking does.
 const GATHER: Duration = Duration::from_millis(5);
-/// How often the live view is told how far the judge is.
+/// How often the checker's progress is displayed.
 const TELL: Duration = Duration::from_millis(500);
-/// How long the load goes on after a violation. What it points at shows in what comes next: whether the value turns
-/// up after all, whether others see the same, whether the replicas stay apart.
+/// How long the load continues after a violation. What follows helps the diagnosis: whether the value reappears,
+/// whether other clients see the same, and whether the replicas stay diverged.
 const LOOK_ON: Duration = Duration::from_secs(1);
 
-/// A judge at work.
+/// A running online checker.
 pub(super) struct Judge {
-    /// Where it hears of every event; it ends with the last sender.
+    /// The checker's input. Its thread exits when the last sender is dropped.
     pub(super) events: Sender<Event>,
-    /// What it found, once it found something.
+    /// The first violation, once there is one.
     pub(super) violated: watch::Receiver<Option<Violated>>,
 }
 
-/// Has a thread judge what it is sent, and say in the live view how far it is; turns `stop` true a moment after the first
-/// violation, where there is one to turn.
+/// Starts a thread that checks the events sent to it and shows its progress in `live`. Sets `stop`, if given,
+/// [`LOOK_ON`] after the first violation.
 pub(super) fn judge(header: &Header, stop: Option<watch::Sender<bool>>, live: &Arc<Live>) -> Result<Judge> {
     let (events, heard) = channel::<Event>();
     let (found, violated) = watch::channel(None);
@@ -46,8 +45,8 @@ pub(super) fn judge(header: &Header, stop: Option<watch::Sender<bool>>, live: &A
     let mut monitor = Monitor::new(header, &consistency.options(CheckOptions::default()))?;
     let live = live.clone();
     let work = move || {
-        let mut told = Instant::now();
-        // One event is waited for, those behind it have a moment to gather.
+        let mut displayed = Instant::now();
+        // Block for one event, then drain the batch behind it.
         while let Ok(first) = heard.recv() {
             let mut at = first.time;
             let mut status = Status::Fine;
@@ -55,7 +54,7 @@ pub(super) fn judge(header: &Header, stop: Option<watch::Sender<bool>>, live: &A
                 at = event.time;
                 status = match monitor.push(&event) {
                     Ok(status) => status,
-                    // The recorder wrote what the checker does not accept: the final check says what.
+                    // The history is malformed. The final check reports the details.
                     Err(error) => {
                         tracing::error!("the online checker stopped: {error}");
                         live.judged(format!("not checked after {:.1} s", at.as_seconds()));
@@ -66,10 +65,10 @@ pub(super) fn judge(header: &Header, stop: Option<watch::Sender<bool>>, live: &A
                     break;
                 }
             }
-            if status == Status::Fine && told.elapsed() >= TELL {
-                // What was put off is judged before anything is said of it.
+            if status == Status::Fine && displayed.elapsed() >= TELL {
+                // Run the deferred checks before reporting progress.
                 status = monitor.look();
-                told = Instant::now();
+                displayed = Instant::now();
                 if status == Status::Fine {
                     live.judged(nothing_found(&monitor));
                 }
@@ -101,8 +100,8 @@ mod tests {
     use super::*;
     use checker::history::{EventKind, Nanos, ProcessId, Value};
 
-    /// A judge that hears one operation again and again, returning one value after the other, until it has found something
-    /// or `done` says that it was enough; what the view says then, and whether the load was told to stop.
+    /// Feeds the checker one operation repeatedly, with alternating results, until it finds a violation or `done`
+    /// accepts the displayed status. Returns that status, and whether the load was stopped.
     fn heard(model: &str, f: &str, values: [&str; 3], done: impl Fn(&str) -> bool) -> (String, bool) {
         let [input, first, second] = values.map(|json| {
             let json: serde_json::Value = serde_json::from_str(json).expect("JSON");
@@ -118,7 +117,7 @@ mod tests {
                 for (kind, value) in [(EventKind::Invoke, &input), (EventKind::Ok, output)] {
                     let time = Nanos(index * 1_000_000);
                     let event = Event::new(index, time, ProcessId(0), kind, f.to_owned(), value.clone());
-                    // The judge ends at the first violation.
+                    // The checker exits at the first violation.
                     let _ = judge.events.send(event);
                     index += 1;
                 }
@@ -131,7 +130,7 @@ mod tests {
         (live.verdict(), *stopped.borrow())
     }
 
-    /// What each model never allows: an operation, what it asks, and two of its results.
+    /// An invalid pattern for each model: an operation, its input, and two results.
     const WRONG: [(&str, &str, [&str; 3]); 13] = [
         ("register", "get", ["null", "7", "7"]),
         ("cas-register", "get", ["null", "7", "7"]),
@@ -174,8 +173,8 @@ mod tests {
             for (model, f, values) in WRONG {
                 scope.spawn(move || {
                     let (said, stopped) = heard(model, f, values, |_| false);
-                    let told = said.starts_with("a violation") && said.contains(", seen at ");
-                    assert!(told && !said.contains("nil"), "{model}: {said}");
+                    let shown = said.starts_with("a violation") && said.contains(", seen at ");
+                    assert!(shown && !said.contains("nil"), "{model}: {said}");
                     assert!(stopped, "{model}");
                 });
             }

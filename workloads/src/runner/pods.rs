@@ -1,4 +1,4 @@
-//! A run on existing pods, as the user's command performs it: the load runs in a pod, and the history is checked here.
+//! Launches a run on existing pods: the load runs in a pod, and the history is checked locally.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,7 +11,7 @@ use crate::cluster::kubernetes::{Kubernetes, Launch};
 use crate::config::Settings;
 use crate::record::folder::RunDir;
 
-/// Set by the first signal, and once there is no run to stop. A further signal then ends the program.
+/// Set by the first signal, or when the run is over. A signal after that exits the program.
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 pub(super) fn run(config: &Settings) -> Result<u8> {

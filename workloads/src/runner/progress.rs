@@ -1,4 +1,4 @@
-//! Progress output: a moving view on a terminal, plain lines in a pipe.
+//! Progress output: a live display on a terminal, plain lines in a pipe.
 
 use std::io::IsTerminal;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -14,8 +14,8 @@ use crate::system::Outcome;
 /// How often plain lines are printed.
 const PLAIN_EVERY: Duration = Duration::from_secs(5);
 
-/// What a view says while a judge has found nothing: how far it has looked, for that it is silent must not pass for a good
-/// sign.
+/// The status while the online checker has found no violation. It says how far the check has got, so that a
+/// lagging checker is not mistaken for a passing one.
 pub(crate) fn nothing_found(monitor: &Monitor) -> String {
     match monitor.fine_until() {
         Some(until) => format!("no violation up to {:.1} s", until.as_seconds()),
@@ -23,7 +23,7 @@ pub(crate) fn nothing_found(monitor: &Monitor) -> String {
     }
 }
 
-/// What it says before that.
+/// The status before anything has been checked.
 pub(crate) const NOT_JUDGED: &str = "not checked yet";
 
 /// Counts of a run, fed by every worker.
@@ -33,25 +33,25 @@ pub struct Tally {
     mismatch: AtomicU64,
     fail: AtomicU64,
     info: AtomicU64,
-    /// Latencies of what completed since the view last looked, in microseconds.
+    /// Latencies since the last display update, in microseconds.
     recent: Mutex<Histogram<u64>>,
 }
 
-/// A reading of the [`Tally`].
+/// A snapshot of the [`Tally`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// It happened.
+    /// Operations that succeeded.
     pub ok: u64,
-    /// A cas that found another value.
+    /// Compare-and-sets that found another value.
     pub mismatch: u64,
-    /// It certainly did nothing.
+    /// Operations that certainly had no effect.
     pub fail: u64,
-    /// Nobody knows.
+    /// Operations with an unknown outcome.
     pub info: u64,
 }
 
 impl Counts {
-    /// All that completed.
+    /// The number of completed operations.
     #[must_use]
     pub fn total(self) -> u64 {
         self.ok + self.mismatch + self.fail + self.info
@@ -109,7 +109,7 @@ impl Tally {
     }
 }
 
-/// The view.
+/// The progress display.
 #[derive(Debug)]
 pub struct Live {
     inner: Mutex<Inner>,
@@ -133,7 +133,7 @@ struct Screen {
 }
 
 impl Live {
-    /// A view of a load that lasts `limit`; it moves only on a terminal.
+    /// Creates the display for a load that lasts `limit`. It is redrawn in place only on a terminal.
     #[must_use]
     pub fn new(limit: Duration) -> Self {
         let terminal = std::io::stdout().is_terminal() && std::io::stderr().is_terminal();
@@ -167,7 +167,7 @@ impl Live {
         }
     }
 
-    /// Prints a line that stays.
+    /// Prints a permanent line.
     pub fn say(&self, line: &str) {
         match &self.inner.lock().screen {
             Some(screen) => {
@@ -177,19 +177,19 @@ impl Live {
         }
     }
 
-    /// The load may last as long as `limit` now.
+    /// Extends the progress bar to `limit`.
     pub(crate) fn extend(&self, limit: Duration) {
         if let Some(screen) = &self.inner.lock().screen {
             screen.progress.set_length(limit.as_millis() as u64);
         }
     }
 
-    /// The faults that are on now.
+    /// Sets the active faults to display.
     pub fn faults(&self, faults: Vec<String>) {
         self.inner.lock().faults = faults;
     }
 
-    /// What the judge says so far; never the verdict, which is the checker's.
+    /// Sets the online checker's status. The verdict comes only from the final check.
     pub fn judged(&self, so_far: String) {
         self.inner.lock().verdict = so_far;
     }
@@ -199,7 +199,7 @@ impl Live {
         self.inner.lock().verdict.clone()
     }
 
-    /// Shows how far the run is; to be called about ten times a second.
+    /// Updates the display. Call it about ten times a second.
     pub fn tick(&self, elapsed: Duration, tally: &Tally) {
         let mut inner = self.inner.lock();
         let now = Instant::now();
@@ -241,7 +241,7 @@ impl Live {
         inner.next_plain = now + PLAIN_EVERY;
     }
 
-    /// Takes the moving part away.
+    /// Clears the live display.
     pub fn finish(&self) {
         if let Some(screen) = self.inner.lock().screen.take() {
             screen.progress.finish_and_clear();

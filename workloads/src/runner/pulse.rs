@@ -14,7 +14,7 @@ use crate::record::recorder::Recorder;
 
 /// How often the history is flushed and the view redrawn.
 const PULSE: Duration = Duration::from_millis(100);
-/// The runner is starved if this many sleeps of one pulse take half as long again in all.
+/// Sleeps per measurement window. The runner is starved if they take over 1.5 times as long as requested.
 const WINDOW: u32 = 10;
 
 /// Runs until it is dropped. A history that cannot be written ends the load.
@@ -25,7 +25,7 @@ pub(super) struct Pulse {
     thread: Option<JoinHandle<()>>,
 }
 
-/// Sums how long the thread really sleeps.
+/// Sums the actual durations of the thread's sleeps.
 #[derive(Default)]
 struct Sleeps {
     count: u32,
@@ -33,7 +33,7 @@ struct Sleeps {
 }
 
 impl Sleeps {
-    /// Takes in one sleep. At the end of a window in which the thread was starved, returns the window's length.
+    /// Adds one sleep. At the end of a window in which the thread was starved, returns the window's length.
     fn add(&mut self, slept: Duration) -> Option<Duration> {
         self.count += 1;
         self.total += slept;

@@ -1,7 +1,7 @@
 //! Reads the recently written keys through the nodes that return from a fault.
 //!
-//! A node that lost a write shows that only until the key is written again, which under load takes milliseconds. So its
-//! clients read those keys before they do anything else.
+//! A lost write is visible only until the key is written again, which takes milliseconds under load. So the clients of
+//! a returning node read those keys before anything else.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -19,33 +19,33 @@ use crate::workload::Load;
 const RECENT_KEYS: usize = 16;
 /// The time between two attempts at a node that does not serve yet.
 const RETRY_NS: u64 = 100_000_000;
-/// How long a node's clients do nothing else. After that they continue the load between the attempts.
+/// How long a node's clients do only these reads. After that they continue the load between attempts.
 const EXCLUSIVE_NS: u64 = 1_000_000_000;
-/// How long a node is tried.
+/// How long to keep trying a node.
 const LIMIT_NS: u64 = 60_000_000_000;
 
-/// The nodes whose fault has ended since the load last looked.
+/// The nodes whose fault has ended since the load last checked.
 pub(super) type Returned = Arc<Mutex<Nodes>>;
 
-/// The reads that one node still owes.
+/// The outstanding rereads of one node.
 struct Pending {
     reads: VecDeque<Invocation>,
     since: Nanos,
     next_attempt: Nanos,
 }
 
-/// A load, with those reads.
+/// Wraps a load and inserts the rereads.
 pub(super) struct Rereads {
     pub(super) load: Box<dyn Load>,
     returned: Returned,
-    /// The functions that may be used; none if the load is to be left as it is.
+    /// The read functions that may be used. Empty if rereads are disabled.
     reads: Vec<&'static str>,
-    /// The most recent first.
+    /// The recently written keys, newest first.
     written: VecDeque<String>,
     pending: BTreeMap<usize, Pending>,
-    /// The workers whose open operation is such a read.
+    /// The workers that have a reread in flight.
     reading: BTreeSet<usize>,
-    /// Whether the load has told a worker that it is over.
+    /// Whether the load has returned `Next::Done` to any worker.
     is_over: bool,
 }
 

@@ -1,15 +1,15 @@
 //! Adapts the scheduling of a client thread to whether it keeps up with its load.
 //!
-//! While clients wait for their moments the thread must run at once, or the store is charged for the delay. When none
-//! has waited for long, there is no moment to miss, and to run at once for every answer only interrupts the switch
-//! and the nodes in the middle of theirs. Verdicts do not hang on it: an answer that is read later makes its operation
-//! longer, never shorter.
+//! While clients wait for scheduled start times, the thread must run as soon as it wakes, or the delay counts as the
+//! system's latency. When no client has waited for a while, there is no start time to miss, and waking at once for
+//! every response only preempts the switch and the nodes. Verdicts are unaffected: reading a response later can only
+//! lengthen its operation.
 
 use std::cell::Cell;
 
 use nemesis::punctual::{be_patient, be_punctual};
 
-/// So many operations without a wait between them are a rush: more than a paced load catches up on after a hiccup.
+/// This many operations without a wait count as a burst. A paced load that catches up after a short stall has fewer.
 const IN_A_ROW: u64 = 1000;
 
 thread_local! {
@@ -17,7 +17,7 @@ thread_local! {
     static BEGUN: Cell<u64> = const { Cell::new(0) };
 }
 
-/// A client of this thread begins an operation.
+/// Records that a client of this thread starts an operation.
 pub(super) fn invokes() {
     BEGUN.set(BEGUN.get() + 1);
     if BEGUN.get() == IN_A_ROW {
@@ -25,7 +25,7 @@ pub(super) fn invokes() {
     }
 }
 
-/// A client of this thread waits for its moment.
+/// Records that a client of this thread waits for a scheduled time.
 pub(super) fn waits() {
     if BEGUN.replace(0) >= IN_A_ROW {
         be_punctual();
@@ -42,7 +42,7 @@ mod tests {
     fn a_thread_gives_way_in_a_rush_and_no_longer() {
         let policy_after = |operations| {
             (0..operations).for_each(|_| invokes());
-            // SAFETY: it reads what this thread has.
+            // SAFETY: the call takes no pointers, and only reads this thread's scheduling policy.
             unsafe { sched_getscheduler(0) }
         };
         be_punctual();

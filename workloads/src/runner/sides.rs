@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use nemesis::NodeId;
 use nemesis::effect::Effect;
 
-/// Nodes, by their place in the cluster.
+/// A set of nodes, by their index in the cluster.
 pub(super) type Nodes = BTreeSet<usize>;
 
 /// The nodes that `effects` leave intact and connected to a majority. Of two nodes one is enough: such a cluster is a
@@ -33,8 +33,8 @@ pub(super) fn quorum_side(nodes: &[NodeId], effects: &[&Effect]) -> Nodes {
         .collect()
 }
 
-/// The nodes that rejoin when a fault ends: those that it stopped, removed or cut off from a majority. A cut that leaves
-/// every node a majority returns the nodes at its ends.
+/// The nodes that rejoin when a fault ends: those that it stopped, removed or cut off from a majority. If every node
+/// still reaches a majority, they are the endpoints of the cut links.
 pub(super) fn returning(nodes: &[NodeId], effect: &Effect) -> Nodes {
     let connected = quorum_side(nodes, &[effect]);
     let returns = |place: &usize| {

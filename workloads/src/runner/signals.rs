@@ -13,12 +13,12 @@ use tokio::sync::watch;
 
 use super::progress::Live;
 
-/// The harness failed, or was told to end at once.
+/// The exit code for a harness failure or a forced exit.
 const FAILURE: i32 = 255;
-/// What comes so soon after a signal is the same wish: `timeout` signals the process, and then its group.
+/// Signals this close together count as one: `timeout` signals the process, and then its group.
 const SAME: Duration = Duration::from_millis(100);
 
-/// The wishes that come from now on.
+/// A stream of termination signals.
 #[derive(Debug)]
 pub(crate) struct TerminationSignals {
     interrupt: Stream,
@@ -28,7 +28,7 @@ pub(crate) struct TerminationSignals {
 }
 
 impl TerminationSignals {
-    /// Begins to listen. Call it within a runtime.
+    /// Installs the handlers. Must be called within a runtime.
     ///
     /// # Errors
     /// When signals cannot be caught.
@@ -43,7 +43,7 @@ impl TerminationSignals {
         })
     }
 
-    /// Waits for the next; returns the name of its signal.
+    /// Waits for the next signal, and returns its name.
     pub(crate) async fn next(&mut self) -> &'static str {
         loop {
             let hung_up = async {
@@ -65,26 +65,26 @@ impl TerminationSignals {
     }
 }
 
-/// The signals that come from now on. The first is for the run to heed, the second ends the program.
+/// The signal state of a run. The first signal stops the run, and the second exits the program.
 #[derive(Debug, Clone)]
 pub(super) struct Signals {
     first: watch::Receiver<Option<&'static str>>,
 }
 
 impl Signals {
-    /// Begins to listen.
+    /// Installs the handlers.
     ///
     /// # Errors
     /// When signals cannot be caught.
-    pub(super) fn heed(runtime: &Runtime, live: &Arc<Live>) -> Result<Self> {
+    pub(super) fn install(runtime: &Runtime, live: &Arc<Live>) -> Result<Self> {
         let _within = runtime.enter();
-        let mut wishes = TerminationSignals::hear()?;
-        let (told, first) = watch::channel(None);
+        let mut stream = TerminationSignals::hear()?;
+        let (sender, first) = watch::channel(None);
         let live = live.clone();
         runtime.spawn(async move {
             loop {
-                let name = wishes.next().await;
-                if told.borrow().is_some() {
+                let name = stream.next().await;
+                if sender.borrow().is_some() {
                     live.finish();
                     nemesis::complain!("{name} again: exiting without a verdict");
                     std::process::exit(FAILURE);
@@ -92,20 +92,20 @@ impl Signals {
                 live.say(&format!(
                     "{name}: stopping the run and checking the history so far ({name} again exits at once)"
                 ));
-                told.send_replace(Some(name));
+                sender.send_replace(Some(name));
             }
         });
         Ok(Self { first })
     }
 
-    /// As they are after one has come.
+    /// The state after the signal `name` was received.
     #[cfg(test)]
     pub(super) fn after(name: &'static str) -> Self {
         let (_, first) = watch::channel(Some(name));
         Self { first }
     }
 
-    /// The name of the first signal, if any came yet.
+    /// The name of the first signal, if one was received.
     pub(super) fn came(&self) -> Option<String> {
         self.first.borrow().map(str::to_owned)
     }
@@ -118,7 +118,7 @@ impl Signals {
         };
         match came {
             Some(name) => name,
-            // Nobody listens any more: the program is ending.
+            // The sender is gone, so the program is exiting.
             None => std::future::pending().await,
         }
     }

@@ -1,6 +1,6 @@
 //! Reconciles a violation that the online checker reported with the final check.
 //!
-//! The judge's word is a sign and no verdict; but a run that it was said of is never valid without a word about it.
+//! The online checker's report is not a verdict, but a run with such a report is never silently declared valid.
 
 use checker::cut::Cut;
 use checker::history::History;
@@ -8,8 +8,8 @@ use checker::{Analysis, CheckOptions, Verdict};
 
 use crate::analysis::Violated;
 
-/// What is wrong with the key on which the judge found a violation while the history was made, where the check gave up
-/// before it came to that. `check` judges what there is of that key.
+/// If the final check gave up, runs `check` on just the key that the online checker flagged. Returns the explanation if
+/// that confirms the violation.
 pub(super) fn proved(
     history: &History,
     analysis: &Analysis,
@@ -23,7 +23,7 @@ pub(super) fn proved(
         keys: Some(vec![violated.key()?]),
         ..Cut::default()
     };
-    // What cannot be cut out, or judged by itself, stays a doubt.
+    // If the key cannot be extracted or checked alone, the run stays inconclusive.
     let part = cut.apply(history, &CheckOptions::default()).ok()?.history;
     let part = History::from_events(part.header, part.events).ok()?;
     match check(part)?.verdict {
@@ -32,7 +32,7 @@ pub(super) fn proved(
     }
 }
 
-/// Why a verdict cannot stand beside what the judge found while the history was made.
+/// Why the run is inconclusive, if the final check did not confirm the online checker's violation.
 pub(super) fn left(analysis: &Analysis, violated: &Violated) -> Option<String> {
     let found = format!(
         "the online checker reported a violation{} at {}",
@@ -48,7 +48,7 @@ pub(super) fn left(analysis: &Analysis, violated: &Violated) -> Option<String> {
     }
 }
 
-/// A history of `events` (process, type, function, value) in which the judge saw a violation while it was made.
+/// A history of `events` (process, type, function, value) in which the online checker reported a violation.
 #[cfg(test)]
 pub(super) fn judged(events: &[(u64, &str, &str, Option<u64>)]) -> String {
     let mut lines = vec![serde_json::json!({"ordeal": 1, "model": "kv"})];

@@ -8,9 +8,9 @@ use super::observer::Observer;
 use super::sides::{Nodes, quorum_side};
 use crate::analysis::Isolation;
 
-/// A shorter gap in the writes is never taken for a failover: a busy machine causes such gaps, too.
+/// A shorter gap in the writes never counts as a failover, because a busy machine also causes such gaps.
 const SHORTEST_GAP: Duration = Duration::from_secs(1);
-/// Nor is a gap of fewer than this many average intervals between two writes.
+/// A gap must also span this many average intervals between writes.
 const GAP_INTERVALS: f64 = 10.0;
 
 /// What was known of the cluster just before a fault.
@@ -21,7 +21,7 @@ pub(super) struct Before {
     pub(super) acknowledged: u64,
     leaders: Nodes,
     writers: Nodes,
-    /// A longer gap in the writes is no accident.
+    /// A gap in the writes of at least this length counts as a failover.
     gap: Duration,
 }
 
@@ -40,7 +40,7 @@ impl Before {
     }
 }
 
-/// A cut, pause or kill that leaves a quorum.
+/// The progress of a failover under a cut, pause or kill that leaves a quorum.
 #[derive(Debug)]
 pub(super) struct Takeover {
     before: Before,
@@ -82,7 +82,7 @@ impl Takeover {
         })
     }
 
-    /// Whether the nodes that said that they lead are all isolated.
+    /// Whether every node that claimed to be the leader is isolated.
     fn isolates_leader(&self) -> bool {
         !self.before.leaders.is_empty() && self.before.leaders.is_disjoint(&self.others)
     }
@@ -92,12 +92,12 @@ impl Takeover {
         !self.before.writers.is_empty() && self.before.writers.is_disjoint(&self.others)
     }
 
-    /// Whether a takeover could be seen at all.
+    /// Whether a takeover would be observable.
     pub(super) fn is_visible(&self) -> bool {
         self.has_clients || self.aimed
     }
 
-    /// Looks whether the others acknowledge writes and, if the leader is isolated, have a new one.
+    /// Checks whether the others acknowledge writes and, if the leader is isolated, have a new leader.
     pub(super) fn observe(&mut self, observer: &Observer, now: Duration) {
         if self.resumed.is_some() {
             return;
@@ -138,7 +138,8 @@ impl Takeover {
         failed_over.then(|| resumed - self.before.at)
     }
 
-    /// Whether the others could not serve without the isolated nodes, for `long` or as the only writers.
+    /// Whether the isolated nodes seem to include the leader: they were the only writers, or the rest stalled
+    /// for `long`.
     pub(super) fn found_leader(&self, long: Duration, now: Duration) -> bool {
         self.isolates_writers() || self.resumed.unwrap_or(now) - self.applied >= long
     }

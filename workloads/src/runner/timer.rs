@@ -1,9 +1,8 @@
 //! A precise timer for the clients.
 //!
-//! tokio's timers tick once a millisecond and round up, so that an operation would begin a millisecond or two after
-//! it was due; in an open loop the store would be charged for that. Here a timer of the kernel's wakes the clients'
-//! own threads when the next sleeper is due, as exactly as the kernel can: a thread that slept in their place would
-//! have to be woken first, and then wake them.
+//! tokio's timers have millisecond resolution and round up, so an operation would start a millisecond or two late,
+//! which an open loop would count as latency. This timer uses a timerfd to wake the client thread directly, as
+//! precisely as the kernel can. A separate timer thread would add a second wakeup.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,13 +18,13 @@ use tokio::io::unix::AsyncFd;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-/// Wakes whoever asks; it ends with the last clone.
+/// A handle to the timer, which stops when the last clone is dropped.
 #[derive(Debug, Clone)]
-pub(super) struct AlarmClock(Arc<Bed>);
+pub(super) struct AlarmClock(Arc<WakeTask>);
 
-/// What ends the waking when it is dropped.
+/// Owns the wakeup task, and aborts it on drop.
 #[derive(Debug)]
-struct Bed {
+struct WakeTask {
     shared: Arc<Shared>,
     waking: JoinHandle<()>,
 }
@@ -38,12 +37,12 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Sleepers {
-    /// By when they are due, and in the order in which they came.
+    /// The sleepers, ordered by deadline and then by arrival.
     due: BTreeMap<(Instant, u64), oneshot::Sender<()>>,
     next: u64,
 }
 
-/// The kernel's timer; readable once its time has come.
+/// A timerfd, which becomes readable when it expires.
 #[derive(Debug)]
 struct Timer(TimerFd);
 
@@ -54,9 +53,9 @@ impl AsRawFd for Timer {
 }
 
 impl Timer {
-    /// Has it go off at `at`, whatever was asked before.
+    /// Arms the timer for `at`, replacing any earlier deadline.
     fn set(&self, at: Instant) -> io::Result<()> {
-        // Nothing would stop it instead.
+        // A zero duration would disarm the timer.
         let left = at
             .saturating_duration_since(Instant::now())
             .max(Duration::from_nanos(1));
@@ -66,47 +65,47 @@ impl Timer {
 }
 
 impl AlarmClock {
-    /// One with nobody asleep; its sleepers are woken on the runtime that it is started on.
+    /// Creates a timer that wakes its sleepers on the current runtime.
     ///
     /// # Errors
-    /// When the kernel has no timer for it.
+    /// When the timerfd cannot be created.
     pub(super) fn start() -> io::Result<Self> {
         let timer = TimerFd::new(
             ClockId::CLOCK_MONOTONIC,
             TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC,
         )?;
-        // SAFETY: the descriptor is the timer's own, open for as long as the timer is, and nobody else has it.
+        // SAFETY: `Timer` is the only owner of the descriptor, and keeps it open for as long as it lives.
         let timer = unsafe { AsyncFd::register_with_interest(Timer(timer), Interest::READABLE) };
         let shared = Arc::new(Shared {
             sleepers: Mutex::default(),
             timer: timer.map_err(io::Error::from)?,
         });
         let waking = tokio::spawn(wake(shared.clone()));
-        Ok(Self(Arc::new(Bed { shared, waking })))
+        Ok(Self(Arc::new(WakeTask { shared, waking })))
     }
 
     /// Sleeps until `at`.
     pub(super) async fn until(&self, at: Instant) {
-        let awoken = self.0.shared.lie_down(at);
-        // It is awoken, or nobody is there to do it any more.
+        let awoken = self.0.shared.add_sleeper(at);
+        // An error means that the timer is gone, so there is nothing to wait for.
         let _ = awoken.await;
     }
 }
 
-impl Drop for Bed {
+impl Drop for WakeTask {
     fn drop(&mut self) {
         self.waking.abort();
     }
 }
 
 impl Shared {
-    fn lie_down(&self, at: Instant) -> oneshot::Receiver<()> {
+    fn add_sleeper(&self, at: Instant) -> oneshot::Receiver<()> {
         let (wake, awoken) = oneshot::channel();
         let mut sleepers = self.sleepers.lock();
         let place = (at, sleepers.next);
         sleepers.next += 1;
         sleepers.due.insert(place, wake);
-        // Whoever is due first decides when the timer goes off.
+        // Rearm the timer if this is now the earliest deadline.
         if sleepers
             .due
             .first_key_value()
@@ -122,7 +121,7 @@ impl Shared {
         set.expect("a timer that is open takes any time");
     }
 
-    /// Wakes all whose time has come, and has the timer go off for the next.
+    /// Wakes every sleeper that is due, and arms the timer for the next one.
     fn ring(&self) {
         let mut sleepers = self.sleepers.lock();
         while let Some(first) = sleepers.due.first_entry() {
@@ -131,7 +130,7 @@ impl Shared {
                 self.set(at);
                 return;
             }
-            // One that no longer sleeps does not mind.
+            // The sleeper may have been cancelled.
             let _ = first.remove().send(());
         }
     }
@@ -139,7 +138,7 @@ impl Shared {
 
 async fn wake(shared: Arc<Shared>) {
     while let Ok(mut ready) = shared.timer.readable().await {
-        // Set anew before it was looked at, it has not gone off.
+        // The read would block if the timer was rearmed after it expired.
         let read = ready.try_io(|timer| {
             let mut times = [0; 8];
             Ok(nix::unistd::read(timer.get_ref().0.as_fd(), &mut times)?)
@@ -160,7 +159,7 @@ mod tests {
         let begun = Instant::now();
         let order = Arc::<Mutex<Vec<u64>>>::default();
         let mut sleepers = tokio::task::JoinSet::new();
-        // The last to ask is due first; one gives up before.
+        // The deadlines are registered out of order, and one sleep is cancelled.
         for ms in [40, 20, 5, 30] {
             let (clock, order) = (clock.clone(), order.clone());
             sleepers.spawn(async move {
@@ -185,7 +184,7 @@ mod tests {
     async fn one_who_asks_for_an_earlier_time_does_not_make_others_oversleep() {
         let clock = AlarmClock::start().expect("a timer");
         let begun = Instant::now();
-        // The second is first, gives up, and the timer that went off for it must go off again for the first.
+        // After it fires for the earlier deadline, the timer must be rearmed for the later one.
         let late = clock.until(begun + Duration::from_millis(30));
         let early = clock.until(begun + Duration::from_millis(5));
         tokio::pin!(late);
@@ -194,7 +193,7 @@ mod tests {
             () = &mut late => panic!("too early"),
             () = early => {}
         }
-        drop(clock.0.shared.lie_down(begun + Duration::from_millis(10)));
+        drop(clock.0.shared.add_sleeper(begun + Duration::from_millis(10)));
         late.await;
         assert!(begun.elapsed() >= Duration::from_millis(30));
     }

@@ -8,21 +8,21 @@ use nemesis::{FaultSpec, Span};
 use super::events::{Fired, Watcher};
 use crate::config::schedule::Turn;
 
-/// All times are on the run's clock.
+/// The state of one waiting step. All times are on the run's clock.
 pub(super) struct Waiting {
-    /// Its fault is the one with the trigger.
+    /// The turn whose fault has the trigger.
     pub(super) turn: Turn,
     pub(super) trigger: Trigger,
-    /// Its place in the executed plan.
+    /// Its index in the executed plan.
     pub(super) step: usize,
     /// Seeds the choice of its nodes.
     pub(super) number: u64,
     pub(super) since: Duration,
-    /// A later event does not count. None until the system is ready after a fault that provokes the event.
+    /// Events after this time are ignored. `None` until the system has recovered from the provoking fault.
     pub(super) deadline: Option<Duration>,
-    /// Whether the driver injected such a fault.
+    /// Whether the driver injected a fault to provoke the event.
     pub(super) provoked: bool,
-    /// Or why the event cannot be watched.
+    /// The watcher, or why the event cannot be watched.
     pub(super) watcher: Result<Watcher, String>,
 }
 
@@ -46,7 +46,7 @@ impl Waiting {
         (self.deadline).get_or_insert(now + self.trigger.within.unwrap_or_default().0);
     }
 
-    /// Lets a disk call go on that fired the trigger.
+    /// Unblocks the disk call that fired the trigger, if any.
     pub(super) fn release(&mut self) {
         self.watcher.iter_mut().for_each(Watcher::remove_traps);
     }

@@ -1,8 +1,8 @@
 //! The workers: each sends one operation at a time to one node.
 //!
-//! They share a few threads, each of which has a runtime and connections of its own. A client wakes the task of its
-//! connection and is woken by it; on a runtime that has several threads each of these is a chance to wake another
-//! thread for nothing, which costs more than the request.
+//! They share a few threads, each with its own single-threaded runtime and connections. A client and its connection
+//! task wake each other; on a multi-threaded runtime each wakeup may needlessly wake another thread, which costs more
+//! than the request.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use crate::record::recorder::Recorder;
 use crate::system::{ErrorCode, Outcome, System, is_elsewhere, is_reply};
 use crate::workload::{Say, Workload};
 
-/// How long a worker leaves a node alone that refused it.
+/// How long a worker pauses after a failed operation.
 const REFUSED_PAUSE: Duration = Duration::from_millis(20);
 
 /// How long a worker that stays at a follower waits after a redirect.
@@ -36,48 +36,47 @@ const REDIRECTED_PAUSE: Duration = Duration::from_millis(250);
 /// What all workers of a run share.
 #[derive(Debug, Clone)]
 pub(super) struct Workers {
-    /// The store under test.
+    /// The system under test.
     pub(super) system: Arc<System>,
     /// Names and client addresses of its nodes.
     pub(super) nodes: Arc<[(String, SocketAddr)]>,
-    /// Speaks to them.
+    /// Sends requests to the nodes.
     pub(super) client: Client,
-    /// Says how an operation is spoken.
+    /// Translates operations into requests.
     pub(super) workload: &'static Workload,
-    /// Records what they say.
+    /// Records invocations and completions.
     pub(super) recorder: Arc<Recorder>,
-    /// Counts it.
+    /// Counts the outcomes.
     pub(super) tally: Arc<Tally>,
-    /// Tells the driver of the faults whether the system serves.
+    /// Tracks for the fault driver whether the system serves.
     pub(super) observer: Arc<Observer>,
     /// How many workers there are.
     pub(super) concurrency: usize,
     /// How many threads they share.
     pub(super) threads: usize,
-    /// Whether only the leader serves, so that workers look for it. One stays at each node, to catch a stale read there.
+    /// Whether only the leader serves, so that workers follow it. One stays at each node, to catch stale reads there.
     pub(super) follows_leader: bool,
     /// The first process id that no worker used yet, for the next phase.
     pub(super) first_process: u64,
-    /// Whether somebody asked to end.
+    /// Reports termination signals.
     pub(super) signals: Signals,
 }
 
-/// Threads for the clients: one for every four processors where nobody says how many. The other processors are for the
-/// nodes, the lab's network, and the judge. On two processors one thread gets a fifth more done than two.
+/// The number of client threads: by default one for every four CPUs, leaving the rest to the nodes, the lab's network
+/// and the online checker. On two CPUs, one thread has a fifth more throughput than two.
 pub(super) fn client_threads(wanted: Option<u8>) -> usize {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     wanted.map_or((processors / 4).max(1), usize::from)
 }
 
 impl Workers {
-    /// Runs `generator` to its end, or until `stop` turns true, and gives it back.
+    /// Runs `generator` until it ends or `stop` becomes true, and returns it.
     ///
-    /// Operations under way when it stops are waited for: each ends by the client's timeout; where somebody asks
-    /// to end, each ends there and then, and nobody knows what became of it. Process ids
-    /// that came back unknown are never used again; the next phase starts above all of them.
+    /// Operations in flight are awaited, up to the client's timeout. After a signal they end at once, with an unknown
+    /// outcome. A process id is never reused after an unknown outcome; the next phase starts above all used ids.
     ///
     /// # Errors
-    /// When a worker panicked: the harness is broken and the run is no evidence.
+    /// When a worker panicked. That is a bug in the harness, and the run has no verdict.
     pub(super) async fn work<G: Generator + 'static>(
         &mut self,
         generator: G,
@@ -86,11 +85,11 @@ impl Workers {
         let generator = Arc::new(Mutex::new(generator));
         let mut threads = Vec::new();
         for first in 0..self.threads.min(self.concurrency) {
-            let (crew, generator, stop) = (self.clone(), generator.clone(), stop.clone());
+            let (this, generator, stop) = (self.clone(), generator.clone(), stop.clone());
             let (mut waiting, end) = oneshot::channel();
             let work = move || {
-                let next_free = crew.share(first, generator, stop, &mut waiting);
-                // Whoever waited may have gone.
+                let next_free = this.share(first, generator, stop, &mut waiting);
+                // The receiver may have been dropped.
                 let _ = waiting.send(next_free);
             };
             std::thread::Builder::new()
@@ -107,8 +106,8 @@ impl Workers {
         Ok(generator.into_inner())
     }
 
-    /// Runs the share of one thread: the worker `first`, and from there every so many-th as there are threads. Ends
-    /// early when nobody waits for its end any more. Returns an id above all that they used.
+    /// Runs one thread's workers: `first`, `first + threads`, and so on. Stops early if the receiver of `waiting` is
+    /// dropped. Returns a process id above all that they used.
     fn share<G: Generator + 'static>(
         mut self,
         first: usize,
@@ -122,15 +121,15 @@ impl Workers {
             .build()
             .context("cannot start the clients' runtime")?;
         runtime.block_on(async {
-            // Connections are served by the runtime that they were made on.
+            // A connection is driven by the runtime that created it, so each thread needs its own client.
             self.client = self.client.afresh()?;
             let clock = AlarmClock::start().context("cannot create the clients' timer")?;
             let mut workers = JoinSet::new();
             for worker in (first..self.concurrency).step_by(self.threads) {
-                let (mut crew, clock) = (self.clone(), clock.clone());
-                crew.client = self.client.of_worker(worker);
+                let (mut this, clock) = (self.clone(), clock.clone());
+                this.client = self.client.of_worker(worker);
                 let (generator, stop) = (generator.clone(), stop.clone());
-                workers.spawn(async move { crew.worker(worker, &clock, &generator, stop).await });
+                workers.spawn(async move { this.worker(worker, &clock, &generator, stop).await });
             }
             let mut next_free = 0;
             loop {
@@ -144,7 +143,7 @@ impl Workers {
         })
     }
 
-    /// One worker; returns an id above all that it used.
+    /// Runs one worker. Returns a process id above all that it used.
     async fn worker<G: Generator>(
         &self,
         worker: usize,
@@ -153,9 +152,9 @@ impl Workers {
         mut stop: watch::Receiver<bool>,
     ) -> u64 {
         let stride = self.concurrency as u64;
-        // With few workers, half of them follow.
+        // One worker stays at each node, but at least half of the workers follow the leader.
         let stays = worker < self.nodes.len().min(self.concurrency / 2);
-        // Few workers go from node to node, so that none is left out.
+        // With fewer workers than nodes, workers rotate so that every node gets requests.
         let step = if self.follows_leader && !stays {
             self.nodes.len()
         } else {
@@ -202,7 +201,7 @@ impl Workers {
             self.observer.invoked(worker, node, &invocation, invoked);
             let (outcome, answered) = tokio::select! {
                 biased;
-                said = self.speak(node, &invocation) => said,
+                said = self.perform(node, &invocation) => said,
                 signal = &mut interrupted => {
                     let error = format!("interrupted by {signal} before a response");
                     let outcome = Outcome::Info { error };
@@ -247,13 +246,13 @@ impl Workers {
                 self.sleep_until(clock, until, &mut stop).await;
             }
         }
-        // Workers of one phase count in the same steps; the next phase may have more of them, and begins above all.
+        // Ids are spaced by this phase's stride. The next phase may have more workers, so it starts above all of them.
         (process / stride + 1) * stride
     }
 
-    /// Has the conversation about one operation with a node, or with the next ones where that may be. Says who was asked
-    /// last, too.
-    async fn speak(&self, node: usize, invocation: &Invocation) -> (Outcome, usize) {
+    /// Performs one operation, which may take several requests, and retries on other nodes if it is repeatable.
+    /// Also returns the node that was tried last.
+    async fn perform(&self, node: usize, invocation: &Invocation) -> (Outcome, usize) {
         if let Some(repeat) = &invocation.repeat {
             let send = |node| self.ask(node, invocation);
             return attempts::until_answered(send, self.nodes.len(), node, repeat).await;
@@ -267,13 +266,13 @@ impl Workers {
         }
     }
 
-    /// Asks a node once.
+    /// Sends one request to a node.
     async fn ask(&self, node: usize, invocation: &Invocation) -> Outcome {
         let (_, address) = &self.nodes[node];
         self.client.invoke(&self.system, *address, invocation).await
     }
 
-    /// Sleeps; false where the run was stopped meanwhile.
+    /// Sleeps until `at`. Returns false if the run was stopped meanwhile.
     async fn sleep_until(
         &self,
         clock: &AlarmClock,

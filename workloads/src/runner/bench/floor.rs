@@ -1,16 +1,17 @@
 //! Measures the machine's baseline latency: one thread wakes on schedule and sends a byte to another.
 //!
-//! On a virtual machine whose host is busy this alone takes milliseconds now and then. The sleep is what is measured.
+//! On a virtual machine with a busy host, this alone sometimes takes milliseconds. The sleep is part of the
+//! measurement.
 
 use std::io::{self, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How late each byte had arrived, of `rate` a second that are due for so long, or until `stopped` says so.
+/// Sends `rate` bytes a second for `lasting`, or until `stopped` returns true. Returns how late each byte arrived.
 ///
 /// # Errors
-/// When there are no sockets.
+/// When a socket operation fails.
 pub(super) fn lateness(
     rate: f64,
     lasting: Duration,
@@ -22,7 +23,7 @@ pub(super) fn lateness(
     let due = move |number: u64| begun + Duration::from_secs_f64(number as f64 / rate);
     thread::scope(|scope| {
         let sender = scope.spawn(move || {
-            // As exact as the clients' alarm clock.
+            // Match the precision of the clients' timer.
             nix::sys::prctl::set_timerslack(1)?;
             (1..=count).take_while(|_| !stopped()).try_for_each(|number| {
                 thread::sleep(due(number).saturating_duration_since(Instant::now()));

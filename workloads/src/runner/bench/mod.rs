@@ -1,15 +1,13 @@
 //! The `bench` command: measures the runner's own overhead.
 //!
-//! Two questions, each answered by the path that a run takes: generator, pacing, client, recorder, and the judge
-//! that listens.
+//! Both measurements use the same path as a run: generator, pacing, client, recorder and online checker.
 //!
-//! - **How many operations a second?** Clients ask nodes of kvnode in the lab as fast as they can. Where the
-//!   processors went is told by thread and by process.
-//! - **How much does it add to an operation?** Against stand-ins for nodes (`stand_in`) that note when a request
-//!   had arrived and when its answer was written, at a steady rate. What lies between the moment at which an operation
-//!   was due and the arrival of its request, and between the answer and the moment at which it was recorded, is the
-//!   runner's and the kernel's; the store has no part in it. What the machine adds without any runner is measured just
-//!   before (`floor`).
+//! - **Throughput.** Clients send requests to kvnode in the lab as fast as they can. CPU time is reported by thread
+//!   and by process.
+//! - **Added latency.** Clients send requests at a steady rate to mock nodes (`stand_in`), which record when each
+//!   request arrived and when its response was written. The time from the scheduled start to the arrival, and from
+//!   the response to its recording, is the overhead of the runner and the kernel. The machine's baseline latency is
+//!   measured just before (`floor`).
 
 mod floor;
 mod processors;
@@ -46,13 +44,13 @@ use crate::workload::{Load, LoadOptions, Workload};
 use processors::Usage;
 use stand_in::{Seen, StandIns};
 
-/// What the clients do: sets and gets, half and half.
+/// The workload: half sets and half gets.
 const WORKLOAD: &str = "register";
 /// Keys in use at any time.
 const KEYS: usize = 64;
 /// Operations after which a key retires.
 const OPERATIONS_PER_KEY: u32 = 400;
-/// How long a client waits for an answer.
+/// The clients' request timeout.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Flags of `bench`.
@@ -81,16 +79,16 @@ pub struct BenchArgs {
     pub store: PathBuf,
 }
 
-/// Measures both and prints them; returns 0.
+/// Measures and prints latency and throughput. Returns the exit code 0.
 ///
 /// # Errors
-/// When there is no cluster, or the harness broke.
+/// When the cluster cannot be started, or the harness fails.
 pub fn run(args: &BenchArgs) -> Result<u8> {
     let owner = std::process::id();
     let system = SystemSpec::find("kvnode")?;
     let binary = Binary::of(&system, None)?;
     let seat = cluster::enter()?;
-    // The stand-ins' ends of the connections are in this process too.
+    // The mock nodes' ends of the connections are in this process too.
     let ends = 2 * usize::from(args.concurrency);
     file_limit::make_room(ends)?;
     file_limit::reserve(ends)?;
@@ -99,7 +97,7 @@ pub fn run(args: &BenchArgs) -> Result<u8> {
     let bench = Bench {
         args,
         system,
-        signals: Signals::heed(&runtime, &Arc::new(Live::new(args.time_limit)))?,
+        signals: Signals::install(&runtime, &Arc::new(Live::new(args.time_limit)))?,
         runtime,
     };
     let plan = LabSpec {
@@ -116,7 +114,7 @@ pub fn run(args: &BenchArgs) -> Result<u8> {
         net: args.net,
         host_port: None,
     };
-    // Latencies first: a machine that clears up after a cluster is not quiet.
+    // Measure latency first, because the machine is still busy for a while after a cluster stops.
     let fastest = bench.added(&dir.join("added.jsonl")).and_then(|added| {
         nemesis::say!("{added}");
         let cluster = Cluster::launch(seat, &plan, &bench.runtime)?;
@@ -138,7 +136,7 @@ struct Bench<'a> {
 }
 
 impl Bench<'_> {
-    /// How many operations a second the clients get done, in a sentence.
+    /// Measures throughput, and returns the report.
     fn fastest(&self, cluster: &Cluster, history: &Path) -> Result<String> {
         let client = cluster.client(&self.system, TIMEOUT)?;
         self.runtime.block_on(cluster.wait_ready(&self.system, &client))?;
@@ -164,7 +162,7 @@ impl Bench<'_> {
             each(used.others),
         );
         text.push_str(&stolen(&used, done.took));
-        // The clients' threads end with the load: they may be missing among those that are there.
+        // The client threads may have exited already, so derive their time from the process total.
         used.threads.remove("clients");
         let others: Duration = used.threads.values().sum();
         let clients = ("clients".to_owned(), used.ours.saturating_sub(others));
@@ -174,7 +172,7 @@ impl Bench<'_> {
         Ok(text)
     }
 
-    /// How much the runner adds to an operation, in a sentence.
+    /// Measures the latency that the runner adds to an operation, and returns the report.
     fn added(&self, history: &Path) -> Result<String> {
         let signals = &self.signals;
         let bare = floor::lateness(self.args.rate, self.args.time_limit, || signals.came().is_some());
@@ -218,7 +216,7 @@ impl Bench<'_> {
         ))
     }
 
-    /// Has the clients do their load; at `rate` where one is given, due whether they are free or not.
+    /// Runs the load: in an open loop at `rate` if given, and otherwise unthrottled.
     fn load(&self, nodes: Vec<(String, SocketAddr)>, history: &Path, rate: Option<f64>) -> Result<Done> {
         let workload = Workload::named(WORKLOAD).context("the workload")?;
         let header = Header {
@@ -229,7 +227,7 @@ impl Bench<'_> {
         let judge = online::judge(&header, None, &live)?;
         let recorder = Arc::new(Recorder::create(history, &header, Some(judge.events))?);
         let tally = Arc::new(Tally::default());
-        let mut crew = Workers {
+        let mut workers = Workers {
             system: Arc::new(System::clone(&self.system)),
             nodes: nodes.into(),
             client: Client::new(TIMEOUT)?,
@@ -252,10 +250,10 @@ impl Bench<'_> {
         self.runtime.block_on(async {
             match rate {
                 Some(rate) => drop(
-                    crew.work(TimeLimit::new(Paced::new(load, Pace::Open, rate), end), stopped)
+                    workers.work(TimeLimit::new(Paced::new(load, Pace::Open, rate), end), stopped)
                         .await?,
                 ),
-                None => drop(crew.work(TimeLimit::new(load, end), stopped).await?),
+                None => drop(workers.work(TimeLimit::new(load, end), stopped).await?),
             }
             anyhow::Ok(())
         })?;
@@ -285,7 +283,7 @@ impl Bench<'_> {
     }
 }
 
-/// A load that is over.
+/// The totals of a finished load.
 struct Done {
     count: u64,
     took: Duration,
@@ -293,7 +291,7 @@ struct Done {
     started: Instant,
 }
 
-/// A line on what the host of a virtual machine took meanwhile, if anything: both figures go with it.
+/// A report line on steal time, which affects both measurements. Empty if there was none.
 fn stolen(used: &Usage, took: Duration) -> String {
     if used.stolen.is_zero() {
         return String::new();
@@ -305,12 +303,12 @@ fn stolen(used: &Usage, took: Duration) -> String {
     )
 }
 
-/// Of nanoseconds up to a minute, to three digits.
+/// A histogram of nanoseconds up to a minute, with three significant digits.
 fn histogram() -> Result<Histogram<u64>> {
     Histogram::new_with_bounds(1, 60_000_000_000, 3).context("a histogram")
 }
 
-/// What was added to each set, in nanoseconds: in all, before its request arrived, after its answer was written.
+/// The overhead of each set in nanoseconds: in total, before its request arrived, and after its response was written.
 fn added(
     history: &History,
     started: Instant,

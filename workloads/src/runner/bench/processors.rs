@@ -8,21 +8,21 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use nix::unistd::{SysconfVar, sysconf};
 
-/// Processor time used so far.
+/// CPU time used so far.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Usage {
-    /// By this process.
+    /// Time used by this process.
     pub(super) ours: Duration,
-    /// By all other processes of the lab.
+    /// Time used by all other processes in the lab.
     pub(super) others: Duration,
-    /// By the threads of this process that are there, by their names.
+    /// Time used by the live threads of this process, by thread name.
     pub(super) threads: BTreeMap<String, Duration>,
-    /// By nobody here, though somebody wanted it: the host of this virtual machine gave it to others.
+    /// Steal time, which the hypervisor gave to other virtual machines.
     pub(super) stolen: Duration,
 }
 
 impl Usage {
-    /// Until now.
+    /// Reads the current totals.
     ///
     /// # Errors
     /// When `/proc` cannot be read.
@@ -41,7 +41,7 @@ impl Usage {
             if !name.bytes().all(|byte| byte.is_ascii_digit()) {
                 continue;
             }
-            // It may have ended meanwhile.
+            // The process may have exited meanwhile.
             let Some((_, used)) = used(&entry.path(), ticks) else {
                 continue;
             };
@@ -76,7 +76,7 @@ impl Usage {
     }
 }
 
-/// The name of a process or thread, and what it has used (proc(5), `stat`: fields 2, 14 and 15).
+/// The name and CPU time of a process or thread (proc(5), `stat`: fields 2, 14 and 15).
 fn used(folder: &Path, ticks: i64) -> Option<(String, Duration)> {
     let stat = fs::read_to_string(folder.join("stat")).ok()?;
     let (begin, rest) = stat.rsplit_once(')')?;
@@ -86,7 +86,7 @@ fn used(folder: &Path, ticks: i64) -> Option<(String, Duration)> {
     Some((name, lasting(number(11)? + number(12)?, ticks)))
 }
 
-/// What others took of this machine's processors (proc(5), `/proc/stat`: the eighth figure of all processors).
+/// The machine's steal time (proc(5), `/proc/stat`: the eighth number on the `cpu` line).
 fn stolen(ticks: i64) -> Result<Duration> {
     let stat = fs::read_to_string("/proc/stat").context("/proc/stat")?;
     let all = stat.lines().next().unwrap_or_default();

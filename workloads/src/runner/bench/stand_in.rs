@@ -15,22 +15,22 @@ use tokio::sync::oneshot;
 /// When a set was served.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Seen {
-    /// Its request was read to the end.
+    /// When its request had been read completely.
     pub(super) arrived: Instant,
-    /// Its answer is about to be written.
+    /// The time just before its response was written.
     pub(super) answered: Instant,
 }
 
-/// What all of them know: they are one store.
+/// The state that all mock nodes share, so that they act as one store.
 #[derive(Debug, Default)]
 struct Shared {
     values: HashMap<String, String>,
     version: u64,
-    /// No hash table: while one grows no request is read, and the runner would be charged for that.
+    /// Not a hash table: resizing one would block requests and count as the runner's overhead.
     seen: LinkedList<((String, String), Seen)>,
 }
 
-/// Some nodes, on a thread of their own.
+/// A set of mock nodes, served by one thread.
 pub(super) struct StandIns {
     addresses: Vec<SocketAddr>,
     shared: Arc<Mutex<Shared>>,
@@ -39,10 +39,10 @@ pub(super) struct StandIns {
 }
 
 impl StandIns {
-    /// So many of them, on free ports of the loopback.
+    /// Starts `count` nodes on free loopback ports.
     ///
     /// # Errors
-    /// When there is no port.
+    /// When no port is free, or the thread cannot be started.
     pub(super) fn start(count: usize) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
@@ -65,7 +65,7 @@ impl StandIns {
                 for listener in listeners {
                     tokio::spawn(accept(listener, theirs.clone()));
                 }
-                // Whether told or left.
+                // Stop on a message, or when the sender is dropped.
                 let _ = stopped.await;
             });
         };
@@ -87,9 +87,9 @@ impl StandIns {
         self.addresses.iter().enumerate().map(named).collect()
     }
 
-    /// Ends them; returns when each set was served, by its key and its value.
+    /// Stops the nodes. Returns when each set was served, by key and value.
     pub(super) fn end(self) -> HashMap<(String, String), Seen> {
-        // One that has ended already has nothing to be told.
+        // The thread may have exited already.
         let _ = self.stop.send(());
         let _ = self.thread.join();
         std::mem::take(&mut self.shared.lock().seen).into_iter().collect()
@@ -102,7 +102,7 @@ async fn accept(listener: TcpListener, shared: Arc<Mutex<Shared>>) {
     }
 }
 
-/// Serves one connection until it ends or says what no client of ours says.
+/// Serves one connection until it closes or fails.
 async fn converse(mut stream: TcpStream, shared: Arc<Mutex<Shared>>) {
     let _ = stream.set_nodelay(true);
     let mut buffer = Vec::with_capacity(4096);
@@ -123,7 +123,7 @@ async fn converse(mut stream: TcpStream, shared: Arc<Mutex<Shared>>) {
     }
 }
 
-/// The lengths of the first request's head and body, once both are there.
+/// The lengths of the first request's head and body, once both have arrived.
 fn whole(buffer: &[u8]) -> Option<(usize, usize)> {
     let head = buffer.windows(4).position(|four| four == b"\r\n\r\n")? + 4;
     let text = std::str::from_utf8(&buffer[..head]).ok()?.to_ascii_lowercase();

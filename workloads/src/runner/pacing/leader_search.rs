@@ -1,4 +1,4 @@
-//! Finds the leader of a system without `[leader]`: a fault of one random node tries the nodes in turn.
+//! Finds the leader of a system without `[leader]`, by aiming a single-node fault at each node in turn.
 
 use std::collections::BTreeMap;
 

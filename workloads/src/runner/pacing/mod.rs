@@ -1,7 +1,7 @@
 //! Decides when faults start and end. It does no I/O and reads no clock: the [driver](super::driver) passes the time in.
 //!
-//! A fault that isolates a minority is held until the other nodes have taken over; after a slow failover the same fault
-//! comes once more, too short for one. The next fault starts when the system serves again. A plan given with `--plan`
+//! A fault that isolates a minority is held until the other nodes have taken over. After a slow failover the fault is
+//! repeated, too briefly for a failover. The next fault starts when the system serves again. A plan given with `--plan`
 //! keeps its own times, unless the system recovers much later than planned.
 //!
 //! All times are on the run's clock.
@@ -26,17 +26,17 @@ use crate::config::schedule::{Schedule, Turn, removes_leader};
 use crate::config::triggers::holds_fsyncs;
 use leader_search::LeaderSearch;
 
-/// The longest that a fault goes on after a failover, and that a system is left alone after a recovery.
+/// The longest that a fault continues after a failover, and the longest rest after a recovery.
 pub(super) const SETTLE: Duration = Duration::from_secs(5);
 /// A system that recovers faster than this gets no extra time before the next fault.
 const QUICK: Duration = Duration::from_secs(1);
-/// The system serves if it acknowledged a write that started at most this long ago.
+/// The system counts as serving if it acknowledged a write that started at most this long ago.
 pub(super) const JUST_NOW: Duration = Duration::from_millis(500);
-/// What applying and undoing a fault is expected to take.
+/// The expected time to apply and undo a fault.
 const OVERHEAD: Duration = Duration::from_secs(1);
-/// The least time after a heal that a system may fail requests, unless `--recovery` gives another.
+/// The minimum time that a system gets to recover after a heal, unless `--recovery` overrides it.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
-/// The same as a multiple of the system's slowest start, failover or recovery.
+/// A system also gets at least this multiple of its slowest start, failover or recovery.
 const RECOVERY_FACTOR: u32 = 5;
 /// While the other nodes serve, a plan waits for a node for this multiple of the startup time.
 const STRAGGLER_FACTOR: u32 = 3;
@@ -48,18 +48,18 @@ const TOGETHER: Duration = Duration::from_millis(100);
 /// The cluster under test.
 pub(super) struct Topology {
     pub(super) nodes: Vec<NodeId>,
-    /// Clients use this many of the nodes, from the first on.
+    /// The number of nodes that clients use, counted from the first.
     pub(super) clients: usize,
     /// How long the cluster took to start.
     pub(super) startup: Duration,
 }
 
-/// What the driver is to do next.
+/// The driver's next action.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Action {
-    /// Cut the power, for this reason, and then end the hold of fsyncs at this place of the active faults.
+    /// Cut the power for the given reason, then end the fsync hold at this index of the active faults.
     CutPower(usize, String),
-    /// Undo the active fault at this place.
+    /// Undo the active fault at this index.
     End(usize),
     /// Wait for the recovery that a trigger interrupted.
     Recover,
@@ -73,13 +73,13 @@ pub(super) enum Action {
 
 /// Why a fault is active.
 pub(super) enum Purpose {
-    /// It is the step at this place of the executed plan.
+    /// It is the step at this index of the executed plan.
     Step(usize),
     /// It holds fsyncs. Its step keeps the planned length, however early the power fails.
     Hold(Hold),
     /// It is the power failure that ends a hold.
     Outage,
-    /// The same on nodes that were not held, which stay down until the others acknowledge a write.
+    /// It is that power failure on the nodes that were not held. They stay down until the others acknowledge a write.
     Bystanders,
 }
 
@@ -99,11 +99,11 @@ struct Active {
     searching: bool,
 }
 
-/// A fault that is over, and what it showed.
+/// A fault that has ended, with its measurements.
 pub(super) struct Ended {
     pub(super) id: FaultId,
     pub(super) effect: Effect,
-    /// Its place in the executed plan, if that is to say how long it `lasted`.
+    /// Its index in the executed plan, if that step should record how long it `lasted`.
     pub(super) step: Option<usize>,
     pub(super) lasted: Duration,
     pub(super) isolation: Option<Isolation>,
@@ -114,9 +114,9 @@ pub(super) struct Ended {
 /// How the system has recovered so far.
 #[derive(Default)]
 pub(super) struct Recovery {
-    /// Since when no fault is active and no write was acknowledged.
+    /// When the last fault was healed, if no write has been acknowledged since.
     pub(super) since: Option<Duration>,
-    /// Whether a trigger interrupted the wait for it.
+    /// Whether a trigger interrupted the wait for recovery.
     pub(super) is_owed: bool,
     pub(super) slowest: Option<Duration>,
     pub(super) slowest_failover: Option<Duration>,
@@ -130,7 +130,7 @@ pub(super) struct Pacing<'a> {
     pub(super) schedule: Schedule,
     active: Vec<Active>,
     next_start: Duration,
-    /// Up to when delays are already added to `next_start`.
+    /// Delays up to this time are already included in `next_start`.
     delayed_until: Duration,
     pub(super) recovery: Recovery,
     search: LeaderSearch,
@@ -172,7 +172,7 @@ impl<'a> Pacing<'a> {
         self.active.is_empty()
     }
 
-    /// Takes in what the clients have seen.
+    /// Updates the failover and recovery measurements from the observer.
     pub(super) fn observe(&mut self, now: Duration) {
         let (observer, recovery) = (&self.observer, &mut self.recovery);
         for takeover in self
@@ -211,7 +211,7 @@ impl<'a> Pacing<'a> {
         }
     }
 
-    /// The times at which [`Self::next`] may change without news from the clients.
+    /// The times at which [`Self::next`] may change even if the clients report nothing new.
     pub(super) fn appointments(&self) -> impl Iterator<Item = Duration> {
         self.active
             .iter()
@@ -223,7 +223,7 @@ impl<'a> Pacing<'a> {
         !self.observer.writers(now.saturating_sub(JUST_NOW)).is_empty()
     }
 
-    /// The nodes that the active faults leave a quorum.
+    /// The nodes that can still form a quorum under the active faults.
     fn quorum(&self) -> super::sides::Nodes {
         let effects: Vec<&Effect> = self.active.iter().map(|active| &active.effect).collect();
         quorum_side(&self.cluster.nodes, &effects)
@@ -258,7 +258,7 @@ impl<'a> Pacing<'a> {
             self.recovery.slowest_failover.is_none()
                 && active.takeover.as_ref().is_some_and(|takeover| takeover.aimed)
         };
-        // Overlap tests nothing once the system has served under none of the last faults.
+        // Overlapping more faults tests nothing if no write was acknowledged under the last ones.
         let earlier = self.progress.iter().rev().nth(self.schedule.at_once);
         self.active.len() < self.schedule.at_once
             && !self
@@ -276,7 +276,7 @@ impl<'a> Pacing<'a> {
         }
     }
 
-    /// How much longer the load may last than the faults that are still owed need.
+    /// The load time that remains after reserving time for the faults that must still run.
     fn spare_time(&self, now: Duration) -> Duration {
         let each = OVERHEAD + self.recovery.slowest.unwrap_or_default();
         let owed = self.schedule.turns.iter().filter(|turn| turn.owed);
@@ -288,8 +288,8 @@ impl<'a> Pacing<'a> {
         end.saturating_sub(now + needed + self.schedule.calm)
     }
 
-    /// Whether the next step of a given plan is due and only starts to wait, so that a recovery must not delay it. One
-    /// that starts together with a timed fault waits for an effect of that fault, and so stays with it.
+    /// Whether the next step of a given plan is due and only arms a trigger, so that a recovery must not delay it. A
+    /// trigger that starts together with a timed fault waits for that fault's effect, so the two stay together.
     pub(super) fn is_trigger_next(&self, now: Duration) -> bool {
         let turns = &self.schedule.turns;
         if self.is_paced()
@@ -305,7 +305,7 @@ impl<'a> Pacing<'a> {
 
     // ---- Starting faults ----
 
-    /// Removes the next turn that is owed or that there is time for.
+    /// Removes and returns the next turn that is required or fits in the remaining time.
     pub(super) fn take_turn(&mut self, now: Duration) -> Option<Turn> {
         let place = self
             .schedule
@@ -327,7 +327,7 @@ impl<'a> Pacing<'a> {
         }
     }
 
-    /// The fault aimed at the next node that may be the leader, if the system file cannot say which one is.
+    /// Aims `fault` at the next node that may be the leader, if the system file cannot identify the leader.
     pub(super) fn next_suspect(&mut self, fault: &FaultSpec, now: Duration) -> Option<FaultSpec> {
         if !self.is_paced() || self.config.knows_leader() {
             return None;
@@ -336,14 +336,14 @@ impl<'a> Pacing<'a> {
         self.search.next(fault, &self.cluster.nodes, &writers)
     }
 
-    /// Whether a search for the leader counts as a fault aimed at it: that of `partition-one`, when it was asked for by
-    /// that name or by default.
+    /// Whether a leader search with this fault counts as a fault aimed at the leader. It does for `partition-one`,
+    /// if that was selected by name or by default.
     fn search_is_binding(&self, fault: &FaultSpec) -> bool {
         let mut families = self.config.families.iter();
         matches!(fault.kind, FaultKind::Partition { .. }) && families.any(|family| family.iter().eq([fault]))
     }
 
-    /// Takes in the applied fault of the executed plan's `step`. Returns whether it is to be undone before the load ends.
+    /// Tracks the applied fault of the executed plan's `step`. Returns whether it must be undone before the load ends.
     pub(super) fn activate(
         &mut self,
         turn: Turn,
@@ -376,7 +376,7 @@ impl<'a> Pacing<'a> {
         } else if aimed || searching && self.search_is_binding(fault) {
             self.schedule.limit
         } else {
-            // It must not cost other faults their turns.
+            // Holding it must not use up the time that other faults need.
             self.schedule.limit.min(turn.lasting + self.spare_time(now))
         };
         self.active.push(Active {
@@ -393,7 +393,7 @@ impl<'a> Pacing<'a> {
         true
     }
 
-    /// Stops following the failovers that a later fault has made impossible: their absence says nothing.
+    /// Stops waiting for failovers that a later fault has made impossible, since their absence proves nothing.
     pub(super) fn abandon_takeovers(&mut self) {
         let quorum = self.quorum();
         for active in &mut self.active {
@@ -404,7 +404,7 @@ impl<'a> Pacing<'a> {
 
     // ---- Held fsyncs ----
 
-    /// A hold of fsyncs during which a write was acknowledged, and the reason to cut the power.
+    /// The index of an fsync hold during which a write was acknowledged, and the reason to cut the power.
     fn broken_hold(&self, now: Duration) -> Option<(usize, String)> {
         self.active.iter().enumerate().find_map(|(place, active)| {
             let Purpose::Hold(hold) = &active.purpose else {
@@ -436,7 +436,7 @@ impl<'a> Pacing<'a> {
         (hold.turn.fault.clone(), outages.collect())
     }
 
-    /// Takes in one of the [outages](Self::outages).
+    /// Tracks one of the [outages](Self::outages).
     pub(super) fn activate_outage(
         &mut self,
         (turn, purpose): (Turn, Purpose),
@@ -458,7 +458,7 @@ impl<'a> Pacing<'a> {
 
     // ---- Ending faults ----
 
-    /// Ends the active fault at `place`, and adapts the schedule to what it showed.
+    /// Ends the active fault at `place`, and adapts the schedule to its measurements.
     pub(super) fn end(&mut self, place: usize, now: Duration) -> Ended {
         let active = self.active.remove(place);
         self.next_start += now.saturating_sub(active.due.max(self.delayed_until));
@@ -510,7 +510,8 @@ impl<'a> Pacing<'a> {
         }
     }
 
-    /// Makes the next turn of `fault` end halfway through a failover: other bugs need the old leader to return before one.
+    /// Makes the next turn of `fault` end halfway through a failover. Some bugs need the old leader to return
+    /// that early.
     fn repeat_without_failover(&mut self, fault: &FaultSpec, failover: Duration, aimed: bool) {
         let extends = self.config.open_ended && self.config.ops.is_none();
         if let Some(next) = self.schedule.turns.iter_mut().find(|turn| turn.fault == *fault) {
@@ -539,18 +540,19 @@ impl<'a> Pacing<'a> {
         least.max(self.slowest().max(self.cluster.startup) * RECOVERY_FACTOR)
     }
 
-    /// Until when a system that has not served since the last heal is given time to recover.
+    /// The recovery deadline, if the system has not served since the last heal.
     pub(super) fn recovery_deadline(&self) -> Option<Duration> {
         Some(self.deadline_after(self.recovery.since?))
     }
 
-    /// The same for a system or a node that has made no progress since `since`.
+    /// The recovery deadline of a system or node that has made no progress since `since`.
     pub(super) fn deadline_after(&self, since: Duration) -> Duration {
-        // Requests must still start and end after the limit.
+        // Leave time for requests to start and finish after the limit.
         since + self.recovery_limit() + self.config.timeout + SETTLE
     }
 
-    /// Notes that a system that was healed at `healed` serves again. One that is slow to recover is also slow to catch up.
+    /// Schedules a rest after a system healed at `healed` serves again. One that recovers slowly also catches
+    /// up slowly.
     pub(super) fn recovered(&mut self, healed: Duration, now: Duration) {
         let rest = match (self.config.recovery, now - healed) {
             (Some(range), _) => range.min,
@@ -560,8 +562,8 @@ impl<'a> Pacing<'a> {
         self.next_start = self.next_start.max(now + rest);
     }
 
-    /// Whether a given plan should go on without the nodes that are not ready. A node that never catches up is a state
-    /// in which further faults lose data, so the plan must not spend its time waiting.
+    /// Whether a given plan should continue without the nodes that are not ready. Further faults can expose data loss
+    /// while a node lags, so the plan must not spend its time waiting.
     pub(super) fn is_straggling(&self, healed: Duration, now: Duration) -> bool {
         // Only a cluster that the run has started has a startup time.
         !self.is_paced()
@@ -570,7 +572,7 @@ impl<'a> Pacing<'a> {
             && self.is_serving(now)
     }
 
-    /// Whether a recovery took the time in which a given plan meant the system to serve.
+    /// Whether a recovery used up the time in which a given plan expected the system to serve.
     pub(super) fn is_behind_plan(&self, now: Duration) -> bool {
         let due = if self.schedule.turns.is_empty() {
             self.config.time_limit

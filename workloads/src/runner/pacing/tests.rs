@@ -1,4 +1,4 @@
-//! The policy on a fake clock, with made-up clients.
+//! Tests of the pacing policy, with a fake clock and simulated clients.
 
 use checker::history::{Nanos, Value};
 use rand::SeedableRng;
@@ -18,7 +18,7 @@ fn settings(flags: &str) -> Settings {
     Settings::new(&cli.run, &options).expect("consistent")
 }
 
-/// A policy for three nodes, of which the first leads.
+/// The policy for three nodes, of which the first is the leader.
 struct Simulation<'a> {
     pacing: Pacing<'a>,
     now: Duration,
