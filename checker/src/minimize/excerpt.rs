@@ -1,9 +1,9 @@
 //! Selects the transactions that reproduce an anomaly on their own.
 //!
-//! Those that a case names are not enough: what they read must have been written by somebody, or they are accused of
-//! reading what nobody wrote; and that one write came before another is known, perhaps, from a read that plays no other
-//! part. So writers come along with unknown outcome, which accuses nobody, and where that does not do, whatever else the
-//! violation does not show without.
+//! The transactions that a case names are not enough. Without the writers of the values that they read, those
+//! reads would be reported as garbage. The order of two writes may also be known only from an otherwise
+//! unrelated read. So the writers are included as indeterminate operations, which cannot cause a false
+//! positive. If that is not enough, any other operations that the violation needs are added.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -12,15 +12,15 @@ use crate::history::{Header, History, NEVER, OpId, Operation, Outcome, Value};
 use crate::transactions::check;
 use crate::verdict::{Anomaly, AnomalyKind, Counterexample, ModelName, TransactionOptions};
 
-/// So many operations may be judged until what is kept is small enough.
+/// Total number of operations that may be checked during minimization.
 const JUDGED: usize = 1_000_000;
 
-/// A history of transactions with what is wrong with it.
+/// A transactional history and its violation.
 pub(super) struct Excerpt<'a> {
     pub(super) history: &'a History,
     pub(super) model: ModelName,
     pub(super) options: &'a TransactionOptions,
-    /// The header that the rest is to be judged by.
+    /// The header with which the excerpt is checked.
     pub(super) header: &'a Header,
     pub(super) found: &'a Counterexample,
 }
@@ -73,11 +73,11 @@ impl Excerpt<'_> {
         worst.is_some_and(|worst| worst.forbidden && Anomaly::Isolation(worst.kind) == self.found.anomaly)
     }
 
-    /// Some operations as they were, and whoever wrote what they saw.
+    /// The operations in `whole`, unchanged, plus the writers of what they saw as indeterminate operations.
     fn with_writers(&self, whole: &FxHashSet<OpId>, writers: &FxHashMap<Version, OpId>) -> Vec<Kept> {
         let seen = whole.iter().flat_map(|&op| self.seen(self.history.operation(op)));
         let mut wrote: FxHashSet<OpId> = seen.filter_map(|seen| writers.get(&seen).copied()).collect();
-        // Whoever left out a transfer would accuse the balances after it.
+        // Omitting a transfer would make later balances look wrong.
         if self.found.anomaly == Anomaly::Isolation(AnomalyKind::StaleRead) && self.model == ModelName::Bank {
             let ends = whole
                 .iter()
@@ -96,7 +96,7 @@ impl Excerpt<'_> {
         kept
     }
 
-    /// Who wrote what. Increments of a key are told apart by their number.
+    /// The writer of each version. The `n`th increment of a key counts as the writer of `n`.
     fn writers(&self) -> FxHashMap<Version, OpId> {
         let mut writers = FxHashMap::default();
         let mut increments: FxHashMap<Value, i64> = FxHashMap::default();
@@ -127,7 +127,7 @@ impl Excerpt<'_> {
         writers
     }
 
-    /// What an operation saw, each part of it by its key.
+    /// The versions that an operation saw.
     fn seen(&self, operation: Operation<'_>) -> Vec<Version> {
         let key = || operation.key().unwrap_or_default();
         let numbers = |key: &Value, seen: &Value| -> Vec<Version> {
@@ -168,7 +168,7 @@ impl Excerpt<'_> {
     }
 }
 
-/// What a step of a transaction reads, or writes.
+/// The version that a step reads or, if `reads` is false, writes.
 fn version(step: &Value, reads: bool) -> Option<Version> {
     match step.as_list() {
         Some([f, key, value]) if (f.as_str() == Some("r")) == reads => Some((key.clone(), value.clone())),

@@ -11,13 +11,15 @@ use crate::model::Function;
 use crate::verdict::{Analysis, Asked, CheckOptions, Counterexample, ModelName, Unwritten, Verdict};
 use excerpt::Excerpt;
 
-/// Cuts an illegal history down to the operations of its counterexample, in our own form.
+/// Reduces an invalid history to the operations of its counterexample, in Ordeal's format.
 ///
-/// What is weakened comes back with unknown outcome, as another process, since a process that got no answer asks
-/// for nothing any more. Where it is the order of each process that is broken, it stays as it was. All else is left out:
-/// less may have happened, so that the rest is still illegal. Of registers and transactions whoever wrote what they read stays, too.
-/// Imported histories, whose order is that of their lines, get times that keep it. Nothing if the analysis, which was
-/// made with these options, found no violation.
+/// An operation that the counterexample treats as indeterminate gets an unknown outcome and a new process,
+/// since a process issues nothing after an indeterminate operation. In a violation of sequential consistency,
+/// operations stay unchanged. All others are dropped, which leaves the history invalid, except that for
+/// registers and transactions the writers of the values read are kept. Imported histories, which are ordered
+/// by line, get times that preserve that order.
+///
+/// `analysis` must have been made with `options`. Returns `None` if it found no violation.
 pub fn minimize(
     history: &History,
     options: &CheckOptions,
@@ -31,7 +33,7 @@ pub fn minimize(
     let kept: Vec<Kept> = match (analysis.question, model) {
         (Asked::Transactions, Ok(model)) => {
             let mut judged_by = options.transactions_of(history);
-            // The header says these.
+            // The header supplies these.
             (judged_by.registers.unwritten, judged_by.bank.total) = (None, None);
             let excerpt = Excerpt {
                 history,
@@ -49,7 +51,8 @@ pub fn minimize(
                 known: question == Asked::Sequential || known(core.weakened, core.id),
             });
             let kept: Vec<Kept> = kept.collect();
-            // Where processes are what counts, whoever may come at any time could explain it.
+            // Under sequential consistency, an added writer that can come at any time could make the history
+            // valid.
             let makers = match question {
                 Asked::Sequential => Vec::new(),
                 _ => makers(history, &kept, &found.init),
@@ -69,22 +72,22 @@ pub fn minimize(
     header.other.insert("comment".to_owned(), json!(comment));
     let mut events = events(history, &kept);
     if analysis.question != Asked::Transactions {
-        // What failed is in a core only if it saw that the value is another.
+        // A failed operation is in a counterexample only if it observed a mismatch.
         let failed = events.iter_mut().filter(|event| event.kind == EventKind::Fail);
         failed.for_each(|event| event.error = Some("mismatch".to_owned()));
     }
     Some((header, events))
 }
 
-/// An operation of the smaller history: as it was, or with unknown outcome where that plays no part.
+/// An operation of the reduced history. Unless `known` is set, it becomes indeterminate.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Kept {
     pub(super) op: OpId,
     pub(super) known: bool,
 }
 
-/// Of registers, for each value that somebody kept saw and nobody kept wrote, one who may have: without him that would be
-/// another violation, and the wrong one accused.
+/// For each register value that a kept operation saw and none wrote, one operation that may have written it.
+/// Without it, the reduced history would show a different violation.
 fn makers(history: &History, kept: &[Kept], init: &Value) -> Vec<Kept> {
     let pair = |operation: Operation<'_>, at: usize| Some(operation.input().as_list()?.get(at)?.clone());
     let made = |operation: Operation<'_>| match Function::named(operation.f())? {
@@ -111,7 +114,7 @@ fn makers(history: &History, kept: &[Kept], init: &Value) -> Vec<Kept> {
         if kept.iter().chain(&makers).any(|kept| makes(kept.op)) {
             continue;
         }
-        // The last that had begun by then.
+        // Take the last write invoked before the read completed.
         let begun = |write: &Operation<'_>| write.record().invoked < reader.record().completed;
         let writes = history.operations().filter(begun);
         let writes = writes.filter(|write| write.outcome() != Outcome::Fail && makes(write.id()));
@@ -123,8 +126,9 @@ fn makers(history: &History, kept: &[Kept], init: &Value) -> Vec<Kept> {
     makers
 }
 
-/// Whether an operation can stand in a smaller history as one of unknown outcome, by another process. One that failed did
-/// not happen; and one that followed another of its process within one instant would be free to come first.
+/// Whether an operation can be kept as an indeterminate one of a new process. A failed operation cannot,
+/// since it had no effect. Nor can one invoked at the timestamp at which its process completed another, since
+/// it would be free to come first.
 fn may_have_happened(history: &History, kept: &[Kept], op: OpId) -> bool {
     let operation = history.operation(op);
     let follows = |before: &Kept| {
@@ -137,7 +141,7 @@ fn may_have_happened(history: &History, kept: &[Kept], op: OpId) -> bool {
     operation.outcome() != Outcome::Fail && !is_tied
 }
 
-/// When one of the events of an operation happened, which is to have this index.
+/// The time of an operation's invocation or completion, which will be event number `index`.
 fn time(history: &History, operation: Operation<'_>, completes: bool, index: u64) -> Nanos {
     match (history.form(), completes) {
         (Form::Ordeal, false) => operation.invoked_at(),
@@ -147,7 +151,7 @@ fn time(history: &History, operation: Operation<'_>, completes: bool, index: u64
     }
 }
 
-/// The events of a smaller history.
+/// The events of the reduced history.
 pub(super) fn events(history: &History, kept: &[Kept]) -> Vec<Event> {
     let mut moments: Vec<(u64, Operation<'_>, bool, bool)> = Vec::new();
     for &Kept { op, known } in kept {
@@ -191,7 +195,7 @@ pub(super) fn events(history: &History, kept: &[Kept]) -> Vec<Event> {
     events
 }
 
-/// With everything that the model must be told to find the same.
+/// A header with every setting needed to reproduce the violation.
 fn header(history: &History, options: &CheckOptions, analysis: &Analysis, found: &Counterexample) -> Header {
     let old = history.header();
     let mut header = Header {

@@ -3,42 +3,44 @@
 use crate::history::{Flaw, History, HistoryError, OpId, Outcome, Pool, Record, Word};
 use crate::model::{FUNCTIONS, Function, RegisterRules, appended, gone_at, is_at, is_mismatch};
 
-/// What a register holds: a value, and its revision where that is known.
+/// The state of a register: its value and, if known, its revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct State {
     pub(super) value: Word,
     pub(super) rev: Option<i64>,
 }
 
-/// What an operation does. The same as the rules of `model::register`, which a test holds against this.
+/// The effect of an operation. Mirrors the rules of `model::register`; a test compares the two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Action {
-    /// The value is this.
+    /// Observes this value.
     Reads(Word),
-    /// The value is another.
+    /// Observes that the value is not this one.
     Differs(Word),
-    /// It cannot have been: a mismatch that found what was expected.
+    /// Impossible in every state: a cas that reported a mismatch but found the expected value.
     Impossible,
-    /// The revision is another, or the value is (where given); and the value is `current` where that was told.
+    /// Observes that the revision is not `asked` or the value is not `from` (if given). If `current` was
+    /// reported, the value must equal it.
     DiffersRevision {
         from: Option<Word>,
         asked: i64,
         current: Option<Word>,
     },
-    /// The state becomes this.
+    /// Sets the state.
     Writes(State),
-    /// If the value is `from` and the revision `asked` (each where given), the state becomes this.
+    /// Sets the state to `to` if the value is `from` and the revision is `asked` (each checked only if
+    /// given).
     Exchanges {
         from: Option<Word>,
         asked: Option<i64>,
         to: State,
     },
-    /// The text grows by a piece.
+    /// Appends `piece` to the string.
     Appends { piece: Word, told: Option<i64> },
 }
 
 impl Action {
-    /// Whether it changes no state whatever.
+    /// Whether the action is read-only.
     pub(super) fn observes(self) -> bool {
         use Action::{Differs, DiffersRevision, Impossible, Reads};
         matches!(self, Reads(_) | Differs(_) | Impossible | DiffersRevision { .. })
@@ -49,7 +51,7 @@ impl Action {
         matches!(self, Action::Writes(_) | Action::Appends { .. })
     }
 
-    /// The state afterwards, or none if it is not possible.
+    /// Returns the next state, or `None` if the action is impossible in `state`.
     #[inline]
     pub(super) fn step(self, state: State, pool: &mut Pool) -> Option<State> {
         match self {
@@ -78,7 +80,7 @@ impl Action {
         }
     }
 
-    /// Does something to every word.
+    /// Applies `f` to every word in the action.
     pub(super) fn map(self, mut f: impl FnMut(Word) -> Word) -> Action {
         let mut state = |State { value, rev }| State { value: f(value), rev };
         match self {
@@ -107,8 +109,8 @@ impl Action {
     }
 }
 
-/// What an operation does, and whether it must have (it may, if its outcome is unknown); nothing if it certainly
-/// did nothing and saw nothing.
+/// Returns the operation's action and whether it must take effect (`false` if the outcome is unknown).
+/// Returns `None` if the operation certainly had no effect and observed nothing.
 pub(super) fn action(history: &mut History, op: OpId, rules: &RegisterRules) -> Option<(Action, bool)> {
     let record = history.records[op.0 as usize];
     let known = record.outcome != Outcome::Info;
@@ -184,7 +186,7 @@ fn cas(history: &mut History, op: OpId, record: &Record, told: Option<i64>) -> O
     })
 }
 
-/// Refuses an invocation that the model does not know.
+/// Rejects an invocation that the model does not support.
 pub(super) fn validate(history: &History, op: OpId, model: &str) -> Result<(), HistoryError> {
     let operation = history.operation(op);
     let flaw = match Function::named(operation.f()) {

@@ -1,13 +1,13 @@
 //! The set of configurations that one key can be in so far.
 //!
-//! The set of configurations that just-in-time linearization (Lowe 2017) can be in after the completions that
-//! were seen, without those that others cover: exact, and as small as what is open allows. It is the breadth-first
-//! engine fed by events, with that engine's reductions (see `engine::search`): observations count as soon as they
-//! are possible; an overwrite hides; what nobody demands is tried only where it makes something possible;
-//! operations of unknown outcome are carried along for as long as some configuration has not used them.
+//! Holds the configurations that just-in-time linearization (Lowe 2017) can reach after the completions seen
+//! so far, except those that another one covers. This is the breadth-first search driven by events, with the
+//! same reductions (see `engine::search`): observations are linearized as soon as possible; an overwrite
+//! hides concurrent writes; an operation that need not be linearized yet is tried only if it enables another;
+//! indeterminate operations are kept until every configuration has used them.
 //!
-//! Where there are too many ways, the most promising go on. As long as one of them is left everything is explained;
-//! once none is, nothing is known.
+//! If there are too many configurations, only the most promising are kept. The history is valid while one of
+//! them survives; once none does, the result is unknown.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -16,55 +16,55 @@ use super::action::{Action, State};
 use super::offers::{Offers, Place, Used};
 use crate::history::{OpId, Pool, Word};
 
-/// One way to explain everything so far.
+/// The result of one linearization of the events so far.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Configuration {
     pub(super) state: State,
     /// Open operations that took effect.
     done: u64,
-    /// Open operations that may have taken effect without a trace.
+    /// Open operations that may have taken effect with no observable effect.
     spare: u64,
     /// Operations of unknown outcome that took effect.
     used: Used,
 }
 
-/// The configurations of one key, and what is open.
+/// The configurations and open operations of one key.
 #[derive(Clone, Debug)]
 pub(super) struct Frontier {
     pub(super) configurations: Vec<Configuration>,
     open: Vec<Option<(OpId, Action)>>,
     /// Operations of unknown outcome that some configuration has not used.
     offers: Offers,
-    /// Whether there are ways that are not followed.
+    /// Whether some configurations were discarded.
     partial: bool,
 }
 
-/// What became of the frontier.
+/// The result of processing an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Passed {
-    /// Everything can still be explained.
+    /// The history is still linearizable.
     Explained,
-    /// Nothing explains this completion.
+    /// No linearization includes this completion.
     Stuck,
-    /// Nobody knows: there were too many ways to follow them all.
+    /// Unknown: there were too many configurations to track.
     Lost,
 }
 
-/// More operations than this are not followed while open at once on one key.
+/// Maximum number of operations open at once on one key.
 const SLOTS: usize = 64;
-/// More configurations than this are not held.
+/// Maximum number of configurations.
 const MOST: usize = 128;
-/// Where there were more, so many go on.
+/// Number of configurations kept once `MOST` has been exceeded.
 const PROMISING: usize = 16;
-/// More steps than this are not taken for one completion.
+/// Step budget for one completion.
 const STEPS: usize = 4000;
-/// But each configuration may take so many; and no more, once some were left out.
+/// Steps that each configuration gets regardless of `STEPS`. Also its limit once the frontier is partial.
 const STEPS_EACH: usize = 256;
-/// So few operations of unknown outcome are simply all tried.
+/// Up to this many distinct indeterminate actions, all are tried without filtering.
 const FEW: usize = 8;
 
 impl Frontier {
-    /// Nothing was done yet, and the state is this.
+    /// Creates a frontier in the given initial state.
     pub(super) fn new(state: State) -> Frontier {
         Frontier {
             configurations: vec![Configuration {
@@ -79,8 +79,9 @@ impl Frontier {
         }
     }
 
-    /// One way to explain everything so far, of which there may be others: the state that it leads to, what is open or
-    /// of unknown outcome, whether the outcome is known, and whether it took effect. Nothing if too much is open.
+    /// Creates a partial frontier from one linearization that ends in `state`. `open` yields each open or
+    /// indeterminate operation with its action, whether its outcome is known, and whether it took effect.
+    /// Returns `None` if too many operations are open.
     pub(super) fn one_way(
         state: State,
         open: impl Iterator<Item = (OpId, Action, bool, bool)>,
@@ -109,13 +110,13 @@ impl Frontier {
         Some(frontier)
     }
 
-    /// Whether there are ways that are not followed.
+    /// Whether some configurations were discarded.
     pub(super) fn is_partial(&self) -> bool {
         self.partial
     }
 
-    /// Follows but one way from here on, one in which nothing that is open took effect; returns its state. Nothing
-    /// happens where there is none.
+    /// Keeps only one configuration, in which no open operation has taken effect, and returns its state. Does
+    /// nothing if there is no such configuration.
     pub(super) fn decide(&mut self) -> Option<State> {
         let idle = |here: &&Configuration| here.done | here.spare == 0;
         let only = self.configurations.iter().find(idle)?.clone();
@@ -126,7 +127,8 @@ impl Frontier {
         Some(state)
     }
 
-    /// The one state there can be, if there is but one configuration and nothing that is open took effect.
+    /// Returns the state if it is certain: there is a single configuration, and no open operation has taken
+    /// effect.
     pub(super) fn settled(&self) -> Option<State> {
         match &self.configurations[..] {
             _ if self.partial => None,
@@ -146,7 +148,7 @@ impl Frontier {
         slots.position(|open| open.is_some_and(|(found, _)| found == op))
     }
 
-    /// An operation is invoked of which the outcome is known by now.
+    /// Records the invocation of an operation whose outcome has since been recorded.
     pub(super) fn invoke(&mut self, op: OpId, action: Action, required: bool, pool: &mut Pool) -> Passed {
         if !required {
             self.offers.add(op, action);
@@ -230,8 +232,9 @@ impl Frontier {
         }
     }
 
-    /// Leaves the most promising: of every state the one that used least, and then others that used little. What
-    /// overwrites can be of use in every state, so it counts more than what exchanges.
+    /// Keeps the most promising configurations: the cheapest for each state, then the cheapest of the rest.
+    /// The cost counts the indeterminate operations used. A write costs more than a cas, because it is
+    /// possible in any state.
     fn choose(&self, among: &mut Vec<Configuration>) {
         if among.len() <= PROMISING {
             return;
@@ -262,7 +265,7 @@ impl Frontier {
         among.extend(others.into_iter().take(room));
     }
 
-    /// The same where nothing else is open and there is one configuration: nearly always.
+    /// Fast path of `complete` for the usual case: one configuration and no other open operation.
     fn complete_alone(&mut self, slot: usize, pool: &mut Pool) -> Option<Passed> {
         let (_, action) = self.open[slot]?;
         let [here] = &mut self.configurations[..] else {
@@ -277,8 +280,8 @@ impl Frontier {
             if here.spare & bit != 0 && next != Some(here.state) {
                 return None;
             }
-            // What is of unknown outcome may have come before it, and is not needed for that. That leads elsewhere only
-            // if there is another state for it to lead to.
+            // An indeterminate operation may have come first even though this one does not need it. That
+            // matters only if it can lead to a different state.
             let to_one = matches!(action, Action::Writes(_) | Action::Exchanges { .. });
             let suffices = self.offers.is_empty() || to_one && next.is_some();
             if !suffices {
@@ -296,7 +299,7 @@ impl Frontier {
         Some(self.outcome())
     }
 
-    /// Does something to every word and operation that is held.
+    /// Remaps every stored word and operation ID.
     pub(super) fn renew(&mut self, mut word: impl FnMut(Word) -> Word, op: impl Fn(OpId) -> OpId) {
         for here in &mut self.configurations {
             here.state.value = word(here.state.value);
@@ -307,7 +310,7 @@ impl Frontier {
         self.offers.renew(word, op);
     }
 
-    /// What every configuration has used is no option any more.
+    /// Drops the indeterminate operations that every configuration has used.
     fn forget_used(&mut self) {
         let Some((first, others)) = self.configurations.split_first() else {
             return;
@@ -329,7 +332,7 @@ impl Frontier {
             }
             gone.extend(self.offers.take(place, count).then_some(place));
         }
-        // From the back, so that none of those that go is moved.
+        // Remove in descending order, so that no offer still to be removed changes place.
         gone.sort_unstable();
         for place in gone.into_iter().rev() {
             let moved = self.offers.withdraw(place);
@@ -339,7 +342,7 @@ impl Frontier {
         }
     }
 
-    /// The open slots of actions of some kind.
+    /// The bit mask of the open slots whose action satisfies `kind`.
     fn mask(&self, kind: impl Fn(Action) -> bool) -> u64 {
         let slots = self.open.iter().enumerate();
         slots
@@ -347,8 +350,8 @@ impl Frontier {
             .fold(0, |mask, (slot, _)| mask | 1 << slot)
     }
 
-    /// Finds every way from a configuration to one in which the demanded slot is linearized. Says whether all of
-    /// them were found.
+    /// Adds to `passed` every configuration reachable from `from` in which the `demanded` slot is linearized.
+    /// Returns `false` if a limit cut the search short.
     fn explain(
         &self,
         from: Configuration,
@@ -360,7 +363,7 @@ impl Frontier {
     ) -> bool {
         let (traceless, observing) = masks;
         let mut seen: Vec<Configuration> = Vec::new();
-        // The shortest ways first: where not all are followed, those are.
+        // Breadth first, so that a truncated search keeps the shortest paths.
         let mut waiting = VecDeque::from([from]);
         let mut found: Vec<Configuration> = Vec::new();
         while let Some(here) = waiting.pop_front() {
@@ -440,7 +443,8 @@ impl Frontier {
         }
     }
 
-    /// A state is reached: what it hides, what it shows, and what would have no effect in it.
+    /// Moves to `state`, linearizes the observations that it satisfies, and marks as spare the writes that
+    /// are now hidden or would have no effect.
     fn arrive(&self, mut here: Configuration, by: Action, state: State, pool: &mut Pool) -> Configuration {
         here.state = state;
         for (slot, open) in self.open.iter().enumerate() {
@@ -467,7 +471,7 @@ impl Frontier {
         here
     }
 
-    /// Whether reaching a state makes something possible that is not possible now.
+    /// Whether moving to `next` may enable an open or indeterminate operation.
     fn is_useful(&self, here: &Configuration, next: State, pool: &mut Pool) -> bool {
         for (slot, open) in self.open.iter().enumerate() {
             let Some((_, action)) = *open else { continue };
@@ -486,15 +490,15 @@ impl Frontier {
         self.offers.wait_for(next, &here.used, pool)
     }
 
-    /// Whether an overwrite would hide some other one that is not spare yet.
+    /// Whether an overwrite would hide another write that is not spare yet.
     fn could_hide(&self, here: &Configuration, but: Option<usize>) -> bool {
         let mut others = self.mask(Action::is_total) & !here.done & !here.spare;
         others &= !but.map_or(0, |slot| 1 << slot);
         others != 0
     }
 
-    /// The operations of unknown outcome that may be of use: where there are many, those that lead to a value for
-    /// which something waits, and those that lead to such a one in turn.
+    /// The offers worth trying. If there are many, only those that lead, directly or through other offers, to
+    /// a value that an open operation needs.
     fn options(&self, here: &Configuration) -> Vec<Place> {
         if self.offers.len() <= FEW {
             return self.offers.towards(None);
@@ -508,7 +512,7 @@ impl Frontier {
             match action {
                 Action::Reads(value) => wanted.push(value),
                 Action::Exchanges { from: Some(from), .. } => wanted.push(from),
-                // Where a write would do no more than hide, any of them does; and a difference is any value.
+                // To hide this write, a write of the current value is enough.
                 Action::Writes(_) if here.spare & (1 << slot) == 0 => {
                     wanted.push(here.state.value);
                 }
@@ -532,10 +536,11 @@ fn keep(among: &mut Vec<Configuration>, here: Configuration, traceless: u64, obs
     among.push(here);
 }
 
-/// Whether whatever can be explained from `there` can be explained from `here`.
+/// Whether every continuation that is valid from `there` is also valid from `here`.
 ///
-/// What only observes is better done. What is possible in every state and is spare here may count as done, and
-/// may still take effect, so it covers both. Everything else must be the same; using less covers using more.
+/// It is never worse to have linearized an observation. A spare operation that is possible in every state can
+/// count as done or can still take effect, so it covers both cases. Using fewer indeterminate operations
+/// covers using more. Everything else must be equal.
 fn covers(here: &Configuration, there: &Configuration, traceless: u64, observing: u64) -> bool {
     if here.state != there.state {
         return false;

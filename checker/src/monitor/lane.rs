@@ -9,84 +9,87 @@ use crate::model::{Domain, Guarded, RegisterRules, Registers};
 use crate::search::{Budget, Meter, explanation};
 use crate::verdict::Stand;
 
-/// What is known of one key, and what is still to be explained.
+/// The state of one key and the events that it still needs.
 ///
 /// Invariants:
-/// - `log` begins with the operations that were open or of unknown outcome at `anchor` and had not taken effect,
-///   and goes on with all that has passed since; the state of the key certainly was `anchor.state` then. So the
-///   log alone is illegal exactly if the whole is. [`Known`] says where less is known;
-/// - `frontier` holds every way to explain what is before `taken` in the log, or says that it does not, unless `followed`
-///   says otherwise.
+/// - `log` starts with the operations that were open or indeterminate at `anchor` and had not taken effect,
+///   followed by every event since. The key's state at the anchor was `anchor.state`, so the log is invalid
+///   exactly if the whole history is. [`Known`] lists the weaker cases.
+/// - While `followed` is `ByFrontier`, `frontier` holds every configuration for `log[..taken]`, or is marked
+///   as partial.
 ///
-/// There may be very many lanes, and each is far away when something comes to it: what is needed then is close
-/// together.
+/// There may be very many lanes, so an event usually finds its lane out of cache. The fields that it needs
+/// are kept close together.
 #[derive(Clone, Debug)]
 pub(super) struct Lane {
     pub(super) key: Word,
     frontier: Frontier,
     followed: Followed,
     anchor: Anchor,
-    /// Moments as [`Moments`] has them.
+    /// Events, packed as in [`Moments`].
     log: Vec<u32>,
-    /// So many of them were invoked before the anchor.
+    /// Number of log entries that were invoked before the anchor.
     carried: usize,
-    /// So many of them were taken; those that wait are behind: an invocation waits until the outcome is known.
+    /// Number of log entries processed. The rest wait behind an invocation whose outcome is not yet known.
     taken: usize,
     next_anchor: Option<Box<NextAnchor>>,
-    /// What was open at an anchor and does nothing, so that it is not in the log, until it completes.
+    /// Operations without effect that were open at an anchor. They are left out of the log and kept here
+    /// until they complete.
     idle: FxHashSet<OpId>,
-    /// How many waited when it was last looked at although something of it is open.
+    /// Number of entries that were waiting at the last look ahead past an open operation.
     looked_at: usize,
-    /// How many moments have come since then.
+    /// Number of events since that look.
     news: usize,
-    /// When so much of the log was taken, the state is looked for in it that there must have been.
+    /// The value of `taken` at which to next search the log for a point where the state is certain.
     settle_at: usize,
     revisions: Revisions,
-    /// How many completions have come.
+    /// Total number of completions.
     completed: usize,
-    /// How many of them came before the anchor.
+    /// Number of completions before the anchor.
     explained: usize,
-    /// The operation of which the completion cannot be explained.
+    /// The operation whose completion cannot be linearized.
     pub(super) stuck: Option<OpId>,
-    /// How many moments were gone through at looks.
+    /// Number of log entries scanned by looks.
     #[cfg(test)]
     pub(super) looked_through: usize,
 }
 
-/// What was said of revisions so far.
+/// Whether any operation so far has required or reported a revision.
 #[derive(Clone, Copy, Debug, Default)]
 struct Revisions {
     asked: bool,
     told: bool,
 }
 
-/// An anchor that will do when more has come.
+/// A candidate anchor, adopted once enough events follow it.
 #[derive(Clone, Debug)]
 struct NextAnchor {
     anchor: Anchor,
-    /// How much of the log it does without.
+    /// Number of log entries before it.
     passed: usize,
-    /// What was carried over it.
+    /// Operations that may still take effect after it.
     carried: Vec<OpId>,
 }
 
-/// How a lane is judged.
+/// How a lane is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Followed {
     /// By its frontier.
     ByFrontier,
-    /// There are too many ways; the engines judge everything since the anchor, now and then. So many completions
-    /// have come since they did, and perhaps they explained what there was then; or they gave up.
+    /// The frontier overflowed, so the offline search periodically checks everything since the anchor.
+    /// `fresh` counts the completions since the last search, and `explained` is whether that search found a
+    /// linearization.
     ByEngines { fresh: usize, explained: bool },
-    /// Too much came since the anchor; nothing is known any more.
+    /// Not checked: too many events came since the anchor, and the result is unknown.
     No,
 }
 
-/// A moment at which, as a rule, the state of the key is known: nothing that was open had taken effect.
+/// A point in the history at which no open operation had taken effect, so that the key's state is normally
+/// known.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Anchor {
     pub(super) state: State,
-    /// When; nothing at the beginning.
+    /// Time of the anchor; `None` at the start of the history.
     pub(super) at: Option<Nanos>,
     known: Known,
 }
@@ -94,30 +97,30 @@ pub(super) struct Anchor {
 /// What is known of the state at an anchor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Known {
-    /// There was no other.
+    /// It is the only possible state.
     Certainly,
-    /// It is one that there may have been: if the log alone is legal, so is the whole, and if it is not, nothing is known.
+    /// It is one possible state. A valid log implies a valid history, but an invalid log proves nothing.
     Possibly,
-    /// Nothing, and of what the log begins with some had taken effect. All ways to go on are in the frontier, and nowhere
-    /// else.
+    /// The state is unknown, and some operations at the start of the log had already taken effect. Only the
+    /// frontier records the possible configurations.
     Not,
 }
 
-/// So many moments are kept before an anchor is moved, so that a violation can be explained.
+/// Number of events kept before the anchor moves, so that a violation can be explained.
 const KEPT: usize = 128;
-/// The engines are not asked before so many completions have come.
+/// Minimum number of completions between offline searches.
 const LEAST: usize = 16;
-/// The engines are asked when this part of what was done is new.
+/// A search is repeated once `1 / PART` of the log is new.
 const PART: usize = 8;
-/// Moves that one judgement on the way may take; what takes more is left to the end.
+/// Move budget of one intermediate search. A search that needs more is left until the end.
 const PATIENCE: u64 = 200_000;
 
-/// How far to go in what was invoked.
+/// How far to process the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Until {
-    /// To what has no answer yet.
+    /// Up to the first invocation without a response.
     Unanswered,
-    /// To the end, as if no answer came any more.
+    /// To the end, treating open operations as indeterminate.
     End,
 }
 
@@ -153,7 +156,7 @@ impl Lane {
         }
     }
 
-    /// An event has passed.
+    /// Appends an event to the log.
     pub(super) fn put(&mut self, builder: &Builder, op: OpId, completes: bool) {
         self.completed += usize::from(completes);
         if self.followed == Followed::No {
@@ -172,22 +175,22 @@ impl Lane {
         }
     }
 
-    /// How many moments were not taken yet.
+    /// Number of log entries not yet processed.
     fn waiting(&self) -> usize {
         self.log.len() - self.taken
     }
 
-    /// The moment of the anchor, if it is not the beginning.
+    /// Time of the anchor, or `None` if it is the start of the history.
     pub(super) fn anchored_at(&self) -> Option<Nanos> {
         self.anchor.at
     }
 
-    /// Whether the log alone is illegal exactly if the whole is.
+    /// Whether the log is invalid exactly if the whole history is.
     pub(super) fn is_certain(&self) -> bool {
         self.anchor.known == Known::Certainly
     }
 
-    /// How far it is certainly explained, and how much there is.
+    /// Progress: the number of completions known to be linearizable, and the total.
     pub(super) fn stand(&self, key: Option<Value>) -> Stand {
         let followed = match self.followed {
             Followed::ByFrontier => &self.log[..self.taken],
@@ -200,26 +203,27 @@ impl Lane {
         }
     }
 
-    /// How much is held.
+    /// Number of log entries.
     pub(super) fn len(&self) -> usize {
         self.log.len()
     }
 
-    /// How many operations must be held on to: each has its invocation in the log.
+    /// Number of operations that must be retained. Each has its invocation in the log.
     pub(super) fn operations(&self) -> usize {
         self.log.iter().filter(|&&moment| moment & 1 == 0).count()
     }
 
-    /// Operations that must be held on to.
+    /// The operations that must be retained.
     pub(super) fn held(&self) -> impl Iterator<Item = OpId> {
         self.log.iter().map(|&moment| OpId(moment >> 1))
     }
 
-    /// Takes what can be taken.
+    /// Processes the log as far as outcomes are known.
     pub(super) fn advance(&mut self, builder: &mut Builder, domain: &Registers) {
         self.take(builder, domain, Until::Unanswered);
-        // Something that stays open for long must not hide what is wrong behind it: whatever becomes of it, it is
-        // no worse than unknown. All that is held may be gone through for that, so a part of it must be new.
+        // An operation that stays open for long must not hide a later violation, and it is safe to treat it
+        // as indeterminate. Such a look may scan the whole log, so it waits until a fraction of the log is
+        // new.
         let is_due = self.waiting() > LEAST.max(2 * self.looked_at) && self.news >= self.log.len() / PART;
         if self.stuck.is_none() && is_due {
             (self.looked_at, self.news) = (self.waiting(), 0);
@@ -230,7 +234,7 @@ impl Lane {
         }
     }
 
-    /// Judges what is there as if nothing that is open ever came back; says whether all of it is explained.
+    /// Checks the log, treating open operations as indeterminate. Returns whether it was shown to be valid.
     pub(super) fn look(&mut self, builder: &mut Builder, domain: &Registers) -> bool {
         if self.waiting() == 0 && self.followed == Followed::ByFrontier {
             return self.stuck.is_none();
@@ -255,12 +259,13 @@ impl Lane {
         explained && self.stuck.is_none()
     }
 
-    /// Whether what the engines can explain can be explained: they begin without a revision, which allows more.
+    /// Whether a valid verdict of the offline search can be trusted. The search starts without a revision,
+    /// which permits more orders.
     fn engines_know_all(&self) -> bool {
         !self.revisions.asked || self.anchor.state.rev.is_none()
     }
 
-    /// Judges everything, at the end; says whether it is known.
+    /// Runs the final check. Returns whether it reached a verdict.
     pub(super) fn finish(
         &mut self,
         builder: &mut Builder,
@@ -282,8 +287,8 @@ impl Lane {
         }
     }
 
-    /// Too much is held: gives up what explanations would be made of, and where some ways to explain the past are not
-    /// followed any more, all others but one.
+    /// Frees memory by dropping the events kept for counterexamples. A partial frontier is also reduced to
+    /// one configuration.
     pub(super) fn shed(&mut self, builder: &mut Builder, domain: &Registers) {
         if let Followed::ByEngines { .. } = self.followed {
             let budget = Budget::new(None, None);
@@ -305,7 +310,8 @@ impl Lane {
         }
         let (state, known) = match certain {
             Some(state) => (state, Known::Certainly),
-            // Where something is always on its way there is no moment to begin from. The frontier does without.
+            // If some operation is always in flight, no point has a known state. The frontier does not need
+            // one.
             None if !self.frontier.is_partial() => (self.anchor.state, Known::Not),
             None => match self.frontier.decide() {
                 Some(state) => (state, Known::Possibly),
@@ -327,7 +333,7 @@ impl Lane {
         self.move_to(next);
     }
 
-    /// Nothing is known of this key any more.
+    /// Stops checking this key; its result is unknown.
     pub(super) fn lose(&mut self) {
         self.followed = Followed::No;
         self.log.clear();
@@ -351,7 +357,7 @@ impl Lane {
             Followed::ByFrontier => self.frontier.renew(word, |op| renumbering.op(op)),
             Followed::ByEngines { .. } | Followed::No => self.frontier = Frontier::new(self.anchor.state),
         }
-        // What ended without an outcome never completes.
+        // An indeterminate operation never completes.
         let idle = self.idle.iter().filter(|op| renumbering.keeps(op.0 as usize));
         self.idle = idle.map(|&op| renumbering.op(op)).collect();
         for moment in &mut self.log {
@@ -419,7 +425,7 @@ impl Lane {
         }
     }
 
-    /// Notes an anchor when enough has come since the last.
+    /// Records a candidate anchor once enough events have followed the previous one.
     fn drop_anchor(&mut self, builder: &mut Builder, domain: &Registers, op: OpId) {
         if self.frontier.is_partial() {
             if self.anchor.known != Known::Possibly
@@ -430,7 +436,7 @@ impl Lane {
             }
             return;
         }
-        // Whatever is carried over is gone through at every anchor.
+        // Every anchor copies the carried operations, so space the anchors at least that far apart.
         let before = self.next_anchor.as_ref();
         if self.taken < KEPT.max(self.carried) + before.map_or(self.carried, |next| next.passed) {
             return;
@@ -453,8 +459,9 @@ impl Lane {
         }));
     }
 
-    /// Forgets what came before an anchor, and with it what was open there and does nothing, such as a write that
-    /// failed: every completion in the log has its invocation there, or [`Lane::settle`] would miscount.
+    /// Discards the log before an anchor, along with the operations that were open there and have no effect,
+    /// such as failed writes. Every completion in the log must keep its invocation, or [`Lane::settle`] would
+    /// miscount.
     fn move_to(&mut self, next: NextAnchor) {
         let (passed, kept) = self.log.split_at(next.passed);
         let completed = completed_in(passed);
@@ -482,7 +489,7 @@ impl Lane {
         self.settle_at = self.settle_at.min(KEPT.max(2 * self.taken));
     }
 
-    /// Does something with the first so many moments since the anchor, and the register as it was then.
+    /// Calls `f` with the register as it was at the anchor and the first `count` events of the log.
     pub(super) fn since_anchor<T>(
         &self,
         count: usize,
@@ -501,8 +508,9 @@ impl Lane {
         f(&since, &Moments::some(&builder.history, log, &completed_in(log)))
     }
 
-    /// Has the engines judge what was taken since the anchor, says whether it is illegal, and follows the key again where it
-    /// can be; nothing if they give up, or if nothing is known of the key any more.
+    /// Runs the offline search on the processed part of the log, and returns to the frontier if possible.
+    /// Returns whether that part is invalid, or `None` if the search gives up or the key's result becomes
+    /// unknown.
     fn ask_engines(
         &mut self,
         builder: &mut Builder,
@@ -540,15 +548,15 @@ impl Lane {
         }
     }
 
-    /// The engines were asked, and they explained what was taken or they did not.
+    /// Records that the offline search ran, and whether it found a linearization.
     fn asked(&mut self, explained: bool) {
         if let Followed::ByEngines { .. } = self.followed {
             self.followed = Followed::ByEngines { fresh: 0, explained };
         }
     }
 
-    /// Looks for the latest operation during which nothing else was open and that says what the value is: after it
-    /// there is but one state, and it is where to follow from. Everything that was taken is legal.
+    /// Finds the latest operation that overlaps no other and determines the value, and restarts the frontier
+    /// from the unique state after it. The processed part of the log must be valid.
     fn settle(&mut self, builder: &mut Builder, domain: &Registers) -> bool {
         if self.revisions.asked {
             return false;
@@ -559,7 +567,7 @@ impl Lane {
             let moment = self.log[at];
             if moment & 1 == 0 {
                 let op = OpId(moment >> 1);
-                // One that ended without an outcome and did nothing, such as a read that timed out, is no hindrance.
+                // Do not count an indeterminate operation without effect, such as a read that timed out.
                 let is_over = builder.history.records[op.0 as usize].answered && !completed.contains(&op);
                 let did_nothing = is_over && action(&mut builder.history, op, domain.rules()).is_none();
                 open += usize::from(!did_nothing);
@@ -591,15 +599,15 @@ impl Lane {
         true
     }
 
-    /// Goes on from one explanation of what was taken: an order of all that completed and of what else took effect.
+    /// Restarts the frontier from `order`, a linearization of the processed part of the log.
     fn follow(&mut self, builder: &mut Builder, rules: &RegisterRules, order: &[OpId]) {
-        // The engines begin without a revision.
+        // The offline search starts without a revision.
         if self.revisions.asked {
             return;
         }
         let mut state = self.anchor.state;
         for &op in order {
-            // An operation that is open may have been taken for one that does something, and turn out to have failed.
+            // The search may have linearized an open operation that has since failed.
             let step = action(&mut builder.history, op, rules);
             let next = step.and_then(|(action, _)| action.step(state, &mut builder.history.pool));
             let Some(next) = next else { return };
@@ -628,11 +636,11 @@ impl Lane {
         }
     }
 
-    /// The state after an operation that nothing else came in between, if the operation says.
+    /// The state after an operation that overlaps no other, if the operation determines it.
     fn says(&self, builder: &mut Builder, rules: &RegisterRules, op: OpId) -> Option<State> {
         match action(&mut builder.history, op, rules)? {
             (Action::Writes(to) | Action::Exchanges { to, .. }, true) => Some(to),
-            // What was read says nothing of the revision.
+            // A read does not reveal the revision.
             (Action::Reads(value), true) if !self.revisions.told => Some(State { value, rev: None }),
             _ => None,
         }
@@ -645,8 +653,8 @@ fn completed_in(log: &[u32]) -> FxHashSet<OpId> {
     completions.map(|&moment| OpId(moment >> 1)).collect()
 }
 
-/// Whether its process completed another operation in the instant in which it invoked this one, and the order
-/// does not say that that came first.
+/// Whether the operation's process completed another operation at the timestamp of this invocation, and the
+/// event order does not put that completion first.
 fn is_tied(builder: &Builder, op: OpId) -> bool {
     let ties = builder.history.turns_within_instants();
     ties.binary_search_by_key(&op, |&(later, _)| later).is_ok()

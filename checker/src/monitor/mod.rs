@@ -17,31 +17,33 @@ use crate::verdict::{Analysis, CheckOptions, Limit, ModelName, Verdict};
 use online::Online;
 use whole::{Unwatched, Whole};
 
-/// Takes events as they happen, and notices a violation as soon as the outcomes of what was open are known.
+/// Checks events as they happen, and detects a violation as soon as the concurrent operations have outcomes.
 ///
-/// Registers (`register`, `cas-register`, `kv`) are judged on the way: for every key the set of all ways to explain
-/// what has passed is kept, so that what has passed can be forgotten. Memory follows the number of keys, what is open or
-/// of unknown outcome, and a window: [`CheckOptions::memory_limit`] over 256 bytes operations, by default about a million.
-/// While the history fits into a quarter of the window it is held whole, and the analysis at the end has an order or a
-/// minimal core; later a yes comes without an order, and a no is explained from the latest moment before it at which
-/// the value of the key was certain. Keys of which more is open or of unknown outcome than fits are given up as unknown.
+/// Registers (`register`, `cas-register`, `kv`) are checked incrementally. The monitor keeps the set of
+/// possible configurations of each key, so it can discard past events. Memory use depends on the number of
+/// keys, the open and indeterminate operations, and a window of [`CheckOptions::memory_limit`] / 256
+/// operations (about a million by default). A history that fits into a quarter of the window is kept whole,
+/// and the final analysis has a linearization or a minimal counterexample. A longer valid history gets no
+/// witness, and a counterexample starts at the last point where the key's value was known. A key with more
+/// open or indeterminate operations than fit is reported as unknown.
 ///
-/// Where there are too many ways to hold (many outcomes unknown, or hundreds of operations open at once on one key),
-/// the most promising are followed. One that explains everything is as good a yes as all of them; when all have come to
-/// an end, the engines judge what is held since the value was last certain. So nobody is accused for a way that was not
-/// followed; if what decides has been forgotten by then, the verdict is unknown.
+/// If there are too many configurations (many indeterminate operations, or hundreds open at once on one key),
+/// only the most promising are kept. One surviving configuration proves the history valid. If none survives,
+/// the offline search checks the events since the value was last known, so a discarded configuration never
+/// causes a false positive. If the deciding events have been discarded by then, the verdict is unknown.
 ///
-/// [`CheckOptions::time_limit`] counts from the beginning, and ends a stream as unknown wherever it stands. Whoever
-/// pushes events looks at the time himself, and calls [`Monitor::give_up`].
+/// [`CheckOptions::time_limit`] counts from the monitor's creation and ends a stream with an unknown verdict.
+/// A caller that pushes events must watch the time itself and call [`Monitor::give_up`].
 ///
-/// Histories of other models are held whole, and end as unknown where they take more than
-/// [`CheckOptions::memory_limit`], or three quarters of what is free. What there is of them is judged again now and then, with everything that
-/// is open of unknown outcome: while looks take less than about a tenth of the time since the beginning, and none of
-/// them 5 s. So a violation is noticed a little later, or, where a look takes longer, at the end. There are no looks where
-/// no model is named, and for transactions that need not keep to time.
+/// Histories of other models are kept whole. The verdict is unknown if they exceed
+/// [`CheckOptions::memory_limit`], or three quarters of the free memory. They are rechecked periodically,
+/// with open operations treated as indeterminate. These checks take at most about a tenth of the elapsed
+/// time, and at most 5 s each. A violation is therefore detected a little late, or only at the end if a check
+/// needs longer. There are no periodic checks if no model is named, or for transactions that need not respect
+/// real time.
 ///
-/// The first violation ends the question: events that are pushed after it are not looked at any more. An event that is
-/// refused ends it, too: whatever is asked afterwards is refused for the same reason.
+/// Events pushed after the first violation are ignored. After an event is rejected, every later push or
+/// request for a verdict fails with the same error.
 ///
 /// ```
 /// use checker::history::{Event, EventKind, Header, Nanos, ProcessId, Value};
@@ -51,7 +53,7 @@ use whole::{Unwatched, Whole};
 /// let event = |index, kind, value: Value| Event::new(index, Nanos(index), ProcessId(0), kind, "get", value);
 /// monitor.push(&event(0, EventKind::Invoke, Value::Nil))?;
 /// monitor.push(&event(1, EventKind::Ok, Value::Int(7)))?;
-/// // With the next event it is certain that nothing else happened at the time of that one.
+/// // The next event proves that nothing else happened at the previous timestamp.
 /// let status = monitor.push(&event(2, EventKind::Invoke, Value::Nil))?;
 /// assert!(matches!(status, Status::Violated { .. }));
 /// assert!(matches!(monitor.finish()?.verdict, Verdict::Illegal(_)));
@@ -62,28 +64,28 @@ pub struct Monitor {
     held: Held,
     options: CheckOptions,
     line: u64,
-    /// Whether events that come as lines carry times.
+    /// Whether the events parsed from lines have timestamps.
     clock: Clock,
     status: Status,
-    /// Where an event was refused, and why.
+    /// The location of the rejected event, and the reason.
     refused: Option<(Place, Flaw)>,
 }
 
-/// What a monitor holds.
+/// The monitor's state, by kind of model.
 #[derive(Debug)]
 enum Held {
     /// Registers, by key.
     Online(Box<Online>),
-    /// Other models: everything, until the end.
+    /// Other models: the whole history.
     Whole(Box<Whole>),
 }
 
 /// What a monitor has noticed so far.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Status {
-    /// Nothing is wrong as far as it was judged.
+    /// No violation has been found so far.
     Fine,
-    /// The history is illegal already, whatever comes; [`Monitor::finish`] explains it.
+    /// The history is invalid whatever follows; [`Monitor::finish`] explains why.
     Violated {
         /// The key, in histories with keys.
         key: Option<Value>,
@@ -99,8 +101,8 @@ impl Monitor {
         Monitor::named(header, options, None)
     }
 
-    /// A monitor for a file of this name that is being written; [`Monitor::push_line`] takes its lines, and what is wrong
-    /// with one is told with the name and the line.
+    /// Creates a monitor for a file that is being written. Pass its lines to [`Monitor::push_line`]; errors
+    /// include `name` and the line number.
     ///
     /// # Errors
     /// Those of [`Monitor::new`].
@@ -112,7 +114,7 @@ impl Monitor {
         Monitor::named(header, options, Some(name.into()))
     }
 
-    /// One that looks after every event, whatever the model, for as long as it takes.
+    /// Creates a monitor that checks after every event, for any model and without a time limit.
     #[cfg(test)]
     pub(crate) fn looking_always(header: &Header, options: &CheckOptions) -> Result<Monitor, CheckError> {
         let mut monitor = Monitor::new(header, options)?;
@@ -124,7 +126,7 @@ impl Monitor {
 
     fn named(header: &Header, options: &CheckOptions, name: Option<String>) -> Result<Monitor, CheckError> {
         let mut header = header.clone();
-        // What a model refuses of single events is refused as they come.
+        // Set the model here, so that the events it does not accept are rejected as they arrive.
         if let Some(model) = options.model {
             header.model = Some(model.as_str().to_owned());
         }
@@ -151,17 +153,17 @@ impl Monitor {
         })
     }
 
-    /// Judges a whole file in our own form as it is read, holding no more of it than a monitor does; `-` is
-    /// standard input. Reading ends at the first violation.
+    /// Checks a file in Ordeal's format while reading it, using no more memory than a monitor. `-` is
+    /// standard input. Reading stops at the first violation.
     ///
     /// # Errors
-    /// Those of reading, and of [`check`](crate::check()); a file in another form, in which the order of events may be another
-    /// than that of the file, cannot be streamed.
+    /// Read errors and those of [`check`](crate::check()). Other formats cannot be streamed, because their
+    /// events may be out of order in the file.
     pub fn stream(path: impl AsRef<Path>, options: &CheckOptions) -> Result<Analysis, CheckError> {
         Monitor::stream_with(path, |_| Ok(options.clone()))
     }
 
-    /// The same with options that depend on the history's header.
+    /// Like [`Monitor::stream`], with options computed from the history's header.
     ///
     /// # Errors
     /// Those of [`Monitor::stream`], and that of `options`.
@@ -174,7 +176,7 @@ impl Monitor {
         stream(source, Some(name), options)
     }
 
-    /// The same for anything that can be read; `name` is what error messages call it.
+    /// Like [`Monitor::stream`], for any reader. `name` is used in error messages.
     ///
     /// # Errors
     /// Those of [`Monitor::stream`].
@@ -187,11 +189,11 @@ impl Monitor {
         stream(source, name, |_| Ok(options.clone()))
     }
 
-    /// Takes the next event and says what is known.
+    /// Adds the next event and returns the current status.
     ///
     /// # Errors
-    /// [`HistoryError::Malformed`] if the event cannot follow the ones before it, or if the model does not know it; and
-    /// the same again for every event after such a one.
+    /// [`HistoryError::Malformed`] if the event cannot follow the previous ones or the model does not support
+    /// it. Every later call returns the same error.
     pub fn push(&mut self, event: &Event) -> Result<Status, HistoryError> {
         self.accepted()?;
         if self.status != Status::Fine {
@@ -207,11 +209,13 @@ impl Monitor {
         Ok(self.status.clone())
     }
 
-    /// Takes the event of a line in our own form, the line being the `number`th of its file, counted from 1. An event that
-    /// says no index is the next one. Either every event says a time, or none does: then each is later than the one before.
+    /// Parses a line in Ordeal's format and adds its event. `number` is the 1-based line number. An event
+    /// without an index gets the next one. Either all events have a time or none does; in that case each is
+    /// later than the previous one.
     ///
     /// # Errors
-    /// Those of [`Monitor::push`], and [`HistoryError::Malformed`] if the line is no event; that ends the question, too.
+    /// Those of [`Monitor::push`], and [`HistoryError::Malformed`] if the line is not an event. This error is
+    /// permanent too.
     pub fn push_line(&mut self, line: &[u8], number: u64) -> Result<Status, HistoryError> {
         self.accepted()?;
         if self.status != Status::Fine {
@@ -228,9 +232,10 @@ impl Monitor {
         self.push(&event)
     }
 
-    /// Judges everything that is new, now, as if nothing that is open ever came back. What completed at the time of the
-    /// latest event waits for a later one, or for [`Monitor::finish`]: however long nothing comes, more may have happened at
-    /// that time, and would excuse it. Models other than registers are not looked at more often than [`Monitor`] says.
+    /// Checks the new events now, treating open operations as indeterminate. Completions at the latest
+    /// timestamp wait for a later event or for [`Monitor::finish`], because more events with that timestamp
+    /// may still arrive and make them valid. For models other than registers, the rate limit described at
+    /// [`Monitor`] applies.
     pub fn look(&mut self) -> Status {
         if self.status == Status::Fine && self.refused.is_none() {
             match &mut self.held {
@@ -242,8 +247,9 @@ impl Monitor {
         self.status.clone()
     }
 
-    /// Up to which time of the history nothing is wrong: nothing more happens by then, and a look has explained all that
-    /// completed. It stays where it is from when on that cannot be told any more, and is nothing before the first such look.
+    /// The history time up to which the history is known to be valid: no more events can arrive for that
+    /// time, and a check has covered all completions. `None` before the first such check. Stops advancing
+    /// when checks become inconclusive.
     pub fn fine_until(&self) -> Option<Nanos> {
         match &self.held {
             _ if self.status != Status::Fine => None,
@@ -252,8 +258,8 @@ impl Monitor {
         }
     }
 
-    /// What is known of a violation that was noticed, without the search for the few operations that show it, which
-    /// [`Monitor::finish`] makes.
+    /// The detected violation, if any, without the minimal counterexample that [`Monitor::finish`] searches
+    /// for.
     pub fn noticed(&self) -> Option<Analysis> {
         match &self.held {
             Held::Online(online) => online.noticed(),
@@ -261,10 +267,10 @@ impl Monitor {
         }
     }
 
-    /// Judges the whole history, and explains a violation.
+    /// Checks the whole history and explains any violation.
     ///
     /// # Errors
-    /// Those of [`check`](crate::check()), and that of an event that was refused.
+    /// Those of [`check`](crate::check()), and the error of a rejected event.
     pub fn finish(self) -> Result<Analysis, CheckError> {
         self.accepted()?;
         match self.held {
@@ -273,9 +279,9 @@ impl Monitor {
         }
     }
 
-    /// Ends before the history does, because [`CheckOptions::time_limit`] is over: explains a violation that was
-    /// noticed, and otherwise says how far everything is explained. What is still to come may change that, so the
-    /// verdict is unknown.
+    /// Stops early because [`CheckOptions::time_limit`] has expired. Explains the violation if one was
+    /// detected. Otherwise returns an unknown verdict with the progress so far, since the remaining events
+    /// could change the result.
     ///
     /// # Errors
     /// Those of [`Monitor::finish`].
@@ -293,7 +299,7 @@ impl Monitor {
         }
     }
 
-    /// What was taken; where it was refused, that is remembered.
+    /// Passes `taken` through, and remembers the error if the event was rejected.
     fn or_refused<T>(&mut self, taken: Result<T, HistoryError>) -> Result<T, HistoryError> {
         if let Err(HistoryError::Malformed { place, flaw }) = &taken {
             self.refused = Some((place.clone(), flaw.clone()));
@@ -301,7 +307,7 @@ impl Monitor {
         taken
     }
 
-    /// Whether every event was accepted.
+    /// Fails if an earlier event was rejected.
     fn accepted(&self) -> Result<(), HistoryError> {
         match &self.refused {
             None => Ok(()),
@@ -323,7 +329,8 @@ impl Monitor {
     }
 }
 
-/// What was judged in the end, or what was noticed on the way where the end remains unknown: that is certain already.
+/// Returns the final analysis or, if that is unknown, the violation detected earlier, which is already
+/// certain.
 fn or_noticed(judged: Analysis, noticed: Option<Analysis>) -> Analysis {
     match (&judged.verdict, noticed) {
         (Verdict::Unknown(_), Some(noticed)) => noticed,

@@ -1,7 +1,7 @@
 //! Indeterminate operations that may still take effect.
 //!
-//! All of them have been invoked, and none ever completes. So of those that do the same any is as good as another, and
-//! how many of them took effect is all that tells two explanations apart.
+//! All of them have been invoked and none ever completes, so those with the same action are interchangeable.
+//! Configurations differ only in how many of each took effect.
 
 use std::collections::VecDeque;
 
@@ -10,28 +10,28 @@ use rustc_hash::FxHashMap;
 use super::action::{Action, State};
 use crate::history::{OpId, Pool, Word};
 
-/// Operations that do the same, as they were invoked.
+/// Indeterminate operations with the same action, in invocation order.
 #[derive(Clone, Debug)]
 struct Offer {
     action: Action,
     ops: VecDeque<OpId>,
 }
 
-/// The place of an offer; it changes when one is withdrawn.
+/// The index of an offer. It can change when another offer is withdrawn.
 pub(super) type Place = u32;
 
-/// How many operations of each offer took effect, where any did.
+/// How many operations of each offer took effect. Zero counts are omitted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Used(Vec<(Place, u32)>);
 
 impl Used {
-    /// How many of an offer.
+    /// The count for `offer`.
     pub(super) fn of(&self, offer: Place) -> u32 {
         let found = self.0.iter().find(|&&(place, _)| place == offer);
         found.map_or(0, |&(_, count)| count)
     }
 
-    /// One more of these took effect.
+    /// Increments the count for `offer`.
     pub(super) fn add(&mut self, offer: Place) {
         match self.0.iter_mut().find(|(place, _)| *place == offer) {
             Some((_, count)) => *count += 1,
@@ -39,12 +39,12 @@ impl Used {
         }
     }
 
-    /// Every offer of which some took effect, and how many.
+    /// Every offer with a nonzero count, and that count.
     pub(super) fn each(&self) -> impl Iterator<Item = (Place, u32)> {
         self.0.iter().copied()
     }
 
-    /// So many of an offer count no more.
+    /// Subtracts `some` from the count for `offer`.
     pub(super) fn take_back(&mut self, offer: Place, some: u32) {
         for (place, count) in &mut self.0 {
             *count -= if *place == offer { some } else { 0 };
@@ -52,14 +52,14 @@ impl Used {
         self.0.retain(|&(_, count)| count > 0);
     }
 
-    /// An offer has another place now.
+    /// Records that `offer` has moved to `now`.
     pub(super) fn rename(&mut self, offer: Place, now: Place) {
         for (place, _) in &mut self.0 {
             *place = if *place == offer { now } else { *place };
         }
     }
 
-    /// Whether these are among those.
+    /// Whether no count exceeds its counterpart in `other`.
     pub(super) fn is_within(&self, other: &Used) -> bool {
         self.0.iter().all(|&(place, count)| count <= other.of(place))
     }
@@ -72,17 +72,17 @@ pub(super) struct Offers {
     index: Box<Index>,
 }
 
-/// Where offers are found.
+/// Lookup tables for offers.
 #[derive(Clone, Debug, Default)]
 struct Index {
     places: FxHashMap<Action, Place>,
-    /// Those that lead to a value, by the value.
+    /// Offers by the value that they write.
     leading_to: FxHashMap<Word, Vec<Place>>,
-    /// Exchanges that take a value whatever its revision, by the value.
+    /// Cas offers that have no revision condition, by the value that they expect.
     taking: FxHashMap<Word, Vec<Place>>,
-    /// How many lead to no one value.
+    /// Number of offers whose resulting value is not fixed.
     leading_anywhere: usize,
-    /// How many are possible in more states than those of one value.
+    /// Number of offers, other than writes, that are not in `taking`.
     taking_more: usize,
 }
 
@@ -91,7 +91,7 @@ impl Offers {
         self.all.is_empty()
     }
 
-    /// How many do different things.
+    /// Number of distinct actions.
     pub(super) fn len(&self) -> usize {
         self.all.len()
     }
@@ -105,12 +105,12 @@ impl Offers {
         self.all[offer as usize].action
     }
 
-    /// Whether some are left of an offer.
+    /// Whether the offer has operations beyond those counted in `used`.
     pub(super) fn is_left(&self, offer: Place, used: &Used) -> bool {
         self.all[offer as usize].ops.len() > used.of(offer) as usize
     }
 
-    /// An operation was invoked of which nobody will learn the outcome; returns its offer.
+    /// Adds an indeterminate operation and returns its offer.
     pub(super) fn add(&mut self, op: OpId, action: Action) -> Place {
         if let Some(&place) = self.index.places.get(&action) {
             self.all[place as usize].ops.push_back(op);
@@ -133,14 +133,15 @@ impl Offers {
         place
     }
 
-    /// The first so many of an offer took effect for certain. Says whether none are left.
+    /// Removes the first `some` operations of an offer, which certainly took effect. Returns whether the
+    /// offer is now empty.
     pub(super) fn take(&mut self, offer: Place, some: u32) -> bool {
         let ops = &mut self.all[offer as usize].ops;
         ops.drain(..some as usize);
         ops.is_empty()
     }
 
-    /// Removes an offer; the last of all, of which the place is returned, is where it was now.
+    /// Removes an offer by moving the last one into its place. Returns the moved offer's old place.
     pub(super) fn withdraw(&mut self, place: Place) -> Place {
         let last = self.all.len() as Place - 1;
         let gone = self.all.swap_remove(place as usize).action;
@@ -175,7 +176,7 @@ impl Offers {
         last
     }
 
-    /// Whether something of unknown outcome waits for this state.
+    /// Whether an unused indeterminate append or cas is possible in `state`.
     pub(super) fn wait_for(&self, state: State, used: &Used, pool: &mut Pool) -> bool {
         let waits = |place: Place, pool: &mut Pool| {
             let possible = match self.action(place) {
@@ -192,8 +193,8 @@ impl Offers {
         taking.into_iter().flatten().any(|&place| waits(place, pool))
     }
 
-    /// Those that lead to one of some values, and those that lead to what these take in turn; all, where that cannot
-    /// be told.
+    /// The offers that lead to one of the `wanted` values, directly or through other offers. Returns all
+    /// offers if that cannot be determined.
     pub(super) fn towards(&self, wanted: Option<Vec<Word>>) -> Vec<Place> {
         let all = || (0..self.all.len() as Place).collect();
         let Some(mut wanted) = wanted.filter(|_| self.index.leading_anywhere == 0) else {
@@ -218,7 +219,7 @@ impl Offers {
         found
     }
 
-    /// Does something to every word and operation that is held. Places stay as they are.
+    /// Remaps every stored word and operation ID. Places do not change.
     pub(super) fn renew(&mut self, mut word: impl FnMut(Word) -> Word, op: impl Fn(OpId) -> OpId) {
         for Offer { action, ops } in std::mem::take(self).all {
             let action = action.map(&mut word);
@@ -229,7 +230,7 @@ impl Offers {
     }
 }
 
-/// The value that an operation leads to, if it is one.
+/// The value that an action writes, if it is fixed.
 fn leads_to(action: Action) -> Option<Word> {
     match action {
         Action::Writes(to) | Action::Exchanges { to, .. } => Some(to.value),
@@ -237,7 +238,7 @@ fn leads_to(action: Action) -> Option<Word> {
     }
 }
 
-/// The value that an operation waits for, if that is all it asks.
+/// The value that a cas expects, if that is its only condition.
 fn takes(action: Action) -> Option<Word> {
     match action {
         Action::Exchanges {

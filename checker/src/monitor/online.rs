@@ -15,7 +15,7 @@ use crate::verdict::{
     Analysis, Anomaly, Asked, CheckOptions, Counterexample, Limit, ModelName, Prefix, Stand, Verdict, Witness,
 };
 
-/// All keys of a history, and of its events what they still need.
+/// The lanes of all keys, and the events that they still need.
 #[derive(Debug)]
 pub(super) struct Online {
     pub(super) builder: Builder,
@@ -24,26 +24,26 @@ pub(super) struct Online {
     init: Word,
     keys: Numbers,
     lanes: Vec<Lane>,
-    /// The lane of each operation that is held, and which of all operations it is.
+    /// For each retained operation, its lane and its number in the whole history.
     held: Vec<Held>,
     invoked: u64,
-    /// Room for what passes.
+    /// Reusable buffer for the events that the builder releases.
     passed: Vec<(OpId, bool)>,
-    /// Lanes that something has come to.
+    /// Lanes with new events to process.
     touched: Vec<u32>,
-    /// So many operations may be held.
+    /// Maximum number of retained operations.
     window: usize,
-    /// When so many operations are held, those that cannot matter any more are forgotten.
+    /// Number of retained operations at which those no longer needed are discarded.
     forget_at: usize,
-    /// When values take so many bytes, too: every append makes a longer one.
+    /// Size of the value pool, in bytes, that also triggers discarding. Every append adds a longer value.
     forget_at_bytes: usize,
-    /// Whether anything was forgotten.
+    /// Whether anything has been discarded.
     forgot: bool,
     values_before: usize,
     violated: Option<u32>,
     /// The index after the latest event at the last look.
     looked_at: Option<u64>,
-    /// The latest instant that was over at a look at which every key was explained.
+    /// The latest finished timestamp at a look that found every key valid.
     fine_until: Option<Nanos>,
     budget: Budget,
 }
@@ -54,11 +54,11 @@ struct Held {
     number: u64,
 }
 
-/// How many bytes a held operation takes, about, with its part of what its key holds.
+/// Approximate size of a retained operation in bytes, including its share of the lane.
 const BYTES_PER_OPERATION: u64 = 256;
-/// What is held at most, unless a memory limit says otherwise.
+/// Default memory limit, in bytes.
 const MEMORY: u64 = 256 << 20;
-/// So many bytes of values are always held: to forget takes time, too.
+/// Minimum allowance for values, in bytes, because discarding takes time too.
 const LEAST_FOR_VALUES: usize = 64 << 10;
 
 impl Online {
@@ -109,14 +109,14 @@ impl Online {
         Some(key.present().map(|key| self.builder.history.pool.value(key)))
     }
 
-    /// The violation that was noticed, with nothing to show for it.
+    /// The detected violation, without a counterexample.
     pub(super) fn noticed(&self) -> Option<Analysis> {
         let at = self.violated? as usize;
         let stuck = self.lanes[at].stuck.expect("it is illegal");
         Some(self.analysis(Verdict::Illegal(Box::new(self.bare(at, stuck)))))
     }
 
-    /// Something was invoked or completed.
+    /// Handles the invocation or completion that was just pushed.
     fn came(&mut self, kind: EventKind) -> Result<(), HistoryError> {
         let op = self.builder.last_operation().expect("just taken");
         if kind == EventKind::Invoke {
@@ -134,7 +134,7 @@ impl Online {
         }
         self.pass();
         if kind != EventKind::Invoke {
-            // What waited for this outcome waits no more.
+            // Events that waited for this outcome can now be processed.
             self.touch(self.held[op.0 as usize].lane);
         }
         self.advance();
@@ -145,7 +145,7 @@ impl Online {
         Ok(())
     }
 
-    /// Hands on what has passed.
+    /// Passes the events that the builder has released to their lanes.
     fn pass(&mut self) {
         let mut passed = std::mem::take(&mut self.passed);
         self.builder.passed(&mut passed);
@@ -173,7 +173,7 @@ impl Online {
         }
     }
 
-    /// Judges everything that is new, now.
+    /// Checks all new events now.
     pub(super) fn look(&mut self) {
         let count = self.builder.next_index();
         if self.looked_at.replace(count) == Some(count) {
@@ -191,12 +191,12 @@ impl Online {
         }
     }
 
-    /// Up to when nothing is wrong, as far as was looked. Where a key could not be explained since, that is long ago.
+    /// The time up to which looks found the history valid. It does not advance while any key is undecided.
     pub(super) fn fine_until(&self) -> Option<Nanos> {
         self.fine_until
     }
 
-    /// Which of the operations that are held some lane needs, and how many.
+    /// A flag for each retained operation that a lane still needs, and the number of those.
     fn needed(&self) -> (Vec<bool>, usize) {
         let (mut keep, mut count) = (vec![false; self.held.len()], 0);
         for op in self.lanes.iter().flat_map(Lane::held) {
@@ -206,12 +206,12 @@ impl Online {
         (keep, count)
     }
 
-    /// Forgets operations that cannot matter any more.
+    /// Discards the operations that are no longer needed.
     fn forget(&mut self) {
         self.forgot = true;
         let (mut keep, mut count) = self.needed();
         if count > self.window / 2 {
-            // What hinders most goes first, and as little of it as will do.
+            // Shrink the largest lanes first, and stop as soon as enough is freed.
             let mut order: Vec<usize> = (0..self.lanes.len()).collect();
             order.sort_by_key(|&at| std::cmp::Reverse(self.lanes[at].len()));
             let mut surplus = count - self.window / 2;
@@ -253,15 +253,15 @@ impl Online {
             at += 1;
             renumbering.keeps(at - 1)
         });
-        // Never beyond the window, unless what is open takes so much.
+        // Stay within the window, unless the operations still needed fill it.
         let held = self.held.len();
         self.forget_at = (self.window / 4)
             .max(2 * held)
             .min(self.window.max(held + self.window / 8));
     }
 
-    /// Gives up keys that hold so much more than there is room for, the largest first: where an operation has no answer
-    /// for very long, everything behind it waits.
+    /// Gives up keys, largest first, until `surplus` operations are freed. A lane grows when an operation
+    /// stays open for long, because all later events wait behind it.
     fn lose(&mut self, mut surplus: usize) {
         let mut order: Vec<usize> = (0..self.lanes.len()).collect();
         order.sort_by_key(|&at| std::cmp::Reverse(self.lanes[at].len()));
@@ -276,10 +276,10 @@ impl Online {
         }
     }
 
-    /// The verdict, now that nothing comes any more.
+    /// Returns the final verdict.
     pub(super) fn finish(mut self) -> Result<Analysis, CheckError> {
         if !self.forgot {
-            // Who reads ends at the first violation.
+            // Reading stops at the first violation.
             let streamed = self.violated.is_some();
             let noticed = self.noticed();
             let judged = check(&self.builder.finish()?, &self.options)?;
@@ -309,12 +309,12 @@ impl Online {
         Ok(self.analysis(verdict))
     }
 
-    /// Whether the time is over.
+    /// Whether the time limit has expired.
     pub(super) fn is_over(&self) -> bool {
         self.budget.is_over()
     }
 
-    /// How far everything is explained, before the end.
+    /// Returns an unknown verdict with the progress so far.
     pub(super) fn give_up(self) -> Analysis {
         let mut all = Stand::default();
         for lane in &self.lanes {
@@ -354,7 +354,8 @@ impl Online {
         search_limit(&self.options, &self.budget, MEMORY, stand)
     }
 
-    /// What is wrong, from what is held of the key: everything since a moment at which its value was certain.
+    /// Builds a counterexample from the key's retained events, which start at a point where its value was
+    /// known.
     fn counterexample(&self, at: usize) -> Counterexample {
         let (lane, history) = (&self.lanes[at], &self.builder.history);
         let stuck = lane.stuck.expect("it is illegal");
@@ -393,7 +394,7 @@ impl Online {
         })
     }
 
-    /// A violation of which nothing more can be shown from what is held.
+    /// A counterexample without operations, for when the retained events cannot provide any.
     fn bare(&self, at: usize, stuck: OpId) -> Counterexample {
         let operation = self.builder.history.operation(stuck);
         let key = self
@@ -429,14 +430,14 @@ impl Online {
         OpId(u32::try_from(self.held[op.0 as usize].number).unwrap_or(u32::MAX))
     }
 
-    /// How many operations are held, with their places in lists of their keys, and values.
+    /// The numbers of retained operations, log entries and values.
     #[cfg(test)]
     pub(super) fn holds(&self) -> (usize, usize, usize) {
         let moments = self.lanes.iter().map(Lane::len).sum();
         (self.held.len(), moments, self.builder.history.pool.len())
     }
 
-    /// How many moments were gone through at looks beside what passed.
+    /// Number of log entries scanned by looks.
     #[cfg(test)]
     pub(super) fn looked_through(&self) -> usize {
         self.lanes.iter().map(|lane| lane.looked_through).sum()
@@ -463,7 +464,7 @@ impl Sink for Online {
         self.builder.push_event(event, line)?;
         match process {
             Process::Client(_) => self.came(kind),
-            // An instant may be over with it.
+            // This event may end the previous timestamp.
             Process::Nemesis => {
                 self.pass();
                 self.advance();

@@ -28,7 +28,7 @@ fn online_of(header: Header, options: &CheckOptions, model: ModelName) -> Online
     Online::new(Builder::new(header, Form::Ordeal, None), options, model)
 }
 
-/// Hands on an event that must be accepted.
+/// Pushes an event that must be accepted.
 fn push(monitor: &mut Monitor, event: &Event) -> Status {
     monitor.push(event).expect("an event")
 }
@@ -40,7 +40,7 @@ fn plain() -> CheckOptions {
     }
 }
 
-/// What the checker says of these events, when it sees all of them at once.
+/// The offline checker's verdict on these events.
 fn expected(header: &Header, events: &[Event]) -> &'static str {
     let history = History::from_events(header.clone(), events.to_vec()).expect("a history");
     word(&check(&history, &plain()).expect("judged").verdict)
@@ -80,7 +80,7 @@ fn simulation(at: usize, seed: u64, operations: u64) -> Simulation {
     }
 }
 
-/// A monitor that holds so few operations that it forgets all the time.
+/// Options with a window so small that the monitor discards operations constantly.
 fn forgetful(window: u64) -> CheckOptions {
     CheckOptions {
         memory_limit: Some(window * 256),
@@ -113,9 +113,9 @@ fn the_monitor_says_what_the_checker_says() {
         judged += 1;
         illegal += u64::from(word(&found) == "illegal");
         if word(&found) == "unknown" {
-            // Where outcomes are unknown, or a clock is so coarse that processes go on in the instant in which they
-            // completed, so small a window need not suffice; nor where five append at once, in any of 120 orders until
-            // somebody reads. Elsewhere it must.
+            // The window may be too small if outcomes are unknown, if the clock is so coarse that a process
+            // invokes at the timestamp of its last completion, or if five concurrent appends leave 120
+            // possible orders until the next read. In all other cases it must suffice.
             assert!(
                 simulation.unknown > 0.0 || simulation.clock > 1 || simulation.mix.append > 0,
                 "seed {seed}: {simulation:?}"
@@ -137,8 +137,8 @@ fn the_monitor_says_what_the_checker_says() {
     each_is_common(&[judged - unknown], judged, 2);
 }
 
-/// Hands on events until a violation, and holds what is held after each against the window: operations, their places in
-/// the lists of their keys (two each), and values, of which so many are always kept.
+/// Pushes events up to the first violation. After each, asserts that the window bounds the retained
+/// operations, the log entries (two per operation) and the values (beyond a fixed allowance).
 fn within_the_window(online: &mut Online, events: impl Iterator<Item = Event>, window: usize) -> usize {
     let mut count = 0;
     for event in events {
@@ -168,7 +168,7 @@ fn what_has_passed_is_forgotten() {
         processes: 10,
         keys: 20,
         values: Values::Distinct,
-        // Each is a pair of values that nobody writes again.
+        // Each cas adds a pair of values that is never written again.
         mix: Mix {
             get: 1,
             cas: 4,
@@ -181,7 +181,7 @@ fn what_has_passed_is_forgotten() {
     assert_eq!(word(&online.finish().expect("judged").verdict), "legal");
 }
 
-/// Something is always on its way, so that there is never a moment at which the value is certain.
+/// Some operation is always in flight, so the value is never certain.
 #[test]
 fn a_key_without_a_pause_stays_within_the_window() {
     for bug in [Bug::None, Bug::StaleReads(0.0005)] {
@@ -204,8 +204,8 @@ fn a_key_without_a_pause_stays_within_the_window() {
     }
 }
 
-/// What is behind an operation that is open is looked at before that has an answer, again and again. However much is held,
-/// that takes a constant part of the work.
+/// The monitor repeatedly looks ahead past open operations. That must stay a constant fraction of the work,
+/// however much is retained.
 #[test]
 fn looking_ahead_costs_no_more_than_what_comes() {
     for processes in [3, 12, 40] {
@@ -234,7 +234,7 @@ fn looking_ahead_costs_no_more_than_what_comes() {
     }
 }
 
-/// To look for every invocation among what is open would take 10^10 steps.
+/// A linear search of the open operations for each invocation would take 10^10 steps.
 #[test]
 fn very_many_open_writes_complete_in_order() {
     const OPEN: u64 = 100_000;
@@ -256,7 +256,8 @@ fn very_many_open_writes_complete_in_order() {
     assert_eq!(word(&online.finish().expect("judged").verdict), "legal");
 }
 
-/// A write without an answer, behind which everything waits: what is not known of the key is said, and not held.
+/// A write without a response blocks all later events. The key must be reported as unknown instead of filling
+/// memory.
 #[test]
 fn what_waits_for_an_answer_that_never_comes_is_given_up() {
     use EventKind::{Invoke, Ok};
@@ -305,7 +306,7 @@ fn a_late_violation_is_explained_from_the_window() {
     };
     read(1, EventKind::Invoke, Value::Nil);
     read(2, EventKind::Ok, Value::Int(-7));
-    // More may have happened at that time, until something later comes.
+    // More events may share that timestamp until a later one arrives.
     read(3, EventKind::Invoke, Value::Nil);
     let options = CheckOptions {
         memory_limit: Some(256 * 1000),
@@ -356,9 +357,9 @@ fn hundreds_of_open_operations_on_one_key_are_left_to_the_engines() {
     }
 }
 
-/// A legal history in which a write fails across a moment from which the register is followed, a write of unknown
-/// outcome is open from then on, and two ties in one instant have the engines asked: whoever loses sight of the unknown
-/// write accuses the read of it.
+/// A valid history: a failed write spans an anchor, an indeterminate write follows, and two ties at one
+/// timestamp trigger the offline search. Losing the indeterminate write would make the read of its value a
+/// false positive.
 #[test]
 fn a_write_that_failed_hides_none_of_unknown_outcome() {
     use EventKind::{Fail, Info, Invoke, Ok};
@@ -409,7 +410,7 @@ fn a_write_that_failed_hides_none_of_unknown_outcome() {
     assert_eq!(word(&monitor.finish().expect("judged").verdict), "legal");
 }
 
-/// Whether the monitor accuses somebody of these events, and what the checker says of them.
+/// Whether the monitor and the offline checker, respectively, find these events invalid.
 fn accused(header: &Header, events: &[Event], options: &CheckOptions) -> (bool, bool) {
     let history = History::from_events(header.clone(), events.to_vec()).expect("a history");
     let illegal = word(&check(&history, &CheckOptions::default()).expect("judged").verdict) == "illegal";
@@ -421,7 +422,7 @@ fn accused(header: &Header, events: &[Event], options: &CheckOptions) -> (bool, 
     (seen || word(&verdict) == "illegal", illegal)
 }
 
-/// Writes that fail have no part in what happened, wherever they lie.
+/// Failed writes do not affect the verdict, wherever they occur.
 #[test]
 fn writes_that_fail_change_nothing_for_the_monitor() {
     let (mut legal, mut illegal) = (0, 0);
@@ -450,12 +451,12 @@ fn writes_that_fail_change_nothing_for_the_monitor() {
     each_is_common(&[legal, illegal], 60, 10);
 }
 
-/// A clock so coarse that one process does many things within an instant: they come one after the other all the same,
-/// also when those of other keys that came between them have been forgotten.
+/// With a coarse clock, one process runs many operations at one timestamp. They must stay ordered even after
+/// the operations on other keys between them have been discarded.
 #[test]
 fn the_order_within_an_instant_outlives_what_is_forgotten() {
     let (mut legal, mut illegal) = (0, 0);
-    // Once in some hundred histories it matters; this is one of them.
+    // Only one history in several hundred hits this case; this seed does.
     let known = std::iter::once(1_807_713_374_999_798_118);
     for seed in known.chain(seeds(first_seed() ^ 0x71e5, 499)) {
         let simulation = Simulation {
@@ -483,8 +484,8 @@ fn the_order_within_an_instant_outlives_what_is_forgotten() {
     each_is_common(&[legal, illegal], 500, 10);
 }
 
-/// After things that happened at once not all ways are followed, until the value is certain again. A read that nobody
-/// answered must not keep it from being so.
+/// After tied events, the frontier is partial until the value is certain again. A read without a response
+/// must not prevent that.
 #[test]
 fn a_read_without_an_answer_is_no_hindrance() {
     use EventKind::{Info, Invoke, Ok};
@@ -515,7 +516,7 @@ fn a_read_without_an_answer_is_no_hindrance() {
     assert_eq!(found, (true, true));
 }
 
-/// Whoever goes on after a violation, or after an event that was refused, hears the same again.
+/// Pushing after a violation or a rejected event returns the same result again.
 #[test]
 fn what_comes_after_the_end_of_the_question_changes_nothing() {
     use EventKind::{Invoke, Ok};
@@ -527,7 +528,7 @@ fn what_comes_after_the_end_of_the_question_changes_nothing() {
         } else {
             ("set", "get")
         };
-        // A completion that nobody had asked for, in the middle of a history that is fine.
+        // A completion without an invocation, in an otherwise valid history.
         let mut monitor = monitor_of(model, &forgetful(64));
         push(&mut monitor, &event(0, 0, Invoke, put, Value::Int(1)));
         let refused = monitor
@@ -544,7 +545,7 @@ fn what_comes_after_the_end_of_the_question_changes_nothing() {
         let told = monitor.finish().expect_err("it was refused");
         assert_eq!(told.to_string(), refused.to_string());
     }
-    // An invocation that pairs, but that the model does not know.
+    // A well-formed invocation that the model does not support.
     let mut monitor = monitor_of("register", &forgetful(64));
     let refused = monitor
         .push(&event(0, 0, Invoke, "enqueue", Value::Int(1)))
@@ -553,7 +554,7 @@ fn what_comes_after_the_end_of_the_question_changes_nothing() {
         .push(&event(1, 0, Ok, "enqueue", Value::Int(1)))
         .expect_err("no queue");
     assert_eq!(again.to_string(), refused.to_string());
-    // After a violation not even what makes no sense is looked at.
+    // After a violation, even malformed events are ignored.
     let mut monitor = monitor_of("register", &forgetful(64));
     push(&mut monitor, &event(0, 0, Invoke, "get", Value::Nil));
     push(&mut monitor, &event(1, 0, Ok, "get", Value::Int(1)));
@@ -566,7 +567,7 @@ fn what_comes_after_the_end_of_the_question_changes_nothing() {
     assert_eq!(word(&monitor.finish().expect("judged").verdict), "illegal");
 }
 
-/// Every append makes a longer text, and each of them is forgotten when the next has come.
+/// Every append creates a longer string, and the earlier ones must be discarded.
 #[test]
 fn texts_that_grow_take_no_more_than_they_may() {
     const LIMIT: u64 = 256 << 10;

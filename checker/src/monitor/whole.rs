@@ -13,30 +13,33 @@ use crate::verdict::{
     Verdict, Violations,
 };
 
-/// A history that is held whole, and judged as far as it has come now and then.
+/// A history that is kept whole and rechecked periodically.
 ///
-/// A look judges what there is as if it ended there, with everything that is open of unknown outcome. Nobody is accused
-/// whom a later event clears:
-/// - models with a state (lock, set, queue, counter, multi-register): an order that explains the whole, cut behind the
-///   last operation that has completed by now, explains what there is by now. What is in it began by now;
-/// - list-append, rw-register: the same of a serial order that keeps to time. Weaker models allow orders in which a
-///   value is read before its write was asked for, so nothing is looked at where only they are asked for;
-/// - bank, long-fork, watch, monotonic: whatever is held against a history is held against a few operations that have
-///   completed, beside writes that nobody had asked for by then. More operations make no less of it. That there is too
-///   little evidence is no violation, and only the end decides it.
+/// A periodic check, or look, treats the history as ending now, with all open operations indeterminate. No
+/// later event can undo a violation that it finds:
+/// - Models with a state (lock, set, queue, counter, multi-register): take a linearization of the whole
+///   history and cut it after the last operation completed so far. All its operations have been invoked, so
+///   it linearizes the current prefix.
+/// - list-append, rw-register: the same holds for a serial order that respects real time. Weaker consistency
+///   models allow a value to be read before its write is invoked, so there are no looks if only those are
+///   requested.
+/// - bank, long-fork, watch, monotonic: every anomaly rests on a few completed operations and on writes not
+///   having been invoked by then, which more operations cannot change. Too little evidence is not a
+///   violation, and is decided only at the end.
 ///
-/// All that needs invocations that say what they write: where an open one leaves that to its completion, the look waits.
+/// This requires invocations to state what they write. While an open one leaves that to its completion, looks
+/// are skipped.
 #[derive(Debug)]
 pub(super) struct Whole {
     pub(super) builder: Builder,
-    /// How to look; nothing where nobody looks before the end.
+    /// Settings for looks; `None` if the history is checked only at the end.
     look: Option<Look>,
     turns: Turns,
-    /// The index after the last event that was looked at.
+    /// The index after the last event that a look covered.
     looked_at: u64,
-    /// How many bytes the history may take; nothing is taken beyond that.
+    /// Memory limit for the history, in bytes. Events beyond it are dropped.
     room: u64,
-    /// The latest instant that was over at a look that came to an end and found nothing.
+    /// The latest finished timestamp at a look that ran to completion and found no violation.
     fine_until: Option<Nanos>,
     /// What a look has found.
     found: Option<Analysis>,
@@ -46,33 +49,32 @@ pub(super) struct Whole {
 struct Look {
     model: ModelName,
     options: CheckOptions,
-    /// So many events must be new.
+    /// Number of new events that triggers a look.
     fresh: u64,
 }
 
-/// When somebody may look, and for how long: all looks together take a small part of the time, however much there is to
-/// look at.
+/// Schedules looks so that together they take a small fraction of the time, however long the history is.
 #[derive(Debug)]
 struct Turns {
     begun: Instant,
-    /// When the last look is paid for.
+    /// The earliest time of the next look.
     rested: Instant,
-    /// A look may take this part of the time since the beginning, and after it there is none for so many times as long as
-    /// it took; 0 sets no limit.
+    /// A look may take `1 / part` of the elapsed time, and is followed by a pause `part` times as long as it
+    /// took. 0 means no limit.
     part: u32,
 }
 
-/// For fewer new events nobody looks by himself.
+/// Minimum number of new events for an automatic look.
 const FRESH: u64 = 200;
-/// Looks take at most about such a part of the time.
+/// Looks take at most about `1 / PART` of the time.
 const PART: u32 = 10;
-/// A look that takes longer is given up, however long the history goes on already: whoever pushes events waits for it.
+/// Time limit of one look, which blocks the caller that pushes events.
 const LONGEST: Duration = Duration::from_secs(5);
-/// A look that holds more is given up: there is a cluster beside it that must not starve.
+/// Memory limit of one look, in bytes, so that it does not starve a cluster on the same machine.
 const MEMORY: u64 = 512 << 20;
 
 impl Whole {
-    /// Where no model is named there are no looks: which one the functions suggest may change with the next event.
+    /// There are no looks without a named model, because the inferred model may change with the next event.
     pub(super) fn new(builder: Builder, options: &CheckOptions, model: Option<ModelName>) -> Whole {
         let strict = ConsistencyModel::StrictSerializable;
         let asked = &options.transactions.consistency_models;
@@ -104,7 +106,7 @@ impl Whole {
         }
     }
 
-    /// Looks at every event from now on, for as long as it takes.
+    /// From now on, looks after every event, without a time limit.
     #[cfg(test)]
     pub(super) fn look_always(&mut self) {
         if let Some(look) = &mut self.look {
@@ -130,12 +132,12 @@ impl Whole {
         })
     }
 
-    /// Up to when nothing is wrong, as far as was looked.
+    /// The time up to which looks found the history valid.
     pub(super) fn fine_until(&self) -> Option<Nanos> {
         self.fine_until
     }
 
-    /// Whether the history takes all the room that there is, so that its end will not be known.
+    /// Whether the history exceeds its memory limit, so that further events are dropped.
     fn is_full(&self) -> bool {
         self.builder.bytes() > self.room
     }
@@ -152,7 +154,7 @@ impl Whole {
         Ok(())
     }
 
-    /// Judges what there is, if anything is new and it is time to.
+    /// Checks the history so far, if there are new events and a look is due.
     pub(super) fn look(&mut self) {
         let (next, now) = (self.builder.next_index(), Instant::now());
         let Some(look) = &self.look else { return };
@@ -172,11 +174,11 @@ impl Whole {
             time_limit: Some(allowed),
             ..look.options.clone()
         };
-        // What the model refuses is told at the end, with its place.
+        // Errors from the model are reported at the end, with their location.
         if let Ok(analysis) = check(history, &options) {
             match analysis.verdict {
                 Verdict::Illegal(_) => self.found = Some(analysis),
-                // That there is too little yet is no violation.
+                // Too little evidence so far is not a violation.
                 Verdict::Linearizable(_) | Verdict::Unknown(Limit::NoEvidence { .. }) => {
                     self.fine_until = self.builder.over_until();
                 }
@@ -186,9 +188,9 @@ impl Whole {
         self.turns.took(now, Instant::now());
     }
 
-    /// The verdict on everything. A limit may end the check before it comes to what a look has found.
+    /// Returns the final verdict. If a limit stops the check, falls back to the violation that a look found.
     pub(super) fn finish(self, options: &CheckOptions) -> Result<Analysis, CheckError> {
-        // Who reads ends at the first violation.
+        // Reading stops at the first violation.
         let streamed = self.found.is_some();
         let noticed = self.noticed();
         if self.is_full() {
@@ -200,7 +202,7 @@ impl Whole {
         Ok(or_noticed(Analysis { streamed, ..judged }, noticed))
     }
 
-    /// Unknown, for something ran out before anything was explained for certain.
+    /// Returns an unknown verdict for a limit that was reached before anything was proved.
     pub(super) fn give_up(
         self,
         options: &CheckOptions,
@@ -231,7 +233,7 @@ impl Whole {
     }
 }
 
-/// Takes events that nobody looks at before the end, until there is no room for more.
+/// A sink that collects events without looks, until the memory limit is reached.
 pub(super) struct Unwatched<'w>(pub(super) &'w mut Whole);
 
 impl Sink for Unwatched<'_> {
@@ -265,7 +267,7 @@ impl Turns {
         }
     }
 
-    /// How long a look may take that begins now; nothing if it is too early for one.
+    /// The time allowed for a look that starts now, or `None` if it is too early.
     fn allow(&self, now: Instant) -> Option<Duration> {
         match self.part {
             0 => Some(Duration::MAX),
@@ -274,13 +276,13 @@ impl Turns {
         }
     }
 
-    /// A look took from then until now, perhaps longer than it was allowed.
+    /// Records a look that ran from `from` to `now`, possibly over its allowance.
     fn took(&mut self, from: Instant, now: Instant) {
         self.rested = now + (now - from) * self.part;
     }
 }
 
-/// Whether an operation may turn out, when it completes, to have written what its invocation does not say.
+/// Whether the operation's completion may reveal writes that its invocation does not state.
 fn is_told_later(operation: Operation<'_>, model: ModelName) -> bool {
     if !matches!(
         model,
@@ -302,12 +304,12 @@ fn is_told_later(operation: Operation<'_>, model: ModelName) -> bool {
 mod tests {
     use super::*;
 
-    /// The longer a history is the longer a look takes, and nobody waits for looks more than a small part of the time.
+    /// Looks get slower as the history grows, but must still take only a small fraction of the time.
     #[test]
     fn looks_take_a_small_part_of_the_time_whatever_they_cost() {
-        /// What a look takes after so many seconds, if nobody ends it.
+        /// The duration of an uninterrupted look, as a function of the elapsed seconds.
         type Cost = fn(f64) -> f64;
-        // And how far it goes on when it should have ended.
+        // Each cost is paired with the factor by which a look overruns its allowance.
         let costs: [(Cost, f64); 4] = [
             (|_| 0.001, 1.0),
             (|seconds| seconds / 200.0, 1.0),

@@ -13,20 +13,20 @@ use crate::verdict::{Asked, CheckOptions, ModelName};
 /// Why a file holds no claim.
 #[derive(Debug, thiserror::Error)]
 pub enum ClaimError {
-    /// It is no JSON.
+    /// The file is not valid JSON.
     #[error("invalid JSON: {0}")]
     NoJson(#[from] serde_json::Error),
-    /// It holds several results, and which of them are of this history is not told.
+    /// The file holds several results, and it is unclear which belong to this history.
     #[error(
         "the file has results for several histories, and {found} of them name {file}; extract the line to verify"
     )]
     Several {
-        /// How many name it.
+        /// Number of results that name the history.
         found: usize,
-        /// What the history is called.
+        /// The history's file name.
         file: String,
     },
-    /// Something that results have is missing.
+    /// A required field is missing or invalid.
     #[error("not the results of a check: {0}")]
     NoResults(&'static str),
 }
@@ -35,13 +35,13 @@ pub enum ClaimError {
 #[derive(Debug)]
 pub(super) struct Claim {
     pub(super) said: Said,
-    /// What it answers. Results of older versions do not say.
+    /// The property that was checked. Results of older versions omit it.
     pub(super) question: Option<Asked>,
-    /// Whether less than the whole history was judged.
+    /// Whether only part of the history was checked.
     pub(super) streamed: bool,
     /// The keys of all violations, where more than the first was asked for.
     pub(super) illegal_keys: Vec<Json>,
-    /// What transactions were to satisfy. Results of older versions say it only in full.
+    /// The consistency models required of transactions. Older versions record them only in full results.
     pub(super) consistency_models: Option<Json>,
     model: Option<Json>,
     init: Option<Json>,
@@ -49,21 +49,21 @@ pub(super) struct Claim {
     subhistories: Option<Json>,
 }
 
-/// The verdict with what is to prove it.
+/// The verdict and its evidence.
 #[derive(Debug)]
 pub(super) enum Said {
     Legal(Json),
     Illegal(Json),
     Unknown,
-    /// The answer to a question of which this version knows no proof.
+    /// The result for a property that this version cannot verify.
     Other(Json),
-    /// What `check --json` says of transactions: all of it.
+    /// The complete `check --json` output for transactions.
     Anomalies(Json),
 }
 
 impl Claim {
-    /// Reads results as `check --json` writes them, or as a run does, which has them under `analysis`. Of several those
-    /// that name this file.
+    /// Parses results written by `check --json`, or by a run, which nests them under `analysis`. If there are
+    /// several, picks the one that names `file`.
     pub(super) fn read(text: &str, file: Option<&str>) -> Result<Claim, ClaimError> {
         let documents = serde_json::Deserializer::from_str(text).into_iter::<Json>();
         let whole = of_file(documents.collect::<Result<Vec<Json>, _>>()?, file)?;
@@ -115,7 +115,7 @@ impl Claim {
         })
     }
 
-    /// What it says of the history as a whole that is not so.
+    /// Returns a fault if the claim's model, question or operation count does not match the history.
     pub(super) fn contradicts(&self, history: &History, model: ModelName) -> Option<Fault> {
         let told = self.model.as_ref().and_then(Json::as_str);
         if told != Some(model.as_str()) {
@@ -157,7 +157,7 @@ impl Claim {
         }
     }
 
-    /// What it says of how it was judged, which must be how it is judged now.
+    /// Checks that the claim's initial value and number of subhistories match those used for verification.
     pub(super) fn judged_as(&self, init: &Value, subhistories: usize) -> Result<(), Fault> {
         let told = self.init.as_ref().unwrap_or(&Json::Null);
         if !same(told, &init.to_json()) {
@@ -175,13 +175,14 @@ impl Claim {
         Ok(())
     }
 
-    /// Whether it says how it was judged: what `check --json` tells of transactions does not.
+    /// Whether the claim records an initial value. `check --json` omits it for transactions.
     pub(super) fn tells_init(&self) -> bool {
         self.init.is_some()
     }
 }
 
-/// The results of one file: all there are, or of several those that name it, by its path or at least by its name.
+/// Selects the results for `file`: the only document, or else the one that matches its path or, failing that,
+/// its name.
 fn of_file(mut documents: Vec<Json>, file: Option<&str>) -> Result<Json, ClaimError> {
     if documents.len() > 1 {
         let name = |path: &str| Path::new(path).file_name().map(ToOwned::to_owned);
@@ -203,17 +204,17 @@ fn of_file(mut documents: Vec<Json>, file: Option<&str>) -> Result<Json, ClaimEr
     documents.pop().ok_or(ClaimError::NoResults("the file is empty"))
 }
 
-/// Whether two pieces of JSON are one value of a history.
+/// Whether two JSON values represent the same history value.
 pub(super) fn same(told: &Json, truth: &Json) -> bool {
     told == truth || Value::from(told.clone()) == Value::from(as_read(truth))
 }
 
-/// A value as whoever reads results finds it: fractions may change their last digit on the way.
+/// Round-trips a value through JSON text, which may change the last digit of a float.
 pub(super) fn as_read(truth: &Json) -> Json {
     serde_json::from_str(&truth.to_string()).unwrap_or_default()
 }
 
-/// The subhistories by their keys, as results name them.
+/// Maps each key, as written in results, to the index of its subhistory.
 pub(super) fn numbers(history: &History, subhistories: &Subhistories) -> FxHashMap<Option<String>, usize> {
     let key = |at: usize| subhistories.key(at).present().map(|key| history.pool.value(key));
     let name = |key: Value| as_read(&key.to_json()).to_string();

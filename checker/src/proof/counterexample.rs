@@ -13,33 +13,34 @@ use crate::model::{Domain, Observed};
 use crate::reference::{Ruling, judge, refutes};
 use crate::verdict::{Asked, Counterexample};
 
-/// Steps of the model that one question to the judge may take.
+/// Step budget of one reference search.
 const STEPS: u64 = 2_000_000;
-/// The same where a cycle proves it already, or for what is not needed to prove it.
+/// Step budget when a cycle already proves the violation, or when the proof does not depend on the search.
 const FEW_STEPS: u64 = 100_000;
 /// A key or a counterexample of more operations than this is not searched.
 const MOST_JUDGED: usize = 5000;
-/// Minimality takes one search for each operation. After more moments of a collection than the first number, it is
-/// verified only for so many operations.
+/// Minimality takes one search per operation. For a collection with more than `LONG_COLLECTION` events, it is
+/// verified only if the counterexample has at most `MOST_RELAXED` operations.
 const LONG_COLLECTION: usize = 500;
 const MOST_RELAXED: usize = 4;
 
-/// A check that was not asked for operations, or that had forgotten most of them, names none.
+/// A counterexample has no operations if none were requested or the checker had discarded most of them.
 pub(super) const UNTOLD: &str = "the counterexample names no operations, so there is nothing to check";
 
-/// Words a counterexample from its operations and whether they are minimal. Only a note depends on it.
+/// Describes a counterexample, given its operations and whether they are minimal. Only a note depends on it.
 pub(super) type Describe<'a> = &'a dyn Fn(&Moments<'_>, &[OpId], bool) -> Counterexample;
 
 /// The operations that a counterexample names, looked up in the history.
 #[derive(Default)]
 pub(super) struct Listed {
-    /// Those that contradict each other.
+    /// The operations that contradict each other.
     pub(super) needed: Vec<OpId>,
-    /// Those listed beside them, which prove nothing.
+    /// Operations listed for context, which prove nothing.
     weakened: Vec<OpId>,
 }
 
-/// Checks that the operations are those of the history and that they are illegal, and what else is called illegal.
+/// Checks that the operations match the history and are not linearizable, and checks the other keys reported
+/// as invalid.
 pub(super) fn verify<D: Domain>(
     found: &Json,
     illegal_keys: &[Json],
@@ -73,7 +74,7 @@ pub(super) fn verify<D: Domain>(
     }
 }
 
-/// Whether no operations are named, and that is all there is to it.
+/// Whether the counterexample lists no operations and does not claim to be minimal.
 pub(super) fn is_untold(found: &Json) -> bool {
     found["operations"].as_array().is_some_and(Vec::is_empty) && found["minimal"] == false
 }
@@ -146,7 +147,7 @@ fn examine<D: Domain>(
     })
 }
 
-/// Judges every key that is called illegal beside that of the counterexample; notes of how many it was not decided.
+/// Checks the other keys reported as invalid. Returns a note with the number left undecided, if any.
 fn check_keys<D: Domain>(
     illegal_keys: &[Json],
     found: &Json,
@@ -229,7 +230,7 @@ pub(super) fn listed<D: Domain>(found: &Json, history: &History, domain: &D) -> 
     Ok(listed)
 }
 
-/// The subhistory that all of the operations are of.
+/// The subhistory that contains all the listed operations.
 fn subhistory(listed: &Listed, history: &History, subhistories: &Subhistories) -> Result<usize, Fault> {
     let of = |op: OpId| {
         let key = history.operation(op).key_word();
@@ -244,7 +245,7 @@ fn subhistory(listed: &Listed, history: &History, subhistories: &Subhistories) -
     Ok(at)
 }
 
-/// Checks where the violation is said to end, which is where the last of the operations completed; returns that one.
+/// Checks that the reported prefix ends at the last completion among `needed`, and returns that operation.
 pub(super) fn check_ending(found: &Json, history: &History, needed: &[OpId]) -> Result<OpId, Fault> {
     let last = needed
         .iter()
@@ -265,8 +266,8 @@ pub(super) fn check_ending(found: &Json, history: &History, needed: &[OpId]) -> 
     Ok(last.id())
 }
 
-/// Checks that every operation is needed, if that is claimed; notes of how many it could not be decided. `explained`
-/// says whether an order explains some operations.
+/// Checks that every operation is needed, if minimality is claimed. Returns a note with the number left
+/// undecided, if any. `explained` reports whether a set of operations has a valid order.
 pub(super) fn check_minimal(
     found: &Json,
     history: &History,
@@ -292,7 +293,7 @@ pub(super) fn check_minimal(
     Ok((open > 0).then(|| format!("minimality could not be verified for {open} of the operations")))
 }
 
-/// Compares what is said of an operation with the history.
+/// Compares an operation in the results with the history.
 pub(super) fn compare(
     said: &Json,
     operation: Operation<'_>,
@@ -321,7 +322,7 @@ pub(super) fn compare(
     Ok(())
 }
 
-/// Checks a field that says something of the history.
+/// Checks that a field of the counterexample equals `truth`.
 pub(super) fn check_field(found: &Json, field: &str, truth: &Json) -> Result<(), Fault> {
     let told = &found[field];
     match same(told, truth) {
@@ -333,9 +334,9 @@ pub(super) fn check_field(found: &Json, field: &str, truth: &Json) -> Result<(),
     }
 }
 
-/// Compares the rest with what these operations are told as here. The key and the initial value must be the same; all
-/// else is for people, and other versions may choose other words. They prove nothing, so whoever reads them is told what
-/// this version says.
+/// Compares the remaining fields with this version's description of the operations. The key and the initial
+/// value must match. The other fields are for human readers, prove nothing and may vary between versions, so
+/// a difference only yields a note with this version's wording.
 fn check_telling<D: Domain>(
     found: &Json,
     history: &History,
@@ -350,7 +351,7 @@ fn check_telling<D: Domain>(
     let minimal = found["minimal"] == true;
     let told = describe(moments, needed, minimal);
     let truth = serde_json::to_value(&told).expect("a counterexample is JSON");
-    // What the results have and this version does not say is another word, too.
+    // A field that only the results have also counts as a difference.
     let objects = [&truth, found].into_iter().filter_map(Json::as_object);
     let names: BTreeSet<&String> = objects.flat_map(|object| object.keys()).collect();
     let others: Vec<&str> = names

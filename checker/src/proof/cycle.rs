@@ -1,9 +1,9 @@
 //! Verifies a cycle of operations, edge by edge, against the history.
 //!
-//! The rules are those by which cycles are found, written a second time and without thrift: which operation must
-//! come before which, as a table, round by round, until the table holds a cycle. Every edge that is claimed must
-//! be in the table by then. No rule asks for more than was known in the round before, which had no cycle, so that
-//! nothing is concluded from a contradiction.
+//! This is a second, unoptimized implementation of the rules that find cycles. It builds a table of which
+//! operation must precede which, in rounds, until the table contains a cycle. Every claimed edge must be in
+//! the table by then. Each rule uses only the previous round's table, which is acyclic, so nothing is derived
+//! from a contradiction.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value as Json;
@@ -15,10 +15,10 @@ use crate::model::{Domain, Effect, Model, appended};
 /// Which operation must come before which.
 type Table = Vec<Vec<bool>>;
 
-/// Among more operations than this no cycle is told, and the table would take too long.
+/// Maximum number of operations. The checker reports no cycle for more, and the table would take too long.
 const MOST: usize = 256;
 
-/// Checks the edges, if there are any; says whether there are.
+/// Checks the cycle's edges. Returns whether there are any.
 pub(super) fn check<D: Domain>(
     cycle: &Json,
     history: &History,
@@ -79,13 +79,13 @@ struct Node {
     process: u64,
     effect: Effect,
     invoked: u32,
-    /// When it was over, as far as the core knows.
+    /// Position of its completion, if the counterexample includes that.
     over: Option<u32>,
 }
 
 struct Facts {
     nodes: Vec<Node>,
-    /// How often each value may have been written, the beginning counted, and by whom last.
+    /// For each value, how often it may have been written (counting the initial value) and its last writer.
     written: FxHashMap<Value, (usize, Option<OpId>)>,
     adds: bool,
     grows: bool,
@@ -126,7 +126,7 @@ impl Facts {
             }
         };
         facts.nodes.extend(core.iter().map(|&op| node(op, true)));
-        // Whoever alone wrote what was seen has certainly done so.
+        // The only possible writer of an observed value certainly took effect.
         let mut at = 0;
         while at < facts.nodes.len() {
             let source = facts.nodes[at]
@@ -144,7 +144,7 @@ impl Facts {
         facts
     }
 
-    /// Who wrote a value that was there only once: nobody, if it was there from the beginning.
+    /// The writer of a value that was written only once; `Some(None)` for the initial value.
     fn source(&self, value: &Value) -> Option<Option<OpId>> {
         match self.written.get(value) {
             Some(&(1, by)) if !self.adds => Some(by),
@@ -152,7 +152,7 @@ impl Facts {
         }
     }
 
-    /// Everything that must come before something else, when the first contradiction shows.
+    /// Derives precedence constraints up to the first cycle or a fixed point.
     fn orders(&self) -> Table {
         let count = self.nodes.len();
         let mut table: Table = (0..count)
@@ -169,7 +169,7 @@ impl Facts {
             }
             let mut next = table.clone();
             for (member, node) in self.nodes.iter().enumerate() {
-                // Every value that is known to have been there once and without a break.
+                // Consider each value that the register held for a single, unbroken interval.
                 let saw = node.effect.saw.as_ref();
                 let Some((value, source)) = saw.and_then(|saw| Some((saw, self.source(saw)?))) else {
                     continue;
@@ -194,7 +194,7 @@ impl Facts {
         }
     }
 
-    /// Whether one comes before the other by what the history says at once.
+    /// Whether `from` precedes `to` directly by the history, without inference.
     fn plainly(&self, from: usize, to: usize) -> bool {
         let (a, b) = (&self.nodes[from], &self.nodes[to]);
         let in_time = a.over.is_some_and(|over| over < b.invoked);
@@ -211,7 +211,7 @@ impl Facts {
         in_time || in_process || source || taken || growing
     }
 
-    /// Whether an operation cannot happen while a value is there and leave it.
+    /// Whether the operation rules out that the register holds `value` both before and after it.
     fn excludes(&self, at: usize, value: &Value) -> bool {
         let Effect {
             saw, missed, made, ..
@@ -220,7 +220,7 @@ impl Facts {
     }
 }
 
-/// Whether what the first saw lacks what the second added, or cannot have come of what the second saw.
+/// Whether what `a` saw lacks what `b` added, or cannot be an extension of what `b` saw.
 fn grown(a: &Effect, b: &Effect) -> bool {
     let Some(saw) = &a.saw else { return false };
     let text = |value: &Value| {
@@ -238,7 +238,7 @@ fn grown(a: &Effect, b: &Effect) -> bool {
         }
         (saw, None, Some(other)) if saw == other => false,
         (Value::Str(saw), None, Some(other)) => !saw.starts_with(&text(other)),
-        // Appending makes texts: it never leads to anything else.
+        // An append always produces a string.
         (_, None, Some(_)) => true,
         (_, None, None) => false,
     }

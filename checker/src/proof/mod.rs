@@ -30,26 +30,27 @@ use outcome::UNKNOWN;
 pub use claim::ClaimError;
 pub use outcome::{Fault, Proof};
 
-/// Why a proof could not be looked at.
+/// Why a proof could not be examined.
 #[derive(Debug, thiserror::Error)]
 pub enum ProofError {
     /// The results hold no claim that can be checked.
     #[error(transparent)]
     Claim(#[from] ClaimError),
-    /// The history cannot be judged by the model that the options, or the history itself, name.
+    /// The history cannot be checked with the model named by the options or its header.
     #[error(transparent)]
     History(#[from] CheckError),
 }
 
-/// Checks what a results file claims of a history.
+/// Verifies a results file against a history.
 ///
-/// `results` is the text of a file as `checker check --json` or a run writes it; of several histories, the results that
-/// name this one's file count. The options decide what the history leaves unsaid (model, initial value, failed cas) and
-/// must be those of the check; what the results say of themselves is compared with that, never believed. Where the
-/// options name no consistency models of transactions, those count that the results name.
+/// `results` is the text of a file written by `checker check --json` or by a run. If it covers several
+/// histories, the entry that names this history's file is used. `options` supply what the history leaves open
+/// (model, initial value, failed cas) and must be those of the original check; the settings recorded in the
+/// results are compared with them, not trusted. If `options` name no consistency models for transactions,
+/// those in the results are used.
 ///
 /// # Errors
-/// [`ProofError`] if the results are none, or the history cannot be judged so.
+/// [`ProofError`] if `results` cannot be parsed, or the history cannot be checked with these options.
 pub fn verify(results: &str, history: &History, options: &CheckOptions) -> Result<Proof, ProofError> {
     let claim = Claim::read(results, history.file())?;
     if let Said::Other(question) = &claim.said {
@@ -72,7 +73,7 @@ pub fn verify(results: &str, history: &History, options: &CheckOptions) -> Resul
     })
 }
 
-/// Checks what is claimed of single operations.
+/// Verifies a claim about a non-transactional history.
 fn of_operations(
     claim: &Claim,
     history: &History,
@@ -90,7 +91,8 @@ fn of_operations(
         with_domain(history, &by, question).map_err(|problem| CheckError::Init { model, problem })?
     };
     let proof = answers(claim.question.unwrap_or(Asked::Linearizable))?;
-    // Results of older versions do not say what was asked: what is wrong of the one may hold of the other.
+    // Older results do not record the property. A wrong proof of linearizability may be a correct one of
+    // sequential consistency.
     let is_other = claim.question.is_none()
         && matches!(proof, Proof::Wrong(_))
         && matches!(answers(Asked::Sequential)?, Proof::Holds { .. });
@@ -102,7 +104,7 @@ fn of_operations(
 
 struct Question<'a> {
     claim: &'a Claim,
-    /// What the claim is held to answer.
+    /// The property that the claim is verified against.
     asked: Asked,
     history: &'a History,
 }
@@ -133,7 +135,7 @@ impl Question<'_> {
             .refuse_other_values(domain.name())
             .map_err(CheckError::from)?;
         let subhistories = Subhistories::of(history, whole);
-        // Who was stopped on the way may not have known yet.
+        // A check that stopped early may not have known these values yet.
         let fits = claim.judged_as(&domain.init_value(), subhistories.len());
         if let Err(fault) = fits
             && !matches!(claim.said, Said::Unknown)
@@ -183,7 +185,7 @@ mod tests {
     use crate::model::fragile;
     use crate::verdict::Explain;
 
-    /// What a check by the plain counter says of a history, looked at by a model that fails.
+    /// Checks a history with the plain counter, then verifies the results with a model that fails.
     fn looked_at(operations: &[(&str, &'static str, i64, i64)], explain: Explain) -> Proof {
         let history = fragile::history(operations);
         let options = CheckOptions {

@@ -5,37 +5,37 @@ use std::fmt;
 use crate::history::{History, OpId};
 use crate::verdict::Asked;
 
-/// What became of a proof.
+/// The result of verifying a proof.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Proof {
-    /// It proves what it claims; with what a person should know about that.
+    /// The proof is correct.
     Holds {
-        /// Which question it answers.
+        /// The property that was verified.
         question: Asked,
-        /// What was shown: that the history is legal, or illegal, and in what sense.
+        /// What was proved: that the history is valid or invalid, and in what sense.
         shown: String,
-        /// What could not be decided on the way, and does not matter to what was shown.
+        /// Details that were left undecided and do not affect the proof.
         notes: Vec<String>,
     },
-    /// It does not, and this is why.
+    /// The proof is wrong, for this reason.
     Wrong(Fault),
-    /// It cannot be told.
+    /// The proof could be neither confirmed nor refuted, for this reason.
     Undecided(String),
 }
 
 /// What is wrong with a proof.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// Where in the results: `counterexample.operations[2].output`.
+    /// The path in the results, such as `counterexample.operations[2].output`.
     pub place: String,
-    /// The line of the history that says otherwise, if one does.
+    /// The line of the history that contradicts the proof, if any.
     pub line: Option<u64>,
     /// What is wrong.
     pub problem: String,
 }
 
 impl Proof {
-    /// The exit code: 0 if it holds, 1 if it is wrong, 2 if it cannot be told.
+    /// The exit code: 0 if the proof holds, 1 if it is wrong, 2 if it is undecided.
     pub fn exit_code(&self) -> u8 {
         match self {
             Proof::Holds { .. } => 0,
@@ -54,7 +54,7 @@ impl Fault {
         }
     }
 
-    /// One that a line of the history shows.
+    /// Creates a fault that points to the history line of `op`.
     pub(super) fn at(
         history: &History,
         op: OpId,

@@ -1,8 +1,10 @@
 //! Verifies a witness or counterexample for sequential consistency.
 //!
-//! The operations of a no must be illegal even if everything else that the processes did happened at its place or not at
-//! all; what got no answer may happen later, too, for no process waits for it. That is searched as plainly as can be, with nothing but the model: how far each process is, and what every key
-//! holds. Writes that cannot matter are left out first, or there would be more orders than anybody could try.
+//! A counterexample's operations must have no valid order even if every other operation may either take
+//! effect at its place in process order or be skipped. An operation without a response may also take effect
+//! later, because its process does not wait for it. The search is deliberately simple and uses only the
+//! model: a configuration is the position of each process and the state of each key. Irrelevant writes are
+//! removed first, or there would be too many orders to try.
 
 use std::rc::Rc;
 
@@ -18,12 +20,13 @@ use crate::model::{Domain, Effect, Invocation, Model, Observed};
 use crate::reference::replay_processes;
 use crate::verdict::Asked;
 
-/// Steps of the model that one question may take.
+/// Step budget of one search.
 const STEPS: usize = 200_000;
-/// About how many bytes the configurations may take that these lead to.
+/// Approximate memory limit for the configurations of one search, in bytes.
 const BYTES: usize = 1 << 27;
 
-/// Checks that the one order is of all operations, keeps each process's own and explains everything.
+/// Checks that the witness is a single order of all operations that respects process order and replays
+/// correctly.
 pub(super) fn verify_witness<D: Domain>(told: &Json, history: &History, domain: &D) -> Proof {
     let order = match told["orders"].as_array().map(Vec::as_slice) {
         Some([]) => return Proof::Undecided(witness::UNTOLD.to_owned()),
@@ -48,7 +51,7 @@ pub(super) fn verify_witness<D: Domain>(told: &Json, history: &History, domain: 
     }
 }
 
-/// Checks that the operations are those of the history, and that no order which keeps each process's own explains them.
+/// Checks that the operations match the history and have no valid order that respects process order.
 pub(super) fn verify_counterexample<D: Domain>(found: &Json, history: &History, domain: &D) -> Proof {
     examine(found, history, domain).unwrap_or_else(Proof::from)
 }
@@ -74,7 +77,7 @@ fn examine<D: Domain>(found: &Json, history: &History, domain: &D) -> Result<Pro
     check_ending(found, history, &needed)?;
     check_field(found, "init", &domain.init_value().to_json())?;
     check_field(found, "key", &Json::Null)?;
-    // None is told of these, and nothing here could check one.
+    // These counterexamples never have a cycle, and this module could not verify one.
     check_field(found, "cycle", &Json::Null)?;
     Ok(Proof::Holds {
         question: Asked::Sequential,
@@ -87,31 +90,32 @@ fn examine<D: Domain>(found: &Json, history: &History, domain: &D) -> Result<Pro
     })
 }
 
-/// What one process did, as far as it matters.
+/// An operation, reduced to what the search needs.
 struct Piece {
     call: Invocation,
     key: usize,
-    /// Whether it must have taken effect: it may be passed over otherwise.
+    /// Whether it must take effect. Otherwise it may be skipped.
     must: bool,
-    /// Whether it got no answer, so that its process did not wait for it.
+    /// Whether it got no response, so that its process did not wait for it.
     unanswered: bool,
 }
 
-/// What every process did, in its order. What got no answer is a process of its own.
+/// The operations of each process, in order. An operation without a response forms a process of its own.
 #[derive(Default)]
 struct Programs {
     processes: Vec<Vec<Piece>>,
-    /// By process: it begins after so many operations of another, or at once, after none of its own.
+    /// For each process, `(other, count)`: it starts after `count` operations of `other`. `(itself, 0)`
+    /// starts at once.
     after: Vec<(usize, usize)>,
     keys: usize,
 }
 
 impl Programs {
-    /// The needed operations, with those of the same keys that may have happened beside them and matter.
+    /// Collects the needed operations and the optional ones on the same keys that can affect them.
     fn of<D: Domain>(history: &History, domain: &D, needed: &[OpId]) -> Programs {
         let needed: FxHashSet<OpId> = needed.iter().copied().collect();
         let touched = needed.iter().map(|&op| history.operation(op).key_word());
-        // What is done to other keys changes nothing for these.
+        // Operations on other keys cannot affect these.
         let keys: FxHashMap<Word, usize> = touched
             .collect::<FxHashSet<Word>>()
             .into_iter()
@@ -121,7 +125,7 @@ impl Programs {
             let must = needed.contains(&operation.id());
             let complete = must && operation.record().completed != NEVER;
             let call = domain.call(operation, complete).ok().flatten()?;
-            // What may not have happened and changes nothing plays no part.
+            // An optional read-only operation is irrelevant.
             if call.result == Observed::Unknown && domain.rules().only_observes(&call) {
                 return None;
             }
@@ -170,7 +174,7 @@ impl Programs {
         programs
     }
 
-    /// Whether an order explains everything that must have taken effect; nothing if there are too many to try.
+    /// Whether a valid order includes every required operation; `None` if there are too many orders to try.
     fn have_order<D: Domain>(&self, domain: &D) -> Option<bool> {
         let rules = domain.rules();
         let begin = Rc::new((vec![0; self.processes.len()], vec![rules.init(); self.keys]));
@@ -221,12 +225,12 @@ impl Programs {
     }
 }
 
-/// The values of a register that can matter to what must have taken effect: those that it saw, and those that a cas
-/// replaced by one of them. Between two that matter others may come and go unseen, so that leaving out who wrote them
-/// leaves an order as good as it was.
+/// The register values that can affect the required operations: those they observed and, transitively, those
+/// that a cas replaced with one of them. Other values are never observed, so removing their writes keeps an
+/// order valid.
 ///
-/// Nothing if all may matter: where something is no register, was added to, was compared by revision, or is known only
-/// not to have been there.
+/// Returns `None` if any value may matter: the model is not a register, or an operation appends, compares
+/// revisions, or observes only that a value is absent.
 fn values_that_matter<'p, D: Domain>(
     domain: &D,
     pieces: impl Iterator<Item = &'p Piece>,
@@ -261,7 +265,7 @@ mod tests {
     use super::*;
     use crate::model::{General, Guarded};
 
-    /// A counter whose states take so many bytes.
+    /// A counter whose states report the given size in bytes.
     struct Heavy(usize);
 
     impl Model for Heavy {

@@ -9,10 +9,10 @@ use crate::model::Domain;
 use crate::reference::{ReplayError, must_count, replay_on_values};
 use crate::verdict::Asked;
 
-/// What is judged while it is read leaves no order.
+/// A streamed check produces no linearization.
 pub(super) const UNTOLD: &str = "the results name no order of the operations, so there is nothing to check";
 
-/// Checks that the orders are of all subhistories, and each explains its own.
+/// Checks that every subhistory has an order and that each order replays correctly.
 pub(super) fn verify<D: Domain>(
     witness: &Json,
     history: &History,
@@ -87,7 +87,7 @@ pub(super) fn operations(order: &Json, place: &str, history: &History) -> Result
     order.iter().enumerate().map(operation).collect()
 }
 
-/// What is wrong with an order, where it stands in the results.
+/// Converts a replay error to a fault at `place` in the results.
 pub(super) fn fault(error: &ReplayError, history: &History, place: &str) -> Fault {
     let (ReplayError::OutOfPlace(op)
     | ReplayError::Missing(op)

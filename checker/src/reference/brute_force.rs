@@ -3,7 +3,7 @@
 use crate::history::{Moments, OpId};
 use crate::model::{Domain, Invocation, Model, Observed};
 
-/// One operation, with where it begins and ends.
+/// One operation and the positions of its invocation and completion.
 struct Piece {
     call: Invocation,
     invoked: usize,
@@ -13,13 +13,13 @@ struct Piece {
     taken: bool,
 }
 
-/// More operations than this are too many orders to try.
+/// Maximum number of operations for which all orders are tried.
 pub(crate) const MOST: usize = 12;
 
 /// Whether some order explains the moments, or `None` if there are more than [`MOST`] operations.
 ///
-/// An operation may come next if no other that is still to come had completed before it was invoked. All that
-/// completed must come; what did not may.
+/// An operation may come next if no remaining one completed before it was invoked. Completed operations are
+/// required, and the others optional.
 pub(crate) fn explains<D: Domain>(domain: &D, moments: &Moments<'_>) -> Option<bool> {
     let mut ops: Vec<OpId> = Vec::new();
     let mut pieces: Vec<Piece> = Vec::new();

@@ -8,7 +8,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::history::{Moments, NEVER, OpId, Operation, Outcome, Value};
 use crate::model::{Collection, Domain, Numbering, Role, amount, returned, slot};
 
-/// Reads are compared in pairs, so there must not be more than this.
+/// Maximum number of reads, since they are compared pairwise.
 const MOST_READS: usize = 64;
 
 /// Whether a rule shows that no order explains the moments.
@@ -33,7 +33,7 @@ struct Timed<'h> {
     completed: u32,
 }
 
-/// By invocation.
+/// The operations that did not fail, in invocation order.
 fn timed<'h>(moments: &Moments<'h>) -> impl Iterator<Item = Timed<'h>> {
     let roles = Role::all(moments.history());
     moments.invoked().filter_map(move |op| {
@@ -109,8 +109,8 @@ pub(crate) struct OutOfBounds {
     pub(crate) is_too_high: bool,
 }
 
-/// Between the beginning or a read and a later read, the adds that lie between the two took effect, and any other that
-/// had been invoked may have.
+/// Finds a counter read that is out of bounds. Since the start or an earlier read, the adds that lie entirely
+/// in between took effect, and overlapping ones may have.
 pub(crate) fn out_of_bounds<D: Domain>(domain: &D, moments: &Moments<'_>) -> Option<OutOfBounds> {
     let pool = &moments.history().pool;
     let init = i128::from(domain.init_value().as_int()?);
@@ -198,7 +198,8 @@ fn dequeues_are_refuted<D: Domain>(domain: &D, moments: &Moments<'_>) -> bool {
     false
 }
 
-/// Elements that should have left a queue before a dequeue, and are more than indeterminate dequeues can have taken.
+/// Elements that should have left a queue before a dequeue, and are too many for the indeterminate dequeues
+/// to have taken.
 pub(crate) struct LostElements {
     pub(crate) dequeue: OpId,
     /// What the dequeue returned after them, unless it found the queue empty.

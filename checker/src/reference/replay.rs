@@ -8,7 +8,7 @@ use thiserror::Error;
 use crate::history::{History, Moments, NEVER, OpId, Operation, Outcome, ProcessId, Value, Word};
 use crate::model::{Contents, Domain, Model, Observed, Role, Stepped, dequeue, returned};
 
-/// Why an order is no linearization.
+/// Why an order is not a linearization.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(crate) enum ReplayError {
     /// The order has an operation twice, or one that does not belong into it.
@@ -20,7 +20,7 @@ pub(crate) enum ReplayError {
     /// The order puts an operation before one that had completed when it was invoked.
     #[error("operation {} comes before operation {}, which had completed when it was invoked", .0.0, .1.0)]
     OutOfTime(OpId, OpId),
-    /// The model says that an operation cannot have ended so.
+    /// The model does not allow the operation's result at that position.
     #[error("operation {} cannot return its result at that position", .0.0)]
     Impossible(OpId),
 }
@@ -49,7 +49,7 @@ pub(crate) fn replay<D: Domain>(
     }
 }
 
-/// The same without words, by the model alone.
+/// Like [`replay`], but uses only the model, without the fast path on interned words.
 pub(crate) fn replay_on_values<D: Domain>(
     domain: &D,
     moments: &Moments<'_>,
@@ -76,7 +76,7 @@ fn is_drain<D: Domain>(domain: &D, f: &str) -> bool {
     domain.collection().is_some() && Role::named(f) == Role::Drain
 }
 
-/// Whether words said everything that they were asked.
+/// Whether the fast path could evaluate every step.
 enum Said {
     All,
     NotAll,
@@ -96,17 +96,17 @@ fn retrace<D: Domain>(
     said
 }
 
-/// Operations that the order has not come to yet, marked by their numbers in the whole history: a key has few of them, far
-/// apart, and to look for each among those of its key takes longer than all else.
+/// The operations not yet replayed, as a bit set indexed by ID in the whole history. A key's IDs are few and
+/// far apart, and searching its own list for each would dominate the replay time.
 struct Left(Vec<u64>);
 
 thread_local! {
-    /// Room for the marks, without any.
+    /// A reusable bit set, all zero between uses.
     static MARKS: Cell<Vec<u64>> = const { Cell::new(Vec::new()) };
 }
 
 impl Left {
-    /// All that are invoked.
+    /// Marks every invoked operation.
     fn of(moments: &Moments<'_>) -> Left {
         let mut left = Left(MARKS.take());
         let words = moments.history().len().div_ceil(64);
@@ -124,12 +124,12 @@ impl Left {
         word.is_some_and(|word| word >> (op.0 % 64) & 1 == 1)
     }
 
-    /// Takes out one that is there.
+    /// Removes an operation that is in the set.
     fn take(&mut self, op: OpId) {
         self.0[op.0 as usize / 64] &= !(1 << (op.0 % 64));
     }
 
-    /// Leaves the room for the next.
+    /// Clears the bit set and returns it for reuse.
     fn forget(mut self, moments: &Moments<'_>) {
         for op in moments.invoked() {
             self.0[op.0 as usize / 64] = 0;
@@ -146,7 +146,7 @@ fn trace<D: Domain>(
     left: &mut Left,
 ) -> Result<Said, ReplayError> {
     let ties = moments.has_ties();
-    // Of those who did one thing after another within one instant.
+    // Built only if operations are tied at one timestamp.
     let members: OnceCell<FxHashSet<OpId>> = OnceCell::new();
     let drain = moments
         .history()
@@ -154,7 +154,8 @@ fn trace<D: Domain>(
         .iter()
         .position(|f| is_drain(domain, f));
     let mut drained: FxHashMap<OpId, usize> = FxHashMap::default();
-    // The operation of the latest invocation so far: nothing that comes now may have completed before that.
+    // The operation with the latest invocation so far. No later one in the order may have completed before
+    // that.
     let mut latest: Option<Operation<'_>> = None;
     for &op in order {
         if !left.has(op) {
@@ -202,8 +203,8 @@ fn trace<D: Domain>(
     }
 }
 
-/// Replays one order of all operations of a history that keeps each process's own, whatever the clock says. What has an
-/// unknown outcome may take effect at any time: it comes after what its process did before, and nothing waits for it.
+/// Replays one order of a whole history, checking process order and ignoring real time. An indeterminate
+/// operation must follow the earlier operations of its process, but later ones may precede it.
 pub(crate) fn replay_processes<D: Domain>(
     history: &History,
     domain: &D,
@@ -223,7 +224,7 @@ pub(crate) fn replay_processes<D: Domain>(
         if std::mem::replace(&mut seen[op.0 as usize], true) {
             return Err(ReplayError::OutOfPlace(op));
         }
-        // The operations of a process are numbered in its order; this is the last of those that came so far.
+        // IDs increase in process order; `last` is the highest that this process has had so far.
         let last = last.entry(operation.process()).or_insert(op);
         if *last > op && operation.record().completed != NEVER {
             return Err(ReplayError::OutOfTime(*last, op));

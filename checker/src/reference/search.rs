@@ -1,13 +1,13 @@
 //! A plain search over a few operations, for proofs.
 //!
-//! Moment by moment it keeps everything that the store may be: which of the open operations have taken effect,
-//! and the state. When an operation completes, whatever has not let it take effect is dropped; if nothing is
-//! left, the operations are illegal. It knows nothing of the engines' tricks, and shares nothing with them but
-//! the model in plain words; so it is slow, and gives up after so many steps.
+//! The search goes through the events and keeps every possible configuration: a state, and the open
+//! operations that have taken effect. At a completion, it drops the configurations in which that operation
+//! has not taken effect. If none remains, the operations are invalid. It shares only the model with the
+//! optimized search, so it is slow and has a step limit.
 //!
-//! Operations of unknown outcome may be used from their invocation on, once each, and that they are counted is what
-//! makes the search large. So easier questions come first. What cannot be explained although they may be used as
-//! often as one likes is illegal; what can be explained with a few of them is legal.
+//! Each indeterminate operation may be used once after its invocation, and counting those uses is what makes
+//! the search large. So easier variants are tried first. A history that is invalid even with unlimited uses
+//! is invalid, and one that is valid with only a few uses is valid.
 
 use std::cell::LazyCell;
 use std::collections::VecDeque;
@@ -18,18 +18,18 @@ use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 use crate::history::{Moments, OpId, Value};
 use crate::model::{Domain, Effect, Invocation, Model, Observed, needed};
 
-/// What the judge says.
+/// The result of the reference search.
 #[derive(Clone, Debug)]
 pub(crate) enum Ruling<S> {
-    /// Some order explains everything.
+    /// A valid order exists.
     Legal,
-    /// None does.
+    /// No valid order exists.
     Illegal(Standstill<S>),
-    /// It would take more steps than were allowed.
+    /// The step limit was reached.
     TooLarge,
 }
 
-/// Everything that the store may have been when an operation completed that none of it explains.
+/// The configurations just before a completion that none of them could explain.
 #[derive(Clone, Debug)]
 pub(crate) struct Standstill<S> {
     /// The operation that completed.
@@ -40,14 +40,15 @@ pub(crate) struct Standstill<S> {
     pub(crate) configurations: Vec<(S, Vec<OpId>)>,
 }
 
-/// What stands for the values that operations of unknown outcome may have written and nobody saw or expected:
-/// which of them it is makes no difference.
+/// Placeholder for the values that indeterminate operations may have written and no operation saw or
+/// expected. Such values are interchangeable.
 pub(crate) const UNSEEN: &str = "one that none of these operations saw";
 
-/// Judges some moments, in at most so many steps of the model.
+/// Checks `moments`, allowing each variant of the search at most `steps` steps of the model.
 pub(crate) fn judge<D: Domain>(domain: &D, moments: &Moments<'_>, steps: u64) -> Ruling<StateOf<D>> {
     let case = Case::new(domain, moments);
-    // Each step goes through all steps of the open drains, and where states only grow through all results of reads.
+    // A step costs more with drains, whose steps it scans, and with grow-only states, for which it scans all
+    // read results.
     let drained = case
         .pieces
         .windows(2)
@@ -61,7 +62,7 @@ pub(crate) fn judge<D: Domain>(domain: &D, moments: &Moments<'_>, steps: u64) ->
         .sum();
     let steps = steps / (1 + drained / 8 + read / 64);
     for uses in [Uses::Few(1), Uses::Any, Uses::Near, Uses::Few(3), Uses::Counted] {
-        // Used as often as one likes, what is queued would grow without end.
+        // With unlimited uses, a queue would grow forever.
         let bounded = domain.compares_values() || case.grows;
         if matches!(uses, Uses::Any | Uses::Near) && !bounded {
             continue;
@@ -75,31 +76,31 @@ pub(crate) fn judge<D: Domain>(domain: &D, moments: &Moments<'_>, steps: u64) ->
     Ruling::TooLarge
 }
 
-/// More uses of what is not counted between two moments than this: a queue that is filled without end, of which
-/// every state is larger than the one before. Nothing is said then; counting says more.
+/// Maximum number of uncounted uses between two events. More suggests a queue that grows forever, so the
+/// variant is abandoned in favour of one that counts.
 const MOST_UNCOUNTED: usize = 64;
 
 /// How often operations of unknown outcome may be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Uses {
-    /// As often as one likes: more than is allowed.
+    /// Unlimited uses: an over-approximation.
     Any,
-    /// Those that write what others saw as often as there are such; all else as often as one likes.
+    /// Exact counts for the operations that write an observed value, and unlimited uses of the rest.
     Near,
-    /// So many of them in all: less than is allowed.
+    /// At most this many uses in total: an under-approximation.
     Few(usize),
-    /// As often as there are such.
+    /// Exact counts: each operation at most once.
     Counted,
 }
 
 type StateOf<D> = <<D as Domain>::Rules as Model>::State;
 
-/// Some moments, ready to be judged.
+/// Events prepared for the search.
 struct Case<'a, D> {
     domain: &'a D,
     unseen: Unseen,
     pieces: Vec<Piece>,
-    /// Operations of unknown outcome that do the same.
+    /// Indeterminate operations, grouped by equal effect.
     classes: Vec<Class>,
     moments: Vec<Moment>,
     /// Whether every operation only adds to the state.
@@ -117,7 +118,7 @@ struct Piece {
 struct Class {
     call: Invocation,
     after: Option<usize>,
-    /// Whether it writes what an operation saw that must take effect.
+    /// Whether it writes a value that a required operation saw.
     near: bool,
 }
 
@@ -128,17 +129,17 @@ enum Moment {
     Completed(usize),
 }
 
-/// One thing that the store may be.
+/// A state of the search.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Configuration<S> {
     state: S,
     /// The open operations that have taken effect, sorted.
     taken: Vec<usize>,
-    /// The classes that were used, sorted, as often as they were; without the unseen ones.
+    /// The classes used, sorted, with one entry per use. Writes of unseen values are excluded.
     used: Vec<usize>,
 }
 
-/// Configurations in the order in which they were found, each with how often unseen values were written.
+/// Configurations in the order found, each with its number of writes of unseen values.
 struct Found<S> {
     order: Vec<Configuration<S>>,
     unseen: HashMap<Configuration<S>, usize, FxBuildHasher>,
@@ -223,7 +224,7 @@ impl<'a, D: Domain> Case<'a, D> {
             0,
         );
         let mut open: Vec<usize> = Vec::new();
-        // What has not completed yet, whether or not it was invoked.
+        // The operations that have not completed, including those not yet invoked.
         let mut pending: Vec<usize> = (0..self.pieces.len()).collect();
         let mut offered = vec![0usize; self.classes.len()];
         for moment in &self.moments {
@@ -253,7 +254,7 @@ impl<'a, D: Domain> Case<'a, D> {
         Ruling::Legal
     }
 
-    /// Adds everything that the store may become before the next moment; false if that takes too long.
+    /// Adds every configuration reachable before the next event. Returns `false` if a limit is reached.
     fn close(
         &self,
         found: &mut Found<StateOf<D>>,
@@ -263,7 +264,7 @@ impl<'a, D: Domain> Case<'a, D> {
         uses: Uses,
         steps: &mut u64,
     ) -> bool {
-        // With how many uses of what is not counted led there: states that grow would grow without end.
+        // Each entry records its number of uncounted uses, so that growing states cannot grow forever.
         let begun = found.order.iter().map(|configuration| (configuration.clone(), 0));
         let mut queue: VecDeque<(Configuration<StateOf<D>>, usize)> = begun.collect();
         while let Some((configuration, uncounted)) = queue.pop_front() {
@@ -360,7 +361,7 @@ impl<'a, D: Domain> Case<'a, D> {
             })
     }
 
-    /// The state after an operation; those that make no difference as one.
+    /// The state after an operation, with unseen values merged into one.
     fn step(&self, state: &StateOf<D>, call: &Invocation) -> Option<StateOf<D>> {
         let next = self.domain.rules().step(state, call)?;
         Some(match self.unseen.states {
@@ -395,7 +396,7 @@ impl<S: Clone + Eq + std::hash::Hash> Found<S> {
         }
     }
 
-    /// Whether it is new, or is had for fewer unseen values now.
+    /// Adds a configuration. Returns whether it is new or now needs fewer writes of unseen values.
     fn add(&mut self, configuration: Configuration<S>, unseen: usize) -> bool {
         match self.unseen.get_mut(&configuration) {
             Some(known) if *known <= unseen => false,
@@ -412,15 +413,15 @@ impl<S: Clone + Eq + std::hash::Hash> Found<S> {
     }
 }
 
-/// The values of registers that make no difference: those that perhaps were written, but never seen or expected.
-/// Registers treat all values alike (Wolper, "Expressing interesting properties of programs", 1986), so that one of
-/// them may stand for all.
+/// Identifies the irrelevant register values: those that may have been written but were never seen or
+/// expected. Registers are data-independent (Wolper, "Expressing interesting properties of programs", 1986),
+/// so one value can stand for all of them.
 struct Unseen {
-    /// The values that make one.
+    /// The values that are relevant.
     seen: FxHashSet<Value>,
-    /// Whether what is written may be replaced at once: only if nothing can be appended to it.
+    /// Whether an unseen value can be replaced as it is written. That requires that there are no appends.
     written: bool,
-    /// Whether states may be.
+    /// Whether unseen values can be replaced in states.
     states: bool,
 }
 

@@ -1,14 +1,14 @@
 //! Searches for an order of each key's writes.
 //!
-//! Mostly nothing else is open: where every value was written once, and the writes of each key are in an order, every read
-//! comes after its own write and before the next. If that closes no circle, any order that keeps to it explains everything.
-//! So what is tried is which write of a key comes next, those first that were invoked first, and after each choice whatever
-//! follows from it is followed up, as in [`saturation`](super::saturation). A wrong choice mostly shows at once, and
-//! histories of thousands of operations are arranged without taking a single one back. To decide stays NP-complete (Gibbons
-//! & Korach 1997).
+//! This is usually the only choice left. If every value is written once and each key's writes are ordered,
+//! every read falls between its own write and the next. If that creates no cycle, any topological order is
+//! valid. The search therefore picks the next write of a key, earliest invocation first, and propagates the
+//! consequences as in [`saturation`](super::saturation). A wrong choice usually fails at once, and histories
+//! of thousands of operations are ordered without backtracking. The problem is still NP-complete (Gibbons &
+//! Korach 1997).
 //!
-//! Where it is not known who wrote what was seen, or something is known not to have been there, that there is no such order
-//! still says that there is none at all; but an order that there is may explain nothing.
+//! If a read's writer is unknown, or an operation observed only that a value was absent, finding no order
+//! still proves the history invalid, but an order that is found may not be valid.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -18,13 +18,13 @@ use super::saturation::{Graph, SOUGHT, Source, Toll};
 use crate::history::OpId;
 use crate::search::{Exhausted, Meter};
 
-/// Looks for an order of what must have happened, of which so much is required, in which everything that was seen comes
-/// between the write that it shows and the next.
+/// Searches for an order of the operations known to have taken effect, in which every read falls between its
+/// write and the next. `required` caps the progress reported at a limit.
 pub(super) fn arrange(graph: Graph, required: usize, meter: &mut Meter<'_>) -> Answer {
     let mut arrangement = Arrangement::of(graph);
     let mut toll = Toll::new(meter);
     let found = arrangement.search(&mut toll);
-    // Whoever makes a violation small asks thousands of questions, each of which may end before the meter is asked.
+    // Minimization runs thousands of searches, each of which may end before it charges the meter.
     let _ = toll.pay(arrangement.bytes());
     match found {
         Ok(true) => Answer::Legal(arrangement.order()),
@@ -40,18 +40,18 @@ pub(super) fn arrange(graph: Graph, required: usize, meter: &mut Meter<'_>) -> A
 struct Lane {
     process: usize,
     writes: Vec<usize>,
-    /// So many of them have their place among all writes of the key.
+    /// Number of these writes already placed in the key's write order.
     placed: usize,
 }
 
-/// A key, with the lanes whose next write may be the next of all that have no place yet: the best last.
+/// A choice point: a key and the lanes that can supply its next write, best last.
 struct Choice {
     key: usize,
     lanes: Vec<usize>,
     mark: Mark,
 }
 
-/// How much was known when a choice was made.
+/// The sizes of the undo logs and the value of `passed` at a choice point.
 #[derive(Clone, Copy)]
 struct Mark {
     counts: usize,
@@ -64,7 +64,7 @@ struct Arrangement {
     graph: Graph,
     /// By key.
     lanes: Vec<Vec<Lane>>,
-    /// All writes that happened, with their keys, as they were invoked. The first so many have their places.
+    /// The writes that took effect, with their keys, in invocation order. The first `passed` are placed.
     writes: Vec<(usize, usize)>,
     passed: usize,
     /// By operation: the key, if it read or wrote one.
@@ -73,14 +73,14 @@ struct Arrangement {
     sources: Vec<Option<usize>>,
     /// By operation: the lane that it is in, if it writes.
     lane_of: Vec<Option<usize>>,
-    /// By write: who read it.
+    /// By write: its readers.
     readers: Vec<Vec<usize>>,
-    /// What comes right after each operation, beside its own process's next.
+    /// The direct successors of each operation, other than the next one in its process.
     following: Vec<Vec<usize>>,
-    /// Operations of which more is known to come before them than was followed up.
+    /// Operations with new predecessors that have not been propagated yet.
     changed: VecDeque<usize>,
     waiting: Vec<bool>,
-    /// What was done, to be undone: counts as they were, steps by where they begin, keys and lanes of placed writes.
+    /// Undo logs: overwritten counts, the sources of added edges, and the key and lane of each placed write.
     old_counts: Vec<(usize, u32)>,
     steps: Vec<usize>,
     placed: Vec<(usize, usize)>,
@@ -119,7 +119,7 @@ impl Arrangement {
         }
         for (key, lanes) in std::mem::take(&mut graph.writes) {
             let key = key as usize;
-            // Where no write was seen, one order of them is as good as another.
+            // If no write of the key was read, their order does not matter.
             let mut writes = lanes.iter().flat_map(|(_, writes)| writes);
             if writes.all(|&write| arrangement.readers[write].is_empty()) {
                 continue;
@@ -172,7 +172,7 @@ impl Arrangement {
         }
     }
 
-    /// The key of the first invoked write that has no place yet.
+    /// The key of the earliest invoked write that is not placed yet.
     fn open_key(&mut self) -> Option<usize> {
         while let Some(&(write, key)) = self.writes.get(self.passed) {
             let lane = &self.lanes[key][self.lane_of[write].expect("it writes")];
@@ -184,7 +184,7 @@ impl Arrangement {
         None
     }
 
-    /// The lanes whose next write may come before all others of the key that have no place yet, the first invoked last.
+    /// The lanes whose next write can precede all other unplaced writes of the key, earliest invocation last.
     fn firsts(&self, key: usize) -> Vec<usize> {
         let next = |lane: &Lane| lane.writes.get(lane.placed).copied();
         let lanes = &self.lanes[key];
@@ -203,7 +203,7 @@ impl Arrangement {
         firsts.into_iter().map(|(_, lane)| lane).collect()
     }
 
-    /// The next write of a lane comes before all others of the key that have no place yet.
+    /// Places a lane's next write before all other unplaced writes of the key.
     fn place(&mut self, key: usize, lane: usize) {
         let write = self.lanes[key][lane].writes[self.lanes[key][lane].placed];
         self.lanes[key][lane].placed += 1;
@@ -216,7 +216,7 @@ impl Arrangement {
         }
     }
 
-    /// Follows up what is known to come before what; false if something comes before itself.
+    /// Propagates the precedence constraints. Returns `false` if they form a cycle.
     fn follow_up(&mut self, toll: &mut Toll<'_, '_>) -> Result<bool, Exhausted> {
         while let Some(at) = self.changed.pop_front() {
             self.waiting[at] = false;
@@ -243,8 +243,8 @@ impl Arrangement {
         Ok(true)
     }
 
-    /// What follows from the last write of a lane that comes before this operation on the same key; what follows from
-    /// those before it was found when that was followed up.
+    /// Adds the edges implied by the lane's last write that precedes operation `at`. The lane's earlier
+    /// writes were handled when that write was propagated.
     fn follow_writes(&mut self, at: usize, lane: usize) {
         let key = self.keys[at].expect("it has lanes");
         let Lane { process, writes, .. } = &self.lanes[key][lane];
@@ -253,13 +253,13 @@ impl Arrangement {
         let Some(&write) = passed.checked_sub(1).map(|last| &writes[last]) else {
             return;
         };
-        // It comes before what this one read.
+        // The write precedes the one that `at` read.
         if let Some(read) = self.sources[at]
             && read != write
         {
             self.link(write, read);
         }
-        // This one comes after all who read it, if it writes.
+        // If `at` writes, it follows all readers of the write.
         if self.lane_of[at].is_some() {
             for reader in 0..self.readers[write].len() {
                 let reader = self.readers[write][reader];
@@ -270,7 +270,7 @@ impl Arrangement {
         }
     }
 
-    /// One operation comes before another.
+    /// Adds an edge from `one` to `other`, unless it is already implied.
     fn link(&mut self, one: usize, other: usize) {
         if !self.graph.precedes(one, other) {
             self.following[one].push(other);
@@ -279,7 +279,7 @@ impl Arrangement {
         }
     }
 
-    /// Whatever comes before one operation, and that itself, comes before another.
+    /// Records that `one` and all its predecessors precede `other`.
     fn join(&mut self, one: usize, other: usize) {
         let width = self.graph.before.width();
         let (process, position) = (self.graph.process[one], self.graph.position(one));
@@ -323,7 +323,7 @@ impl Arrangement {
         self.passed = mark.passed;
     }
 
-    /// What happened, as it was invoked as far as that can be.
+    /// A topological order of the operations that took effect, as close to invocation order as possible.
     fn order(&self) -> Vec<OpId> {
         let count = self.graph.ops.len();
         let own = |at: usize| self.graph.process.get(at + 1) == Some(&self.graph.process[at]);
@@ -355,14 +355,14 @@ impl Arrangement {
         order
     }
 
-    /// How many operations have a place: writes, and who read them.
+    /// Number of placed writes and their readers.
     fn explained(&self) -> usize {
         let lanes = self.lanes.iter().flatten();
         let writes = lanes.flat_map(|lane| &lane.writes[..lane.placed]);
         writes.map(|&write| 1 + self.readers[write].len()).sum()
     }
 
-    /// About how many bytes are held.
+    /// Approximate memory use, in bytes.
     fn bytes(&self) -> u64 {
         let old = self.old_counts.capacity() * size_of::<(usize, u32)>()
             + (2 * self.steps.capacity() + self.changed.capacity()) * size_of::<usize>();

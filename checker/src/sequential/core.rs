@@ -13,13 +13,13 @@ use crate::model::Domain;
 use crate::search::MOMENTS_PER_MOVE;
 use crate::verdict::{Anomaly, CoreOperation, Counterexample, Explain, Prefix};
 
-/// Searches of one step of the reduction give up after so many moves: weakened operations multiply the ways.
+/// Move budget of each search during minimization. Optional operations multiply the configurations.
 const PATIENCE: u64 = 200_000;
-/// More operations than this are not reduced one by one.
+/// Maximum number of operations for which minimization is attempted.
 const MOST_REDUCED: usize = 2000;
 
-/// A core of an illegal program: operations that no order explains even if all others of its history may have
-/// happened at their places or not.
+/// Finds a counterexample in an invalid program: operations that have no valid order even if all the others
+/// are optional.
 pub(super) fn counterexample<D: Domain>(
     question: &Question<'_>,
     domain: &D,
@@ -41,7 +41,7 @@ pub(super) fn counterexample<D: Domain>(
         let mut reduction = Reduction {
             illegal: |known: &[OpId]| {
                 let mut meter = budget.meter().patient(PATIENCE);
-                // To make a program ready takes long where there is much of it: not when the time is over.
+                // Building a large program is slow, so skip it once the time is up.
                 if budget.is_over() || !meter.prepare(ops.len() as u64 / MOMENTS_PER_MOVE) {
                     gave_up = true;
                     return false;
@@ -77,13 +77,13 @@ pub(super) fn counterexample<D: Domain>(
     tell(history, domain, &story)
 }
 
-/// QuickXplain (Junker 2004): few operations that are illegal, by halves.
+/// QuickXplain (Junker 2004): finds a minimal invalid subset by bisection.
 struct Reduction<F> {
     illegal: F,
 }
 
 impl<F: FnMut(&[OpId]) -> bool> Reduction<F> {
-    /// The part of `candidates` that is illegal together with `kept`; together they are known to be.
+    /// A minimal subset of `candidates` that is invalid together with `kept`. Their union must be invalid.
     fn smallest(&mut self, kept: &[OpId], candidates: &[OpId]) -> Vec<OpId> {
         if candidates.len() <= 1 {
             return candidates.to_vec();
@@ -112,7 +112,7 @@ impl<F: FnMut(&[OpId]) -> bool> Reduction<F> {
     }
 }
 
-/// What a sentence is about: the core, and what wrote the values that it speaks of.
+/// The input to an explanation: the counterexample and the writers of the values that it mentions.
 struct Story {
     core: Vec<OpId>,
     concerned: Vec<OpId>,
@@ -121,7 +121,8 @@ struct Story {
     minimal: bool,
 }
 
-/// Operations of the core's keys that are not in it, which is sorted, but asked for a value that it saw or expected.
+/// The operations outside `core` that tried to write a value that `core` saw or expected on the same key.
+/// `core` must be sorted.
 fn concerned(history: &History, candidates: &[OpId], core: &[OpId]) -> Vec<OpId> {
     let mut seen: FxHashSet<(Option<Value>, Value)> = FxHashSet::default();
     for &op in core {
@@ -154,7 +155,7 @@ fn by_process<D: Domain>(history: &History, domain: &D, ops: &[OpId]) -> String 
     let mut ops: Vec<(ProcessId, OpId)> = ops.iter().map(of).collect();
     ops.sort_unstable();
     let mut text = String::new();
-    // What is long is in the list of operations.
+    // Long explanations are truncated; the list of operations is complete.
     let mut processes = ops.chunk_by(|(one, _), (other, _)| one == other);
     for own in processes.by_ref().take(MOST_PROCESSES) {
         let said = own.iter().take(MOST_SAID);
@@ -216,9 +217,9 @@ fn tell<D: Domain>(history: &History, domain: &D, story: &Story) -> Counterexamp
     }
 }
 
-/// How many operations beside the core are named.
+/// Maximum number of related operations listed with a counterexample.
 const MOST_CONCERNED: usize = 12;
-/// How many processes a sentence names.
+/// Maximum number of processes in an explanation.
 const MOST_PROCESSES: usize = 24;
-/// How many operations of one process a sentence names.
+/// Maximum number of operations per process in an explanation.
 const MOST_SAID: usize = 6;

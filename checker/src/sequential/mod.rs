@@ -1,14 +1,14 @@
 //! The sequential consistency checker: finds one order of all operations that respects process order.
 //!
-//! Lamport's condition (1979) asks less than linearizability: operations of different processes may be put in any
-//! order, whatever the clock says, as long as each process's operations stay in theirs. Unlike linearizability it
-//! does not hold of a whole because it holds of every key (Herlihy & Wing 1990, §3.2), so all keys that processes
-//! share are judged together. What is linearizable is sequentially consistent, and that is tried first, for it is
-//! fast. The rest is a search ([`search`]): to decide is NP-complete (Gibbons & Korach 1997) even when every value is
-//! written once, so there are budgets, and what they end is unknown.
+//! Lamport's condition (1979) is weaker than linearizability: operations of different processes may be
+//! ordered regardless of real time, as long as each process's order is kept. It is not a local property
+//! (Herlihy & Wing 1990, §3.2), so all keys that processes share are checked together. Linearizability
+//! implies sequential consistency and is fast to check, so it is tried first. Otherwise a search decides
+//! ([`search`]). The problem is NP-complete even when every value is written once (Gibbons & Korach 1997), so
+//! the search has a budget, and the verdict is unknown if that runs out.
 //!
-//! Operations of unknown outcome may take effect at any time after what their process did before, or never. A process
-//! that goes on after one does not wait for it: whatever it does then may come first.
+//! An indeterminate operation may take effect at any time after the earlier operations of its process, or
+//! never. The later operations of that process may precede it.
 
 mod arrangement;
 mod core;
@@ -33,8 +33,8 @@ use crate::verdict::{
 use program::{Answer, Program};
 use search::search;
 
-/// Decides whether a history is sequentially consistent. The witness is one order of all operations; it keeps to
-/// processes, not to time.
+/// Decides whether a history is sequentially consistent. The witness is one order of all operations that
+/// respects process order, but not necessarily real time.
 ///
 /// # Errors
 /// As [`check`]; and [`CheckError::NoMeasure`] for transactions, which have consistency models of their own.
@@ -54,7 +54,7 @@ pub fn sequential(history: &History, options: &CheckOptions) -> Result<Analysis,
 
 fn decide(history: &History, options: &CheckOptions, model: ModelName) -> Result<Analysis, CheckError> {
     let budget = Budget::new(options.time_limit, options.memory_limit);
-    // Half of the time at most: what is not linearizable may still be sequentially consistent.
+    // Use at most half the time: a history that is not linearizable may still be sequentially consistent.
     let first = check(
         history,
         &CheckOptions {
@@ -93,9 +93,9 @@ fn decide(history: &History, options: &CheckOptions, model: ModelName) -> Result
     })
 }
 
-/// One order of all operations that keeps those of the keys and of the processes. Linearizability is local (Herlihy &
-/// Wing 1990, theorem 1), so there is one, unless operations touch in one instant: what is in order for every key may
-/// then go in a circle for all of them.
+/// Merges the per-key linearizations into one order that also respects process order. Linearizability is
+/// local (Herlihy & Wing 1990, theorem 1), so such an order exists unless operations share a timestamp. The
+/// per-key orders may then form a cycle, and the result is `None`.
 fn merged<'a>(history: &History, orders: impl Iterator<Item = &'a [OpId]>) -> Option<Vec<OpId>> {
     let count = history.len();
     let mut after: Vec<Vec<OpId>> = vec![Vec::new(); count];
@@ -118,7 +118,7 @@ fn merged<'a>(history: &History, orders: impl Iterator<Item = &'a [OpId]>) -> Op
         if let Some(&before) = last.get(&operation.process()) {
             edge(before, operation.id());
         }
-        // Nothing waits for what may take effect much later.
+        // Later operations need not follow an indeterminate one.
         if operation.record().completed != NEVER {
             last.insert(operation.process(), operation.id());
         }
@@ -141,7 +141,7 @@ fn merged<'a>(history: &History, orders: impl Iterator<Item = &'a [OpId]>) -> Op
     (order.len() == wanted).then_some(order)
 }
 
-/// A history with what limits the search for an order.
+/// A history and the limits of the search.
 #[derive(Clone, Copy)]
 pub(crate) struct Question<'a> {
     pub(crate) history: &'a History,
@@ -179,7 +179,7 @@ impl Question<'_> {
     fn search<D: Domain>(&self, domain: &D) -> Verdict {
         let mut order = Vec::with_capacity(self.history.len());
         let mut unknown = None;
-        // Processes that share no key, not even by way of others, can be put in any order.
+        // Groups of processes that share no key, even transitively, can be ordered independently.
         for mut program in Program::split(self.history, domain) {
             match search(&mut program, &mut self.budget.meter()) {
                 Answer::Legal(part) => order.extend(part),

@@ -9,21 +9,21 @@ use crate::search::{Catalogue, Exhausted};
 /// Whether an operation must take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Need {
-    /// At its place in its process's order.
+    /// It must take effect, at its place in process order.
     Required,
-    /// There, or never.
+    /// It may take effect at that place, or never.
     Optional,
 }
 
-/// Where an operation stands to which its process did not hold on: it comes after the first so many of another, and
-/// nothing there waits for it.
+/// The place of an indeterminate operation that its process did not wait for. It follows the first `position`
+/// operations of `process`, and no later one has to follow it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Branch {
     pub(super) process: usize,
     pub(super) position: u32,
 }
 
-/// One operation that counts.
+/// An operation that takes part in the search.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Piece {
     pub(super) op: OpId,
@@ -33,34 +33,35 @@ pub(super) struct Piece {
     pub(super) observes: bool,
 }
 
-/// The processes of one component of a history: those that share keys, with their keys.
+/// One connected component of a history: a group of processes and the keys that they share.
 ///
-/// States and operations are numbered as they are met, so that a configuration is a few small numbers.
+/// States and operations are interned, so that a configuration is a few small numbers.
 #[derive(Debug)]
 pub(crate) struct Program<'d, D: Domain> {
     pub(super) domain: &'d D,
-    /// By process, each in its own order. An operation of unknown outcome after which its process went on is a process
-    /// of its own: it may take effect much later. So only what comes last in a process can have an unknown outcome.
+    /// The operations of each process, in order. An indeterminate operation after which its process continued
+    /// becomes a process of its own, because it may take effect much later. Only the last operation of a
+    /// process can therefore be indeterminate.
     pub(super) processes: Vec<Vec<Piece>>,
-    /// By process: where it branches off, if it is such an operation.
+    /// By process: where it branches off, if it stands for such an operation.
     pub(super) branches: Vec<Option<Branch>>,
     pub(super) keys: usize,
     states: Catalogue<<D::Rules as Model>::State>,
     classes: Catalogue<Invocation>,
     steps: FxHashMap<(u32, u32), Option<u32>>,
-    /// About how many bytes the states and steps take that were met.
+    /// Approximate size of the cached states and steps, in bytes.
     pub(super) bytes: u64,
-    /// About how many words the steps have gone through.
+    /// Approximate work so far, in machine words processed.
     pub(super) effort: u64,
 }
 
-/// How many bytes a word takes.
+/// Size of a machine word, in bytes.
 const WORD: u64 = size_of::<usize>() as u64;
-/// About how many bytes a step takes that is remembered.
+/// Approximate size of a cached step, in bytes.
 const STEP: u64 = 2 * size_of::<((u32, u32), Option<u32>)>() as u64;
 
 impl<'d, D: Domain> Program<'d, D> {
-    /// Every component of a history.
+    /// Splits a history into its components.
     pub(super) fn split(history: &History, domain: &'d D) -> Vec<Program<'d, D>> {
         let all: Vec<OpId> = history.operations().map(crate::history::Operation::id).collect();
         let mut parts = Parts::default();
@@ -80,8 +81,8 @@ impl<'d, D: Domain> Program<'d, D> {
         programs.collect()
     }
 
-    /// Some operations of a history, by their numbers; those that are not among `required`, where it is given,
-    /// are weakened: pure observations are left out, the rest is optional.
+    /// Builds a program from `ops`. If `required` is given, all other operations are treated as
+    /// indeterminate: read-only ones are dropped and the rest become optional.
     pub(super) fn new(
         history: &History,
         domain: &'d D,
@@ -105,7 +106,7 @@ impl<'d, D: Domain> Program<'d, D> {
         let mut keys: FxHashMap<Word, u32> = FxHashMap::default();
         for &op in ops {
             let operation = history.operation(op);
-            // What is weakened has no result.
+            // An operation treated as indeterminate has no result.
             let is_weakened = required.is_some_and(|required| !required.contains(&op));
             let complete = operation.record().completed != NEVER && !is_weakened;
             let Ok(Some(call)) = domain.call(operation, complete) else {
@@ -145,23 +146,23 @@ impl<'d, D: Domain> Program<'d, D> {
         program
     }
 
-    /// What is done, by class.
+    /// The distinct invocations, indexed by class.
     pub(super) fn classes(&self) -> &[Invocation] {
         self.classes.things()
     }
 
-    /// How many operations count.
+    /// Number of operations.
     pub(super) fn len(&self) -> usize {
         self.processes.iter().map(Vec::len).sum()
     }
 
-    /// How many of them must take effect.
+    /// Number of operations that must take effect.
     pub(super) fn required(&self) -> usize {
         let pieces = self.processes.iter().flatten();
         pieces.filter(|piece| piece.need == Need::Required).count()
     }
 
-    /// Whether operations that are done in this order give their results.
+    /// Whether running the operations in `order` yields their recorded results.
     pub(super) fn explains(&mut self, order: &[OpId]) -> bool {
         let pieces = self.processes.iter().flatten();
         let pieces: FxHashMap<OpId, Piece> = pieces.map(|piece| (piece.op, *piece)).collect();
@@ -193,7 +194,7 @@ impl<'d, D: Domain> Program<'d, D> {
     }
 }
 
-/// Which processes and keys belong together, by union and find.
+/// A union-find structure over processes and keys.
 #[derive(Debug, Default)]
 struct Parts {
     parents: Vec<usize>,
@@ -230,10 +231,10 @@ impl Parts {
 /// What a search found.
 #[derive(Clone, Debug)]
 pub(super) enum Answer {
-    /// An order.
+    /// A valid order.
     Legal(Vec<OpId>),
-    /// There is none.
+    /// No valid order exists.
     Illegal,
-    /// Something ran out when at best so many of the operations had been taken that must be.
+    /// A limit was reached. `taken` is the largest number of required operations that had been ordered.
     Exhausted { limit: Exhausted, taken: usize },
 }

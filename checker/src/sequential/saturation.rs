@@ -1,15 +1,15 @@
 //! Derives, in polynomial time, constraints that every order must satisfy.
 //!
-//! Where a value was written once, a read says which write came before it, and no other write of that key between the
-//! two. So whatever is known to come before the read and writes the key comes before that write; and whatever is known
-//! to come after the write and writes the key comes after the read. Each such step may tell more, until nothing is new:
-//! saturation, as Biswas & Enea use it ("On the Complexity of Checking Transactional Consistency", OOPSLA 2019), begun
-//! with each process's own order and who read from whom. If something then comes before itself there is no order. If
-//! not there may still be none, for to decide that is NP-complete (Gibbons & Korach 1997); but a search need look at
-//! no order that does not keep to it.
+//! If a value is written once, a read of it identifies its write, and no other write of the key lies between
+//! the two. Any other write of the key that precedes the read must therefore precede that write, and any that
+//! follows the write must follow the read. Starting from process order and the reads-from relation, these
+//! rules are applied until nothing changes. This is saturation as in Biswas & Enea ("On the Complexity of
+//! Checking Transactional Consistency", OOPSLA 2019). A cycle proves that there is no order. Without a cycle
+//! there may still be none, since the problem is NP-complete (Gibbons & Korach 1997), but the search can skip
+//! every order that violates the constraints.
 //!
-//! What precedes an operation is kept as how much of each process does: with everything the whole beginning of its
-//! process precedes it, too.
+//! The predecessors of an operation are stored as a vector clock, because they always form a prefix of each
+//! process.
 
 use std::mem;
 
@@ -20,41 +20,41 @@ use crate::history::{OpId, Value};
 use crate::model::{Domain, Effect};
 use crate::search::{Exhausted, Meter};
 
-/// What was found.
+/// The result of saturation.
 pub(super) enum Saturated {
-    /// Some operation comes before itself, or saw what nobody wrote.
+    /// The constraints form a cycle, or a read saw a value that was never written.
     Contradiction,
-    /// What precedes what.
+    /// The derived precedence constraints.
     Order(Box<Graph>),
-    /// Nothing was looked for.
+    /// Saturation was skipped.
     Nothing,
 }
 
-/// How much of every process precedes each operation.
+/// The vector clock of each operation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Before {
     processes: usize,
     /// The number of the first operation of each process.
     pub(super) first: Vec<usize>,
-    /// By operation and process: how many of that process come before it. Nothing if nothing is known.
+    /// By operation and process: how many operations of that process precede it. Empty if nothing is known.
     pub(super) counts: Vec<u32>,
 }
 
-/// With more operations times processes than this nothing is looked for.
+/// Saturation is skipped if operations times processes exceeds this.
 const MOST: usize = 1 << 24;
-/// Rounds that may find something new; nearly always it is two or three.
+/// Maximum number of rounds. Two or three nearly always suffice.
 const ROUNDS: usize = 64;
-/// So many steps are taken in one round at most: what else follows is found again in the next.
+/// Maximum number of edges added per round. The next round finds the rest.
 const STEPS: usize = 1 << 20;
-/// So many counts that are gone through take as long as a move of the search.
+/// Number of clock entries that cost as much as one move of the search.
 const COUNTS_PER_MOVE: usize = 256;
-/// And so many are a reason to look at the budget.
+/// Number of clock entries between budget checks.
 const COUNTS_PER_LOOK: usize = 2048 * COUNTS_PER_MOVE;
-/// To look for a place among the writes of a process takes as long as so many.
+/// Cost of a binary search among a process's writes, in clock entries.
 pub(super) const SOUGHT: usize = 16;
 
 impl Before {
-    /// Whether everything that must precede an operation is behind these positions.
+    /// Whether the processes, at `positions`, have passed all predecessors of an operation.
     pub(super) fn allows(&self, process: usize, position: usize, positions: &[u32]) -> bool {
         if self.counts.is_empty() {
             return true;
@@ -72,7 +72,7 @@ impl Before {
         self.counts[at * self.processes + process]
     }
 
-    /// How many counts are gone through to see whether an operation is allowed.
+    /// Number of entries in one vector clock.
     pub(super) fn width(&self) -> usize {
         if self.counts.is_empty() { 0 } else { self.processes }
     }
@@ -88,7 +88,7 @@ pub(super) fn saturate<D: Domain>(program: &Program<'_, D>, domain: &D, meter: &
     if !register || counts > MOST {
         return Saturated::Nothing;
     }
-    // Beside the counts there may be a read of the first value for each process and operation.
+    // Besides the clocks, reads of the initial value may add an edge for each process and operation.
     let bytes = 3 * size_of::<u32>() * counts;
     if meter.allow(bytes as u64, 0).is_err() {
         return Saturated::Nothing;
@@ -101,7 +101,7 @@ pub(super) fn saturate<D: Domain>(program: &Program<'_, D>, domain: &D, meter: &
         match graph.count(&mut toll) {
             Ok(true) => {}
             Ok(false) => return Saturated::Contradiction,
-            // What was found so far is true whatever else there is.
+            // The constraints derived so far still hold.
             Err(_) => break,
         }
         if toll.pay(graph.bytes()).is_err() || !matches!(graph.grow(&mut toll), Ok(true)) {
@@ -111,7 +111,7 @@ pub(super) fn saturate<D: Domain>(program: &Program<'_, D>, domain: &D, meter: &
     Saturated::Order(Box::new(graph))
 }
 
-/// What was gone through since the meter was last asked.
+/// Accumulates work and charges it to the meter in batches.
 pub(super) struct Toll<'t, 'b> {
     meter: &'t mut Meter<'b>,
     counts: usize,
@@ -127,7 +127,7 @@ impl<'t, 'b> Toll<'t, 'b> {
         self.meter.allow(bytes, moves as u64)
     }
 
-    /// Goes through so many more; asks the meter where they have become many.
+    /// Adds `counts` entries of work, and charges the meter once a batch is full.
     pub(super) fn add(&mut self, counts: usize, bytes: impl Fn() -> u64) -> Result<(), Exhausted> {
         self.counts += counts;
         if self.counts < COUNTS_PER_LOOK {
@@ -137,38 +137,38 @@ impl<'t, 'b> Toll<'t, 'b> {
     }
 }
 
-/// Who wrote what a read saw.
+/// The write that a read saw.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Source {
-    /// It was there at first.
+    /// The initial value.
     Beginning,
     Write(usize),
-    /// Several may have.
+    /// The write is ambiguous.
     Unclear,
 }
 
-/// What precedes what, step by step. Operations are numbered process by process, each in its own order.
+/// The precedence graph. Operations are numbered by process, and in process order within each.
 #[derive(Default)]
 pub(super) struct Graph {
-    /// By number.
+    /// The ID of each operation.
     pub(super) ops: Vec<OpId>,
-    /// By operation.
+    /// The process of each operation.
     pub(super) process: Vec<usize>,
-    /// What must have happened, or was seen by what did.
+    /// Whether each operation took effect: it is required, or one that took effect read its value.
     pub(super) happened: Vec<bool>,
-    /// Reads, with the key and who wrote what they saw.
+    /// Each read with its key and source.
     pub(super) reads: Vec<(usize, u32, Source)>,
     /// By key, the writes of each process that certainly happened, in its order.
     pub(super) writes: FxHashMap<u32, Vec<(usize, Vec<usize>)>>,
-    /// What comes right before each operation, beside its own process's last.
+    /// The direct predecessors of each operation, other than the previous one in its process.
     pub(super) preceding: Vec<Vec<u32>>,
-    /// How many of those there are.
+    /// Total number of edges in `preceding`.
     steps: usize,
     pub(super) before: Before,
 }
 
 impl Graph {
-    /// Nothing if a read saw what nobody wrote.
+    /// Builds the initial graph, or returns `None` if a read saw a value that was never written.
     fn of<D: Domain>(program: &Program<'_, D>, domain: &D) -> Option<Graph> {
         let mut first = Vec::with_capacity(program.processes.len());
         let (mut process, mut pieces) = (Vec::new(), Vec::new());
@@ -184,7 +184,7 @@ impl Graph {
             .collect();
         let effect = |at: usize| &effects[pieces[at].class as usize];
         let init = domain.init_value();
-        // What is appended to shows no value that was written.
+        // On a key with appends, a value does not identify a write.
         let mut appended: FxHashSet<u32> = FxHashSet::default();
         let mut writers: FxHashMap<(u32, &Value), Source> = FxHashMap::default();
         for (at, piece) in pieces.iter().enumerate() {
@@ -255,7 +255,7 @@ impl Graph {
                 _ => writes.push((graph.process[at], vec![at])),
             }
         }
-        // What was there at first was there before every write.
+        // A read of the initial value precedes every write of its key.
         for &(read, key, source) in &graph.reads {
             let writes = graph.writes.get(&key).filter(|_| source == Source::Beginning);
             for (_, own) in writes.into_iter().flatten() {
@@ -269,13 +269,13 @@ impl Graph {
         Some(graph)
     }
 
-    /// About how many bytes are held, also while everything is counted.
+    /// Approximate memory use in bytes, including the temporary lists of `count`.
     pub(super) fn bytes(&self) -> u64 {
         let lists = 2 * size_of::<Vec<u32>>() * self.process.len();
         self.before.bytes() + (lists + 2 * size_of::<u32>() * self.steps) as u64
     }
 
-    /// Counts anew what precedes everything; false if something precedes itself.
+    /// Recomputes the vector clocks. Returns `false` if there is a cycle.
     fn count(&mut self, toll: &mut Toll<'_, '_>) -> Result<bool, Exhausted> {
         let operations = self.process.len();
         let mut following: Vec<Vec<u32>> = vec![Vec::new(); operations];
@@ -323,7 +323,7 @@ impl Graph {
         self.before.of(other, self.process[one]) > self.position(one)
     }
 
-    /// Takes the steps that follow from what is known; false if there are none.
+    /// Adds the edges that the current clocks imply. Returns `false` if there are none.
     fn grow(&mut self, toll: &mut Toll<'_, '_>) -> Result<bool, Exhausted> {
         let mut new: Vec<(usize, usize)> = Vec::new();
         for &(read, key, source) in &self.reads {
@@ -334,7 +334,8 @@ impl Graph {
                 break;
             }
             for (process, own) in writers {
-                // The last write of the process before the read comes before what was read, and so do those before it.
+                // The process's last write before the read, and so its earlier ones, must precede the read's
+                // source.
                 let passed = self.before.counts[read * self.before.processes + process] as usize;
                 let passed = own.partition_point(|&other| other - self.before.first[*process] < passed);
                 if let Some(&other) = passed.checked_sub(1).map(|last| &own[last])
@@ -343,7 +344,7 @@ impl Graph {
                 {
                     new.push((other, write));
                 }
-                // The first write of the process after what was read comes after the read, and so do those after it.
+                // The process's first write after the source, and so its later ones, must follow the read.
                 let later = own.partition_point(|&other| !self.precedes(write, other));
                 if let Some(&other) = own.get(later)
                     && other != read

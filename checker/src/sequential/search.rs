@@ -1,13 +1,13 @@
 //! Searches for an order that respects process order.
 //!
-//! Where it is known who wrote what was seen, the writes of each key are put in order ([`arrange`]), and that decides it.
-//! Otherwise it goes depth first through the positions of all processes:
+//! If each read identifies its write, ordering the writes of each key decides the question ([`arrange`]).
+//! Otherwise the search goes depth first through the positions of all processes:
 //!
 //! - Observations are taken as soon as they are possible: they change no state, so nothing is lost.
-//! - Operations are tried in the order of their invocations: a history is mostly what it seems to be.
-//! - What must come before an operation in every order ([`saturate`]) comes before it here.
-//! - A configuration (positions and states) that failed is not tried again. It is remembered in full: two that
-//!   are taken for one would make a wrong verdict.
+//! - Operations are tried in invocation order, which is usually close to a valid order.
+//! - The constraints from [`saturate`] are enforced.
+//! - A configuration (positions and states) that failed is not tried again. It is stored in full, because a
+//!   hash collision would cause a wrong verdict.
 
 use std::mem;
 
@@ -21,14 +21,14 @@ use crate::history::OpId;
 use crate::model::Domain;
 use crate::search::{Exhausted, Meter};
 
-/// One way to go on.
+/// A step of the search.
 #[derive(Clone, Copy, Debug)]
 enum Move {
     Take { process: u32, next: u32 },
     Skip { process: u32 },
 }
 
-/// What was done, to be undone.
+/// An entry of the undo log.
 #[derive(Clone, Copy, Debug)]
 struct Done {
     process: u32,
@@ -37,20 +37,20 @@ struct Done {
     taken: bool,
 }
 
-/// A configuration with what is still to be tried in it.
+/// A configuration and its untried moves.
 #[derive(Clone, Copy, Debug)]
 struct Frame {
-    /// How much had been done when it was reached.
+    /// Length of the undo log when it was reached.
     depth: usize,
-    /// Its untried moves are those from here to the end, last first.
+    /// Where its untried moves start in the move stack. The last is tried first.
     moves: usize,
 }
 
-/// So many words gone through count for a move.
+/// Number of words processed that count as one move.
 const EFFORT_PER_MOVE: u64 = 1024;
-/// And so many are a reason to look at the budget.
+/// Number of words processed between budget checks.
 pub(super) const EFFORT_PER_LOOK: u64 = 2048 * EFFORT_PER_MOVE;
-/// To look at the next operation of a process takes as long as so many words: there may be tens of thousands of them.
+/// Cost of inspecting a process's next operation, in words. There may be tens of thousands of processes.
 const HEAD: u64 = 32;
 
 pub(super) fn search<D: Domain>(program: &mut Program<'_, D>, meter: &mut Meter<'_>) -> Answer {
@@ -60,7 +60,7 @@ pub(super) fn search<D: Domain>(program: &mut Program<'_, D>, meter: &mut Meter<
         Saturated::Order(graph) => {
             let before = graph.before.clone();
             match arrange(*graph, program.required(), meter) {
-                // It may hang on more than who wrote what was seen.
+                // Validity may depend on more than the reads-from relation.
                 Answer::Legal(order) if !program.explains(&order) => before,
                 answer => return answer,
             }
@@ -81,7 +81,7 @@ pub(super) fn search<D: Domain>(program: &mut Program<'_, D>, meter: &mut Meter<
         program,
     };
     let found = walk.search(meter);
-    // Whoever makes a violation small asks thousands of questions, each of which may end before the meter is asked.
+    // Minimization runs thousands of searches, each of which may end before it charges the meter.
     let _ = walk.look(meter);
     match found {
         Ok(true) => Answer::Legal(walk.order()),
@@ -101,12 +101,12 @@ struct Walk<'p, 'd, D: Domain> {
     frames: Vec<Frame>,
     moves: Vec<Move>,
     failed: HashSet<Box<[u32]>, FxBuildHasher>,
-    /// How many of those that must be taken are.
+    /// Number of required operations taken.
     required: usize,
     furthest: usize,
-    /// How many there are of them.
+    /// Total number of required operations.
     all: usize,
-    /// The program's effort that the meter was told of.
+    /// The part of the program's effort already charged to the meter.
     counted: u64,
     /// What must have been taken before each operation.
     before: Before,
@@ -133,13 +133,13 @@ impl<D: Domain> Walk<'_, '_, D> {
         Ok(false)
     }
 
-    /// Tells the meter what was gone through since it was last asked.
+    /// Charges the meter for the work since the last call.
     fn look(&mut self, meter: &mut Meter<'_>) -> Result<(), Exhausted> {
         let effort = self.program.effort - mem::replace(&mut self.counted, self.program.effort);
         meter.allow(self.bytes(), effort / EFFORT_PER_MOVE)
     }
 
-    /// Goes to the next operation of a process; looks at the budget before, where much was gone through.
+    /// Accounts for inspecting one process, and checks the budget if enough work has accumulated.
     fn go_on(&mut self, meter: &mut Meter<'_>) -> Result<(), Exhausted> {
         if self.program.effort - self.counted >= EFFORT_PER_LOOK {
             self.look(meter)?;
@@ -162,7 +162,8 @@ impl<D: Domain> Walk<'_, '_, D> {
             && self.before.allows(process, position, &self.positions)
     }
 
-    /// Takes what can be taken for nothing and lists how to go on; true if nothing is left that must be done.
+    /// Takes all possible observations and pushes the available moves. Returns `true` if every required
+    /// operation has been taken.
     fn arrive(&mut self, meter: &mut Meter<'_>) -> Result<bool, Exhausted> {
         self.observe(meter)?;
         self.furthest = self.furthest.max(self.required);
@@ -179,7 +180,7 @@ impl<D: Domain> Walk<'_, '_, D> {
             self.go_on(meter)?;
             let Some(piece) = self.head(process) else { continue };
             let number = process as u32;
-            // What comes last in its process need not be skipped: it is left.
+            // The last operation of a process needs no skip move: it can stay untaken.
             let last = self.positions[process] as usize + 1 == self.program.processes[process].len();
             if piece.need == Need::Optional && !last {
                 moves.push((piece.op, Move::Skip { process: number }));
@@ -188,7 +189,7 @@ impl<D: Domain> Walk<'_, '_, D> {
             if let Some(next) = self.program.step(state, piece.class)
                 && self.is_in_turn(process)
             {
-                // What may never happen and changes nothing is as good as left.
+                // Taking an optional operation that changes nothing is the same as skipping it.
                 if piece.need == Need::Required || next != state {
                     moves.push((
                         piece.op,
@@ -200,7 +201,8 @@ impl<D: Domain> Walk<'_, '_, D> {
                 }
             }
         }
-        // The first invoked is tried first, and so comes last here; of unknown ones, only when all else failed.
+        // Moves are popped from the end: earliest invocation first, and optional operations only after all
+        // other moves.
         moves.sort_by_key(|(op, _)| std::cmp::Reverse(*op));
         let optional = |(_, way): &(OpId, Move)| match *way {
             Move::Skip { .. } => false,
@@ -279,7 +281,7 @@ impl<D: Domain> Walk<'_, '_, D> {
         order
     }
 
-    /// About how many bytes are held.
+    /// Approximate memory use, in bytes.
     fn bytes(&self) -> u64 {
         let each = (self.positions.len() + self.states.len()) * 4 + 32;
         let beside = self.program.bytes + self.before.bytes();

@@ -12,7 +12,7 @@ use crate::model::{Guarded, Invocation, fragile, registers};
 use crate::proof::Proof;
 use crate::verdict::ModelName;
 
-/// The value of an event: a read asks for nothing, and -1 stands for reading nil.
+/// The value of an event. A read is invoked with nil, and -1 stands for reading nil.
 fn value_of(f: &str, kind: EventKind, value: i64) -> Value {
     match (f, kind, value) {
         ("get", EventKind::Invoke, _) | ("get", _, -1) => Value::Nil,
@@ -73,7 +73,7 @@ fn a_process_does_not_go_back() {
     );
 }
 
-/// A process whose write got no answer goes on, as histories of other tools have it.
+/// A process continues after a write without a response, as in the histories of other tools.
 fn goes_on(seen: [i64; 3]) -> History {
     let told = |process, kind, f, value| (process, kind, f, value);
     let mut events = vec![
@@ -95,21 +95,21 @@ fn goes_on(seen: [i64; 3]) -> History {
 
 #[test]
 fn a_process_does_not_wait_for_what_got_no_answer() {
-    // Legal by the clock, and only by an order in which the write comes after what its process read later.
+    // Linearizable, but only with the write after its own process's later reads.
     let Verdict::Linearizable(witness) = verdict(&goes_on([-1, -1, 1])) else {
         panic!("the write may take effect late")
     };
     assert_eq!(witness.orders[0].order, [1, 2, 0, 3].map(OpId));
-    // Not by the clock, for the last read is stale: by a search.
+    // Not linearizable, because the last read is stale, so the search must find the order.
     let Verdict::Linearizable(witness) = verdict(&goes_on([-1, 1, -1])) else {
         panic!("process 1 may have read before the write")
     };
     assert_eq!(witness.orders[0].order, [1, 3, 0, 2].map(OpId));
-    // Nor does the process see it come and go.
+    // The process cannot see the value appear and then disappear.
     assert!(matches!(verdict(&goes_on([1, -1, 1])), Verdict::Illegal(_)));
 }
 
-/// What touches in one instant may take effect in either order, for each key by itself.
+/// Operations that share a timestamp may take effect in either order, independently for each key.
 #[test]
 fn what_is_in_order_for_each_key_may_be_in_none_for_all() {
     let told = |time, process, kind, f, key: &str, value| {
@@ -158,7 +158,7 @@ fn keys_are_judged_together() {
 
 #[test]
 fn budgets_end_a_search_as_unknown() {
-    // Twelve processes that write two values over and over, and one that saw them change more often than that.
+    // Twelve processes write two values alternately, and a reader sees more changes than there are writes.
     let mut steps: Vec<(u64, &str, &str, i64)> = Vec::new();
     for round in 0..12 {
         steps.extend((0..12).map(|process| (process, "set", "x", ((round + process) % 2) as i64)));
@@ -176,7 +176,7 @@ fn budgets_end_a_search_as_unknown() {
     );
 }
 
-/// A register that counts how often it was asked.
+/// A register that counts its steps.
 #[derive(Debug, Default)]
 struct Counted {
     steps: AtomicUsize,
@@ -198,7 +198,8 @@ impl Model for Counted {
     }
 }
 
-/// Thousands of processes, each with one cas, of which most were never answered; the last few expect what nobody made.
+/// Thousands of processes with one cas each, mostly without a response. The last expects a value that is
+/// never written.
 fn cas_of_many(processes: u64) -> History {
     let pair = |process: u64| {
         Value::List(vec![
@@ -217,8 +218,8 @@ fn cas_of_many(processes: u64) -> History {
     History::from_events(Header::for_model("cas-register"), events.collect()).expect("the events pair")
 }
 
-/// A configuration of thousands of processes takes as long as thousands of others, and to make a violation small are
-/// thousands of searches: all of it counts.
+/// A configuration of thousands of processes costs as much as thousands of small ones, and minimization runs
+/// thousands of searches. All of that must count against the budget.
 #[test]
 fn no_step_is_taken_when_the_time_is_over() {
     let history = cas_of_many(4000);
@@ -252,7 +253,7 @@ fn no_step_is_taken_when_the_time_is_over() {
     let found = core::counterexample(&question, &domain, &program);
     assert_eq!(steps(), 0);
     assert!(!found.minimal);
-    // Nor are there more moves than were granted, though the time is not limited.
+    // The move budget applies even without a time limit.
     let mut program = Program::new(&history, &domain, &all, None);
     let patient = search(&mut program, &mut Budget::new(None, None).meter().patient(5000));
     assert!(matches!(patient, Answer::Exhausted { .. }), "{patient:?}");
@@ -264,8 +265,8 @@ fn no_step_is_taken_when_the_time_is_over() {
     );
 }
 
-/// Thousands of reads of the first value come before thousands of writes each: to count what precedes what takes
-/// longer than any search, and may be ended like one.
+/// Thousands of reads of the initial value each precede thousands of writes. Saturation then takes longer
+/// than any search, and must obey the same budget.
 #[test]
 fn what_every_order_must_keep_to_is_not_looked_for_beyond_the_limit() {
     let told = |kind, from: u64, f: &'static str, value: fn(u64) -> Value| {
@@ -288,7 +289,8 @@ fn what_every_order_must_keep_to_is_not_looked_for_beyond_the_limit() {
     assert!(budget.is_over(), "it was not counted");
 }
 
-/// What two readers saw in two orders among writers whose values nobody saw: there are more orders than could be tried.
+/// Two readers see two writes in opposite orders, among so many unread writes that trying all orders is
+/// infeasible.
 #[test]
 fn what_every_order_must_keep_to_is_found_without_trying_them() {
     let mut steps: Vec<(u64, &str, &str, i64)> = Vec::new();
@@ -312,7 +314,7 @@ fn what_every_order_must_keep_to_is_found_without_trying_them() {
     let history = one_by_one(&steps);
     let all: Vec<OpId> = history.operations().map(crate::history::Operation::id).collect();
     assert!(matches!(patient(&history, &all), Answer::Illegal));
-    // Told the other way round by one of them it is a yes, and the search is led to it.
+    // If one reader sees both writes, the history is valid, and the constraints lead the search to an order.
     steps[605] = (31, "get", "x", 1);
     let history = one_by_one(&steps);
     assert!(matches!(patient(&history, &all), Answer::Legal(_)));
@@ -331,7 +333,8 @@ fn what_every_order_must_keep_to_is_found_without_trying_them() {
     );
 }
 
-/// Thousands of operations of dozens of processes on ten keys: a position of all of them is not tried at all.
+/// Thousands of operations from dozens of processes on ten keys must be ordered without the search over
+/// process positions.
 #[test]
 fn recorded_histories_are_arranged_without_trying_every_order() {
     for name in ["ack-before-commit", "follower-read", "cas-not-atomic"] {
@@ -351,8 +354,8 @@ fn recorded_histories_are_arranged_without_trying_every_order() {
     }
 }
 
-/// A few processes with arbitrary results on two keys; of every other seed each value is written once. Who got no answer
-/// may go on all the same, as in histories of other tools.
+/// A few processes with arbitrary results on two keys. For even seeds, each value is written once. A process
+/// may continue after an indeterminate operation, as in the histories of other tools.
 fn arbitrary(seed: u64) -> History {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut events: Vec<Event> = Vec::new();
@@ -430,15 +433,15 @@ fn arbitrary(seed: u64) -> History {
     History::from_events(Header::for_model("kv"), events).expect("the events pair")
 }
 
-/// Tries every interleaving of the processes, with and without what is unknown. `left` is without what did nothing,
-/// which has no place in an order.
+/// Tries every interleaving of the processes, with and without the indeterminate operations. `left` omits
+/// operations without effect, which have no place in an order.
 fn any_order(history: &History, domain: &Registers, order: &mut Vec<OpId>, left: &[Vec<OpId>]) -> bool {
     let is_unknown = |op: &OpId| history.operation(*op).outcome() == Outcome::Info;
     if left.iter().flatten().all(is_unknown) && replay_processes(history, domain, order).is_ok() {
         return true;
     }
     for process in 0..left.len() {
-        // What is unknown is not waited for: the first known one may come next, and whatever was invoked before it.
+        // Indeterminate operations do not block, so the first determinate one or any before it may come next.
         let known = left[process].iter().position(|op| !is_unknown(op));
         let next = known.map_or(left[process].len(), |known| known + 1);
         for at in 0..next {

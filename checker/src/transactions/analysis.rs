@@ -12,19 +12,19 @@ use crate::verdict::{
     AnomalyKind, Asked, ConsistencyModel, CoreOperation, TransactionOptions, Validity, boundary, seconds,
 };
 
-/// Everything that one check of transactions found out.
+/// The full result of checking a transactional history.
 #[derive(Clone, Debug, Serialize)]
 pub struct TransactionAnalysis {
-    /// Whether the history satisfies the consistency models it was to satisfy.
+    /// Whether the history satisfies the requested consistency models.
     pub valid: Validity,
-    /// What it answers: [`Asked::Transactions`].
+    /// The property that was checked: always [`Asked::Transactions`].
     pub question: Asked,
-    /// For a person: the worst that was found.
+    /// An explanation of the worst forbidden anomaly.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sentence: Option<String>,
     /// The kind of history: `list-append`, `rw-register`, `long-fork`, `bank`, `watch` or `monotonic`.
     pub model: &'static str,
-    /// The consistency models that it was to satisfy.
+    /// The requested consistency models.
     pub consistency_models: Vec<ConsistencyModel>,
     /// The anomalies that were forbidden by name, besides those of the consistency models.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -33,26 +33,27 @@ pub struct TransactionAnalysis {
     pub operations: usize,
     /// The kinds of anomalies found, forbidden or not.
     pub anomaly_types: Vec<AnomalyKind>,
-    /// The same with their cases.
+    /// The anomalies with their cases, forbidden ones first.
     pub anomalies: Vec<Anomalies>,
     /// The weakest consistency models that the history certainly does not satisfy.
     pub not: Vec<ConsistencyModel>,
     /// Stronger ones, which it therefore does not satisfy either.
     pub also_not: Vec<ConsistencyModel>,
-    /// An order of the transactions that proves a yes. Where it is missing, that no anomaly was found is all there is:
-    /// the models may allow what no order explains, or the search for one was given up.
+    /// An order of the transactions that proves a valid verdict. Without one, the verdict means only that no
+    /// forbidden anomaly was found: the models may allow histories that have no order, or the search for one
+    /// was abandoned.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub witness: Option<TransactionOrder>,
     /// Why the verdict is unknown, if it is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unknown: Option<String>,
-    /// Whether that is because a search was given up.
+    /// Whether the verdict is unknown because a search was abandoned.
     #[serde(skip)]
     pub(super) gave_up: bool,
-    /// What a person should know about how it was judged.
+    /// Notes on the assumptions and limits of the check.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
-    /// How long it took.
+    /// Duration of the check.
     #[serde(rename = "seconds", serialize_with = "seconds")]
     pub elapsed: Duration,
 }
@@ -62,47 +63,47 @@ pub struct TransactionAnalysis {
 pub struct Anomalies {
     /// The kind, by Elle's name.
     pub kind: AnomalyKind,
-    /// What that means, in one line.
+    /// A one-line description of the kind.
     pub meaning: &'static str,
-    /// Whether the models that the history was to satisfy forbid it.
+    /// Whether the requested models or anomaly names forbid it.
     pub forbidden: bool,
-    /// How many cases there are; of cycles, in how many strongly connected components one was found.
+    /// Number of cases. For cycles, the number of strongly connected components that contain one.
     pub count: usize,
-    /// Some of them, the shortest cycles first.
+    /// Example cases, the shortest cycles first.
     pub cases: Vec<Case>,
 }
 
-/// One case, with all that it takes to understand it.
+/// One occurrence of an anomaly, with its explanation.
 #[derive(Clone, Debug, Serialize)]
 pub struct Case {
-    /// For a person: who did what, and why that cannot be. Transactions are called T and the number of their
-    /// operation.
+    /// A human-readable explanation. Transactions are written as `T` followed by their operation number.
     pub sentence: String,
-    /// The key it is about, if it is about one.
+    /// The key involved, if there is a single one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<Value>,
-    /// The cycle, if it is one: every transaction precedes the next, and the last the first.
+    /// The edges, if the case is a cycle. Each transaction precedes the next, and the last precedes the
+    /// first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub cycle: Vec<CaseEdge>,
-    /// The transactions that are named.
+    /// The transactions that the explanation names.
     pub transactions: Vec<CoreOperation>,
 }
 
 const NOTHING_SUCCEEDED: &str =
     "no operation succeeded, so the history shows nothing; check that the clients reach the system";
 
-/// What a check needs to say beside what it found.
+/// The parts of a result other than its findings.
 pub(super) struct Frame<'a> {
     pub(super) history: &'a History,
     pub(super) model: &'static str,
     pub(super) expected: Vec<ConsistencyModel>,
     /// Anomalies that are forbidden by name.
     pub(super) named: &'a [AnomalyKind],
-    /// Kinds of which there may be some although none was found.
+    /// Kinds whose search was abandoned, so that they may be present although none was found.
     pub(super) given_up: Vec<AnomalyKind>,
-    /// Why the history is no evidence although nothing was found.
+    /// Why the history is inconclusive even if no anomaly was found.
     pub(super) doubt: Option<String>,
-    /// What ran out before cycles were looked for.
+    /// A description of the time or memory limit that stopped the check.
     pub(super) exhausted: Option<String>,
     pub(super) witness: Option<TransactionOrder>,
     pub(super) notes: Vec<String>,
@@ -110,7 +111,7 @@ pub(super) struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// That of a check that goes through a history without a graph.
+    /// Creates the frame of a check that uses no dependency graph.
     pub(super) fn without_graph(
         history: &'a History,
         model: &'static str,
@@ -133,7 +134,7 @@ impl<'a> Frame<'a> {
 }
 
 impl TransactionAnalysis {
-    /// Judges what was found.
+    /// Derives the verdict from the findings.
     pub(super) fn new(
         frame: Frame<'_>,
         findings: Findings,
@@ -202,7 +203,8 @@ impl TransactionAnalysis {
         }
     }
 
-    /// Why the history is no evidence, if that makes the verdict unknown: no operation succeeded, for example.
+    /// Why the history is inconclusive, if that makes the verdict unknown. For example, no operation
+    /// succeeded.
     pub fn warning(&self) -> Option<&str> {
         self.unknown.as_deref().filter(|_| !self.gave_up)
     }

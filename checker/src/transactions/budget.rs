@@ -1,42 +1,42 @@
 //! Time and memory limits of the transaction checkers.
 //!
-//! Every pass is linear in what it goes through, or nearly so; but histories are as long as anybody likes. So passes
-//! count what they go through, and look at the clock now and then. What a pass had found when it was stopped is as
-//! certain as ever; that there is nothing else is not.
+//! Every pass is linear or nearly so, but histories can be arbitrarily long. Passes therefore count their
+//! work and check the clock periodically. The anomalies that a stopped pass has found are still certain, but
+//! there may be more.
 
 use std::time::{Duration, Instant};
 
-/// What limits passes, and a graph while it is made.
+/// Time and memory limits for passes and for building the graph.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Bounds {
     pub(super) deadline: Option<Instant>,
-    /// The most bytes that may be held.
+    /// Memory limit, in bytes.
     pub(super) memory: Option<u64>,
 }
 
-/// Why something was not done to the end.
+/// The limit that stopped a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stopped {
     Time,
     Memory,
 }
 
-/// Counts what was gone through.
+/// Counts work and enforces the bounds.
 #[derive(Debug)]
 pub(super) struct Pace {
     begun: Instant,
     bounds: Bounds,
     since: usize,
-    /// After so many looks at the clock there is no more time, for tests.
+    /// Number of clock checks left until a simulated timeout, for tests.
     looks: u64,
     stopped: Option<Stopped>,
 }
 
-/// The clock is looked at once in so many things gone through; in tests, whose histories are small, more often.
+/// Units of work between clock checks. Lower in tests, whose histories are small.
 const PER_LOOK: usize = if cfg!(test) { 64 } else { 1 << 14 };
 
 impl Bounds {
-    /// Whether the time is over.
+    /// Whether the deadline has passed.
     pub(super) fn is_late(&self) -> bool {
         self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
     }
@@ -55,7 +55,7 @@ impl Pace {
         pace
     }
 
-    /// Stops after so many looks.
+    /// Creates a pace that stops after `looks` clock checks.
     #[cfg(test)]
     pub(super) fn of_looks(looks: u64) -> Pace {
         Pace {
@@ -64,7 +64,7 @@ impl Pace {
         }
     }
 
-    /// So much more was gone through. Says whether to go on.
+    /// Records `through` units of work. Returns whether to continue.
     pub(super) fn goes_on(&mut self, through: usize) -> bool {
         self.since = self.since.saturating_add(through);
         if self.since >= PER_LOOK {
@@ -74,7 +74,7 @@ impl Pace {
         self.stopped.is_none()
     }
 
-    /// So many bytes are held. Says whether to go on.
+    /// Checks `bytes` against the memory limit. Returns whether to continue.
     pub(super) fn holds(&mut self, bytes: u64) -> bool {
         if self.bounds.memory.is_some_and(|most| bytes > most) {
             self.stopped = self.stopped.or(Some(Stopped::Memory));
@@ -82,7 +82,7 @@ impl Pace {
         self.stopped.is_none()
     }
 
-    /// A search that was given these bounds has run into one of them.
+    /// Records that a search with these bounds has reached one of them.
     pub(super) fn stop(&mut self) {
         let why = if self.bounds.is_late() {
             Stopped::Time
@@ -146,7 +146,8 @@ mod tests {
         }
     }
 
-    /// Operations one after the other: function and key as JSON fields, what was asked, and what came back.
+    /// Builds a sequential history. Each item is the function and key as JSON fields, the input, and the
+    /// output.
     fn one_by_one(model: ModelName, operations: impl Iterator<Item = (String, String, String)>) -> History {
         let mut text = format!("{{\"ordeal\":1,\"model\":\"{model}\"}}\n");
         for (at, (fields, asked, told)) in operations.enumerate() {
@@ -160,7 +161,7 @@ mod tests {
         History::read(text.as_bytes(), None, &ReadOptions::default()).expect("a history")
     }
 
-    /// Legal histories of every model that take many looks, and two that are illegal.
+    /// Valid histories of every model that need many clock checks, and two invalid ones.
     fn histories() -> Vec<(ModelName, History)> {
         let simulated = |workload, store| {
             TransactionSimulation {
@@ -187,7 +188,7 @@ mod tests {
             }
         });
         let changes = (0..100).map(|at| {
-            // The revision comes with the answer.
+            // The revision is part of the response.
             let told = format!(r#"{at},"rev":{}"#, at + 1);
             triple(r#""f":"set","key":"k""#.into(), &at.to_string(), told)
         });
@@ -270,12 +271,13 @@ mod tests {
         }
     }
 
-    /// Where very many run at once the order of time is of very many pairs: they are bounded while they are made.
+    /// High concurrency yields very many pairs in real-time order. The memory limit must apply while they are
+    /// generated.
     #[test]
     fn pairs_in_the_order_of_time_are_bounded() {
         let mut text = String::from("{\"ordeal\":1,\"model\":\"rw-register\"}\n");
         let mut index = 0;
-        // Twice as many at once, of one key: everybody of the first half has ended before the second begins.
+        // Two batches of concurrent writes to one key. The first batch ends before the second begins.
         for (half, count) in [(0, 1000), (1, 1000)] {
             for kind in ["invoke", "ok"] {
                 for process in 0..count {

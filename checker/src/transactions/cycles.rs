@@ -1,10 +1,10 @@
 //! Finds cycles: the shortest of each kind in every strongly connected component.
 //!
-//! A kind of cycle is a set of edges that it may use, and how rw edges may occur in it. Whether there is one is
-//! decided for all kinds but G-single by strongly connected components alone: of the permitted edges, and for
-//! G-nonadjacent of the graph whose vertices also remember whether the last edge was rw. G-single asks for a way
-//! back over ww and wr from what replaced a read to its reader; such searches are kept short by the order of
-//! the components, and given up at some length.
+//! A kind of cycle is defined by the edges that it may use and by how rw edges may occur in it. For all kinds
+//! but G-single, strongly connected components alone decide whether one exists: those of the permitted edges
+//! or, for G-nonadjacent, those of a graph whose vertices also record whether the last edge was rw. G-single
+//! needs a path of ww and wr edges from the overwriting transaction back to the reader. These searches are
+//! pruned by the topological order of the components, and abandoned at an effort limit.
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -29,14 +29,15 @@ pub(super) struct Cycle {
 #[derive(Debug, Default)]
 pub(super) struct Cycles {
     pub(super) found: Vec<Cycle>,
-    /// Kinds of which there may be more although none was found: the search was given up.
+    /// Kinds whose search was abandoned, so that they may be present although none was found.
     pub(super) given_up: Vec<AnomalyKind>,
 }
 
-/// A strongly connected component on its own. Vertices are numbered anew.
+/// A strongly connected component, copied into its own graph with renumbered vertices.
 struct Component<'a> {
     graph: Digraph,
-    /// Its vertices in the whole graph, in ascending order: the first `transactions` are no relays.
+    /// Its vertices in the whole graph, in ascending order. The first `transactions` are transactions, the
+    /// rest relays.
     vertices: &'a [u32],
     transactions: usize,
 }
@@ -93,7 +94,7 @@ impl Dependencies {
 struct Permitted {
     wr: bool,
     rw: bool,
-    /// The shape that is looked for: edges that stand for a later one have no place in it.
+    /// The shape being searched for. Edges that imply a later shape are excluded.
     shape: Shape,
     evidence: Evidence,
 }
@@ -111,17 +112,17 @@ impl Permitted {
     }
 }
 
-/// Where a walk stands: at a vertex, and with the edge before having been rw or not.
+/// The state of a walk: its vertex, and whether the last edge was rw.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Stand {
     vertex: Vertex,
     after_rw: bool,
 }
 
-/// How far one search may go: this many edges for each edge of the component, and some.
+/// A search may visit this many edges per edge of the component, plus `LEAST_EFFORT`.
 const EFFORT: usize = 8;
 const LEAST_EFFORT: usize = 100_000;
-/// No cycle is shorter.
+/// The minimum length of a cycle.
 const SHORTEST: usize = 2;
 
 impl Component<'_> {
@@ -129,7 +130,7 @@ impl Component<'_> {
         let mut cycles = Cycles::default();
         let mut found: Vec<AnomalyKind> = Vec::new();
         for evidence in Evidence::ALL {
-            // Where no edge rests on such evidence, the cycles are those that were found without it.
+            // If no edge needs this evidence, it adds no new cycles.
             if !self.graph.links().any(|link| link.grounds.evidence == evidence) {
                 continue;
             }
@@ -138,7 +139,7 @@ impl Component<'_> {
                 if found.iter().any(|known| known.implies(kind)) {
                     continue;
                 }
-                // One search is bounded by its effort, so that to look at the clock between them is enough.
+                // Each search has bounded effort, so it is enough to check the clock between searches.
                 if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                     cycles.given_up.push(kind);
                     continue;
@@ -241,8 +242,8 @@ impl Component<'_> {
                     } else {
                         base.allows(link) || (link.continues && link.relation == Relation::Rw)
                     };
-                    // Over ww and wr ranks only grow, so what ranks above the reader does not lead back to it.
-                    // Relays of rw edges have no part in that order.
+                    // Ranks never decrease along ww and wr edges, so a vertex ranked above the reader cannot
+                    // lead back to it. The relays of rw edges are not part of that order.
                     let unranked = link.relation == Relation::Rw && !self.is_transaction(to);
                     fits && (unranked || rank[to] <= own)
                 },
@@ -303,8 +304,7 @@ impl Component<'_> {
         best
     }
 
-    /// The shortest walk over usable edges that leads back to where it began. Parts that lead into relays cost
-    /// nothing.
+    /// The shortest closed walk from `from` over usable edges. Steps into relays are free.
     fn walk_back(
         &self,
         from: Vertex,
@@ -348,7 +348,7 @@ impl Component<'_> {
         None
     }
 
-    /// The edges between transactions of a walk, from its end backwards, put in order.
+    /// Follows a walk back from its end, and returns its edges between transactions in forward order.
     fn edges_to(
         &self,
         end: Stand,
@@ -387,7 +387,8 @@ impl Component<'_> {
     }
 }
 
-/// Where an edge leads a walk that takes no two rw edges in a row; within one edge, past relays, it may go on.
+/// Advances a walk along an edge, unless that makes two rw edges in a row. Continuing an edge past a relay
+/// does not count.
 fn step(stand: Stand, link: &Link, to: Vertex) -> Option<Stand> {
     let rw = link.relation == Relation::Rw;
     (!rw || !stand.after_rw || link.continues).then_some(Stand {
@@ -404,10 +405,10 @@ fn keep_shorter(best: &mut Option<Vec<Edge>>, walk: Option<Vec<Edge>>) {
     }
 }
 
-/// Of a closed walk without neighbouring rw edges, a part that meets no transaction twice and has none either.
+/// Reduces a closed walk without adjacent rw edges to a simple cycle with the same property.
 ///
-/// Where a walk meets a transaction twice it falls into two closed walks; were both to bring two rw edges
-/// together there, the whole would do so too.
+/// A walk that visits a transaction twice splits into two closed walks. If both had adjacent rw edges at the
+/// split, the whole walk would have them too.
 fn simple(mut edges: Vec<Edge>) -> Vec<Edge> {
     'shorter: loop {
         for first in 0..edges.len() {
@@ -432,7 +433,7 @@ fn rw_neighbours(edges: &[Edge]) -> bool {
         .any(|(one, two)| one.relation == Relation::Rw && two.relation == Relation::Rw)
 }
 
-/// A cycle by what it is made of.
+/// Classifies a cycle by its edges.
 fn classified(edges: Vec<Edge>) -> Cycle {
     let count = |relation| edges.iter().filter(|edge| edge.relation == relation).count();
     let shape = match count(Relation::Rw) {

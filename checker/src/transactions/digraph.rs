@@ -4,11 +4,11 @@ use super::transaction::WriteId;
 use crate::history::NEVER;
 use crate::verdict::{Evidence, Relation, Shape};
 
-/// What an edge rests on, and so what a cycle with it shows.
+/// The evidence for an edge, which limits what a cycle through it proves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Grounds {
     pub(super) evidence: Evidence,
-    /// A cycle with this edge counts as of this shape at least: weaker models do not justify the edge.
+    /// The minimum shape reported for a cycle with this edge. Weaker models do not justify the edge.
     pub(super) least: Shape,
     /// Whether the edge counts only in cycles that need neither process order nor real time.
     pub(super) data_only: bool,
@@ -22,8 +22,8 @@ impl Grounds {
         data_only: false,
     };
 
-    /// Reads and writes, of which some may have been aborted although they were read: if so, that alone is
-    /// [`G1a`](crate::verdict::AnomalyKind::G1a), which any model that forbids `G1c` forbids.
+    /// Reads and writes, where a write that was read may have aborted. If it did, that alone is
+    /// [`G1a`](crate::verdict::AnomalyKind::G1a), which every model that forbids `G1c` also forbids.
     pub(super) const UNLESS_ABORTED: Grounds = Grounds {
         least: Shape::G1c,
         ..Grounds::DATA
@@ -39,10 +39,10 @@ impl Grounds {
 pub(super) struct Link {
     pub(super) relation: Relation,
     pub(super) grounds: Grounds,
-    /// Whether it goes on an edge that was begun before: it leaves a relay.
+    /// Whether it leaves a relay, and so continues an earlier edge.
     pub(super) continues: bool,
-    /// The later write of ww and rw, the write that was read of wr; of no use otherwise, and not known where a
-    /// relay is entered.
+    /// The later write for ww and rw, or the write that was read for wr. Unused for other relations, and
+    /// unknown on entering a relay.
     pub(super) write: Option<WriteId>,
 }
 

@@ -6,10 +6,10 @@ use super::transaction::{Transactions, WriteId};
 use crate::history::{Form, History, OpId, Operation};
 use crate::verdict::{AnomalyKind, Evidence, Relation, Shape};
 
-/// Knows what was written and read, so that it can say why one transaction depends on another.
+/// Explains dependencies from a checker's knowledge of reads and writes.
 pub(super) trait Explain {
-    /// Why `to` depends on `from` through this write (the later one of ww and rw, the one that was read of wr),
-    /// and the transactions that show it, if they are others.
+    /// Explains why `to` depends on `from` through `write` (the later write for ww and rw, the write that was
+    /// read for wr). Also returns any other transactions that show it.
     fn because(&self, from: OpId, to: OpId, relation: Relation, write: WriteId) -> (String, Vec<OpId>);
 }
 
@@ -71,7 +71,7 @@ pub(super) fn cycle(
     }
 }
 
-/// That some transactions cannot be put in any order, whole or by their snapshots and commits.
+/// Explains that the transactions of `core` have no serial order, or no order of snapshots and commits.
 pub(super) fn no_order(
     transactions: &Transactions<'_>,
     respects: Evidence,
@@ -117,7 +117,7 @@ fn in_time(history: &History, edge: &Edge) -> String {
     )
 }
 
-/// When an operation was invoked: the time where it can be relied on, and the event.
+/// Describes an invocation by its event index and, if reliable, its time.
 fn invocation(operation: Operation<'_>) -> String {
     match operation.history.form() {
         Form::Ordeal => format!("{}, event {}", operation.invoked_at(), operation.invoked_index()),

@@ -11,9 +11,9 @@ use crate::verdict::{AnomalyKind, Evidence, Relation};
 #[derive(Clone, Debug)]
 pub(super) struct Finding {
     pub(super) key: Option<Value>,
-    /// For a person: who did what, and why that cannot be.
+    /// A human-readable explanation.
     pub(super) sentence: String,
-    /// The transactions that are named in it.
+    /// The transactions that the explanation names.
     pub(super) transactions: Vec<OpId>,
     /// The cycle, if it is one.
     pub(super) cycle: Vec<CaseEdge>,
@@ -22,15 +22,15 @@ pub(super) struct Finding {
 /// Why one transaction precedes another.
 #[derive(Clone, Debug, Serialize)]
 pub struct CaseEdge {
-    /// The earlier one.
+    /// The earlier transaction.
     pub from: OpId,
-    /// The later one.
+    /// The later transaction.
     pub to: OpId,
-    /// By what.
+    /// The kind of dependency.
     pub relation: Relation,
-    /// In a sentence.
+    /// A human-readable explanation.
     pub because: String,
-    /// Whether the order of processes or of time was needed to know it.
+    /// Whether the edge relies on process order or real time.
     #[serde(skip)]
     pub evidence: Evidence,
 }
@@ -47,12 +47,12 @@ pub(super) struct Cases {
     pub(super) told: Vec<Finding>,
 }
 
-/// How many cases of one kind are told.
+/// Maximum number of examples kept for each kind.
 const TOLD: usize = 8;
-/// How many transactions one sentence names.
+/// Maximum number of transactions named in one explanation.
 pub(super) const MOST_NAMED: usize = 8;
 
-/// `T1, T2 and T5` or, of many, the first and how many more.
+/// Formats IDs as `T1, T2 and T5`. A long list is cut off with a count of the rest.
 pub(super) fn all_of(ids: impl ExactSizeIterator<Item = OpId>) -> String {
     let count = ids.len();
     let mut names: Vec<String> = ids.take(MOST_NAMED).map(|id| format!("T{}", id.0)).collect();
@@ -67,7 +67,7 @@ pub(super) fn all_of(ids: impl ExactSizeIterator<Item = OpId>) -> String {
 }
 
 impl Findings {
-    /// Counts a case, and has it told if not enough of its kind are told already.
+    /// Counts a case, and keeps it as an example unless its kind has enough.
     pub(super) fn add(&mut self, kind: AnomalyKind, tell: impl FnOnce() -> Finding) {
         let cases = self.kinds.entry(kind).or_default();
         cases.count += 1;

@@ -1,10 +1,10 @@
 //! The dependency graph.
 //!
-//! Its first vertices are the transactions. Relations in which everybody of one set precedes everybody of
-//! another (everyone who read the last version, everyone who replaced it; everyone who had ended, everyone who
-//! had not begun) have quadratically many pairs; they are written with *relays*, further vertices that stand
-//! for "from here on" and belong to one relation each. A path from transaction to transaction through relays is
-//! one edge, and costs and counts as one.
+//! The first vertices are the transactions. A relation in which every member of one set precedes every member
+//! of another has quadratically many pairs: the readers of a version and its overwriters, or the completed
+//! transactions and those not yet begun. Such relations are encoded with *relays*, extra vertices that each
+//! belong to one relation. A path between two transactions that passes only through relays counts as one
+//! edge.
 
 use super::budget::{Bounds, Stopped};
 use super::digraph::{Digraph, Grounds, Link};
@@ -17,14 +17,14 @@ pub(super) struct Dependencies {
     pub(super) graph: Digraph,
     pub(super) transactions: usize,
     bounds: Bounds,
-    /// What ran out before all edges were there; then nothing can be told from them.
+    /// The limit that stopped construction, if any. The graph is then incomplete and must not be used.
     pub(super) stopped: Option<Stopped>,
 }
 
-/// Bounds are looked at once in so many edges.
+/// Number of edges added between checks of the bounds.
 const EDGES_PER_LOOK: usize = 1 << 14;
 
-/// Below this many pairs a relation is written pair by pair.
+/// Up to this many pairs, a relation is stored as direct edges.
 const PAIRS: usize = 64;
 
 impl Dependencies {
@@ -39,7 +39,7 @@ impl Dependencies {
         dependencies
     }
 
-    /// Looks at the bounds.
+    /// Checks the time and memory bounds.
     fn look(&mut self) {
         let bounds = self.bounds;
         if bounds.memory.is_some_and(|limit| self.bytes() > limit) {
@@ -49,7 +49,7 @@ impl Dependencies {
         }
     }
 
-    /// Adds an edge, unless something ran out.
+    /// Adds an edge, unless a limit has been reached.
     fn edge(&mut self, from: usize, to: usize, link: Link) {
         if self.stopped.is_none() {
             self.graph.add_edge(from, to, link);
@@ -59,12 +59,12 @@ impl Dependencies {
         }
     }
 
-    /// About how many bytes it takes.
+    /// Approximate memory use, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         Digraph::bytes_of(self.graph.vertex_count(), self.graph.edge_count())
     }
 
-    /// Adds an edge between two transactions, unless they are one.
+    /// Adds an edge between two transactions, unless they are the same.
     pub(super) fn link(
         &mut self,
         from: OpId,
@@ -84,10 +84,11 @@ impl Dependencies {
         }
     }
 
-    /// Puts everyone of `readers` before everyone of `writers` but themselves.
+    /// Orders every reader before every writer other than itself.
     ///
-    /// With many of both, the writers get two chains of relays, one in each direction. Who is no writer enters
-    /// at the head of the first and reaches all; who is a writer enters both just beyond itself.
+    /// If there are many of both, the writers get two chains of relays, one in each direction. A reader that
+    /// is not a writer enters at the head of the first chain and reaches all. One that is a writer enters
+    /// both chains just past itself.
     pub(super) fn link_all(
         &mut self,
         readers: &[OpId],
@@ -135,7 +136,7 @@ impl Dependencies {
         }
     }
 
-    /// One relay for each writer; from each the writers from there on are reached.
+    /// Adds one relay per writer. Each relay reaches its own writer and all later ones.
     fn chain(&mut self, writers: &[(OpId, WriteId)], entry: Link) -> Vec<usize> {
         let relays: Vec<usize> = writers.iter().map(|_| self.graph.add_vertex()).collect();
         for (at, &(writer, write)) in writers.iter().enumerate() {
@@ -156,12 +157,11 @@ impl Dependencies {
         relays
     }
 
-    /// Puts transactions in the order in which each process did them, and after everything that had ended
-    /// before they began.
+    /// Adds the process-order and real-time edges.
     ///
-    /// Time is a chain of relays: whatever ended since the last relay leads into a new one as soon as something
-    /// begins. So the edges are at most three for each transaction, however many run at once; every pair in
-    /// real-time order is joined, through the relays between them.
+    /// Time is a chain of relays. At each invocation, the transactions that have completed since the last
+    /// relay lead into a new one. This takes at most three edges per transaction, whatever the concurrency,
+    /// and connects every pair in real-time order.
     pub(super) fn link_orders(&mut self, transactions: &Transactions<'_>, counts: impl Fn(OpId) -> bool) {
         let mut events: Vec<(u32, OpId, bool)> = Vec::with_capacity(transactions.list.len() * 2);
         for id in transactions.ids().filter(|&id| counts(id)) {
@@ -194,7 +194,7 @@ impl Dependencies {
             continues: false,
             write: None,
         };
-        // Of one process the order of the history decides, within one instant too; times cannot tell that.
+        // Process order follows the history, which also orders transactions with equal timestamps.
         let mut last_of_process = rustc_hash::FxHashMap::default();
         for id in transactions.ids().filter(|&id| counts(id)) {
             let transaction = transactions.get(id);
@@ -235,8 +235,7 @@ fn vertex(id: OpId) -> usize {
     id.0 as usize
 }
 
-/// Which transactions count as having happened: those that did, and those of unknown outcome of which
-/// something was seen.
+/// Which transactions took effect: the committed ones, and the indeterminate ones whose writes were read.
 pub(super) fn happened(transactions: &Transactions<'_>, seen: &[bool]) -> Vec<bool> {
     transactions
         .ids()
@@ -260,7 +259,7 @@ mod tests {
     use crate::transactions::simulate::{TransactionSimulation, Workload};
     use crate::transactions::transaction::Form;
 
-    /// The edges between transactions, relays passed.
+    /// The edges between transactions, with paths through relays collapsed.
     fn edges(dependencies: &Dependencies, relation: Relation) -> BTreeSet<(usize, usize)> {
         let mut found = BTreeSet::new();
         for from in 0..dependencies.transactions {

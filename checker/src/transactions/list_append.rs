@@ -1,13 +1,14 @@
 //! The list-append checker, in which each read shows the order of the writes before it.
 //!
-//! The longest read of a list is the order of its versions, provided that every other read is a beginning of
-//! it. Appends that no read shows came after everything that was read; their own order is not known and, since
-//! nobody saw it, decides nothing. With that the dependency graph is complete: a history of this form whose
-//! graph (with the real-time edges) has no cycle, and which shows none of the anomalies that need no graph, has
-//! a serial order (that agrees with real time), and any topological order of the graph is one.
+//! The longest read of a list gives the order of its versions, provided that every other read is a prefix of
+//! it. Appends that no read shows come after all that were read; their own order is unknown but unobserved,
+//! so it does not matter. This makes the dependency graph complete. If the graph is acyclic and none of the
+//! anomalies that need no graph occurs, any topological order of it is a serial order. With the real-time
+//! edges included, that order also respects real time.
 //!
-//! Where lost updates are allowed, a store may keep appends aside until they commit, and put them behind whatever has
-//! committed meanwhile. Where a transaction sees its own appends then says nothing of where they end up ([`OwnAppends`]).
+//! If lost updates are allowed, a store may buffer appends until commit and place them after whatever has
+//! committed meanwhile. Where a transaction sees its own appends then says nothing about their final position
+//! ([`OwnAppends`]).
 
 use super::budget::Pace;
 use super::digraph::Grounds;
@@ -28,9 +29,9 @@ pub(super) struct Lists<'a> {
     places: Vec<u32>,
     /// Whether some read shows a write of the transaction.
     seen: Vec<bool>,
-    /// Elements that nobody wrote.
+    /// Elements that no transaction wrote.
     garbage: Numbers<'a>,
-    /// Whether some read counts without the reader's own appends.
+    /// Whether the reader's own appends were stripped from any read.
     shortened: bool,
 }
 
@@ -39,13 +40,13 @@ pub(super) struct Lists<'a> {
 struct List<'a> {
     /// The longest read.
     order: Vec<Element<'a>>,
-    /// Who read it.
+    /// The transaction that made the longest read.
     witness: Option<OpId>,
-    /// How far all reads agree with it, if not all do.
+    /// Length of the prefix on which all reads agree, if any read diverges.
     agreed: Option<usize>,
-    /// Reads that are beginnings of it.
+    /// Reads that are prefixes of `order`.
     reads: Vec<Seen<'a>>,
-    /// Reads that are not.
+    /// Reads that diverge from `order` or contain duplicates.
     strange: Vec<Seen<'a>>,
 }
 
@@ -64,7 +65,7 @@ struct Seen<'a> {
 
 const UNREAD: u32 = u32::MAX;
 
-/// What a transaction has to see of a list.
+/// What a transaction's next read of a list must return.
 #[derive(Default)]
 struct Expected<'a> {
     /// What it read last.
@@ -128,14 +129,14 @@ impl<'a> Lists<'a> {
         lists
     }
 
-    /// What a person should know about how reads were taken.
+    /// Notes on how reads were interpreted.
     pub(super) fn notes(&self) -> Vec<String> {
         let note = "lost updates are allowed, so appends may be deferred until commit: reads are checked and \
              shown without the reader's own appends";
         self.shortened.then(|| note.to_owned()).into_iter().collect()
     }
 
-    /// Takes the reads of a transaction into the orders of their lists.
+    /// Merges a transaction's reads into the orders of their lists.
     fn read_all(
         &mut self,
         by: OpId,
@@ -156,7 +157,7 @@ impl<'a> Lists<'a> {
                 Step::Write(_) => {}
                 Step::Read { key, seen } => {
                     let whole = seen.elements().unwrap_or(Elements::NONE);
-                    // Once here, and once against what was appended.
+                    // The read is scanned here and again in the internal check.
                     if !pace.goes_on(2 * whole.len()) {
                         return;
                     }
@@ -171,7 +172,7 @@ impl<'a> Lists<'a> {
         }
     }
 
-    /// What a read shows before the reader's own appends, if they are at its end and nowhere else.
+    /// The read without the reader's own appends, if they appear at its end and nowhere else.
     fn before_own(&self, key: u32, by: OpId, read: Elements<'a>, own: &[Packed<'a>]) -> Option<Elements<'a>> {
         if own.is_empty() || !ends_with(read, own) {
             return None;
@@ -185,7 +186,7 @@ impl<'a> Lists<'a> {
             .then_some(before)
     }
 
-    /// Takes one read into the order of its list.
+    /// Merges one read into the order of its list.
     fn read(&mut self, key: u32, seen: Seen<'a>, findings: &mut Findings) {
         let list = &mut self.lists[key as usize];
         let (known, len) = (list.order.len(), seen.elements.len());
@@ -236,7 +237,7 @@ impl<'a> Lists<'a> {
         list.reads.push(seen);
     }
 
-    /// What a transaction reads must be what it read before and then appended.
+    /// Checks that each read equals the transaction's previous read followed by its appends since.
     fn check_internal(&self, id: OpId, met: &mut Met, findings: &mut Findings) {
         let mut expected: Vec<Expected<'a>> = Vec::new();
         met.begin();
@@ -263,8 +264,8 @@ impl<'a> Lists<'a> {
         }
     }
 
-    /// Reads that fit no order: do they hold elements twice, or elements that cannot be there at all?
-    /// Says whether there was time for all of them.
+    /// Checks the reads that fit no order for duplicate and impossible elements. Returns whether it finished
+    /// within the limits.
     fn check_strange(&mut self, key: u32, findings: &mut Findings, pace: &mut Pace) -> bool {
         let name = self.transactions.key(key);
         let strange = std::mem::take(&mut self.lists[key as usize].strange);
@@ -305,7 +306,7 @@ impl<'a> Lists<'a> {
         pace.stopped().is_none()
     }
 
-    /// Aborted elements in the order, and committed ones after them.
+    /// Finds dirty updates: committed elements that follow aborted ones.
     fn check_aborted(&mut self, key: u32, findings: &mut Findings) {
         let mut aborted: Option<WriteId> = None;
         for element in &self.lists[key as usize].order {
@@ -326,8 +327,8 @@ impl<'a> Lists<'a> {
         }
     }
 
-    /// Appends of one transaction that are in the list the other way round. With another transaction's between them
-    /// that is a cycle; next to each other they join no two transactions, so the graph does not show it.
+    /// Finds appends of one transaction that appear in reverse order. With another transaction's append
+    /// between them they form a cycle, but adjacent ones create no edge, so the graph would miss them.
     fn check_own_order(&self, key: u32, findings: &mut Findings) {
         for pair in self.lists[key as usize].order.windows(2) {
             let (Some(first), Some(second)) = (pair[0].write, pair[1].write) else {
@@ -344,8 +345,7 @@ impl<'a> Lists<'a> {
         }
     }
 
-    /// Reads of what nobody wrote, of what was aborted, of what was not final, of what was still to come. Says whether
-    /// there was time for all of them.
+    /// Finds garbage, aborted, intermediate and future reads. Returns whether it finished within the limits.
     fn check_reads(&self, key: u32, findings: &mut Findings, pace: &mut Pace) -> bool {
         let list = &self.lists[key as usize];
         let is = |outcome: Outcome| {
@@ -361,7 +361,7 @@ impl<'a> Lists<'a> {
             return false;
         }
         for &seen in &list.reads {
-            // What is still to come is looked for among its own steps.
+            // The check for future reads scans the reader's steps.
             if !pace.goes_on(1 + self.transactions.steps(seen.by).len()) {
                 return false;
             }
@@ -400,11 +400,11 @@ impl<'a> Lists<'a> {
         }
     }
 
-    /// Who read one version and appended to it: there can be one such transaction.
+    /// Finds lost updates: at most one transaction may read a given version and then append to it.
     fn check_lost_updates(&self, met: &mut Met, findings: &mut Findings, pace: &mut Pace) {
         let mut updaters: Vec<Vec<(Elements<'a>, OpId)>> = Vec::new();
         for id in self.transactions.ids() {
-            // For each key the version that was read last before the key was written, until it is.
+            // By key: whether it has been written and, until then, the version read last.
             let mut read: Vec<(bool, Option<Elements<'a>>)> = Vec::new();
             if !pace.goes_on(1 + self.transactions.steps(id).len()) {
                 return;
@@ -435,7 +435,7 @@ impl<'a> Lists<'a> {
         for (key, updaters) in updaters.iter_mut().enumerate() {
             updaters.sort_by_key(|(version, _)| version.len());
             for group in updaters.chunk_by(|(one, _), (two, _)| one == two) {
-                // Each was compared with the one before it.
+                // Each version was compared with the previous one.
                 if !pace.goes_on(group.len().saturating_mul(1 + group[0].0.len())) {
                     return;
                 }
@@ -456,7 +456,7 @@ impl<'a> Lists<'a> {
         }
     }
 
-    /// Adds every dependency to a graph; says which transactions count as having happened.
+    /// Adds every dependency to the graph. Returns which transactions took effect.
     pub(super) fn link(&self, graph: &mut Dependencies) -> Vec<bool> {
         let happened = happened(self.transactions, &self.seen);
         let mut unread: Vec<Vec<(OpId, WriteId)>> = Vec::new();
@@ -479,7 +479,8 @@ impl<'a> Lists<'a> {
         let list = &self.lists[key as usize];
         let end = list.agreed.unwrap_or(list.order.len());
         let mut committed: Vec<(usize, OpId, WriteId)> = Vec::with_capacity(end);
-        // The last that certainly took effect: what is between may have been aborted, and no cycle may need it.
+        // The last writer that certainly committed. Those after it may have aborted, so no cycle may depend
+        // on them.
         let mut certain: Option<OpId> = None;
         for (at, element) in list.order[..end].iter().enumerate() {
             let Some(write) = element.write else { continue };
@@ -523,8 +524,8 @@ impl<'a> Lists<'a> {
         graph.link_all(&latest, unread, Relation::Rw, Grounds::DATA);
     }
 
-    /// Puts a reader of the first `len` elements before the first that it did not see, or among those that saw
-    /// all.
+    /// Orders a reader of the first `len` elements before the first append that it did not see. If it saw all
+    /// of them, adds it to `latest`.
     fn link_first(
         &self,
         reader: OpId,
@@ -543,8 +544,8 @@ impl<'a> Lists<'a> {
         }
     }
 
-    /// Who was seen of unknown outcome has happened, unless reads see what is aborted: then they may not show
-    /// that writes overwrote writes.
+    /// An indeterminate transaction whose write was read has committed, unless the store allows aborted
+    /// reads. A ww edge that involves one is therefore less certain.
     fn grounds(&self, one: OpId, two: OpId) -> Grounds {
         let certain = |id| self.transactions.outcome(id) == Outcome::Ok;
         if certain(one) && certain(two) {
@@ -576,7 +577,7 @@ impl<'a> Lists<'a> {
     }
 }
 
-/// Sentences.
+/// Explanations.
 impl<'a> Lists<'a> {
     fn internal(&self, id: OpId, key: u32, elements: Elements<'a>, expected: &Expected<'a>) -> Finding {
         let name = self.transactions.key(key);
@@ -792,10 +793,10 @@ impl List<'_> {
 
 /// Lists up to this length are shown whole.
 const SHOWN_WHOLE: usize = 12;
-/// How much of a longer one is shown on either side of the place that matters.
+/// Number of elements shown on each side of the relevant position in a longer list.
 const AROUND: usize = 3;
 
-/// A list for a sentence; of a long one its end, which says which version it is.
+/// Formats a list for an explanation. A long one is cut to its end, which identifies the version.
 fn whole(elements: Elements<'_>) -> String {
     around(elements, elements.len().saturating_sub(1))
 }

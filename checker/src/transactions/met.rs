@@ -1,9 +1,10 @@
 //! A small index of the keys that one transaction has touched.
 
-/// Kept from one transaction to the next, so that each costs only what it has steps.
+/// Numbers the keys of one transaction. It is reused across transactions, so each costs only as much as it
+/// has steps.
 pub(super) struct Met {
     transaction: u32,
-    /// For each key the transaction that met it last, and the number that it had there.
+    /// For each key, the last transaction that touched it and the key's number in that transaction.
     last: Vec<(u32, u32)>,
     count: u32,
 }
@@ -17,13 +18,13 @@ impl Met {
         }
     }
 
-    /// Begins another transaction, which has met no key.
+    /// Starts a new transaction.
     pub(super) fn begin(&mut self) {
         self.transaction += 1;
         self.count = 0;
     }
 
-    /// The number of a key, and whether it is met for the first time.
+    /// The key's number in the current transaction, and whether this is its first use there.
     pub(super) fn meet(&mut self, key: u32) -> (usize, bool) {
         let last = &mut self.last[key as usize];
         let new = last.0 != self.transaction;

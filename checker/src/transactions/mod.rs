@@ -1,11 +1,11 @@
 //! Checkers for multi-key transactions, based on Elle's dependency graphs.
 //!
-//! The models of the rest of this crate ask for one order of operations and search for it. For transactions
-//! that search explodes, but the histories can be made to tell more: if every write is of a value of its own,
-//! a read says which transaction it depends on, and if writes are appends to lists, a read says the order of
-//! all writes before it. That gives a graph of dependencies whose cycles are anomalies with names, in time
-//! linear in the history (Kingsbury & Alvaro, "Elle: Inferring Isolation Anomalies from Experimental
-//! Observations", VLDB 2020, after Adya, "Weak Consistency", 1999).
+//! The other models in this crate search for an order of the operations. For transactions that search
+//! explodes, but a workload can make histories more informative. If every written value is unique, a read
+//! identifies the transaction that it depends on. If writes append to lists, a read also reveals the order of
+//! all earlier writes. This yields, in linear time, a dependency graph whose cycles are named anomalies
+//! (Kingsbury & Alvaro, "Elle: Inferring Isolation Anomalies from Experimental Observations", VLDB 2020,
+//! after Adya, "Weak Consistency", 1999).
 //!
 //! ```
 //! use checker::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
@@ -26,50 +26,51 @@
 //! assert_eq!(analysis.not[0].to_string(), "repeatable-read");
 //! ```
 //!
-//! Transactions are taken from the operations (`transaction`). If one sweep finds a serial order that respects real time
-//! (`order`), the history is valid under every model. Otherwise lists and registers
-//! infer versions and dependencies and find what needs no graph (`list_append`, `rw_register`), the graph holds
-//! them with the orders of processes and time (`graph`), cycles are searched in it (`cycles`) and explained
-//! (`explain`), and anomalies decide which consistency models are ruled out (the `verdict` layer). Bank
-//! and long-fork histories need no graph; nor do watches and numbers that only grow, which tell their order.
+//! Operations are first parsed as transactions (`transaction`). If one sweep finds a serial order that
+//! respects real time (`order`), the history is valid under every model. Otherwise the list or register
+//! checker infers versions and dependencies, and finds the anomalies that need no graph (`list_append`,
+//! `rw_register`). The dependencies go into a graph with process and real-time order (`graph`), whose cycles
+//! are found (`cycles`) and explained (`explain`). The anomalies determine which consistency models are ruled
+//! out (the `verdict` layer). Bank and long-fork histories need no graph. Nor do watch and monotonic
+//! histories, which reveal their own order.
 //!
 //! Rules that hold throughout:
-//! - a transaction that failed did not happen; who read from it shows an aborted read;
+//! - a failed transaction did not take effect, and reading from it is an aborted read;
 //! - a history in which nothing succeeded is unknown;
-//! - a transaction of unknown outcome happened if anybody saw one of its writes, else it decides nothing;
-//! - it may take effect any time after its invocation, so nothing comes after it by time alone;
-//! - what is inferred is certain: an anomaly is never reported of a history that a store of the model in
-//!   question could have produced.
+//! - an indeterminate transaction took effect if one of its writes was read, and is otherwise ignored;
+//! - it may take effect at any time after its invocation, so real time alone orders nothing after it;
+//! - inference is sound: no anomaly is reported for a history that a store with the requested model could
+//!   have produced.
 //!
-//! What is certain is not always all there is. For lists, serializability and its session and strict variants
-//! are decided exactly. Elsewhere a history without anomaly is one in which none could be shown:
-//! - **Registers.** Versions are ordered as far as reads, the initial value and the assumed orders tell. Writes
-//!   that nobody relates have some order, and whether one of them makes the history serializable is NP-complete
-//!   (view serializability, Papadimitriou 1979), as it is for snapshot isolation (Biswas & Enea, "On the
-//!   Complexity of Checking Transactional Consistency", OOPSLA 2019). Where every order of such writes closes a
-//!   cycle, but not one and the same, no single one is found. For serializability, snapshot isolation and their
-//!   variants an order of the transactions, or of their snapshots and commits, is looked for then (`order`),
-//!   as far as the search is allowed to go; other models may miss such a history. Writing what was read before (read, then write, in one transaction) orders all versions and
-//!   leaves nothing to miss.
-//! - **Snapshot isolation of lists.** Appends that nobody read come after those that were read, in an order that
-//!   nobody knows. To serializability that order is free, so nothing is lost. To snapshot isolation it is not:
-//!   of two transactions that append to one key the first to commit wins, so they may not overlap; their order is
-//!   looked for among transactions that depend on each other (`overlaps`), and the verdict is unknown where that is given up.
-//!   A final read of every key, as generators should end with, leaves no append unread.
-//! - **Banks** are judged by what each read adds up to, and by the least and the most that each account can hold after
-//!   the transfers. Transfers of unknown outcome widen that for good, and what fits every account by itself may fit no
-//!   order.
-//! - **Other models between read committed and serializability** are ruled out by the cycles that they forbid,
-//!   and by nothing else: what only a missing snapshot would show is not looked for.
+//! Inference is not always complete. For lists, serializability and its session and strict variants are
+//! decided exactly. Elsewhere, a history without anomalies is one in which none could be shown:
+//! - **Registers.** Versions are ordered as far as reads, the initial value and the assumed orders allow.
+//!   Whether some order of the remaining writes makes the history serializable is NP-complete (view
+//!   serializability, Papadimitriou 1979), and likewise for snapshot isolation (Biswas & Enea, "On the
+//!   Complexity of Checking Transactional Consistency", OOPSLA 2019). If each order of these writes closes a
+//!   different cycle, no single cycle is found. For serializability, snapshot isolation and their variants, a
+//!   bounded search then looks for an order of the transactions, or of their snapshots and commits (`order`);
+//!   other models may miss such a history. If transactions read each key before they write it, all versions
+//!   are ordered and nothing is missed.
+//! - **Snapshot isolation of lists.** Unread appends follow those that were read, in an unknown order. That
+//!   order does not matter for serializability. Under snapshot isolation it does: the first committer wins,
+//!   so two transactions that append to one key must not overlap. Their order is searched for among
+//!   transactions that depend on each other (`overlaps`), and the verdict is unknown if that search is
+//!   abandoned. Generators should end with a read of every key, which leaves no append unread.
+//! - **Banks** are checked by the total of each read, and by the range of balances that the transfers allow
+//!   in each account. Indeterminate transfers widen that range permanently, and balances that fit each
+//!   account separately may still fit no order.
+//! - **Other models between read committed and serializability** are ruled out only by the cycles that they
+//!   forbid. Violations that only the absence of a valid snapshot would show are not searched for.
 //!
-//! How often that matters is counted by the tests against brute force, on small histories of broken stores
-//! (`tests/it/transactions/random.rs` prints it).
+//! The tests against brute force count how often this matters, on small histories of buggy stores
+//! (`tests/it/transactions/random.rs` prints the counts).
 //!
-//! All passes but two are linear in the history, in time and in memory. The search for cycles with exactly one rw edge
-//! may go a long way; it is bounded by the edges of the component. The search for an order of registers takes a
-//! bounded number of steps for each transaction. Everything is bounded by
-//! [`TransactionOptions::time_limit`]: a kind of cycle that was given up makes the verdict unknown if the models in
-//! question forbid it and nothing worse was found.
+//! All passes but two take time and memory linear in the history. The search for cycles with exactly one rw
+//! edge is bounded in proportion to the edges of the component. The search for an order of register
+//! transactions takes a bounded number of steps per transaction. [`TransactionOptions::time_limit`] bounds
+//! everything. If the search for a kind of cycle is abandoned, the verdict is unknown, provided that the
+//! requested models forbid that kind and no forbidden anomaly was found.
 
 mod analysis;
 mod budget;
@@ -120,7 +121,7 @@ pub use simulate::{Store, TransactionSimulation, Workload};
 pub use verdict::{check, check_anomalies};
 
 impl TransactionOptions {
-    /// How many bytes a check may hold, if that is known.
+    /// The memory limit in bytes, if known.
     fn memory(&self) -> Option<u64> {
         self.memory_limit.or_else(available)
     }
@@ -135,7 +136,7 @@ impl TransactionOptions {
         })
     }
 
-    /// What to say if passes were stopped.
+    /// Describes the limit that stopped the passes, if any.
     fn ran_out(&self, history: &History, pace: &Pace) -> Option<String> {
         let count = history.len();
         Some(match pace.stopped()? {
@@ -152,8 +153,8 @@ impl TransactionOptions {
         })
     }
 
-    /// What the dependencies may take while they are made: half of the memory beside what is held already, for they
-    /// are copied once.
+    /// The bounds for building the graph. It gets half of the memory left after `held`, because it is copied
+    /// once.
     fn room(&self, held: u64, pace: &Pace) -> Bounds {
         Bounds {
             memory: self.memory().map(|most| most.saturating_sub(held) / 2),
@@ -252,7 +253,7 @@ fn decide(
     Ok(analysis)
 }
 
-/// Infers the dependencies of the transactions, and judges them.
+/// Infers the dependency graph and checks it.
 fn by_graph<'a>(
     transactions: &'a Transactions<'a>,
     prefilled: &'a Prefilled<'a>,
@@ -294,7 +295,7 @@ fn by_graph<'a>(
     judge(inferred, &registers, findings, criteria, pace)
 }
 
-/// Refuses what [`check`] refuses, and looks for nothing.
+/// Rejects the same malformed histories as [`check`], without searching for anomalies.
 ///
 /// # Errors
 /// Those of [`check`].
@@ -322,7 +323,7 @@ struct Inferred<'a> {
     transactions: &'a Transactions<'a>,
     prefilled: &'a Prefilled<'a>,
     graph: Dependencies,
-    /// How many bytes are held besides the graph.
+    /// Memory used besides the graph, in bytes.
     held: u64,
     happened: Vec<bool>,
     notes: Vec<String>,
@@ -377,7 +378,7 @@ fn judge(
             .all(|id| transactions.outcome(id) != Outcome::Fail || !happened[id.0 as usize]),
         "what failed did not happen"
     );
-    // An order proves more than that nothing was found.
+    // A witness rules out some of the kinds whose search was abandoned.
     if let Some(order) = &witness {
         given_up.retain(|&kind| !order.excludes(kind));
     }
@@ -391,9 +392,9 @@ fn judge(
     TransactionAnalysis::new(frame, findings, |id| transactions.said(id))
 }
 
-/// Looks for an order of the transactions that explains every read, first for one that proves most; and where none does,
-/// for one of their snapshots and commits. Where there certainly is none that the models in question ask for, that is a
-/// finding.
+/// Searches for a serial order that explains every read, strongest guarantee first, and failing that for an
+/// order of snapshots and commits. Adds a finding if an order that the requested models require certainly
+/// does not exist.
 fn seek(
     seeker: Seeker<'_, '_>,
     criteria: Criteria<'_>,
@@ -403,7 +404,7 @@ fn seek(
 ) -> Option<TransactionOrder> {
     let strongest_first = [Evidence::Realtime, Evidence::Process, Evidence::Data];
     let whole = strongest_first.map(|respects| (respects, false));
-    // Of snapshots just what was asked for.
+    // With snapshots, try only the weakest order that satisfies the request.
     let apart = strongest_first.map(|respects| (respects, true)).into_iter().rev();
     let options = criteria.options;
     let proves = |&(respects, snapshots): &(Evidence, bool)| {
@@ -413,13 +414,13 @@ fn seek(
         true => AnomalyKind::NoSnapshotOrder(respects),
         false => AnomalyKind::NoSerialOrder(respects),
     };
-    // Of several models one may need an order that does not prove the others.
+    // One of several models may require an order that does not prove the others.
     let needed = whole.into_iter().chain(apart.clone().rev());
     let needed = needed.filter(|order| !proves(order) && options.forbids(none(order.0, order.1)));
     let apart = apart.filter(proves).take(1);
     let (mut given_up_whole, snapshots_do) = (false, apart.clone().count() > 0);
     for (respects, snapshots) in whole.into_iter().filter(proves).chain(apart).chain(needed) {
-        // Where snapshots are enough, the time there is belongs to them.
+        // If snapshots suffice, spend the remaining time on them.
         if given_up_whole && snapshots_do && !snapshots {
             continue;
         }
@@ -441,7 +442,8 @@ fn seek(
                      every read reached its limit"
                         .to_owned(),
                 );
-                // Of whole transactions on lists the dependencies say all: what no order explains contradicts itself.
+                // For serial orders of lists the graph is complete: an acyclic history without an order is
+                // internally inconsistent.
                 if snapshots || seeker.transactions.form == Form::RwRegister {
                     given_up.push(none(respects));
                 }
@@ -455,7 +457,7 @@ fn seek(
     None
 }
 
-/// What is known when there was no time or no room for all passes: what was found so far, and nothing else.
+/// The result when a limit stopped the passes: only the anomalies found so far.
 fn given_up(
     history: &History,
     form: Form,
@@ -474,8 +476,8 @@ fn frame<'a>(history: &'a History, form: Form, criteria: Criteria<'a>, pace: &Pa
     }
 }
 
-/// What to say if the dependencies take more memory or time than is allowed. While cycles are looked for, each strongly
-/// connected component is copied once, and numbers are kept for its vertices.
+/// Describes the time or memory limit that the graph exceeds, if any. The cycle search copies each strongly
+/// connected component once, and keeps numbers for its vertices.
 fn exceeded(
     transactions: &Transactions<'_>,
     graph: &Dependencies,

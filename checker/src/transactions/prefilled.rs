@@ -102,7 +102,7 @@ impl<'a> Prefilled<'a> {
         Some((found.number, found.late && !self.consistent_keys))
     }
 
-    /// What was assumed.
+    /// Notes on the assumptions made about unwritten values.
     pub(super) fn notes(&self) -> Vec<String> {
         let reads = |late: bool| {
             let versions = self.versions.values();

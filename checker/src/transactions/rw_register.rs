@@ -3,12 +3,13 @@
 //! What is certain of one key's versions:
 //! - the initial value, and any value that was [prefilled](super::prefilled), comes before all written ones;
 //! - what a transaction read before it wrote comes before what it wrote;
-//! - if the models in question respect the order of processes or of real time for snapshots, what a transaction
-//!   saw comes before what one saw that followed it. Cycles that need such an inference count as `G-single` at
-//!   least, and as of the `-process` or `-realtime` kind: only the models that justify it are ruled out by them.
+//! - if the requested models make snapshots respect process order or real time, the version that a
+//!   transaction saw precedes the version that a later one saw. Cycles that need this inference count as at
+//!   least `G-single`, of the `-process` or `-realtime` kind, so they rule out only the models that justify
+//!   it.
 //!
-//! Whoever knows that single keys are sequentially consistent or linearizable may say so; then the same
-//! inferences hold without such reservations.
+//! If the options state that single keys are sequentially consistent or linearizable, the same inferences
+//! hold without these restrictions.
 
 use rustc_hash::FxHashSet;
 
@@ -29,7 +30,7 @@ use crate::verdict::{AnomalyKind, Criteria, Evidence, Relation, Shape};
 pub(super) struct Registers<'a> {
     transactions: &'a Transactions<'a>,
     prefilled: &'a Prefilled<'a>,
-    /// Who read which version, and did not write it.
+    /// Each version that was read, with its reader. Reads of a transaction's own writes are excluded.
     reads: Vec<(Version, OpId)>,
     /// What is known of the order of versions.
     orders: Orders,
@@ -80,7 +81,7 @@ impl<'a> Registers<'a> {
         registers
     }
 
-    /// Goes through one transaction: what it read, and whether that can be.
+    /// Records a transaction's reads and writes, and checks its reads.
     fn walk(
         &mut self,
         id: OpId,
@@ -288,7 +289,7 @@ impl<'a> Registers<'a> {
         }
     }
 
-    /// Somebody saw the initial value after something had been written.
+    /// Explains a read of the initial value that followed a write.
     fn forgotten(&self, key: u32, because: Because, earlier: &Touch, later: &Touch) -> Finding {
         let name = self.transactions.key(key);
         let (value, init) = (
@@ -337,7 +338,7 @@ impl<'a> Registers<'a> {
         Finding::new(Some(name.clone()), sentence, named)
     }
 
-    /// Finds out in which order versions came; says which transactions count as having happened.
+    /// Infers the order of versions. Returns which transactions took effect.
     pub(super) fn order(&mut self, findings: &mut Findings, pace: &mut Pace) -> Vec<bool> {
         let happened = happened(self.transactions, &self.seen);
         for touches in &mut self.touches {
@@ -373,7 +374,7 @@ impl<'a> Registers<'a> {
         happened
     }
 
-    /// About how many bytes all this takes.
+    /// Approximate memory use, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.orders.bytes() + size_of_val(&*self.reads) as u64
     }
@@ -416,8 +417,9 @@ impl<'a> Registers<'a> {
             let of_version = reads.iter().take_while(|&&(other, _)| other == version);
             let readers: Vec<OpId> = of_version.map(|&(_, id)| id).collect();
             graph.link_all(&readers, &later, Relation::Rw, grounds);
-            // Who read a version and then replaced it depends on its writer already, by having read. That its write came
-            // later is certain only for that: in the other order the two would be in a circle, a G1c.
+            // A transaction that read a version and then replaced it already has a wr edge from its writer.
+            // It gets no ww edge, because that order is certain only through the read: the opposite order
+            // would be a G1c cycle.
             if group[0].because != Because::ReadThenWritten
                 && let Some(writer) = self.writer(version)
                 && counts(writer)
@@ -440,8 +442,8 @@ impl<'a> Registers<'a> {
         }
     }
 
-    /// Pairs of transactions of which the second wrote over what the first wrote, whatever is assumed. That the order
-    /// of processes or of time says so too adds nothing: a cycle by that would be told as a weaker one than it is.
+    /// The pairs of transactions in which the second overwrote the first, under any assumptions. A process or
+    /// real-time edge for such a pair adds nothing, and would make a cycle look weaker than it is.
     fn certainly_replaced(&self) -> Vec<(OpId, OpId)> {
         let certain = self.orders.all().iter();
         let certain = certain.filter(|order| self.grounds(order.because).is_certain());
@@ -455,8 +457,8 @@ impl<'a> Registers<'a> {
         pairs
     }
 
-    /// What a key held before the run comes before every write. Those that follow another write for certain follow it
-    /// through that; only the others are put after it directly.
+    /// Orders each key's initial version before every write. A write that certainly follows another write is
+    /// ordered transitively, so only the others get a direct entry.
     fn add_initial(&mut self, happened: &[bool]) {
         let mut follows_write = vec![false; self.transactions.writes.len()];
         let mut follows_initial = follows_write.clone();
@@ -510,7 +512,7 @@ impl<'a> Registers<'a> {
             .to_string()
     }
 
-    /// How two transactions that followed each other show the order of two versions.
+    /// Explains how two consecutive transactions show the order of two versions.
     fn followed(&self, order: &Order, before: &str, after: &str) -> String {
         let (earlier, later) = order.shown_by;
         let did = |id: OpId, version: Version| {
@@ -569,7 +571,7 @@ impl Known<'_> {
     }
 }
 
-/// The orders that versions are taken to follow, and what a cycle that rests on one of them shows.
+/// The orders that versions are assumed to follow, each with the grounds of the edges that it implies.
 fn assumptions(criteria: Criteria<'_>) -> Vec<(Because, Grounds)> {
     let orders = [
         (Because::Process, Evidence::Process),

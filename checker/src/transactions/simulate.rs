@@ -10,25 +10,25 @@ use crate::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value}
 /// What to simulate.
 #[derive(Clone, Debug)]
 pub struct TransactionSimulation {
-    /// Decides everything that is left to chance.
+    /// Seed for all random choices.
     pub seed: u64,
     /// How many transactions are invoked.
     pub transactions: u64,
-    /// How many run at once.
+    /// Number of concurrent processes.
     pub processes: usize,
     /// How many keys are in use at a time.
     pub keys: u64,
-    /// After so many writes a key is left alone and a new one takes its place.
+    /// Number of writes after which a key is replaced by a new one.
     pub writes_per_key: u64,
-    /// The most steps of one transaction; the least is one.
+    /// Maximum number of steps in a transaction. The minimum is one.
     pub steps: usize,
     /// Lists or registers.
     pub workload: Workload,
-    /// The store.
+    /// The isolation behaviour of the simulated store.
     pub store: Store,
-    /// The share of transactions whose outcome nobody learns, from 0 to 1; some of them take effect later.
+    /// The fraction of transactions that are indeterminate, from 0 to 1. Some of them take effect later.
     pub unknown: f64,
-    /// The share of transactions that are aborted for no reason, from 0 to 1.
+    /// The fraction of transactions that are aborted at random, from 0 to 1.
     pub aborted: f64,
 }
 
@@ -44,21 +44,21 @@ pub enum Workload {
 /// How well a store isolates transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Store {
-    /// All at once, between invocation and completion.
+    /// Each transaction takes effect atomically, between its invocation and its completion.
     StrictSerializable,
-    /// Those that only read may do so in a past that lies up to so many commits back.
+    /// Read-only transactions may see a state up to this many commits old.
     StaleReads(u64),
-    /// Snapshots; of two that write one key at a time the first to commit wins.
+    /// Reads come from a snapshot, and the first of two concurrent writers of a key to commit wins.
     SnapshotIsolation,
     /// Two sites, each with its own order of the other one's commits.
     ParallelSnapshotIsolation,
-    /// Snapshots, and everybody wins.
+    /// Reads come from a snapshot, and write conflicts are not detected.
     LostUpdates,
     /// Every read sees what is committed at that moment; writers lock.
     ReadCommitted,
     /// Every read sees everything, of running and of aborted transactions too; writers lock.
     ReadUncommitted,
-    /// Everybody writes at once.
+    /// Writes take effect immediately, without locks.
     DirtyWrites,
 }
 
@@ -80,7 +80,7 @@ impl Default for TransactionSimulation {
 }
 
 impl TransactionSimulation {
-    /// Runs it.
+    /// Runs the simulation and returns its history.
     pub fn run(&self) -> History {
         let mut run = Run {
             rng: ChaCha8Rng::seed_from_u64(self.seed),
@@ -114,7 +114,7 @@ impl TransactionSimulation {
     }
 }
 
-/// A write that is in the store: by whom, and at which commit of which site it became visible.
+/// A write in the store, with its transaction and the site and commit at which it became visible.
 #[derive(Clone, Copy, Debug)]
 struct Version {
     value: i64,
@@ -128,15 +128,15 @@ struct Version {
 #[derive(Clone, Copy, Debug)]
 struct Step {
     key: u64,
-    /// `None` reads.
+    /// The value to write, or `None` for a read.
     write: Option<i64>,
 }
 
-/// A process, or a transaction that goes on although its process has given it up.
+/// A process, or a transaction that keeps running after its process abandoned it.
 #[derive(Debug)]
 struct Running {
     process: u64,
-    /// Nobody waits for it any more.
+    /// Whether the process has stopped waiting for the transaction.
     abandoned: bool,
     transaction: Option<Ongoing>,
 }
@@ -179,7 +179,7 @@ struct Run<'p> {
 }
 
 impl Run<'_> {
-    /// Lets one process do the next thing.
+    /// Advances one process by one step.
     fn advance(&mut self, at: usize) {
         self.time += self.rng.random_range(0..3);
         if self.plan.store == Store::ParallelSnapshotIsolation && self.rng.random_bool(0.1) {
@@ -224,7 +224,7 @@ impl Run<'_> {
         self.finish(at, ongoing, committed);
     }
 
-    /// Whether a whole transaction takes effect in one moment.
+    /// Whether transactions take effect atomically.
     fn at_once(&self) -> bool {
         matches!(self.plan.store, Store::StrictSerializable | Store::StaleReads(_))
     }
@@ -288,7 +288,7 @@ impl Run<'_> {
         }
     }
 
-    /// Does one step of a transaction that takes its time; false if it is in somebody's way.
+    /// Runs one step of a non-atomic transaction. Returns `false` on a lock conflict.
     fn step(&mut self, site: usize, ongoing: &mut Ongoing) -> bool {
         let step = ongoing.steps[ongoing.done];
         let locks = matches!(self.plan.store, Store::ReadCommitted | Store::ReadUncommitted);
@@ -347,7 +347,7 @@ impl Run<'_> {
         }
     }
 
-    /// Makes a transaction's writes visible; false if it lost against another one.
+    /// Makes a transaction's writes visible. Returns `false` on a write conflict.
     fn commit(&mut self, site: usize, ongoing: &mut Ongoing) -> bool {
         let mut snapshot = ongoing.snapshot.expect("taken before the first step");
         if self.at_once() {
@@ -397,7 +397,7 @@ impl Run<'_> {
         true
     }
 
-    /// Ends a transaction and tells its process, if that still waits.
+    /// Ends a transaction and records its completion, unless it was abandoned.
     fn finish(&mut self, at: usize, ongoing: Ongoing, committed: bool) {
         if !committed {
             for step in &ongoing.steps {

@@ -4,12 +4,12 @@ use rustc_hash::FxHashMap;
 
 use crate::history::Packed;
 
-/// Numbers for values, from 0, each value under some number that is already known (its key, say).
+/// Maps a value and a scope, such as the number of its key, to a number.
 #[derive(Default)]
 pub(super) struct Numbers<'a>(FxHashMap<(u32, Packed<'a>), u32>);
 
 impl<'a> Numbers<'a> {
-    /// The number that the value already had, or else `new`, which it has from now on.
+    /// Returns the value's existing number, or assigns and returns `new`.
     pub(super) fn put(&mut self, under: u32, value: Packed<'a>, new: u32) -> u32 {
         *self.0.entry((under, value)).or_insert(new)
     }

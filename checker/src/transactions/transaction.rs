@@ -21,7 +21,7 @@ pub(super) enum Form {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct WriteId(pub(super) u32);
 
-/// Every transaction of a history, as the checks want them.
+/// The parsed transactions of a history.
 pub(super) struct Transactions<'a> {
     pub(super) history: &'a History,
     pub(super) form: Form,
@@ -38,7 +38,7 @@ pub(super) struct Transactions<'a> {
 pub(super) struct Transaction {
     pub(super) process: u64,
     pub(super) outcome: Outcome,
-    /// The place of its invocation in the order that decides.
+    /// The position of its invocation in the history's event order.
     pub(super) invoked: u32,
     /// The place of its completion, or `NEVER`.
     pub(super) completed: u32,
@@ -46,11 +46,11 @@ pub(super) struct Transaction {
     last_step: u32,
 }
 
-/// One thing that a transaction did.
+/// One read or write of a transaction.
 #[derive(Clone, Copy)]
 pub(super) enum Step<'a> {
     Write(WriteId),
-    /// Only of transactions that are known to have happened; what others read is not known.
+    /// Present only in committed transactions; the reads of others are unknown.
     Read {
         key: u32,
         seen: Packed<'a>,
@@ -66,7 +66,7 @@ struct StoredStep {
     value: usize,
 }
 
-/// A value written to a key: once in the whole history.
+/// A write. Its value is unique for its key in the whole history.
 #[derive(Clone, Copy)]
 pub(super) struct Write {
     pub(super) by: OpId,
@@ -122,10 +122,10 @@ impl<'a> Values<'a> {
 }
 
 impl<'a> Transactions<'a> {
-    /// Takes the transactions out of a history.
+    /// Parses the transactions of a history.
     ///
-    /// Of a transaction that happened the completion counts, which has the reads filled in; of any other the
-    /// invocation, which says what may have been written.
+    /// A committed transaction is read from its completion, which has the reads filled in. Any other is read
+    /// from its invocation, which shows what it may have written.
     ///
     /// Returns `None` if time or memory ran out: without all writes, reads show nothing.
     pub(super) fn of(
@@ -174,7 +174,7 @@ impl<'a> Transactions<'a> {
         Ok(Some(transactions))
     }
 
-    /// Indexes the writes, and refuses two of one value to one key.
+    /// Indexes the writes, and rejects a value that is written to a key twice.
     fn index_writes(&self) -> Result<WriteIndex, HistoryError> {
         let index = WriteIndex::new(self.keys.len(), self.writes.len() as u32, |write| {
             self.written(write)
@@ -204,7 +204,7 @@ impl<'a> Transactions<'a> {
         self.list[id.0 as usize]
     }
 
-    /// About how many bytes all this takes.
+    /// Approximate memory use, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         bytes(self.list.len(), self.steps.len(), self.writes.len())
     }
@@ -244,7 +244,7 @@ impl<'a> Transactions<'a> {
         &self.keys[key as usize]
     }
 
-    /// Who wrote this value to this key, if anybody did.
+    /// The write of `value` to `key`, if any.
     #[inline]
     pub(super) fn writer(&self, key: u32, value: Packed<'_>) -> Option<WriteId> {
         self.by_value
@@ -259,7 +259,7 @@ impl<'a> Transactions<'a> {
         }
     }
 
-    /// Nobody may write what every key holds before it is written: who read it could not be told.
+    /// Rejects writes of the initial value, because a read of it would be ambiguous.
     pub(super) fn refuse_writes_of(&self, init: &Value) -> Result<(), HistoryError> {
         let packed = Packer::of(init);
         let mut writes = (0..self.keys.len() as u32).filter_map(|key| self.writer(key, packed.get(0)));
@@ -274,13 +274,13 @@ impl<'a> Transactions<'a> {
         Err(self.history.malformed(write.by, flaw))
     }
 
-    /// What a transaction did, for people.
+    /// Formats a transaction for display.
     pub(super) fn said(&self, id: OpId) -> String {
         said(self.history.operation(id))
     }
 }
 
-/// What a transaction did, for people: `[append 1 4, r 2 [5 6]]`.
+/// Formats a transaction for display: `[append 1 4, r 2 [5 6]]`.
 pub(super) fn said(operation: Operation<'_>) -> String {
     let value = match operation.outcome() {
         Outcome::Ok if !operation.output().is_nil() => operation.output(),
@@ -299,7 +299,7 @@ pub(super) fn said(operation: Operation<'_>) -> String {
     format!("[{}]", steps.join(", "))
 }
 
-/// About how many bytes so many transactions, steps and writes take.
+/// Approximate memory use of these numbers of transactions, steps and writes, in bytes.
 fn bytes(transactions: usize, steps: usize, writes: usize) -> u64 {
     let indexed = size_of::<Write>() + size_of::<(u64, u32)>();
     (transactions * size_of::<Transaction>() + steps * size_of::<StoredStep>() + writes * indexed) as u64

@@ -10,10 +10,10 @@ use crate::verdict::{
     ModelName, Prefix, TransactionOptions, Validity, Verdict, Witness,
 };
 
-/// Checks a history by one of the models of transactions.
+/// Checks a history against a transactional model.
 ///
 /// # Errors
-/// [`HistoryError::Malformed`] if an operation is none of the model, or the model is none of transactions.
+/// [`HistoryError::Malformed`] if an operation does not fit the model, or the model is not transactional.
 pub fn check(
     history: &History,
     model: ModelName,
@@ -53,7 +53,7 @@ pub fn check_anomalies(
 }
 
 impl TransactionAnalysis {
-    /// The same as every other model tells it: the worst case becomes the counterexample.
+    /// Converts to the [`Analysis`] that all models share. The worst case becomes the counterexample.
     pub fn into_analysis(self, history: &History, init: Value) -> Analysis {
         let worst = self.anomalies.first().filter(|found| found.forbidden);
         let verdict = match (self.valid, worst) {
@@ -69,7 +69,7 @@ impl TransactionAnalysis {
                 })
             }
             _ => Verdict::Linearizable(Witness {
-                // Snapshots and commits are no operations one after the other.
+                // An order of snapshots and commits is not a linearization.
                 orders: self
                     .witness
                     .filter(|order| !order.snapshots)
@@ -99,7 +99,7 @@ impl TransactionAnalysis {
 
 fn counterexample(history: &History, worst: &Anomalies, sentence: String, init: Value) -> Counterexample {
     let case: &Case = &worst.cases[0];
-    // What has an unknown outcome ends nothing, whenever that was told.
+    // An indeterminate operation does not end the prefix, whenever its `info` was recorded.
     let last = case
         .transactions
         .iter()

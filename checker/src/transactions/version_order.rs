@@ -26,13 +26,13 @@ pub(super) struct Order {
 /// Why one version came before another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Because {
-    /// It was there before any write.
+    /// The earlier version is the initial one.
     Initial,
-    /// A transaction read it and then wrote the other.
+    /// A transaction read the earlier version and then wrote the later one.
     ReadThenWritten,
-    /// One process touched the one and then the other.
+    /// One process touched the earlier version and then the later one.
     Process,
-    /// A transaction that touched it had ended before one began that touched the other.
+    /// A transaction that touched the earlier version ended before one that touched the later version began.
     Realtime,
 }
 
@@ -49,7 +49,7 @@ pub(super) struct Touch {
     pub(super) last: Version,
 }
 
-/// All that is known.
+/// All known orderings of versions.
 #[derive(Debug, Default)]
 pub(super) struct Orders {
     all: Vec<Order>,
@@ -64,9 +64,9 @@ impl Orders {
         &self.all
     }
 
-    /// Adds what follows if every key is consistent on its own, in the order of processes or of real time.
-    /// Where that makes versions come before themselves and the assumption is a given, it is dropped for the
-    /// key, and the key and a cycle are returned. Not all is added if there is no time or no room for it.
+    /// Adds the orderings that follow if each key on its own respects process order or real time. If the
+    /// assumption is `given` and creates a cycle for a key, that key's orderings are dropped, and the key is
+    /// returned with the cycle. Stops early at a time or memory limit.
     pub(super) fn assume(
         &mut self,
         because: Because,
@@ -112,12 +112,12 @@ impl Orders {
         cyclic
     }
 
-    /// About how many bytes they take.
+    /// Approximate memory use, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         bytes_of(self.all.len())
     }
 
-    /// Sorts what is known, so that it can be looked up.
+    /// Sorts and deduplicates the orderings for lookup.
     pub(super) fn sort(&mut self) {
         self.all
             .par_sort_unstable_by_key(|order| (order.before, order.because, order.after, order.shown_by));
@@ -125,7 +125,7 @@ impl Orders {
             .dedup_by_key(|order| (order.before, order.because, order.after));
     }
 
-    /// What came after one version for one reason.
+    /// The orderings, grouped by earlier version and reason.
     pub(super) fn groups(&self) -> impl Iterator<Item = &[Order]> {
         self.all
             .chunk_by(|one, two| (one.before, one.because) == (two.before, two.because))
@@ -142,7 +142,7 @@ impl Orders {
 }
 
 impl Because {
-    /// What is assumed, after "if".
+    /// The assumption, phrased to follow "if".
     pub(super) fn assumption(self) -> &'static str {
         match self {
             Because::Initial => "the initial value is the first",
@@ -175,8 +175,8 @@ fn order(earlier: &Touch, later: &Touch, because: Because) -> Option<Order> {
     })
 }
 
-/// Two that touched a key one after the other, of which the first knew something written and the second read what was
-/// there at first.
+/// Finds two touches of a key of which the earlier wrote or saw a written version, and the later read the
+/// initial one.
 pub(super) fn forgotten(touches: &[Touch], because: Because) -> Option<(Touch, Touch)> {
     let knew = |touch: &&Touch| written(touch.last).is_some() && touch.completed != NEVER;
     let later = touches.iter().filter(|touch| written(touch.first).is_none());
@@ -203,7 +203,7 @@ pub(super) fn forgotten(touches: &[Touch], because: Because) -> Option<(Touch, T
 
 fn in_processes(touches: &[Touch]) -> Vec<Order> {
     let mut sorted: Vec<&Touch> = touches.iter().collect();
-    // A process does one thing after the other, within one instant too.
+    // History order gives process order, even at equal timestamps.
     sorted.sort_by_key(|touch| (touch.process, touch.by));
     let pairs = sorted
         .windows(2)
@@ -213,8 +213,8 @@ fn in_processes(touches: &[Touch]) -> Vec<Order> {
         .collect()
 }
 
-/// Every pair in real-time order that is not implied by two others: at most as many for each transaction as
-/// run at once. With how much is held beside them: where very much runs at once they are very many.
+/// The transitive reduction of real-time order: at most as many pairs per transaction as run concurrently.
+/// High concurrency yields very many, so their size plus `beside` bytes is checked against the memory limit.
 fn in_real_time(touches: &[Touch], beside: u64, pace: &mut Pace) -> Vec<Order> {
     let mut events: Vec<(u32, bool, &Touch)> = Vec::with_capacity(touches.len() * 2);
     for touch in touches {
@@ -244,7 +244,7 @@ fn in_real_time(touches: &[Touch], beside: u64, pace: &mut Pace) -> Vec<Order> {
     orders
 }
 
-/// A short cycle, if versions come before themselves.
+/// A short cycle among the versions, if there is one.
 fn cycle<'a>(orders: impl Iterator<Item = &'a Order>) -> Option<Vec<Order>> {
     let mut graph: Graph<(), Order, Directed, u32> = Graph::default();
     let mut number = FxHashMap::default();

@@ -13,8 +13,8 @@ fn event(index: u64, time: u64, process: u64, kind: EventKind, f: &'static str, 
     Event::new(index, Nanos(time), ProcessId(process), kind, f, value)
 }
 
-/// A clock so coarse that something is taken, and put there, at once; and whoever writes that down pauses in between. However
-/// long that is, it puts nothing in order.
+/// With a coarse clock, a read completes at the timestamp at which its write is invoked, and the recorder
+/// pauses between the two events. No pause, however long, may order them.
 #[test]
 fn a_pause_within_an_instant_accuses_nobody() {
     let models = [("register", "get", "set"), ("queue", "dequeue", "enqueue")];
@@ -44,7 +44,7 @@ fn a_pause_within_an_instant_accuses_nobody() {
     }
 }
 
-/// What happened at the time of the latest event is not called fine: it is not judged yet.
+/// Events at the latest timestamp are not checked yet, so `fine_until` must not cover them.
 #[test]
 fn nothing_is_called_fine_before_it_was_judged() {
     for (model, take) in [("register", "get"), ("queue", "dequeue")] {
@@ -66,7 +66,7 @@ fn nothing_is_called_fine_before_it_was_judged() {
     }
 }
 
-/// The nemesis ends an instant as well as a client does.
+/// A later nemesis event ends a timestamp, just as a client event does.
 #[test]
 fn a_fault_that_comes_later_ends_an_instant() {
     let mut monitor = monitor_of("register", &CheckOptions::default());
@@ -82,8 +82,8 @@ fn a_fault_that_comes_later_ends_an_instant() {
     assert_eq!(monitor.push(&fault).expect("an event"), violated);
 }
 
-/// Pieces of which nobody knows whether they were appended, all of even lengths, and a text of odd length. No choice of them
-/// explains it, but to try them all takes longer than a look may: then nothing is known, which is not fine.
+/// Indeterminate appends of even lengths, then a read of odd length. No subset explains the read, but trying
+/// them all exceeds the budget of a look. The result is then unknown, and `fine_until` must not advance.
 #[test]
 fn what_the_engines_gave_up_is_not_called_fine() {
     let mut header = Header::for_model("register");

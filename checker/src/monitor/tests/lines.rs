@@ -9,7 +9,7 @@ use crate::verdict::CheckOptions;
 const READ: &str = r#""process":0,"type":"invoke","f":"get""#;
 const SEEN: &str = r#""process":0,"type":"ok","f":"get","value":null"#;
 
-/// What is said of the first line that is refused, and again of all that come after it, and at the end.
+/// The error for the first rejected line. Asserts that every later line and `finish` return the same error.
 fn refused(lines: &[String]) -> Option<String> {
     let mut monitor =
         Monitor::of_file("h", &Header::for_model("register"), &CheckOptions::default()).expect("a model");
@@ -26,8 +26,8 @@ fn refused(lines: &[String]) -> Option<String> {
     first
 }
 
-/// Whoever goes on after a line that is no event gets no verdict on the rest, and one file is as good for him who follows it
-/// as for him who reads it whole.
+/// There is no verdict after a malformed line, and a file gives the same error whether it is read line by
+/// line or whole.
 #[test]
 fn what_is_refused_of_a_whole_file_is_refused_line_by_line() {
     let timed = |time: u64, event: &str| format!("{{\"time\":{time},{event}}}");
@@ -59,7 +59,7 @@ fn what_is_refused_of_a_whole_file_is_refused_line_by_line() {
     }
 }
 
-/// Lines are counted from 1; who counts from 0 is wrong by one, and no more.
+/// Line numbers start at 1. Passing 0 must not fail.
 #[test]
 fn a_line_of_no_number_is_taken() {
     let mut monitor =

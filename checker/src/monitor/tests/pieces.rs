@@ -14,7 +14,8 @@ use crate::properties::{cases, each_is_common, first_seed, late};
 use crate::read::ReadOptions;
 use crate::verdict::CheckOptions;
 
-/// What a monitor says that is handed pieces of any size and looks after each, and whether it knew before the end.
+/// Feeds a monitor batches of random size, with a look after each. Returns the verdict and whether a
+/// violation was detected before the end.
 fn told(header: &Header, mut events: &[Event], options: &CheckOptions, seed: u64) -> (&'static str, bool) {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut monitor = Monitor::new(header, options).expect("a model");
@@ -51,7 +52,7 @@ fn what_comes_late_or_never_changes_nothing_for_the_monitor() {
         let (found, violated) = told(&header, &events, &plain(), seed);
         assert_eq!(found, whole, "seed {seed}, {simulation:?}");
         early += u64::from(violated);
-        // With so small a window much is forgotten; what is still said is true.
+        // A small window discards much, but any definite verdict must still be right.
         let (found, violated) = told(&header, &events, &forgetful([64, 200, 600][at % 3]), seed);
         early += u64::from(violated);
         match found {
@@ -68,7 +69,7 @@ fn what_comes_late_or_never_changes_nothing_for_the_monitor() {
     each_is_common(&[legal + illegal - unknown], legal + illegal, 2);
 }
 
-/// Bytes that come as they like.
+/// A reader that returns chunks of random size.
 struct Pieces<'a> {
     rest: &'a [u8],
     random: ChaCha8Rng,
@@ -89,7 +90,7 @@ impl Read for Pieces<'_> {
     }
 }
 
-/// A run that was killed leaves a history that ends anywhere, in the middle of a line too.
+/// A killed run leaves a history that can end anywhere, even in the middle of a line.
 #[test]
 fn a_stream_that_ends_anywhere_is_judged_as_far_as_it_came() {
     let (mut legal, mut illegal) = (0, 0);
@@ -102,7 +103,7 @@ fn a_stream_that_ends_anywhere_is_judged_as_far_as_it_came() {
         }
         let lines = writer.into_inner().expect("memory");
         let mut random = ChaCha8Rng::seed_from_u64(seed);
-        // Not within the header: without its line nobody knows the model.
+        // Keep the header, which names the model.
         let header = lines.iter().position(|&byte| byte == b'\n').expect("a line") + 1;
         let there = &lines[..random.random_range(header..=lines.len())];
         let whole = History::read(there, None, &ReadOptions::default()).expect("a history");

@@ -1,14 +1,13 @@
 //! Verifies the range of balances that a bank's transfers allow.
 //!
-//! The history is gone through from moment to
-//! moment, with the least and the most that can be there by then.
+//! Sweeps the history in time order, tracking the lowest and highest possible balance.
 
 use std::collections::BTreeMap;
 
 use crate::history::{Amount, History, OpId, Operation, Outcome, Value, by_name};
 
-/// Whether some first balance of an account, not under `lowest`, explains every `balance` of it that a read showed,
-/// up to `tolerance`.
+/// Whether some initial balance of `account`, at least `lowest`, explains every `balance` that reads
+/// returned, within `tolerance`.
 pub(super) fn agree(
     history: &History,
     account: &Value,
@@ -16,7 +15,7 @@ pub(super) fn agree(
     tolerance: Amount,
     balance: &dyn Fn(OpId, &Value) -> Option<Amount>,
 ) -> bool {
-    // Of some histories only the reads are there, and of several banks nothing is said here.
+    // Skip histories that record only reads, and those with several banks.
     let mut keys = history.operations().map(Operation::key);
     let first = keys.next();
     if keys.any(|key| Some(key) != first) || history.operations().all(|operation| operation.f() != "transfer")
@@ -31,7 +30,7 @@ pub(super) fn agree(
         }
     }
     moments.sort_unstable();
-    // Money that may have gone or come by now, and of that what surely has.
+    // The `[outgoing, incoming]` amounts that may have moved by now, and those that certainly have.
     let (mut may, mut surely) = ([Amount::ZERO; 2], [Amount::ZERO; 2]);
     let mut at_first: BTreeMap<OpId, [Amount; 2]> = BTreeMap::new();
     let (mut least, mut most) = (lowest, None::<Amount>);
@@ -51,7 +50,7 @@ pub(super) fn agree(
                 let sum = if begins { &mut may } else { &mut surely };
                 sum[usize::from(amount > Amount::ZERO)] += amount;
             }
-            // Then nothing is known of any balance.
+            // An unknown transfer makes every balance unknown.
             Moved::Untold => return true,
         }
     }

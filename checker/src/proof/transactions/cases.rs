@@ -10,9 +10,9 @@ use crate::proof::counterexample::compare;
 use crate::proof::outcome::Fault;
 use crate::verdict::{AnomalyKind, Evidence, Relation, Shape, Unwritten};
 
-/// One case as the results tell it.
+/// One case of an anomaly, as reported in the results.
 pub(super) struct Told<'a> {
-    /// Where it is in the results.
+    /// Its path in the results.
     pub(super) place: String,
     pub(super) kind: AnomalyKind,
     pub(super) key: Option<Value>,
@@ -21,7 +21,7 @@ pub(super) struct Told<'a> {
 }
 
 impl<'a> Told<'a> {
-    /// Looks its transactions up in the history and compares them; they stand under `listed`.
+    /// Parses a case and compares its transactions, found in the field `listed`, with the history.
     pub(super) fn read(
         case: &'a Json,
         kind: AnomalyKind,
@@ -60,13 +60,13 @@ impl<'a> Told<'a> {
         Fault::new(self.place.clone(), problem)
     }
 
-    /// The key that it is about.
+    /// The key of the case.
     pub(super) fn about(&self) -> Result<&Value, Fault> {
         self.key.as_ref().ok_or_else(|| self.fault("names no key"))
     }
 }
 
-/// The operation that a number names.
+/// Parses an operation ID, which must be less than `of`.
 pub(super) fn operation(id: &Json, of: usize) -> Option<OpId> {
     let id = id.as_u64().and_then(|id| u32::try_from(id).ok())?;
     ((id as usize) < of).then_some(OpId(id))
@@ -120,8 +120,8 @@ fn any(ids: &[OpId], holds: impl Fn(OpId) -> bool) -> bool {
     ids.iter().any(|&id| holds(id))
 }
 
-/// Every edge must follow from the two transactions that it joins and the history; together they must be a cycle,
-/// and of this kind at least.
+/// Checks that every edge follows from its two transactions and the history, and that the edges form a cycle
+/// that implies the reported kind.
 fn cycle(told: &Told<'_>, facts: &Facts<'_>) -> Result<(), Fault> {
     let mut edges = Vec::new();
     let count = facts.all.len();
@@ -181,7 +181,7 @@ fn relation(name: &Json) -> Option<Relation> {
         .find(|relation| Some(relation.as_str()) == name.as_str())
 }
 
-/// Whether it read of the key what `by` wrote as its step `at`, for some that fit.
+/// Whether the transaction read a value of `key` whose writer and step index satisfy `fits`.
 fn reads_of(facts: &Facts<'_>, id: OpId, key: &Value, fits: impl Fn(OpId, usize) -> bool) -> bool {
     facts.reads(id, key).any(|(_, read)| {
         let mut written = facts
@@ -209,7 +209,7 @@ fn twice(elements: &[Value]) -> bool {
     sorted.windows(2).any(|pair| pair[0] == pair[1])
 }
 
-/// Two reads of a list of which neither continues the other.
+/// Whether the two transactions read lists of which neither is a prefix of the other.
 fn incompatible(facts: &Facts<'_>, one: OpId, two: OpId, key: &Value) -> bool {
     facts.lists
         && facts.reads(one, key).any(|(_, a)| {
@@ -221,7 +221,7 @@ fn incompatible(facts: &Facts<'_>, one: OpId, two: OpId, key: &Value) -> bool {
         })
 }
 
-/// It read up to what one of the others wrote and later wrote over.
+/// Whether `reader` saw an intermediate write: one that another named transaction later overwrote itself.
 fn intermediate(facts: &Facts<'_>, reader: OpId, key: &Value, named: &[OpId]) -> bool {
     facts.reads(reader, key).any(|(_, read)| {
         let last = facts.shown(read).last();
@@ -233,7 +233,8 @@ fn intermediate(facts: &Facts<'_>, reader: OpId, key: &Value, named: &[OpId]) ->
     })
 }
 
-/// It read what one of the others wrote and aborted, and after it what another one wrote and committed.
+/// Whether `witness` read an element from an aborted transaction followed by one from a committed
+/// transaction, both named.
 fn dirty(facts: &Facts<'_>, witness: OpId, key: &Value, named: &[OpId]) -> bool {
     let by = |value: &Value, outcome: Outcome| {
         let by = facts.writer(key, value).map(|(by, _)| by);
@@ -257,7 +258,7 @@ fn future(facts: &Facts<'_>, id: OpId, key: &Value) -> bool {
     })
 }
 
-/// What it read of the key is not what it had read before, with its own writes since.
+/// Whether a read of `key` disagrees with the transaction's own earlier reads and writes.
 fn internal(facts: &Facts<'_>, id: OpId, key: &Value) -> bool {
     let mut known: Option<Vec<Value>> = None;
     let mut own: Vec<Value> = Vec::new();
@@ -283,7 +284,8 @@ fn internal(facts: &Facts<'_>, id: OpId, key: &Value) -> bool {
     false
 }
 
-/// It read one value of the key and then another one, both of others that did not fail, and wrote none in between.
+/// Whether the transaction read two different values of `key` with no write of its own in between. Neither
+/// may come from itself or from a failed transaction.
 fn unrepeated(facts: &Facts<'_>, id: OpId, key: &Value) -> bool {
     let transaction = facts.of_id(id);
     let foreign = |value: &Value| match facts.writer(key, value) {
@@ -299,7 +301,7 @@ fn unrepeated(facts: &Facts<'_>, id: OpId, key: &Value) -> bool {
     !facts.lists && transaction.outcome == Outcome::Ok && steps.windows(2).any(differ)
 }
 
-/// It read two elements that one of the others appended, the later one first.
+/// Whether `reader` saw two appends of one named transaction in reverse order.
 fn reversed(facts: &Facts<'_>, reader: OpId, key: &Value, named: &[OpId]) -> bool {
     facts.lists
         && facts.reads(reader, key).any(|(_, read)| {
@@ -312,7 +314,8 @@ fn reversed(facts: &Facts<'_>, reader: OpId, key: &Value, named: &[OpId]) -> boo
         })
 }
 
-/// All of them, and there are two at least, read the same version of the key and then wrote it.
+/// Whether there are at least two named transactions, and all read the same version of `key` and then wrote
+/// it.
 fn lost_update(facts: &Facts<'_>, named: &[OpId], key: &Value) -> bool {
     let mut ids = named.to_vec();
     ids.sort_unstable();
@@ -324,7 +327,7 @@ fn lost_update(facts: &Facts<'_>, named: &[OpId], key: &Value) -> bool {
             .all(|version| version.is_some() && *version == read[0])
 }
 
-/// The versions of a register come before themselves by what these transactions did, if the key is taken to be
+/// Whether these transactions imply a cycle in the register's version order, assuming that the key is
 /// consistent on its own.
 fn cyclic_versions(facts: &Facts<'_>, named: &[OpId], key: &Value) -> bool {
     let mut follows: FxHashMap<&Value, Vec<&Value>> = FxHashMap::default();
@@ -348,12 +351,12 @@ fn cyclic_versions(facts: &Facts<'_>, named: &[OpId], key: &Value) -> bool {
             }
         }
     }
-    // Nothing comes before what was there at first.
+    // No version can precede the initial one.
     let is_first = |value: &&Value| facts.predates(key, value);
     if follows.values().flatten().any(is_first) {
         return true;
     }
-    // What has nothing before it is in its place; what is left over at last is in a circle.
+    // Repeatedly remove the versions without a successor. Any that remain imply a cycle.
     let mut left: Vec<&Value> = follows.keys().copied().collect();
     loop {
         let before = left.len();

@@ -4,7 +4,8 @@ use super::facts::Facts;
 use crate::history::{OpId, Outcome, Value};
 use crate::verdict::{AnomalyKind, Evidence, Relation, Shape};
 
-/// What an edge rests on besides what was read and written, and the least shape of a cycle with it.
+/// The evidence that an edge needs beyond reads and writes, and the minimum shape of a cycle that contains
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rests {
     least: Shape,
@@ -17,7 +18,7 @@ const DATA: Rests = Rests {
 };
 
 impl Facts<'_> {
-    /// On what it rests that `from` precedes `to` in this way, if it does.
+    /// The evidence that `from` precedes `to` by `relation`, or `None` if it does not.
     pub(super) fn precedes(&self, from: OpId, to: OpId, relation: Relation) -> Option<Rests> {
         if from == to || !self.happened(from) || !self.happened(to) {
             return None;
@@ -33,7 +34,7 @@ impl Facts<'_> {
                 let certain = |id: OpId| self.of_id(id).outcome == Outcome::Ok;
                 match certain(from) && certain(to) {
                     true => rests,
-                    // If it was aborted after all, that it was read is G1a.
+                    // If the indeterminate transaction aborted after all, reading its write is G1a.
                     false => Rests {
                         least: rests.least.max(Shape::G1c),
                         ..rests
@@ -92,7 +93,7 @@ impl Facts<'_> {
         best
     }
 
-    /// Some read shows the one element before the other, or the one without the other, which no read shows.
+    /// Whether a read shows `earlier` before `later`, or shows `earlier` while no read shows `later`.
     fn before_in_list(&self, key: &Value, earlier: &Value, later: &Value) -> bool {
         let (mut before, mut without, mut shown) = (false, false, false);
         for &(reader, at) in self.readers(key) {
@@ -108,7 +109,8 @@ impl Facts<'_> {
         before || without && !shown
     }
 
-    /// The read ends before this element: another read continues it up to there, or no read shows the element.
+    /// Whether `read` ends before `later`: another read extends it to include `later`, or no read shows
+    /// `later`.
     fn beyond(&self, key: &Value, read: &[Value], later: &Value) -> bool {
         if read.contains(later) {
             return false;
@@ -126,7 +128,7 @@ impl Facts<'_> {
         !shown
     }
 
-    /// The one value was there before the other, which `by` wrote.
+    /// The evidence that `earlier` preceded `later`, which `by` wrote.
     fn before_in_register(&self, key: &Value, earlier: &Value, by: OpId, later: &Value) -> Option<Rests> {
         if earlier == later {
             return None;
@@ -158,7 +160,7 @@ impl Facts<'_> {
             .min()
     }
 
-    /// One transaction left the one value, or saw it, before another one saw or wrote the other.
+    /// Whether a transaction that ended with `earlier` preceded one that first read or wrote `later`.
     pub(super) fn touched_before(
         &self,
         key: &Value,
@@ -179,7 +181,7 @@ impl Facts<'_> {
     }
 }
 
-/// What a cycle of such edges is, its weakest edge counted.
+/// Classifies a cycle of these edges, taking its weakest edge into account.
 pub(super) fn kind_of(edges: &[(Relation, Rests)]) -> AnomalyKind {
     let count = |relation| edges.iter().filter(|(other, _)| *other == relation).count();
     let adjacent = (0..edges.len()).any(|at| {

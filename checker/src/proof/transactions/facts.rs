@@ -6,20 +6,20 @@ use crate::history::{History, NEVER, OpId, Outcome, Value};
 use crate::proof::outcome::Fault;
 use crate::verdict::{AnomalyKind, Criteria, ModelName, Unwritten};
 
-/// Every transaction of a history, and who wrote and read what.
+/// All transactions of a history, indexed by their reads and writes.
 pub(super) struct Facts<'a> {
     pub(super) history: &'a History,
     pub(super) lists: bool,
-    /// What every register held at first.
+    /// The initial value of every register.
     pub(super) init: Value,
     pub(super) garbage: Unwritten,
     pub(super) criteria: Criteria<'a>,
-    /// By key, what it held at first instead of `init`.
+    /// Initial values that differ from `init`, by key.
     prefilled: FxHashMap<Value, Value>,
     pub(super) all: Vec<Transaction>,
-    /// By key and value: who wrote it, as which of its steps.
+    /// The writer and its step index, by key and value.
     writers: FxHashMap<(Value, Value), (OpId, usize)>,
-    /// By key: the transactions that happened for certain and read it, each with the step.
+    /// The committed readers and their step indexes, by key.
     readers: FxHashMap<Value, Vec<(OpId, usize)>>,
     /// By key: the first and the last version that a transaction touched, of registers.
     touches: FxHashMap<Value, Vec<Touch>>,
@@ -35,15 +35,15 @@ pub(super) struct Transaction {
     pub(super) steps: Vec<Step>,
 }
 
-/// One thing that a transaction did.
+/// One read or write of a transaction.
 pub(super) struct Step {
     pub(super) writes: bool,
     pub(super) key: Value,
     pub(super) value: Value,
 }
 
-/// What a transaction touched of one register: the version that it read before it wrote, or else wrote last; and
-/// what it left.
+/// The versions of one register that a transaction touched. `first` is the version it read before writing, or
+/// else its last write; `last` is the version it left.
 pub(super) struct Touch {
     pub(super) by: OpId,
     pub(super) first: Value,
@@ -111,7 +111,7 @@ impl<'a> Facts<'a> {
         Ok(facts)
     }
 
-    /// The same, with reads of lists ending before what the reader had appended itself, where that is all at their end.
+    /// Strips the reader's own appends from each list read, if they all appear at its end.
     pub(super) fn without_own_appends(mut self) -> Facts<'a> {
         for transaction in &mut self.all {
             for at in 0..transaction.steps.len() {
@@ -136,7 +136,7 @@ impl<'a> Facts<'a> {
         &self.all[id.0 as usize]
     }
 
-    /// Who wrote this value to this key, and as which of its steps.
+    /// The transaction that wrote `value` to `key`, and the index of that step.
     pub(super) fn writer(&self, key: &Value, value: &Value) -> Option<(OpId, usize)> {
         self.writers.get(&(key.clone(), value.clone())).copied()
     }
@@ -149,7 +149,8 @@ impl<'a> Facts<'a> {
         self.touches.get(key).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether it took effect: it said so, or somebody who certainly did saw one of its writes.
+    /// Whether the transaction took effect: it committed, or it is indeterminate and a committed one read its
+    /// write.
     pub(super) fn happened(&self, id: OpId) -> bool {
         match self.of_id(id).outcome {
             Outcome::Ok => true,
@@ -158,7 +159,7 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// The steps by which it read this key, if what it read is known.
+    /// The step index and value of each read of `key`. Empty unless the transaction committed.
     pub(super) fn reads(&self, id: OpId, key: &Value) -> impl Iterator<Item = (usize, &Value)> {
         let transaction = self.of_id(id);
         let known = transaction.outcome == Outcome::Ok;
@@ -168,7 +169,7 @@ impl<'a> Facts<'a> {
             .map(|(at, step)| (at, &step.value))
     }
 
-    /// The steps by which it wrote this key.
+    /// The step index and value of each write of `key`.
     pub(super) fn writes(&self, id: OpId, key: &Value) -> impl Iterator<Item = (usize, &Value)> {
         let steps = self.of_id(id).steps.iter().enumerate();
         steps
@@ -176,7 +177,7 @@ impl<'a> Facts<'a> {
             .map(|(at, step)| (at, &step.value))
     }
 
-    /// The keys that it read or wrote, each once.
+    /// The distinct keys that the transaction read or wrote.
     pub(super) fn keys(&self, id: OpId) -> Vec<&Value> {
         let mut keys: Vec<&Value> = self.of_id(id).steps.iter().map(|step| &step.key).collect();
         keys.sort_unstable();
@@ -192,7 +193,7 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// Whether one had ended before the other began; of one process the order of the history says so.
+    /// Whether `one` committed before `two` began. Within a process, the order of the history decides.
     pub(super) fn in_time(&self, one: OpId, two: OpId) -> bool {
         let ended = self.of_id(one).outcome == Outcome::Ok && self.of_id(one).completed != NEVER;
         let turned = self.of_id(one).process == self.of_id(two).process && one < two;
@@ -240,7 +241,8 @@ impl<'a> Facts<'a> {
         self.prefilled = prefilled.collect();
     }
 
-    /// The version that it read before it wrote the key, if another one wrote that; and what it left there.
+    /// The version that the transaction read before writing `key`, unless it is its own, and the last version
+    /// that it wrote.
     pub(super) fn replaced(&self, id: OpId, key: &Value) -> (Option<&Value>, Option<&Value>) {
         let first = self.of_id(id).steps.iter().find(|step| step.key == *key);
         let read = first
@@ -253,7 +255,7 @@ impl<'a> Facts<'a> {
         (read, self.writes(id, key).last().map(|(_, value)| value))
     }
 
-    /// The version that it read last before it wrote the key, if it did both.
+    /// The last version that the transaction read before writing `key`, if it did both.
     pub(super) fn updated(&self, id: OpId, key: &Value) -> Option<&Value> {
         let transaction = self.of_id(id);
         let mut of_key = transaction.steps.iter().filter(|step| step.key == *key);
@@ -286,7 +288,7 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// The steps of an operation, the completed ones where they are known.
+/// The steps of a transaction, taken from its completion if available and otherwise from its invocation.
 fn steps(history: &History, id: OpId, lists: bool) -> Option<Vec<Step>> {
     let operation = history.operation(id);
     let told = match operation.outcome() {
@@ -317,7 +319,7 @@ fn steps(history: &History, id: OpId, lists: bool) -> Option<Vec<Step>> {
     told.as_list()?.iter().map(step).collect()
 }
 
-/// The kind of this name.
+/// Looks up an anomaly kind by name.
 pub(super) fn kind(name: &str) -> Option<AnomalyKind> {
     AnomalyKind::all().find(|kind| kind.to_string() == name)
 }

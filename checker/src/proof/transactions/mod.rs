@@ -1,11 +1,16 @@
 //! Verifies results about transactions: anomalies by their cases, a valid verdict by its order.
 //!
-//! Nothing here knows the dependency graph or its search. The history is read a second time into plain values
-//! ([`facts`]); every edge of a cycle is derived from the two transactions that it joins ([`edges`]); whatever needs
-//! no cycle is judged by what the named transactions did ([`cases`], [`plain`], [`balances`], [`watch`], [`monotonic`]); an order is run, transaction by
-//! transaction ([`serial`]), or snapshot by snapshot ([`snapshots`]); and where the claim is that there is none, every order of the named ones is tried
-//! ([`orders`]). What anomalies exclude is looked up in the table of consistency models, which is shared, as
-//! models are, and so is the reader that refuses what is malformed. Sentences are not held against anything.
+//! This module does not use the dependency graph or its search. It parses the history again into plain values
+//! ([`facts`]), and then:
+//!
+//! - derives each edge of a cycle from the two transactions that it joins ([`edges`]);
+//! - checks other anomalies against the named transactions ([`cases`], [`plain`], [`balances`], [`watch`],
+//!   [`monotonic`]);
+//! - replays an order of transactions ([`serial`]) or of snapshots and commits ([`snapshots`]);
+//! - tries every order of the named transactions if the claim is that none exists ([`orders`]).
+//!
+//! It shares with the checker the table of consistency models and the reader that rejects malformed
+//! histories. The explanations in the results are not verified.
 
 mod balances;
 mod cases;
@@ -79,7 +84,7 @@ pub(super) fn verify(
     Ok(question.shown(&claim.said).unwrap_or_else(Proof::from))
 }
 
-/// The consistency models that the results name; those that a run asks for where they name none.
+/// The consistency models that the results name, or a run's defaults if they name none.
 fn told_models(claim: &Claim) -> Result<Vec<ConsistencyModel>, Fault> {
     let place = "consistency_models";
     let names = match (&claim.consistency_models, &claim.said) {
@@ -136,7 +141,7 @@ impl Question<'_> {
         }
     }
 
-    /// Results as `check --json` writes them.
+    /// Verifies results in the format of `check --json`.
     fn results(&self, results: &Json) -> Result<Proof, Fault> {
         let empty = Vec::new();
         let listed = results["anomalies"].as_array().unwrap_or(&empty);
@@ -210,7 +215,8 @@ impl Question<'_> {
         }
     }
 
-    /// A yes: every read of a bank or a long fork, or an order of all transactions.
+    /// Verifies a valid verdict, by rechecking the model's invariants or by replaying an order of all
+    /// transactions.
     fn legal(&self, witness: Option<&Json>) -> Result<Proof, Fault> {
         if self
             .history
@@ -245,7 +251,7 @@ impl Question<'_> {
         if let Some((judged, what)) = judged {
             let count = match judged {
                 Ok(count) => count,
-                // It is held against the strictest; what was asked for may allow what it finds.
+                // The recheck assumes the strictest model. The requested models may allow what it found.
                 Err((_, problem)) if self.model != ModelName::Bank && !self.is_strict() => {
                     return Ok(Proof::Undecided(format!(
                         "{problem}, which {} may allow; the results claim only that nothing worse was found",
@@ -280,7 +286,7 @@ impl Question<'_> {
                 .ok_or_else(|| Fault::new("witness.snapshots", "is neither true nor false"))?,
             None => false,
         };
-        // Where the results do not say which order is respected, it must be what was asked for.
+        // If the results do not say what the order respects, require what the requested models need.
         let respects = match witness.and_then(|witness| witness.get("respects")) {
             Some(told) => [Evidence::Data, Evidence::Process, Evidence::Realtime]
                 .into_iter()

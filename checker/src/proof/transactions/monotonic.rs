@@ -1,7 +1,7 @@
 //! Verifies results of the monotonic model.
 //!
-//! A case is checked by the operations that it names; a yes by going through the history from its first moment to its
-//! last, and by comparing every state that a read shows with the others.
+//! An anomaly is verified from the operations that it names. A valid verdict is verified by sweeping the
+//! history in time order and comparing the states that reads returned.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,13 +12,14 @@ use crate::history::{History, NEVER, OpId, Outcome, ProcessId, Value, by_name};
 use crate::proof::outcome::Fault;
 use crate::verdict::{AnomalyKind, Evidence};
 
-/// Stands for what was seen and is no number.
+/// Placeholder for an observed value that is not a number.
 const NO_NUMBER: i64 = i64::MIN;
 
-/// A place in a [`Queue`], and of a number whether it was only seen: who made it comes first.
+/// A position in a [`Queue`]. The flag marks a read, which sorts after the increment that produced the same
+/// number.
 type Rank = (i64, bool);
 
-/// Where operations wait for their turn.
+/// An order that constrains when operations take effect.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Queue<'s> {
     Key(&'s Value),
@@ -27,26 +28,27 @@ enum Queue<'s> {
     Time,
 }
 
-/// What an operation showed: a number of each key.
+/// A successful operation and the number that it returned for each key.
 struct Shown {
     by: OpId,
     process: ProcessId,
-    /// From where on it may have taken effect: not before what it shows had been asked for.
+    /// The earliest point at which it can take effect: not before the increments that it shows were invoked.
     invoked: u32,
     completed: u32,
-    /// Whether it made the number, and at which revision, where that was told.
+    /// `Some` for an increment, with its revision if one was reported.
     made: Option<Option<i64>>,
     numbers: BTreeMap<Value, i64>,
 }
 
-/// All that a history of increments and reads says.
+/// The increments and reads of a history.
 pub(super) struct Numbers {
     shown: Vec<Shown>,
-    /// By key, when increments were invoked that may have happened; sorted.
+    /// By key, the sorted invocation positions of the increments that did not fail.
     asked: FxHashMap<Value, Vec<u32>>,
-    /// By key, what increments are known to have made, and when those were invoked of which nobody knows; sorted.
+    /// By key, the known results of increments, and the invocation positions of those with unknown results.
+    /// Both are sorted.
     makers: FxHashMap<Value, (Vec<i64>, Vec<u32>)>,
-    /// Whether revisions are those of the whole store, not of keys or parts of it that count for themselves.
+    /// Whether revisions are global, as opposed to counted per key or per partition.
     across: bool,
 }
 
@@ -74,7 +76,7 @@ impl Numbers {
             if operation.outcome() != Outcome::Ok {
                 continue;
             }
-            // What is no number is less than any.
+            // A value that is not a number sorts below all numbers.
             let number = |value: &Value| match value {
                 Value::Nil => 0,
                 value => value.as_int().unwrap_or(NO_NUMBER),
@@ -110,7 +112,8 @@ impl Numbers {
             .filter(|(_, number, _)| *number != NO_NUMBER)
             .collect();
         let revisions: BTreeSet<i64> = made.iter().map(|(_, _, rev)| *rev).collect();
-        // How far a key's revisions are from its numbers; those of keys that count for themselves never get any further.
+        // The differences between each key's revisions and its numbers. With per-key revisions, the
+        // difference is constant.
         let mut ahead: BTreeMap<&Value, BTreeSet<i64>> = BTreeMap::new();
         for (key, number, rev) in &made {
             ahead.entry(key).or_default().insert(rev.wrapping_sub(*number));
@@ -127,7 +130,7 @@ impl Numbers {
         numbers
     }
 
-    /// Whether there never were as many increments.
+    /// Whether the increments in the history cannot have produced `number`.
     fn is_garbage(&self, key: &Value, number: i64, shown: &Shown) -> bool {
         let asked = self.asked.get(key).map_or(0, Vec::len);
         let least = i64::from(shown.made.is_some());
@@ -135,15 +138,15 @@ impl Numbers {
         number < least || usize::try_from(number).map_or(true, |number| number > asked.min(possible))
     }
 
-    /// How many increments invoked before `end` can have made one of the numbers up to this: not whoever is known to have
-    /// made more.
+    /// How many increments can have produced a number up to `number`: those known to have, plus those with
+    /// unknown results that were invoked before `end`.
     fn makers_of(&self, key: &Value, number: i64, end: u32) -> usize {
         self.makers.get(key).map_or(0, |(known, unknown)| {
             known.partition_point(|&made| made <= number) + unknown.partition_point(|&invoked| invoked < end)
         })
     }
 
-    /// Whether there were not as many when it came back.
+    /// Whether too few increments had been invoked for `number` when the operation completed.
     fn is_early(&self, key: &Value, number: i64, shown: &Shown) -> bool {
         let asked = self.asked.get(key).map_or(&[][..], Vec::as_slice);
         let by_then = asked.partition_point(|&invoked| invoked < shown.completed);
@@ -167,7 +170,8 @@ impl Numbers {
             let problem = format!("these operations do not show the anomaly {}", told.kind);
             Fault::new(told.place.clone(), problem)
         };
-        // Who reads writes nothing, and who writes has one key: an order of snapshots and commits would be a serial one.
+        // Reads write nothing and writes touch one key, so any order of snapshots and commits implies a
+        // serial order.
         if let AnomalyKind::NoSerialOrder(respects) | AnomalyKind::NoSnapshotOrder(respects) = told.kind {
             return self.without_place(&named, respects).map(drop).ok_or_else(is_none);
         }
@@ -206,12 +210,12 @@ impl Numbers {
             }),
             AnomalyKind::RevisionOrder => {
                 pair(&|one, other| match (one.made.flatten(), other.made.flatten()) {
-                    // Those of one key grow with it, and those of the store with time.
+                    // Revisions increase with a key's number and, if they are global, with time.
                     (Some(early), Some(late)) => {
                         let after = at(one).is_some() && at(one) < at(other);
                         early >= late && (after || self.across && before(one, other) && at(other).is_some())
                     }
-                    // And none is made before what somebody has seen.
+                    // An increment must also get a higher revision than any that an earlier read saw.
                     (None, Some(late)) => {
                         self.across
                             && one.made.is_none()
@@ -230,7 +234,8 @@ impl Numbers {
         holds.then_some(()).ok_or_else(is_none)
     }
 
-    /// Judges all of it; the first operation that is wrong, and how, or how many there are.
+    /// Checks the whole history. Returns the number of operations checked, or the first invalid one and the
+    /// reason.
     pub(super) fn judge(&self) -> Result<usize, (OpId, String)> {
         for shown in &self.shown {
             let garbage = shown.numbers.iter().find(|(key, number)| {
@@ -250,10 +255,11 @@ impl Numbers {
         }
     }
 
-    /// Lets each take effect as soon as in none of its queues another is left that comes before it; the first that never
-    /// can.
+    /// Sorts the operations topologically: each takes effect once no operation precedes it in any of its
+    /// queues. Returns the first one that never can.
     fn without_place(&self, some: &[&Shown], respects: Evidence) -> Option<OpId> {
-        // Of each queue those that it holds, by where they begin, and those that have not taken effect, by where they end.
+        // For each queue: the operations that it still blocks, by start, and those that have not taken
+        // effect, by end.
         let mut queues: BTreeMap<Queue<'_>, [BTreeSet<(Rank, usize)>; 2]> = BTreeMap::new();
         let mut held_by = vec![0_usize; some.len()];
         for (at, shown) in some.iter().enumerate() {
@@ -288,7 +294,7 @@ impl Numbers {
             .map(|at| some[at].by)
     }
 
-    /// Its queues, and in each from where to where it stands.
+    /// The operation's queues, with its start and end rank in each.
     fn ranks<'s>(&self, shown: &'s Shown, respects: Evidence) -> Vec<(Queue<'s>, Rank, Rank)> {
         let at = |queue, rank| (queue, rank, rank);
         let place = |place: u32| (i64::from(place), false);
@@ -305,7 +311,8 @@ impl Numbers {
         ranks
     }
 
-    /// When it had been invoked, and enough increments of unknown outcome for what it shows.
+    /// The earliest point at which the operation, and enough indeterminate increments for its result, had
+    /// been invoked.
     fn earliest(&self, shown: &Shown) -> u32 {
         let enough = |(key, &number): (&Value, &i64)| {
             let others = usize::try_from(number)
@@ -320,7 +327,8 @@ impl Numbers {
             .fold(shown.invoked, u32::max)
     }
 
-    /// From moment to moment: nobody who begins sees less than what had completed by then, and nobody makes it again.
+    /// Checks real-time order: no operation sees less than one that completed before it began, and no number
+    /// is produced twice.
     fn judge_time(&self) -> Result<(), (OpId, String)> {
         let mut moments: Vec<(u32, bool, &Shown)> = Vec::new();
         for shown in &self.shown {
@@ -357,7 +365,7 @@ impl Numbers {
         self.judge_processes()
     }
 
-    /// Of one process the order of the history decides, whatever the times say.
+    /// Checks process order, which follows the history regardless of timestamps.
     fn judge_processes(&self) -> Result<(), (OpId, String)> {
         let mut seen: FxHashMap<(ProcessId, &Value), i64> = FxHashMap::default();
         for shown in &self.shown {
@@ -374,7 +382,7 @@ impl Numbers {
         Ok(())
     }
 
-    /// Of two reads of the same keys one shows as much as the other of each.
+    /// Checks that of any two reads of the same keys, one is at least as high as the other on every key.
     fn judge_states(&self) -> Result<(), (OpId, String)> {
         let mut groups: BTreeMap<Vec<&Value>, Vec<&Shown>> = BTreeMap::new();
         for shown in self.shown.iter().filter(|shown| shown.made.is_none()) {
@@ -384,7 +392,7 @@ impl Numbers {
                 .push(shown);
         }
         for reads in groups.values_mut() {
-            // Where one is behind another in every key, it comes before it here.
+            // A read that is behind another on every key sorts before it.
             reads.sort_by(|one, other| one.numbers.values().cmp(other.numbers.values()));
             for pair in reads.windows(2) {
                 let later = pair[0].numbers.values().zip(pair[1].numbers.values());
@@ -400,7 +408,8 @@ impl Numbers {
         Ok(())
     }
 
-    /// Revisions grow with the numbers of a key, and a read shows all that was made up to the last that it shows.
+    /// Checks that revisions increase with a key's numbers, and that a read includes every increment up to
+    /// the newest revision that it shows.
     fn judge_revisions(&self) -> Result<(), (OpId, String)> {
         let mut by_key: BTreeMap<&Value, BTreeMap<i64, (i64, OpId)>> = BTreeMap::new();
         for shown in &self.shown {
@@ -421,7 +430,7 @@ impl Numbers {
             }
         }
         if !self.across {
-            return Ok(()); // Each key counts for itself.
+            return Ok(()); // Revisions are per key.
         }
         let mut moments: Vec<(u32, bool, i64, OpId)> = Vec::new();
         for shown in &self.shown {
@@ -472,12 +481,12 @@ impl Numbers {
     }
 }
 
-/// At which revision an increment was made, and of which key.
+/// The revision and key of an increment.
 fn made(shown: &Shown) -> Option<(i64, &Value)> {
     Some((shown.made.flatten()?, shown.numbers.iter().next()?.0))
 }
 
-/// The newest revision that a read shows of those at which the named ones made something.
+/// The newest revision among the named increments whose results the read shows.
 fn newest(read: &Shown, named: &[&Shown]) -> Option<i64> {
     let shows = |shown: &&Shown| {
         let (rev, of) = made(shown)?;
@@ -486,7 +495,7 @@ fn newest(read: &Shown, named: &[&Shown]) -> Option<i64> {
     named.iter().filter_map(shows).max()
 }
 
-/// Whether a read shows what one of the named ones made, but not what another had made of a key before that.
+/// Whether the read shows one named increment but misses another, of `key`, whose revision is no higher.
 fn behind(read: &Shown, named: &[&Shown], key: &Value) -> bool {
     let newest = newest(read, named);
     let owed = |shown: &&Shown| {

@@ -8,12 +8,12 @@ use crate::history::{OpId, Outcome, Value};
 use crate::proof::outcome::Fault;
 use crate::verdict::Evidence;
 
-/// States that one question may visit.
+/// Maximum number of states that one search may visit.
 const MOST: usize = 1_000_000;
 
-/// Checks that no order of the named transactions explains what they read. Whoever is not named may have done
-/// anything, so only reads of the initial value, or of what a named transaction wrote, are looked at.
-/// Of a list, only the elements that the named ones appended are looked at.
+/// Checks that no order of the named transactions explains their reads. Other transactions may have done
+/// anything, so only reads of the initial value or of a named transaction's write count. In a list, only the
+/// elements that named transactions appended count.
 pub(super) fn check(
     told: &Told<'_>,
     facts: &Facts<'_>,
@@ -50,9 +50,8 @@ pub(super) fn check(
     }
 }
 
-/// Whether a read says anything of the order: not if it returned neither a write nor the key's first value,
-/// nor if that contradicts what the
-/// transaction itself had done to the key before.
+/// Whether a read constrains the order. It does not if it returned neither a written value nor the key's
+/// initial value, or if it contradicts the transaction's own previous step on the key.
 fn binds(facts: &Facts<'_>, id: OpId, at: usize) -> bool {
     let steps = &facts.of_id(id).steps;
     let step = &steps[at];
@@ -61,16 +60,16 @@ fn binds(facts: &Facts<'_>, id: OpId, at: usize) -> bool {
     is_known && own.is_none_or(|own| own.value == step.value)
 }
 
-/// How far a transaction is.
+/// The progress of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Stage {
     Left,
-    /// It has its snapshot.
+    /// It has taken its snapshot.
     Begun,
     Done,
 }
 
-/// How far each of them is, and what is there, sorted.
+/// A search state: the stage of each transaction, and the sorted contents of the store.
 type Stand = (Vec<Stage>, Vec<(Value, Value)>);
 
 struct Orders<'f, 'a> {
@@ -78,12 +77,12 @@ struct Orders<'f, 'a> {
     named: Vec<OpId>,
     respects: Evidence,
     snapshots: bool,
-    /// From where nothing leads on.
+    /// States already known to be dead ends.
     dead: FxHashSet<Stand>,
 }
 
 impl Orders<'_, '_> {
-    /// Whether some order of what is left explains it; nothing if that takes too long.
+    /// Whether some order of the remaining transactions is valid; `None` if the search limit is reached.
     fn any(&mut self, stages: &mut Vec<Stage>, state: &FxHashMap<Value, Value>) -> Option<bool> {
         if stages.iter().all(|&stage| stage == Stage::Done) {
             return Some(true);
@@ -112,12 +111,12 @@ impl Orders<'_, '_> {
             let next = match stage {
                 Stage::Done => None,
                 Stage::Left if waits => None,
-                // Who writes nothing commits nothing.
+                // A read-only transaction needs no separate commit.
                 Stage::Left if self.snapshots && self.writes(id) => {
                     self.run(id, state).map(|_| (Stage::Begun, state.clone()))
                 }
                 Stage::Left => self.run(id, state).map(|after| (Stage::Done, after)),
-                // Whoever else is about to write the same had not seen this.
+                // A concurrent writer of the same key would not have seen this commit.
                 Stage::Begun if self.interferes(at, stages) => None,
                 Stage::Begun => Some((Stage::Done, self.written(id, state))),
             };
@@ -138,7 +137,7 @@ impl Orders<'_, '_> {
         self.facts.of_id(id).steps.iter().any(|step| step.writes)
     }
 
-    /// Whether one of them writes what another one with a snapshot is still to write.
+    /// Whether transaction `at` writes a key that another transaction, begun but not committed, also writes.
     fn interferes(&self, at: usize, stages: &[Stage]) -> bool {
         let writes = |id: OpId| self.facts.of_id(id).steps.iter().filter(|step| step.writes);
         let others = (0..stages.len()).filter(|&other| other != at && stages[other] == Stage::Begun);
@@ -147,7 +146,7 @@ impl Orders<'_, '_> {
         })
     }
 
-    /// What is there after the writes of a transaction.
+    /// The state after applying a transaction's writes.
     fn written(&self, id: OpId, state: &FxHashMap<Value, Value>) -> FxHashMap<Value, Value> {
         let mut state = state.clone();
         for step in self.facts.of_id(id).steps.iter().filter(|step| step.writes) {
@@ -164,7 +163,7 @@ impl Orders<'_, '_> {
         };
     }
 
-    /// Whether the read that is this step of a transaction agrees with what is there.
+    /// Whether the read at step `at` of a transaction agrees with `state`.
     fn finds(&self, id: OpId, at: usize, state: &FxHashMap<Value, Value>) -> bool {
         let Step { key, value, .. } = &self.facts.of_id(id).steps[at];
         let there = state.get(key).unwrap_or(self.facts.start(key));
@@ -184,7 +183,7 @@ impl Orders<'_, '_> {
             .eq(self.facts.shown(there))
     }
 
-    /// What is there after a transaction, if what it reads is what was there before.
+    /// Runs a transaction on `state`. Returns the new state, or `None` if a read disagrees.
     fn run(&self, id: OpId, state: &FxHashMap<Value, Value>) -> Option<FxHashMap<Value, Value>> {
         let mut state = state.clone();
         let transaction = self.facts.of_id(id);

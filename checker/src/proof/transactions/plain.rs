@@ -11,7 +11,7 @@ use crate::verdict::{AnomalyKind, ModelName, TransactionOptions};
 /// What one read showed of each key.
 pub(super) type Read = BTreeMap<Value, Value>;
 
-/// What a completed read showed; nothing of what is none.
+/// The values that a successful read returned, or `None` for any other operation.
 fn read(history: &History, id: OpId) -> Option<Read> {
     let operation = history.operation(id);
     let output = operation.output();
@@ -48,15 +48,15 @@ fn reads(history: &History) -> impl Iterator<Item = (OpId, Read)> {
     ids.filter_map(|id| Some((id, read(history, id)?)))
 }
 
-/// What accounts hold that nobody has touched, where the history says so, and until when that is.
+/// The balance of accounts that no transfer has touched, if the header gives one, and how long it applies.
 struct Untouched {
     balance: Value,
-    /// By account, the first moment at which a transfer had completed.
+    /// By account, the position of the first completion of a transfer.
     until: BTreeMap<Value, u32>,
 }
 
 impl Untouched {
-    /// Without a model that keeps to time, they held it whenever nobody saw another balance.
+    /// Unless a requested model forbids stale reads, the balance applies to every read that returned nil.
     fn of(history: &History, options: &TransactionOptions) -> Untouched {
         let in_time = (options.consistency_models.iter()).any(|model| model.forbids(AnomalyKind::StaleRead));
         let told = history.header().other.get("untouched-balance");
@@ -81,7 +81,7 @@ impl Untouched {
         }
     }
 
-    /// The same read, with what those accounts held.
+    /// Replaces the nil balances of untouched accounts in `read`.
     fn filled(&self, history: &History, id: OpId, mut read: Read) -> Read {
         let begun = history.operation(id).record().invoked;
         for (account, balance) in read.iter_mut().filter(|(_, balance)| balance.is_nil()) {
@@ -97,18 +97,19 @@ fn sum(read: &Read) -> Option<Amount> {
     read.values().map(Amount::of).sum()
 }
 
-/// What the accounts must add up to, where that was told and need not be taken from the first read.
+/// The expected total, if the options or the header give one. Otherwise the first read determines it.
 fn total(history: &History, options: &TransactionOptions) -> Option<Amount> {
     let told = options.bank.total.map(Amount::from);
     told.or_else(|| Amount::in_header(history, "total-amount"))
 }
 
-/// What an account holds at least.
+/// The lowest allowed balance, if there is one.
 fn lowest(options: &TransactionOptions) -> Option<Amount> {
     (!options.bank.allow_negative_balances).then_some(Amount::ZERO)
 }
 
-/// Judges every read of a bank; the first that is wrong, and how. What the models that were asked for allow is passed over.
+/// Checks every read of a bank, ignoring anomalies that the requested models allow. Returns the number of
+/// reads, or the first invalid one and the reason.
 pub(super) fn bank(history: &History, options: &TransactionOptions) -> Result<usize, (OpId, String)> {
     let forbids = |kind| options.consistency_models.iter().any(|model| model.forbids(kind));
     let mut total = total(history, options);
@@ -157,7 +158,7 @@ pub(super) fn bank(history: &History, options: &TransactionOptions) -> Result<us
     }
 }
 
-/// What an operation asked to be written, of a long fork.
+/// The key and value of a long-fork write.
 fn written(history: &History, id: OpId) -> Option<(Value, Value)> {
     let input = history.operation(id).input();
     let [step] = input.as_list()? else { return None };
@@ -167,8 +168,8 @@ fn written(history: &History, id: OpId) -> Option<(Value, Value)> {
     }
 }
 
-/// Compares the reads of every group with each other, sorted by how much they saw: what is seen stays seen. And nobody
-/// sees two values of a key.
+/// Checks that the reads of each group, sorted by how many writes they saw, each include the previous one,
+/// and that no key is seen with two values.
 pub(super) fn long_fork(history: &History) -> Result<usize, (OpId, String)> {
     let mut values: BTreeMap<Value, Value> = BTreeMap::new();
     let (mut failed, mut begun) = (BTreeMap::new(), BTreeMap::new());
@@ -184,7 +185,7 @@ pub(super) fn long_fork(history: &History) -> Result<usize, (OpId, String)> {
         values.insert(key, value);
     }
     failed.retain(|key, _| !begun.contains_key(key));
-    // Histories of others may leave them out.
+    // Imported histories may omit the writes.
     let has_writes = history.form() == Form::Ordeal && !values.is_empty();
     for (id, read) in reads(history) {
         for (key, value) in read.into_iter().filter(|(_, value)| !value.is_nil()) {
@@ -238,7 +239,8 @@ pub(super) fn long_fork(history: &History) -> Result<usize, (OpId, String)> {
     Ok(count)
 }
 
-/// Whether nobody wrote a key, in a history of our own form that has writes: those of others may leave them out.
+/// Whether `key` was never written. Applies only to Ordeal histories that have writes, since imported ones
+/// may omit them.
 fn nobody_wrote(history: &History, key: &Value) -> bool {
     let mut writes = history.operations().filter_map(|one| written(history, one.id()));
     history.form() == Form::Ordeal
@@ -247,7 +249,7 @@ fn nobody_wrote(history: &History, key: &Value) -> bool {
             .is_some_and(|(first, _)| first != *key && writes.all(|(other, _)| other != *key))
 }
 
-/// When writes of each key were asked for that may have happened, the first of each.
+/// By key, the position of the first invocation of a write that did not fail.
 fn asked(history: &History) -> BTreeMap<Value, u32> {
     let mut asked = BTreeMap::new();
     for operation in history
@@ -261,7 +263,8 @@ fn asked(history: &History) -> BTreeMap<Value, u32> {
     asked
 }
 
-/// From where on an operation may have taken effect: a read not before what it shows had been asked for.
+/// The earliest point at which an operation can take effect. A read cannot precede the invocations of the
+/// writes that it saw.
 fn since(history: &History, id: OpId, asked: &BTreeMap<Value, u32>) -> u32 {
     let record = history.operation(id).record();
     let shown = read(history, id).unwrap_or_default();
@@ -274,7 +277,7 @@ fn since(history: &History, id: OpId, asked: &BTreeMap<Value, u32>) -> u32 {
         .max(record.invoked)
 }
 
-/// From moment to moment: what was written, or seen written, when a read began is written in it.
+/// Checks real-time order: a read must see every write that had completed or been observed when it began.
 fn keeps_time(history: &History) -> Result<(), (OpId, String)> {
     let mut moments: Vec<(u32, bool, OpId)> = Vec::new();
     let asked = asked(history);
@@ -308,7 +311,7 @@ fn keeps_time(history: &History) -> Result<(), (OpId, String)> {
     Ok(())
 }
 
-/// Whether one operation shows a key written that another one, which began when it had ended, did not see written.
+/// Whether `one` shows `key` as written, and `two`, which began after it ended, does not.
 fn forgot(history: &History, one: OpId, two: OpId, key: &Value, of_process: bool) -> bool {
     let shows = |id: OpId| {
         let wrote = written(history, id).filter(|_| history.operation(id).outcome() == Outcome::Ok);
@@ -322,7 +325,7 @@ fn forgot(history: &History, one: OpId, two: OpId, key: &Value, of_process: bool
     ordered && shows(one) && read(history, two).is_some_and(|read| read.get(key) == Some(&Value::Nil))
 }
 
-/// Whether a kind of anomaly is one of such histories.
+/// Whether `kind` is an anomaly of `model`.
 fn is_of(kind: AnomalyKind, model: ModelName) -> bool {
     use AnomalyKind::{
         G1a, GarbageRead, LongFork, NegativeValue, NilBalance, NonMonotonic, RevisionOrder, StaleRead,
@@ -386,7 +389,7 @@ pub(super) fn check(
             ids.iter()
                 .any(|&one| ids.iter().any(|&two| forgot(history, one, two, &key, own)))
         }
-        // All who did not fail to write it began too late, not only the one that is named.
+        // Every write of the key that did not fail must have begun too late, not only the named one.
         AnomalyKind::RevisionOrder => told.named.iter().any(|&reader| {
             let key = told.key.clone().map(by_name).unwrap_or_default();
             let shows = read(history, reader).is_some_and(|read| read.get(&key).is_some_and(|v| !v.is_nil()));

@@ -6,16 +6,17 @@ use super::facts::Facts;
 use crate::history::{NEVER, OpId, Outcome, Value};
 use crate::verdict::Evidence;
 
-/// Why an order explains nothing: the transaction that shows it, and how.
+/// Why an order is invalid: the offending transaction and the problem.
 pub(super) struct Broken {
     pub(super) by: OpId,
     pub(super) problem: String,
 }
 
-/// Runs every transaction in this order and compares what it read with what is there.
+/// Runs the transactions in `order` and checks every read.
 ///
-/// Each that happened must be there once, none that failed, those of unknown outcome at most once; and where the
-/// order is to respect that of processes or of time, none may come before one that had ended when it began.
+/// A committed transaction must appear once, a failed one never, and an indeterminate one at most once. If
+/// the order must respect process order or real time, no transaction may precede one that had ended when it
+/// began.
 pub(super) fn run(facts: &Facts<'_>, order: &[OpId], respects: Evidence) -> Result<(), Broken> {
     let broken = |by: OpId, problem: String| Err(Broken { by, problem });
     let mut there = vec![false; facts.all.len()];
@@ -72,11 +73,12 @@ fn reads(id: OpId, step: &super::facts::Step, there: &Value) -> String {
     )
 }
 
-/// Nothing that had ended before another began may come after it, of all or of one process.
+/// Checks that the order respects real time or process order, as `respects` requires.
 fn in_order(facts: &Facts<'_>, order: &[OpId], respects: Evidence) -> Result<(), Broken> {
-    // Of those that came already, the one that began last, in all or by process.
+    // The transaction with the latest invocation so far, overall or by process.
     let mut latest: FxHashMap<Option<u64>, OpId> = FxHashMap::default();
-    // And by process the one that came last in the history: times do not tell what it did within one instant.
+    // By process, the transaction so far that is last in the history. Times cannot order those with equal
+    // timestamps.
     let mut turns: FxHashMap<u64, OpId> = FxHashMap::default();
     for &id in order {
         let transaction = facts.of_id(id);

@@ -7,12 +7,12 @@ use super::serial::Broken;
 use crate::history::{OpId, Outcome, Value};
 use crate::verdict::Evidence;
 
-/// Gives every transaction a snapshot where the order names it first, and has it commit where it is named again.
+/// Replays `order`. A transaction takes its snapshot at its first appearance and commits at its second.
 ///
-/// Each that happened must be there twice, none that failed, those of unknown outcome twice or not at all. What it read
-/// must be in its snapshot, or be its own; nobody else may commit to what it writes between its snapshot and its commit;
-/// and where the order is to respect that of processes or of time, whoever had ended when it began must have committed
-/// before its snapshot.
+/// A committed transaction must appear twice, a failed one never, and an indeterminate one twice or never.
+/// Its reads must come from its snapshot or its own writes. No other transaction may commit to a key that it
+/// writes between its snapshot and its commit. If the order must respect process order or real time, every
+/// transaction that had ended when it began must commit before its snapshot.
 pub(super) fn run(facts: &Facts<'_>, order: &[OpId], respects: Evidence) -> Result<(), Broken> {
     let broken = |by: OpId, problem: String| Err(Broken { by, problem });
     let mut places: Vec<Vec<usize>> = vec![Vec::new(); facts.all.len()];
@@ -36,7 +36,7 @@ pub(super) fn run(facts: &Facts<'_>, order: &[OpId], respects: Evidence) -> Resu
     }
     in_order(facts, order, &places, respects)?;
     let mut there: FxHashMap<&Value, Vec<Value>> = FxHashMap::default();
-    // By key where it was committed to last, and by whom.
+    // By key, the position and transaction of the last commit.
     let mut changed: FxHashMap<&Value, (usize, OpId)> = FxHashMap::default();
     for (place, &id) in order.iter().enumerate() {
         let steps = &facts.of_id(id).steps;
@@ -67,7 +67,7 @@ pub(super) fn run(facts: &Facts<'_>, order: &[OpId], respects: Evidence) -> Resu
     Ok(())
 }
 
-/// Compares what a transaction read with what is there, and with what it had written itself.
+/// Checks a transaction's reads against its snapshot and its own earlier writes.
 fn reads(facts: &Facts<'_>, id: OpId, there: &FxHashMap<&Value, Vec<Value>>) -> Result<(), Broken> {
     let transaction = facts.of_id(id);
     if transaction.outcome != Outcome::Ok {
@@ -106,7 +106,8 @@ fn reads(facts: &Facts<'_>, id: OpId, there: &FxHashMap<&Value, Vec<Value>>) -> 
     Ok(())
 }
 
-/// Whoever had ended before another one began must have committed before that one's snapshot, of all or of one process.
+/// Checks that a transaction that ended before another began commits before the other's snapshot, overall or
+/// within a process.
 fn in_order(
     facts: &Facts<'_>,
     order: &[OpId],
@@ -116,7 +117,7 @@ fn in_order(
     if respects == Evidence::Data {
         return Ok(());
     }
-    // Of those that have their snapshots the one that began last, by process and in all.
+    // The transaction with the latest invocation among those with a snapshot, by process and overall.
     let mut latest: FxHashMap<Option<u64>, OpId> = FxHashMap::default();
     for (place, &id) in order.iter().enumerate() {
         let everybody = (respects == Evidence::Realtime).then_some(None);

@@ -1,7 +1,8 @@
 //! Verifies results of the watch model.
 //!
-//! A case is checked by the operations that it names, and by who wrote what, of which every written value says; a yes
-//! by going through the history from its first moment to its last, keeping what whoever begins next must see.
+//! An anomaly is verified from the operations that it names; every written value identifies its writer. A
+//! valid verdict is verified by sweeping the history in time order, tracking what each later operation must
+//! see.
 
 mod implied;
 mod orders;
@@ -17,7 +18,7 @@ use crate::proof::outcome::Fault;
 use crate::verdict::{AnomalyKind, Evidence};
 use implied::Silence;
 
-/// Somebody tells that a key got a value at a revision.
+/// An operation's report that a key got a value at a revision.
 struct Change {
     by: OpId,
     rev: i64,
@@ -25,7 +26,7 @@ struct Change {
     value: Value,
 }
 
-/// A watch that was answered.
+/// A successful watch.
 struct Watch {
     by: OpId,
     from: i64,
@@ -36,30 +37,31 @@ struct Watch {
 struct Sight {
     by: OpId,
     key: Value,
-    /// The revision of what it saw or wrote; below all of them if it saw nothing.
+    /// The revision that it saw or wrote; `UNWRITTEN` if it saw no value.
     rev: i64,
     writes: bool,
-    /// Whether it may be late: then it shows only what had happened.
+    /// Whether it may lag, as a watch can. It then proves only that the write had happened.
     late: bool,
 }
 
-/// The revision of a key that nobody has written.
+/// The revision of a key that has not been written.
 const UNWRITTEN: i64 = i64::MIN;
-/// The revision of what a cas wrote that found nothing, as far as a read can tell; nothing is ever deleted.
+/// The revision assumed for a value written by a cas that expected nil. Keys are never deleted, so it is the
+/// key's oldest.
 const OLDEST: i64 = i64::MIN + 1;
 
-/// All that a history of watches says.
+/// The writes, watches and reported changes of a history.
 pub(super) struct Streams<'a> {
     history: &'a History,
     writers: FxHashMap<(Value, Value), OpId>,
     watches: BTreeMap<OpId, Watch>,
-    /// By watch and by acknowledged write.
+    /// The changes reported by watches and by acknowledged writes.
     changes: Vec<Change>,
-    /// At which revisions a value is told to have been written to its key.
+    /// The revisions reported for each key and value.
     revisions: FxHashMap<(Value, Value), BTreeSet<i64>>,
 }
 
-/// What a single operation wrote, or asked to be written.
+/// The value that an operation wrote or tried to write.
 fn written(operation: Operation<'_>) -> Option<Value> {
     match Function::named(operation.f())? {
         Function::Set => Some(operation.input()),
@@ -84,7 +86,7 @@ fn expected(operation: Operation<'_>) -> Option<Value> {
     }
 }
 
-/// The same, or what it replaced: a cas that was done found what it expected.
+/// The value that an operation saw or, for a successful cas, replaced.
 fn found(operation: Operation<'_>) -> Option<Value> {
     let replaced = expected(operation).filter(|_| operation.outcome() == Outcome::Ok);
     saw(operation).or(replaced).filter(|value| !value.is_nil())
@@ -163,7 +165,7 @@ impl<'a> Streams<'a> {
         completed != NEVER && completed < self.history.operation(other).record().invoked
     }
 
-    /// What an operation shows, with every revision that is told of what it saw or wrote.
+    /// What an operation shows: one entry for each reported revision of a value that it saw or wrote.
     fn sights(&self, by: OpId) -> Vec<Sight> {
         let operation = self.history.operation(by);
         if let Some(watch) = self.watches.get(&by) {
@@ -202,24 +204,25 @@ impl<'a> Streams<'a> {
         revisions.into_iter().map(sight).collect()
     }
 
-    /// Whether nobody wrote a value.
+    /// Whether the value has no writer, or its write failed.
     fn is_garbage(&self, key: &Value, value: &Value) -> bool {
         let writer = self.writers.get(&(key.clone(), value.clone()));
         writer.is_none_or(|&writer| self.history.operation(writer).outcome() == Outcome::Fail)
     }
 
-    /// Whether whoever wrote a value had not begun when an operation came back.
+    /// Whether the value's write was invoked only after `by` completed.
     fn is_early(&self, key: &Value, value: &Value, by: OpId) -> bool {
         let writer = self.writers.get(&(key.clone(), value.clone()));
         writer.is_some_and(|&writer| self.before(by, writer))
     }
 
-    /// Whether a value cannot have been there when an operation came back.
+    /// Whether the value cannot have existed when `by` completed.
     fn is_baseless(&self, key: &Value, value: &Value, by: OpId) -> bool {
         self.is_garbage(key, value) || self.is_early(key, value, by)
     }
 
-    /// Whether the changes of a watch say of a cas something else than what it expected, of one that `counts`.
+    /// Whether the watch shows a cas, among those that `counts` accepts, following a value other than the one
+    /// it expected.
     fn is_mistaken(&self, watch: &Watch, key: &Value, counts: impl Fn(&OpId) -> bool) -> bool {
         let mut of_key = watch.told.iter().filter(|(_, told, _)| told == key);
         let Some((_, _, mut last)) = of_key.next().cloned() else {
@@ -235,8 +238,8 @@ impl<'a> Streams<'a> {
         })
     }
 
-    /// Whether the cas that made a change cannot have found what it expected: that came later, or something else after it
-    /// and before the cas.
+    /// Whether the cas that made a change cannot have found its expected value, because that value was
+    /// written later or had been overwritten.
     fn is_misplaced<'c>(&self, change: &Change, of_key: impl Iterator<Item = &'c Change> + Clone) -> bool {
         let writer = self.writers.get(&(change.key.clone(), change.value.clone()));
         let cas = writer.map(|by| self.history.operation(*by));
@@ -261,7 +264,8 @@ impl<'a> Streams<'a> {
         at.is_some_and(|at| at >= change.rev || between(at))
     }
 
-    /// Whether one operation should have shown as much as another which had completed before it began.
+    /// Whether `later` shows an older revision than it should, given that `earlier` completed before it
+    /// began.
     fn is_behind(&self, earlier: &Sight, later: &Sight, across: bool) -> bool {
         let same = match across {
             true => later.writes,
@@ -281,7 +285,7 @@ impl<'a> Streams<'a> {
         };
         let about = |key: &Value| told.key.as_ref() == Some(key);
         let is_named = |by: &OpId| named.contains(by);
-        // Whoever writes a value at the wrong time, or in vain, is a part of what is wrong.
+        // A write that came too late or failed is part of the anomaly, so the case must name it.
         let shown = |is_wrong: &dyn Fn(&Value, &Value, OpId) -> bool| {
             let wrong = |key: &Value, value: &Value, by: OpId| {
                 let writer = self.writers.get(&(key.clone(), value.clone()));
@@ -373,7 +377,7 @@ impl<'a> Streams<'a> {
         }
     }
 
-    /// Whether a case follows from which revisions had been made before each of the operations that it names.
+    /// Whether a case follows from the revisions that must have preceded each of its operations.
     fn implies(&self, told: &Told<'_>) -> bool {
         let misplaced = |silence| {
             let mut all = self.misplaced(|op| told.named.contains(&op), silence);
@@ -388,7 +392,8 @@ impl<'a> Streams<'a> {
         }
     }
 
-    /// Judges all of it; the first operation that is wrong, and how, or how many changes were told.
+    /// Checks the whole history. Returns the number of changes that watches reported, or the first invalid
+    /// operation and the reason.
     pub(super) fn judge(&self) -> Result<usize, (OpId, String)> {
         let mut known: BTreeMap<(i64, &Value), &Value> = BTreeMap::new();
         for Change { by, rev, key, value } in &self.changes {
@@ -411,7 +416,7 @@ impl<'a> Streams<'a> {
         Ok(self.watches.values().map(|watch| watch.told.len()).sum())
     }
 
-    /// A cas comes right after what it expected, as far as it is told when that was.
+    /// Checks that each cas directly follows the value that it expected, if that value's revision is known.
     fn judge_exchanges(&self, known: &BTreeMap<(i64, &Value), &Value>) -> Result<(), (OpId, String)> {
         let mut last: FxHashMap<&Value, i64> = FxHashMap::default();
         for (&(rev, key), &value) in known {
@@ -472,7 +477,8 @@ impl<'a> Streams<'a> {
         }
     }
 
-    /// From moment to moment: what has completed must be seen, and written over, by whoever begins after it.
+    /// Checks real-time order: an operation must see, or write a higher revision than, everything that
+    /// completed before it began.
     fn judge_time(&self) -> Result<(), (OpId, String)> {
         let mut moments: Vec<(u32, bool, OpId)> = Vec::new();
         for operation in self.history.operations() {

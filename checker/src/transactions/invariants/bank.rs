@@ -15,16 +15,16 @@ use crate::transactions::finding::{Finding, Findings};
 use crate::verdict::{AnomalyKind, TransactionOptions};
 use flows::Flows;
 
-/// What a yes is worth.
+/// A note on the limits of a valid verdict.
 const BY_BALANCES: &str = "the bank check verifies the total and each account's possible balance; it does not search for a \
      serial order (use list-append for that)";
-/// So many transfers are shown beside balances that contradict each other.
+/// Number of recent transfers shown with contradictory balances.
 const LAST: usize = 3;
 
 /// Checks the reads of a bank.
 ///
 /// # Errors
-/// [`HistoryError::Malformed`] if an operation is no read and no transfer.
+/// [`HistoryError::Malformed`] if an operation is neither a read nor a transfer.
 pub fn bank(history: &History, options: &TransactionOptions) -> Result<TransactionAnalysis, HistoryError> {
     paced(history, options, &mut options.pace())
 }
@@ -143,7 +143,7 @@ pub(in crate::transactions) fn paced(
     Ok(TransactionAnalysis::new(frame, findings, said))
 }
 
-/// What each account can have held at first, by the reads so far: the least and the most, and who says so.
+/// The lowest and highest possible initial balance of each account, each with the read that implies it.
 struct Origins<'a> {
     accounts: BTreeMap<Value, [(Amount, Seen<'a>); 2]>,
     tolerance: Amount,
@@ -157,7 +157,8 @@ struct Seen<'a> {
 }
 
 impl<'a> Origins<'a> {
-    /// Holds a balance against those that were read before, and against the nothing that an account holds at least.
+    /// Checks a balance against earlier reads and, if `never_below` is set, against a minimum initial balance
+    /// of zero.
     fn hold(
         &mut self,
         flows: &Flows,
@@ -168,7 +169,7 @@ impl<'a> Origins<'a> {
     ) {
         let (least, most) = flows.gained(account, seen.read);
         let now = [most, least].map(|gained| seen.balance - gained);
-        // One that is below 0 itself is told as that.
+        // A balance that is itself negative is reported as a negative value instead.
         if never_below && now[1] < -self.tolerance && seen.balance >= -self.tolerance {
             findings.add(AnomalyKind::StaleRead, || {
                 let read = seen.read.id();
@@ -210,7 +211,7 @@ impl<'a> Origins<'a> {
     }
 }
 
-/// That one balance cannot have become the other by the transfers.
+/// Explains that the transfers cannot lead from one balance to the other.
 fn contradiction(flows: &Flows, account: &Value, before: Seen<'_>, after: Seen<'_>) -> Finding {
     let (then, now) = (
         flows.gained(account, before.read),
@@ -233,15 +234,15 @@ fn contradiction(flows: &Flows, account: &Value, before: Seen<'_>, after: Seen<'
     Finding::new(Some(account.clone()), sentence, named)
 }
 
-/// What accounts hold that are not there yet, where the header's `untouched-balance` says so: until money was moved.
+/// The balance of a missing account until its first transfer, from the header's `untouched-balance`.
 struct Untouched {
     balance: Option<Amount>,
-    /// By account, when the first transfer had completed, and which.
+    /// By account, the completion position and ID of the first completed transfer.
     touched: BTreeMap<Value, (u32, OpId)>,
 }
 
 impl Untouched {
-    /// Where no model that was asked for keeps to time, whoever read them may have come before all transfers.
+    /// Unless a requested model forbids stale reads, any read may be ordered before all transfers.
     fn of(history: &History, options: &TransactionOptions) -> Untouched {
         let mut untouched = Untouched {
             balance: Amount::in_header(history, "untouched-balance"),
@@ -265,7 +266,7 @@ impl Untouched {
         untouched
     }
 
-    /// Puts that in the place of balances that are missing and may be.
+    /// Fills in the missing balances of accounts that may still have been untouched.
     fn fill(&self, read: Operation<'_>, balances: &mut [Balance]) {
         let Some(untouched) = self.balance else { return };
         for (account, balance) in balances.iter_mut().filter(|(_, balance)| balance.is_none()) {
@@ -277,7 +278,7 @@ impl Untouched {
     }
 }
 
-/// Refuses what [`bank`] refuses.
+/// Rejects the same malformed histories as [`bank`].
 pub(in crate::transactions) fn validate(history: &History) -> Result<(), HistoryError> {
     refuse_accounts_beyond_vector(history)?;
     history
@@ -323,7 +324,7 @@ fn refuse_accounts_beyond_vector(history: &History) -> Result<(), HistoryError> 
     Ok(())
 }
 
-/// What an operation saw, if it is a read that was answered.
+/// The balances that an operation saw, if it is a successful read.
 fn seen(history: &History, operation: Operation<'_>) -> Result<Option<Vec<Balance>>, HistoryError> {
     let read = match operation.f() {
         "read" => true,
@@ -356,7 +357,7 @@ fn is_read(operation: Operation<'_>) -> bool {
     })
 }
 
-/// An account with its balance, if that was told.
+/// An account and its balance, if one was returned.
 type Balance = (Value, Option<Amount>);
 
 /// What a read saw, sorted by account.

@@ -1,10 +1,10 @@
 //! The long-fork checker: finds two reads that saw two writes in opposite orders.
 //!
-//! Every key is written once, by a transaction of its own, and groups of keys are read together. The keys that
-//! a read saw written must be among those of every other read of the group, or the other way round: writes come
-//! one after the other. Parallel snapshot isolation lets each read have an order of its own (Sovran et al.,
-//! "Transactional storage for geo-replicated systems", SOSP 2011); snapshot isolation and everything stronger
-//! does not. Models that keep to time, or to the order of a process, do not let a write that was seen be missed again.
+//! Every key is written once, by a transaction of its own, and groups of keys are read together. If writes
+//! are totally ordered, then of any two reads of a group, one saw all the writes that the other saw. Parallel
+//! snapshot isolation lets each read have its own order (Sovran et al., "Transactional storage for
+//! geo-replicated systems", SOSP 2011); snapshot isolation and stronger models do not. Models that respect
+//! real time or process order also forbid missing a write that was seen earlier.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::transactions::budget::{Bounds, Pace};
 use crate::transactions::finding::{Finding, Findings};
 use crate::verdict::{AnomalyKind, TransactionOptions};
 
-/// What is known to have been written to keys, and who says so: whoever wrote it, or else the first who saw it.
+/// The value of each key, with its writer or, failing that, its first reader.
 type Written = BTreeMap<Value, (Value, OpId)>;
 
 /// One read of a group: which of its keys were written.
@@ -26,11 +26,10 @@ struct Read {
 
 /// Checks reads of groups of keys, `[["r", key, null], ...]`, among writes of single keys, `[["w", key, value]]`.
 ///
-/// Groups are told by their reads: reads of the same keys are of one group, however large. The writes need not
-/// be in the history.
+/// Reads of the same keys form a group, whatever its size. The writes need not be in the history.
 ///
 /// # Errors
-/// [`HistoryError::Malformed`] if an operation holds nothing of the kind, or a key is written twice.
+/// [`HistoryError::Malformed`] if an operation has neither form, or a key is written twice.
 pub fn long_fork(
     history: &History,
     options: &TransactionOptions,
@@ -47,7 +46,7 @@ pub(in crate::transactions) fn paced(
     let written = writes(history, pace)?;
     let mut groups = groups(history, written, &mut findings, pace)?;
     for (keys, reads) in &mut groups {
-        // They are sorted by how much they saw, and each is compared with the one before it.
+        // The reads are sorted, and each is compared with the previous one.
         if !pace.goes_on(reads.len().saturating_mul(2 * keys.len())) {
             break;
         }
@@ -65,21 +64,21 @@ pub(in crate::transactions) fn paced(
     };
     let said = |id: OpId| {
         let operation = history.operation(id);
-        // An answer that never came says what was asked.
+        // Without a response, show the request.
         let said = Some(operation.output()).filter(|said| !said.is_nil());
         format!("{}", said.unwrap_or_else(|| operation.input()))
     };
     Ok(TransactionAnalysis::new(frame, findings, said))
 }
 
-/// Refuses what [`long_fork`] refuses.
+/// Rejects the same malformed histories as [`long_fork`].
 pub(in crate::transactions) fn validate(history: &History) -> Result<(), HistoryError> {
     let pace = &mut Pace::new(Bounds::default());
     let written = writes(history, pace)?;
     groups(history, written, &mut Findings::default(), pace).map(|_| ())
 }
 
-/// What was asked to be written.
+/// Collects the invoked writes.
 fn writes(history: &History, pace: &mut Pace) -> Result<Written, HistoryError> {
     let mut written = Written::new();
     for operation in history.operations() {
@@ -104,7 +103,7 @@ fn writes(history: &History, pace: &mut Pace) -> Result<Written, HistoryError> {
                 ));
                 return Err(history.malformed(operation.id(), flaw));
             }
-            // Who tries again writes the same, and may succeed then.
+            // A retry writes the same value, and may succeed.
             if history.operation(*by).outcome() == Outcome::Fail {
                 *by = operation.id();
             }
@@ -113,7 +112,7 @@ fn writes(history: &History, pace: &mut Pace) -> Result<Written, HistoryError> {
     Ok(written)
 }
 
-/// The reads of each group of keys; what they saw that was not written is a finding.
+/// Groups the reads by their keys, and reports values that no write explains.
 fn groups(
     history: &History,
     mut written: Written,
@@ -221,7 +220,7 @@ fn written_key(operation: Operation<'_>) -> Option<Value> {
     }
 }
 
-/// A write that had completed, or that somebody had seen, is seen by whoever begins after that.
+/// Checks that a write that has completed or been read is seen by every later read.
 fn in_time(history: &History, groups: &BTreeMap<Vec<Value>, Vec<Read>>, findings: &mut Findings) {
     let mut asked: BTreeMap<Value, u32> = BTreeMap::new();
     for operation in history
@@ -237,7 +236,8 @@ fn in_time(history: &History, groups: &BTreeMap<Vec<Value>, Vec<Read>>, findings
         for read in reads {
             let saw = || keys.iter().zip(&read.written);
             let operation = history.operation(read.by);
-            // It came after whatever it shows had been asked for, and so after all that had ended by then.
+            // The read took effect after the writes that it saw were invoked, and so after everything
+            // completed by then.
             let shown = saw().filter_map(|(key, &written)| asked.get(key).copied().filter(|_| written));
             let from = shown
                 .filter(|&at| at < operation.record().completed)
@@ -282,7 +282,7 @@ fn in_time(history: &History, groups: &BTreeMap<Vec<Value>, Vec<Read>>, findings
     });
 }
 
-/// Sorted by how much they saw, every read must have seen all that the one before it saw.
+/// Checks that each read, in order of the number of writes seen, includes the previous one.
 fn check_group(keys: &[Value], reads: &mut [Read], findings: &mut Findings) {
     reads.sort_by_key(|read| (read.written.iter().filter(|&&written| written).count(), read.by));
     let mut most: Option<&Read> = None;

@@ -1,19 +1,20 @@
 //! The monotonic checker: counters must never be seen to decrease.
 //!
-//! Operations are `inc` of a key, which adds one and returns what it made, and `read` of a key, or of several
-//! together where no key is named: a map from key to number. A key that nobody has incremented reads 0 or nil. An
-//! ok `inc` may say in `rev` at which revision of the store it was made.
+//! `inc` adds one to a key and returns the new value. `read` returns the value of its key or, without a key,
+//! a map from key to value. A key that was never incremented reads 0 or nil. A successful `inc` may report
+//! the store's revision in `rev`.
 //!
 //! What must hold:
-//! - every number is made once, and no read shows more than increments had been asked for;
-//! - whoever begins after another has completed sees at least as much of every key: a process never sees a number
-//!   go backwards, nor does anybody after it;
-//! - of two reads of several keys one saw as much as the other of every key: both are states of one store;
-//! - revisions grow with the numbers of a key, and a read that shows what was made at a revision shows whatever
-//!   was made before it.
+//! - every number is produced once, and no read exceeds the number of increments invoked;
+//! - an operation sees every key at least as high as any operation that completed before it began, in the
+//!   same process or another;
+//! - of two reads of several keys, one is at least as high as the other on every key;
+//! - revisions increase with the numbers of a key, and a read that includes one revision includes all earlier
+//!   ones.
 //!
-//! The last two are those of Jepsen's tests `monotonic`, where timestamps stand for revisions. These are the violations
-//! that two or three operations show; where there is none, all together must have one order ([`cycle`]).
+//! The last two come from Jepsen's `monotonic` tests, which use timestamps in place of revisions. Two or
+//! three operations suffice to show each of these violations. If there is none, all operations must also fit
+//! one total order ([`cycle`]).
 
 mod cycle;
 
@@ -26,7 +27,7 @@ use crate::transactions::budget::{Bounds, Pace};
 use crate::transactions::finding::{Finding, Findings};
 use crate::verdict::{AnomalyKind, TransactionOptions};
 
-/// Checks numbers that only grow.
+/// Checks a history of counters that only increase.
 ///
 /// # Errors
 /// [`HistoryError::Malformed`] if an operation is neither `inc` nor `read`, or a read without a key returned no map.
@@ -52,8 +53,8 @@ pub(in crate::transactions) fn paced(
         &|findings| numbers.comparable(findings),
         &|findings| numbers.revisions(findings),
     ];
-    // Who does not know all increments can tell nothing from numbers. A pass goes through everything that was seen,
-    // and has it sorted.
+    // The passes are sound only if all increments were parsed. Each pass scans and sorts all observed
+    // numbers.
     let all = passes.into_iter().all(|pass| {
         let goes_on = pace.goes_on(2 * numbers.seen);
         if goes_on {
@@ -81,7 +82,7 @@ pub(in crate::transactions) fn paced(
     Ok(TransactionAnalysis::new(frame, findings, said))
 }
 
-/// Refuses what [`monotonic`] refuses.
+/// Rejects the same malformed histories as [`monotonic`].
 pub(in crate::transactions) fn validate(history: &History) -> Result<(), HistoryError> {
     Numbers::of(history, &mut Pace::new(Bounds::default())).map(|_| ())
 }
@@ -89,16 +90,16 @@ pub(in crate::transactions) fn validate(history: &History) -> Result<(), History
 /// An increment that may have happened.
 struct Increment {
     by: OpId,
-    /// Its place in the order of the history.
+    /// The position of its invocation in the history.
     invoked: u32,
-    /// What it made and at which revision, where that is known.
+    /// Its result and revision, if known.
     made: Option<(i64, Option<i64>)>,
 }
 
-/// A read that was answered.
+/// A successful read.
 struct Read {
     by: OpId,
-    /// By key, in their order.
+    /// The numbers returned, in key order.
     saw: Vec<(Value, i64)>,
 }
 
@@ -106,7 +107,7 @@ struct Numbers<'a> {
     history: &'a History,
     increments: BTreeMap<Value, Vec<Increment>>,
     reads: Vec<Read>,
-    /// What was seen that is no number: by whom, of which key.
+    /// Observed values that are not numbers, each with its operation and key.
     garbage: Vec<(OpId, Value, Value)>,
     /// How many numbers were seen.
     seen: usize,
@@ -176,7 +177,7 @@ impl<'a> Numbers<'a> {
         Ok(numbers)
     }
 
-    /// The number that an operation was told of a key; none, and a note, where it was none.
+    /// Parses the value returned for a key. Records it as garbage and returns `None` if it is not a number.
     fn number(&mut self, operation: Operation<'_>, key: &Value, told: &Value) -> Option<i64> {
         let number = match told {
             Value::Nil => Some(0),
@@ -197,7 +198,7 @@ impl<'a> Numbers<'a> {
         }
     }
 
-    /// The increments whose result is known: key, number, revision, and who.
+    /// The increments whose result is known, as (key, number, revision, operation).
     fn made(&self) -> impl Iterator<Item = (&Value, i64, Option<i64>, OpId)> {
         self.increments.iter().flat_map(|(key, increments)| {
             increments
@@ -222,7 +223,7 @@ impl<'a> Numbers<'a> {
         }
     }
 
-    /// When increments were asked for, by key; sorted.
+    /// By key, the sorted invocation positions of the increments.
     fn asked(&self) -> BTreeMap<&Value, Vec<u32>> {
         let times = |increments: &Vec<Increment>| {
             let mut times: Vec<u32> = increments.iter().map(|one| one.invoked).collect();
@@ -233,7 +234,8 @@ impl<'a> Numbers<'a> {
         by_key.map(|(key, increments)| (key, times(increments))).collect()
     }
 
-    /// By key what increments are known to have made, and when those were asked for of which nobody knows; sorted.
+    /// By key, the known results of increments, and the invocation positions of those with unknown results.
+    /// Both are sorted.
     fn makers(&self) -> BTreeMap<&Value, (Vec<i64>, Vec<u32>)> {
         (self.increments.iter())
             .map(|(key, increments)| {
@@ -259,7 +261,7 @@ impl<'a> Numbers<'a> {
             let end = self.history.operation(by).record().completed;
             let begun = |times: &Vec<u32>| times.partition_point(|at| *at < end);
             let (begun_by_then, ever) = asked.get(key).map_or((0, 0), |times| (begun(times), times.len()));
-            // Whoever made a greater number made none of those up to this one.
+            // An increment that returned a higher number cannot have contributed to this one.
             let (possible, ever_possible) = makers.get(key).map_or((0, 0), |(known, unknown)| {
                 let known = known.partition_point(|made| *made <= number);
                 (known + begun(unknown), known + unknown.len())
@@ -267,7 +269,7 @@ impl<'a> Numbers<'a> {
             if number >= least && number as usize <= begun_by_then.min(possible) {
                 continue;
             }
-            // Who keeps no time may yet have an order in which it was asked for before.
+            // If enough increments come later, a model that ignores real time may still allow this.
             let kind = match number >= least && number as usize <= ever.min(ever_possible) {
                 true => AnomalyKind::RevisionOrder,
                 false => AnomalyKind::GarbageRead,
@@ -300,11 +302,12 @@ impl<'a> Numbers<'a> {
             .collect();
         let asked = self.asked();
         for read in &self.reads {
-            // It came after whatever it shows had been asked for, and so after all that had ended by then.
+            // The read took effect after the increments that it saw were invoked, and so after everything
+            // completed by then.
             let completed = self.history.operation(read.by).record().completed;
             let nth = |(key, number): &(Value, i64)| {
                 let at = usize::try_from(number.checked_sub(1)?).ok()?;
-                // What was asked for only later shows that the number is wrong, not when it was read.
+                // An increment invoked after the read shows that the number is wrong, not when it was read.
                 asked.get(key)?.get(at).copied().filter(|&at| at < completed)
             };
             let from = read.saw.iter().filter_map(nth).max().unwrap_or(0);
@@ -324,7 +327,7 @@ impl<'a> Numbers<'a> {
             let did = if later.writes { "made" } else { "saw" };
             tell(AnomalyKind::StaleRead, did, earlier, later, &later.key);
         });
-        // What a process has seen itself, whatever others know.
+        // Check each process against its own earlier operations.
         let own: Vec<Seen> = all.iter().map(Seen::of_process).collect();
         Passed::check(&own, |earlier, later| {
             let key = later.key.as_list().map_or(&Value::Nil, |both| &both[1]);
@@ -336,7 +339,8 @@ impl<'a> Numbers<'a> {
         });
     }
 
-    /// Reads of the same keys are states of one store: in the order of their sums each is as far as the last.
+    /// Checks that reads of the same keys are comparable: sorted by sum, each is at least as high as the
+    /// previous one on every key.
     fn comparable(&self, findings: &mut Findings) {
         let mut groups: BTreeMap<Vec<&Value>, Vec<&Read>> = BTreeMap::new();
         for read in &self.reads {
@@ -368,7 +372,7 @@ impl<'a> Numbers<'a> {
         }
     }
 
-    /// By key the numbers whose revision is told, with that and with who made them; sorted.
+    /// By key, the sorted (number, revision, operation) of each increment that reported a revision.
     fn with_revisions(&self) -> BTreeMap<&Value, Vec<(i64, i64, OpId)>> {
         let mut by_key: BTreeMap<&Value, Vec<(i64, i64, OpId)>> = BTreeMap::new();
         for (key, number, rev, by) in self.made() {
@@ -387,7 +391,7 @@ impl<'a> Numbers<'a> {
                 let [(less, early, one), (more, late, two)] = pair else {
                     continue;
                 };
-                // One number made twice is told as that.
+                // A number produced twice is reported as a lost update instead.
                 if less < more && early >= late {
                     findings.add(AnomalyKind::RevisionOrder, || {
                         let sentence = format!(
@@ -397,7 +401,7 @@ impl<'a> Numbers<'a> {
                         );
                         Finding::new(Some((*key).clone()), sentence, vec![*one, *two])
                     });
-                    // Nothing can be looked up in what is out of order.
+                    // The lookups below need ordered revisions.
                     return;
                 }
             }
@@ -405,7 +409,7 @@ impl<'a> Numbers<'a> {
         if !are_of_the_store(&by_key) {
             return;
         }
-        // Those of the whole store grow with time, whatever key they are of.
+        // Global revisions increase with time, across all keys.
         let made = by_key
             .iter()
             .flat_map(|(key, made)| made.iter().map(move |made| (*key, made)));
@@ -414,7 +418,7 @@ impl<'a> Numbers<'a> {
                 Seen::new(self.history.operation(by), Value::Nil, rev, true).named(key)
             })
             .collect();
-        // The newest that a read shows, and who made it.
+        // The newest revision that a read shows, and the increment that produced it.
         let newest = |read: &Read| {
             let made = |(key, number): &(Value, i64)| {
                 let of_key = by_key.get(key)?;
@@ -466,7 +470,7 @@ impl<'a> Numbers<'a> {
         }
     }
 
-    /// Why the history is no evidence; none where it is.
+    /// Why the history is inconclusive, if it is.
     fn doubt(&self) -> Option<String> {
         if self.made().next().is_none() {
             return Some("no increment was acknowledged".to_owned());
@@ -476,9 +480,8 @@ impl<'a> Numbers<'a> {
     }
 }
 
-/// Whether revisions, by key with the number and who made it, are of the whole store. Those that are as far from the
-/// numbers of each key all the time may be those of keys, each counting for itself; and where one comes twice, several
-/// parts of the store may count. Such say nothing of other keys.
+/// Whether the revisions are global, so that they order increments of different keys. They may be per key if
+/// they always differ from each key's numbers by a constant, and per partition if one occurs twice.
 fn are_of_the_store(by_key: &BTreeMap<&Value, Vec<(i64, i64, OpId)>>) -> bool {
     let mut all: Vec<i64> = by_key.values().flatten().map(|&(_, rev, _)| rev).collect();
     all.sort_unstable();

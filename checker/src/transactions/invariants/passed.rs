@@ -10,17 +10,18 @@ pub(super) struct Seen {
     pub(super) by: OpId,
     process: ProcessId,
     pub(super) key: Value,
-    /// What it is of, where that is not what it is compared by.
+    /// The key to report, if it differs from the `key` used for comparison.
     pub(super) name: Value,
     /// What it saw or wrote.
     pub(super) at: i64,
-    /// Whether it wrote that, so that nobody can have seen it before.
+    /// Whether it wrote the value, so that no earlier operation can have seen it.
     pub(super) writes: bool,
-    /// Whether it need not have seen what others had done.
+    /// Whether it may be stale. It then constrains later operations, but is not checked itself.
     tells_only: bool,
-    /// Places in the order of the history: what times say of imported ones is for display only.
+    /// Position of the invocation in the history's order. The times of imported histories are for display
+    /// only.
     invoked: u32,
-    /// From where on it had certainly happened; none of operations of unknown outcome.
+    /// Position of the completion; `None` for an indeterminate operation.
     completed: Option<u32>,
 }
 
@@ -39,7 +40,7 @@ impl Seen {
         }
     }
 
-    /// The same, of this.
+    /// Sets the key to report.
     pub(super) fn named(self, name: &Value) -> Seen {
         Seen {
             name: name.clone(),
@@ -47,8 +48,8 @@ impl Seen {
         }
     }
 
-    /// The same, to be held only against what its own process did: the key becomes process and key, and one thing comes
-    /// after the other whatever their times.
+    /// A copy that is compared only within its process. Its key becomes the pair of process and key, and
+    /// history order replaces the times.
     pub(super) fn of_process(&self) -> Seen {
         let process = Value::from(self.process.to_string());
         let place = 2 * self.by.0;
@@ -60,7 +61,7 @@ impl Seen {
         }
     }
 
-    /// The same, where it cannot have taken effect before this place either.
+    /// Delays the earliest point at which it can take effect to `place`.
     pub(super) fn not_before(self, place: u32) -> Seen {
         Seen {
             invoked: self.invoked.max(place),
@@ -68,7 +69,7 @@ impl Seen {
         }
     }
 
-    /// The same, where what it saw may be old.
+    /// Marks it as possibly stale.
     pub(super) fn telling(self) -> Seen {
         Seen {
             tells_only: true,
@@ -77,12 +78,13 @@ impl Seen {
     }
 }
 
-/// Holds operations against those that had completed before them.
+/// Compares operations with those that completed before them.
 pub(super) struct Passed;
 
 impl Passed {
-    /// Calls `violated` with every operation that saw less than one which had completed before it was invoked had
-    /// seen or written of the same key (or wrote no more than that), after the one that had the most.
+    /// Calls `violated(earlier, later)` for each `later` that saw less than, or wrote no more than,
+    /// `earlier`: the operation with the highest value on the same key among those completed before `later`
+    /// was invoked.
     pub(super) fn check(seen: &[Seen], mut violated: impl FnMut(&Seen, &Seen)) {
         let mut begins: Vec<&Seen> = seen.iter().filter(|seen| !seen.tells_only).collect();
         begins.sort_by_key(|seen| (seen.invoked, seen.by));

@@ -1,29 +1,30 @@
 //! The watch checker: change streams must agree with the writes and their revisions.
 //!
 //! Operations are `set`, `cas` and `get` of single keys, and `watch` of `{"from": revision}`, which returns
-//! `[[revision, key, value], ...]`: every change after `from`, up to the revision of the last one told. Every
-//! written value is unique for its key, so that a change says which write it tells. An ok write says in `rev` at
-//! which revision it was made.
+//! `[[revision, key, value], ...]`: every change after `from`, up to the last revision returned. Written
+//! values are unique per key, so each change identifies its write. A successful write reports its revision in
+//! `rev`.
 //!
-//! What must hold, the order of revisions being the order of all writes:
-//! - **order**: the revisions of a watch grow, and all lie above the one that it went on from;
-//! - **no duplicate**: a write is told at one revision, and once to whoever watches;
-//! - **no gap**: a watch tells every change between where it went on and where it ended that any other watch, or
-//!   the answer to the write itself, puts there. A watch that was cut off and goes on from its last revision,
-//!   through whichever node, is just the next watch;
-//! - **agreement**: everybody tells one value for a key at a revision; no change is told that nobody asked for,
-//!   or that failed; a cas follows the change whose value it expected, with none of its key in between;
-//! - **time**: what completed before a write was invoked has a lower revision, and a read sees nothing older than
-//!   any write, read or watch that completed before it began.
+//! Revisions order all writes, and the following must hold:
+//! - **order**: the revisions of a watch increase, and all are above its `from`;
+//! - **no duplicate**: a write is reported at one revision, and once per watch;
+//! - **no gap**: a watch reports every change in its range that another watch or the write's own response
+//!   places there. A watch that is cut off and resumes from its last revision, on any node, is simply the
+//!   next watch;
+//! - **agreement**: all reports agree on a key's value at a revision; every change comes from a write that
+//!   was invoked and did not fail; a cas directly follows the change of its key whose value it expected;
+//! - **time**: whatever completed before a write was invoked has a lower revision, and a read sees nothing
+//!   older than any write, read or watch that completed before it began.
 //!
-//! These are the violations that two or three operations show. Where there is none, each key is judged as a register
-//! ([`registers`]), and what revisions imply is followed through all keys, and through writes whose revision nobody told
-//! ([`floors`]). With the order of writes known, that is linearizability (Gibbons & Korach, "Testing Shared Memories",
-//! 1997, section 4). Where the revision of a write is not told, or a failed cas does not say what it found, it takes a
-//! search for one order that satisfies both ([`placing`]); where that has too many to try, the verdict is unknown.
+//! Two or three operations suffice to show each of these violations. If there is none, each key is checked as
+//! a register ([`registers`]), and the constraints from revisions are propagated across keys and through
+//! writes without a reported revision ([`floors`]). When the order of writes is known, that decides
+//! linearizability (Gibbons & Korach, "Testing Shared Memories", 1997, section 4). If a write has no reported
+//! revision, or a failed cas does not report what it found, a search looks for one order that satisfies both
+//! ([`placing`]). The verdict is unknown if that search reaches its limit.
 //!
-//! How soon a change is told is no question of safety: a watch that lags is cut off by its client, and tells less.
-//! But a history in which nobody watched most of what was acknowledged is no evidence, and unknown.
+//! Delivery latency is not a safety property: a lagging watch is cut off by its client and reports less. But
+//! if most acknowledged writes were not watched, the history is inconclusive and the verdict is unknown.
 
 mod floors;
 mod placing;
@@ -42,16 +43,17 @@ use crate::transactions::finding::{Finding, Findings};
 use crate::verdict::{AnomalyKind, Evidence, TransactionOptions};
 use placing::Order;
 
-/// What a read saw that nobody has written yet: older than every revision.
+/// The revision of an unwritten key: older than every other.
 const NOTHING: i64 = i64::MIN;
-/// What a read saw that a cas wrote where there was nothing, if nobody tells its revision: older than all others.
+/// The revision assumed for a value written by a cas from nil, if none is reported: older than every real
+/// one.
 const FIRST: i64 = i64::MIN + 1;
 
 /// Checks watches among writes and reads of single keys.
 ///
 /// # Errors
-/// [`HistoryError::Malformed`] if an operation is none of these, a cas asks for a revision, or a value is written to a
-/// key twice.
+/// [`HistoryError::Malformed`] if an operation has another function, a cas compares revisions, or a value is
+/// written to a key twice.
 pub fn watch(history: &History, options: &TransactionOptions) -> Result<TransactionAnalysis, HistoryError> {
     paced(history, options, &mut options.pace())
 }
@@ -69,7 +71,7 @@ pub(in crate::transactions) fn paced(
         changes: BTreeMap::new(),
         revisions: FxHashMap::default(),
     };
-    // Who does not know all writes can tell nothing from watches.
+    // The passes are sound only if all writes were parsed.
     let all = pace.stopped().is_none()
         && case.gather(&mut findings, pace)
         && case.streams(&mut findings, pace)
@@ -97,14 +99,14 @@ pub(in crate::transactions) fn paced(
     Ok(TransactionAnalysis::new(frame, findings, said))
 }
 
-/// Refuses what [`watch`] refuses.
+/// Rejects the same malformed histories as [`watch`].
 pub(in crate::transactions) fn validate(history: &History) -> Result<(), HistoryError> {
     let mut pace = Pace::new(Bounds::default());
     writes(history, &mut pace)?;
     watches(history, &mut pace).map(|_| ())
 }
 
-/// An operation for people; what a watch told may be long.
+/// Describes an operation. A watch's changes are only counted, since there may be many.
 fn say(operation: Operation<'_>) -> String {
     match (operation.f(), operation.output().as_list()) {
         ("watch", Some(told)) => format!("watch {}: {} changes", operation.input(), told.len()),
@@ -112,10 +114,10 @@ fn say(operation: Operation<'_>) -> String {
     }
 }
 
-/// One change as somebody tells it.
+/// A reported change: revision, key and value.
 type Change = (i64, Value, Value);
 
-/// A watch that was answered.
+/// A successful watch.
 struct Watch {
     by: OpId,
     from: i64,
@@ -123,7 +125,7 @@ struct Watch {
 }
 
 impl Watch {
-    /// The revision up to which it told everything.
+    /// The revision up to which the watch must be complete.
     fn until(&self) -> i64 {
         self.told
             .iter()
@@ -139,12 +141,12 @@ type Written = (Value, Value);
 
 struct Case<'a> {
     history: &'a History,
-    /// Who wrote which value to which key.
+    /// The writer of each key and value.
     writes: FxHashMap<Written, OpId>,
     watches: Vec<Watch>,
-    /// What is known to have been written at which revision of which key, and who says so.
+    /// By revision and key, the value written and the operation that reported it.
     changes: BTreeMap<(i64, Value), (Value, OpId)>,
-    /// At which revision a value was written to its key, and who says so.
+    /// By key and value, the revision and the operation that reported it.
     revisions: FxHashMap<Written, (i64, OpId)>,
 }
 
@@ -172,7 +174,7 @@ fn wrong(history: &History, operation: Operation<'_>, wanted: &'static str, foun
     history.malformed(operation.id(), flaw)
 }
 
-/// Who wrote what.
+/// Maps each written key and value to its operation.
 fn writes(history: &History, pace: &mut Pace) -> Result<FxHashMap<Written, OpId>, HistoryError> {
     let mut writes = FxHashMap::default();
     for operation in history.operations() {
@@ -214,7 +216,7 @@ fn writes(history: &History, pace: &mut Pace) -> Result<FxHashMap<Written, OpId>
     Ok(writes)
 }
 
-/// The watches that were answered.
+/// Parses the successful watches.
 fn watches(history: &History, pace: &mut Pace) -> Result<Vec<Watch>, HistoryError> {
     let mut watches = Vec::new();
     let answered = |operation: &Operation<'_>| operation.f() == "watch" && operation.outcome() == Outcome::Ok;
@@ -257,8 +259,8 @@ fn watches(history: &History, pace: &mut Pace) -> Result<Vec<Watch>, HistoryErro
 }
 
 impl Case<'_> {
-    /// Everything that anybody says about what was written when, and where two contradict each other. As every pass,
-    /// says whether there was time for all of it.
+    /// Collects all reported changes and finds contradictions between them. Like every pass, returns whether
+    /// it finished within the limits.
     fn gather(&mut self, findings: &mut Findings, pace: &mut Pace) -> bool {
         let mut told: Vec<(Change, OpId)> = Vec::new();
         for (written, &by) in &self.writes {
@@ -267,7 +269,7 @@ impl Case<'_> {
                 told.push(((rev, written.0.clone(), written.1.clone()), by));
             }
         }
-        // The order of a map of hashes is nobody's business.
+        // Sort, so that the output does not depend on hash order.
         told.sort();
         for watch in &self.watches {
             if !pace.goes_on(watch.told.len()) {
@@ -301,7 +303,7 @@ impl Case<'_> {
                 findings.add(AnomalyKind::WatchDuplicate, || {
                     let earlier = (other, key.clone(), value.clone());
                     let mut own = self.watches.iter().filter(|watch| watch.by == by);
-                    // One that tells both needs nobody else to be wrong.
+                    // If one watch reported both revisions, it shows the anomaly alone.
                     let (also, tellers) = match own.any(|watch| watch.told.contains(&earlier)) {
                         true => ("and".to_owned(), vec![by]),
                         false => (format!("T{} that it did so", teller.0), vec![teller, by]),
@@ -318,7 +320,7 @@ impl Case<'_> {
         true
     }
 
-    /// Each watch by itself, and against all that is known to have been written.
+    /// Checks each watch on its own and against all known changes.
     fn streams(&self, findings: &mut Findings, pace: &mut Pace) -> bool {
         for watch in &self.watches {
             if !pace.goes_on(1 + 2 * watch.told.len()) || !self.sequence(watch, findings, pace) {
@@ -352,7 +354,7 @@ impl Case<'_> {
         true
     }
 
-    /// The revisions of a watch grow.
+    /// Checks that the revisions of a watch increase.
     fn sequence(&self, watch: &Watch, findings: &mut Findings, pace: &mut Pace) -> bool {
         let by = watch.by;
         let mut last = watch.from;
@@ -398,7 +400,7 @@ impl Case<'_> {
         true
     }
 
-    /// Every change was asked for, and a cas found what it expected.
+    /// Checks that every change comes from a write, and that each cas follows the value that it expected.
     fn causes(&self, watch: &Watch, findings: &mut Findings) {
         let told = self.history.operation(watch.by);
         let mut before: FxHashMap<&Value, &Value> = FxHashMap::default();
@@ -433,7 +435,8 @@ impl Case<'_> {
         }
     }
 
-    /// Every cas found what it expected: by the revisions that anybody tells, no other change of its key came in between.
+    /// Checks, by the reported revisions, that no other change of its key lies between a cas and the value
+    /// that it expected.
     fn exchanges(&self, findings: &mut Findings, pace: &mut Pace) -> bool {
         let mut by_key: FxHashMap<&Value, Vec<(i64, &Value, OpId)>> = FxHashMap::default();
         if !pace.goes_on(self.changes.len()) {
@@ -464,7 +467,7 @@ impl Case<'_> {
             };
             let of_key = by_key.get(&key).map_or(&[][..], Vec::as_slice);
             let before = of_key[..of_key.partition_point(|(other, ..)| *other < rev)].last();
-            // What it expected came later, or was replaced before.
+            // It is a violation if the expected value was written later or had been overwritten.
             let replaced = before.filter(|(other, ..)| *other > found);
             if found < rev && replaced.is_none() {
                 continue;
@@ -493,7 +496,7 @@ impl Case<'_> {
         true
     }
 
-    /// Time and revisions agree.
+    /// Checks that revisions agree with real time.
     fn time(&self, findings: &mut Findings, pace: &mut Pace) -> bool {
         let mut seen = Vec::new();
         let revision = |key: &Value, value: &Value| match value {
@@ -504,7 +507,7 @@ impl Case<'_> {
                 .map(|(rev, _)| *rev),
         };
         for operation in self.history.operations() {
-            // What is gathered here is gone through, and sorted, twice.
+            // The entries collected here are scanned and sorted twice.
             if !pace.goes_on(4) {
                 return false;
             }
@@ -544,7 +547,7 @@ impl Case<'_> {
                 let at = last.entry(key).or_insert(*rev);
                 *at = (*at).max(*rev);
             }
-            // That a change is told late is no fault, but what was told has happened.
+            // A watch may lag, but the changes that it reported have happened.
             let told = last.into_iter().map(|(key, rev)| {
                 Seen::new(self.history.operation(watch.by), key.clone(), rev, false).telling()
             });
@@ -573,8 +576,8 @@ impl Case<'_> {
                 Finding::new(Some(later.key.clone()), sentence, vec![earlier.by, later.by])
             });
         });
-        // Revisions are of the whole store: writes of different keys are in one order too, and none comes before what
-        // anybody had seen.
+        // Revisions are global, so a write must have a higher revision than any seen before it began, on any
+        // key.
         let of_all = |mut seen: Seen| {
             seen.key = Value::Nil;
             if seen.writes { seen } else { seen.telling() }
@@ -598,7 +601,7 @@ impl Case<'_> {
         true
     }
 
-    /// Whether a value was written by a cas that found nothing: nothing of its key is older, since nothing is deleted.
+    /// Whether a cas from nil wrote the value. Keys are never deleted, so it is then the key's oldest value.
     fn is_first(&self, key: &Value, value: &Value) -> bool {
         let write = self.writes.get(&(key.clone(), value.clone()));
         let input = write.map(|by| self.history.operation(*by).input());
@@ -606,7 +609,7 @@ impl Case<'_> {
         matches!(pair, Some([Value::Nil, new]) if new == value)
     }
 
-    /// What was read was written, by somebody who had begun and did not fail.
+    /// Checks that the value read comes from a write that had been invoked and did not fail.
     fn read(&self, operation: Operation<'_>, key: &Value, saw: &Value, findings: &mut Findings) {
         if saw.is_nil() {
             return;
@@ -623,18 +626,19 @@ impl Case<'_> {
         });
     }
 
-    /// Searches for what only an order of the operations shows, unless the verdict stands; says whether it came to its end.
+    /// Searches for violations that only an order of the operations shows, unless the history is already
+    /// invalid. Returns whether it finished.
     fn orders(&self, options: &TransactionOptions, findings: &mut Findings, pace: &mut Pace) -> bool {
         if findings.kinds().into_iter().any(|kind| options.forbids(kind)) {
             return true;
         }
-        // Floors build on revisions that agree with each other; registers know nothing of revisions.
+        // Floors need consistent revisions. The register check ignores revisions.
         let agree = findings.is_empty();
         registers::check(self.history, options, findings, pace)
             && (!agree || floors::check(self, findings, pace))
     }
 
-    /// Why the history is no evidence that watches work; none where it is.
+    /// Why the history is inconclusive about watches, if it is.
     fn doubt(&self) -> Option<String> {
         let told: usize = self.watches.iter().map(|watch| watch.told.len()).sum();
         if told == 0 {
@@ -653,7 +657,7 @@ impl Case<'_> {
             return Some("no write reported its revision".to_owned());
         }
         revisions.sort_unstable();
-        // Up to where everything is covered, by the spans that begin below a revision.
+        // `until` is the highest end among the spans that start below the current revision.
         let (mut covered, mut spans, mut until) = (0, spans.into_iter().peekable(), i64::MIN);
         for rev in &revisions {
             while let Some((_, end)) = spans.next_if(|(from, _)| from < rev) {
@@ -670,7 +674,7 @@ impl Case<'_> {
     }
 }
 
-/// Why the value that an operation showed cannot have been there by then, if it was this one that wrote it.
+/// Why `shown_by` cannot have seen the value of `write`, or `None` if it can.
 fn baseless(shown_by: Operation<'_>, write: Option<Operation<'_>>) -> Option<(AnomalyKind, String)> {
     let garbage = |why| Some((AnomalyKind::GarbageRead, why));
     match write {
@@ -678,7 +682,7 @@ fn baseless(shown_by: Operation<'_>, write: Option<Operation<'_>>) -> Option<(An
         Some(write) if write.outcome() == Outcome::Fail => {
             garbage(format!("but T{}, which writes it, failed", write.id().0))
         }
-        // Who keeps no time may yet have an order in which it was written before.
+        // A model that ignores real time may still order the write first.
         Some(write) if shown_by.record().completed < write.record().invoked => Some((
             AnomalyKind::RevisionOrder,
             format!("before T{}, which writes it, was invoked", write.id().0),

@@ -1,10 +1,10 @@
 //! Searches for an order of register transactions that explains every read.
 //!
-//! Whole transactions are put one after the other. Where snapshots are asked for, each falls into two parts: when it
-//! takes its snapshot it reads, and when it commits it writes; what it reads and writes in between is its own. Nobody may
-//! commit to what it writes meanwhile, which is said with one more register for each key that is written: the snapshot
-//! leaves a mark there that the commit must find. So an order of the parts explains a history exactly if snapshot
-//! isolation allows it (Biswas & Enea 2019, "On the complexity of checking transactional consistency", section 4).
+//! For a serial order, whole transactions are ordered. With snapshots, each has two parts: the snapshot,
+//! which reads, and the commit, which writes. No other transaction may commit to its written keys in between.
+//! An extra register for each written key encodes this: the snapshot writes a mark there that the commit must
+//! read. An order of the parts then explains a history exactly if snapshot isolation allows it (Biswas & Enea
+//! 2019, "On the complexity of checking transactional consistency", section 4).
 
 use super::Seeker;
 use super::footprint::{Footprint, INITIAL};
@@ -13,12 +13,13 @@ use crate::history::OpId;
 use crate::transactions::digraph::Link;
 use crate::verdict::Relation;
 
-/// What is put in order.
+/// The numbering of the parts to be ordered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Parts {
-    /// Parts are numbered like the vertices of the dependency graph, of which the first so many are transactions.
+    /// Number of transactions. Parts are numbered like the vertices of the dependency graph, transactions
+    /// first.
     pub(super) transactions: usize,
-    /// Whether the commits are apart from the snapshots; their numbers follow those of the transactions then.
+    /// Whether commits are separate from snapshots. Their numbers then follow those of the transactions.
     pub(super) apart: bool,
 }
 
@@ -32,7 +33,7 @@ impl Parts {
         self.transactions + self.commits()
     }
 
-    /// How many parts there are with the relays.
+    /// Number of parts, including relays.
     pub(super) fn of_all(self, vertices: usize) -> usize {
         vertices + self.commits()
     }
@@ -41,7 +42,7 @@ impl Parts {
         transaction + self.commits()
     }
 
-    /// The transaction whose part it is, or the relay: its vertex in the graph.
+    /// The graph vertex, a transaction or a relay, that a part belongs to.
     pub(super) fn vertex(self, part: usize) -> usize {
         if part < self.transactions {
             part
@@ -50,8 +51,7 @@ impl Parts {
         }
     }
 
-    /// Where an edge from a vertex begins: whoever read something was there with its snapshot, anything else is done
-    /// with the commit.
+    /// The part at which an edge from `vertex` starts: the snapshot for rw edges, otherwise the commit.
     pub(super) fn from(self, vertex: usize, relation: Relation) -> usize {
         if vertex < self.transactions && relation == Relation::Rw {
             vertex
@@ -60,8 +60,7 @@ impl Parts {
         }
     }
 
-    /// Where an edge to a vertex ends: what replaces something comes with the commit, all else that comes later with the
-    /// snapshot.
+    /// The part at which an edge to `vertex` ends: the commit for rw edges, otherwise the snapshot.
     pub(super) fn to(self, vertex: usize, relation: Relation) -> usize {
         if vertex < self.transactions && relation != Relation::Rw {
             vertex
@@ -71,17 +70,17 @@ impl Parts {
     }
 }
 
-/// What became of one try.
+/// The result of one search.
 pub(super) enum Tried {
-    /// This order; of transactions in parts each is there twice.
+    /// A valid order. With snapshots, each transaction appears twice.
     Found(Vec<OpId>),
-    /// There is none; the reads and writes of these transactions were needed to show that.
+    /// No order exists. The flags mark the transactions whose reads and writes prove it.
     Nothing(Vec<bool>),
     Open,
     Unclear,
 }
 
-/// How many steps a search may take for each part, and in any case: some seconds.
+/// Step budget of a search: this many per part, plus `LEAST_STEPS`, which take a few seconds.
 const STEPS_PER_PART: usize = 4096;
 const LEAST_STEPS: usize = 1 << 28;
 /// A search that can only strengthen the witness gets this fraction of them.
@@ -97,7 +96,7 @@ pub(super) fn arrange(
 ) -> Tried {
     let parts = seeker.parts();
     let footprints = Footprint::of_all(seeker, among);
-    // An order then explains only the other reads.
+    // If a read was skipped, an order explains only the other reads.
     let passed_over = footprints.iter().any(|(_, footprint)| footprint.passed_over);
     let steps = LEAST_STEPS + STEPS_PER_PART * parts.of_transactions();
     let steps = if is_needed { steps } else { steps / OPTIONAL_SHARE };

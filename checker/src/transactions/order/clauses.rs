@@ -31,7 +31,7 @@ struct Clause {
     literals: Vec<Literal>,
     /// The clauses that it was resolved from.
     parents: Vec<u32>,
-    /// What the caller's conflict rests on.
+    /// The caller's evidence for the conflict.
     support: Vec<u32>,
 }
 

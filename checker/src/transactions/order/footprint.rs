@@ -1,29 +1,30 @@
 //! The versions that a transaction reads and writes.
 //!
-//! A list is the register that holds its last element. An append that some read shows must find the element before it;
-//! one that none shows is a blind write, and so can only come after those.
+//! A list is modelled as a register that holds its last element. An append that some read shows must find the
+//! element before it. An append that no read shows is a blind write, and so can only come after those.
 
 use super::Seeker;
 use crate::history::{Elements, OpId, Packed};
 use crate::transactions::met::Met;
 use crate::transactions::transaction::{Form, Step, Transactions, WriteId};
 
-/// The version of a key of which nothing was written yet. Others go by the numbers of their writes.
+/// The initial version of a key. Other versions are identified by the numbers of their writes.
 pub(super) const INITIAL: u32 = u32::MAX;
-/// One that no transaction wrote.
+/// A version that no transaction wrote.
 const OUTSIDE: u32 = u32::MAX - 1;
 
-/// Keys with their versions, of one transaction.
+/// The (key, version) pairs that one transaction reads and writes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Footprint {
     pub(super) finds: Vec<(u32, u32)>,
     pub(super) leaves: Vec<(u32, u32)>,
-    /// Whether it read what nobody wrote, or what contradicts its own earlier steps: that says nothing of the others.
+    /// Whether a read was skipped because it returned an unwritten value or contradicted the transaction's
+    /// earlier steps.
     pub(super) passed_over: bool,
 }
 
 impl Footprint {
-    /// Those of some of the transactions, each with its number.
+    /// The footprints of the transactions marked in `among`, each with its transaction's number.
     pub(super) fn of_all(seeker: Seeker<'_, '_>, among: &[bool]) -> Vec<(usize, Footprint)> {
         let ids = seeker.transactions.ids().filter(|id| among[id.0 as usize]);
         let mut met = Met::of_keys(seeker.transactions.keys.len());
@@ -40,7 +41,7 @@ impl Footprint {
     }
 }
 
-/// By key, the longest list that one of some transactions read, and who did.
+/// By key, the longest list that a transaction in `among` read, and that transaction.
 pub(super) fn longest_reads<'a>(
     transactions: &'a Transactions<'a>,
     among: &[bool],
@@ -59,8 +60,8 @@ pub(super) fn longest_reads<'a>(
     longest
 }
 
-/// A read of what another transaction than these wrote is left out: an order that explains the whole history explains the
-/// rest too, so a few transactions can show that there is none.
+/// The footprint of a register transaction, without its reads from writers outside `among`. An order of the
+/// whole history is also valid for such a subset, so a few transactions can prove that there is none.
 fn on_registers(seeker: Seeker<'_, '_>, id: OpId, among: &[bool], met: &mut Met) -> Footprint {
     let transactions = seeker.transactions;
     let mut footprint = Footprint::default();
@@ -102,8 +103,9 @@ fn on_registers(seeker: Seeker<'_, '_>, id: OpId, among: &[bool], met: &mut Met)
     }
 }
 
-/// Lists as some of the transactions read them, without the elements of all others. An order that explains the whole
-/// history explains that too, so a few transactions can show that there is none.
+/// The lists as a subset of the transactions read them, without the elements of other transactions. An order
+/// of the whole history is also valid for this projection, so a few transactions can prove that there is
+/// none.
 ///
 /// Invariant: the history has none of the anomalies that snapshot isolation forbids; reads agree on one order.
 struct Projection<'p, 'a> {
@@ -133,7 +135,7 @@ impl<'p, 'a> Projection<'p, 'a> {
         projection
     }
 
-    /// The write of an element, if it is of one of these transactions.
+    /// The write of an element, if its transaction is in the subset.
     fn write(&self, key: u32, element: Packed<'_>) -> Option<WriteId> {
         let write = self.transactions.writer(key, element)?;
         self.among[self.transactions.write(write).by.0 as usize].then_some(write)

@@ -2,13 +2,14 @@
 //!
 //! An order that respects real time is sought first, without a graph ([`sweep`]).
 //!
-//! Of lists the dependency graph is complete, and any topological order of it will do. Of registers it is not:
-//! the order of writes that no read relates is searched for ([`arrangement`], [`polygraph`]). If there is none, no order
-//! explains the history, whatever its graph says (view serializability, Papadimitriou 1979), and a few transactions of
-//! which that is so are the proof. The question is NP-complete, so the search is bounded.
+//! For lists the dependency graph is complete, and any topological order of it is a witness. For registers it
+//! is not, so the order of the writes that no read relates is searched for ([`arrangement`], [`polygraph`]).
+//! If none exists, the history has no serial order even if its graph is acyclic (view serializability,
+//! Papadimitriou 1979), and a small subset of transactions without an order is the proof. The problem is
+//! NP-complete, so the search is bounded.
 //!
-//! Where snapshots are enough, the snapshots and commits of the transactions are put in order in the same way.
-//! Of lists, only appends that nobody read leave a choice then ([`overlaps`]).
+//! If snapshot isolation is enough, snapshots and commits are ordered in the same way. For lists, only unread
+//! appends then leave a choice ([`overlaps`]).
 
 mod arrangement;
 mod clauses;
@@ -38,14 +39,14 @@ use overlaps::Entangled;
 /// An order of transactions that explains what they read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TransactionOrder {
-    /// Whether nothing comes after what began when it had ended: of one process, or of all.
+    /// What the order respects besides reads and writes: nothing, process order or real time.
     #[serde(serialize_with = "respected")]
     pub respects: Evidence,
-    /// Whether each transaction is there twice: when it takes the snapshot that it reads, and when it commits. Otherwise
-    /// they come one after the other.
+    /// Whether each transaction appears twice, for its snapshot and for its commit. Otherwise the order is
+    /// serial.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub snapshots: bool,
-    /// All that happened, and of unknown outcome those of which something was seen.
+    /// The committed transactions, and the indeterminate ones whose writes were read, in order.
     pub order: Vec<OpId>,
 }
 
@@ -64,7 +65,7 @@ impl TransactionOrder {
         })
     }
 
-    /// Whether there can be no such anomaly where there is this order.
+    /// Whether this order rules out anomalies of `kind`.
     pub(super) fn excludes(&self, kind: AnomalyKind) -> bool {
         match kind {
             AnomalyKind::Cycle(shape, evidence) => {
@@ -79,19 +80,19 @@ fn respected<S: Serializer>(evidence: &Evidence, serializer: S) -> Result<S::Ok,
     serializer.serialize_str(evidence.respected())
 }
 
-/// What became of a search for an order.
+/// The result of a search for an order.
 pub(super) enum Sought {
-    /// It explains every read.
+    /// An order that explains every read.
     Found(TransactionOrder),
-    /// There is none that respects so much; these transactions alone show it.
+    /// No order respects this evidence; these transactions alone prove it.
     Impossible(Evidence, Vec<OpId>),
-    /// There may be one.
+    /// Undecided: an order may exist.
     Open,
-    /// It cannot be told: some transaction contradicts itself, or read what none of the history wrote.
+    /// Undecidable: a transaction contradicts itself, or read a value that no transaction wrote.
     Unclear,
 }
 
-/// What is looked at.
+/// The inputs to a search for an order.
 #[derive(Clone, Copy)]
 pub(super) struct Seeker<'s, 'a> {
     pub(super) transactions: &'s Transactions<'a>,
@@ -103,15 +104,15 @@ pub(super) struct Seeker<'s, 'a> {
     pub(super) snapshots: bool,
 }
 
-/// Beyond this many transactions an impossible order is not made small enough to be told.
+/// Maximum number of transactions in a reported refutation.
 const MOST_TOLD: usize = 64;
 /// A refutation of registers that needs more transactions than this is not reduced.
 const MOST_REDUCED: usize = 16 * MOST_TOLD;
 
 impl Seeker<'_, '_> {
-    /// Looks for an order that contradicts none of the dependencies that rest on such evidence.
+    /// Searches for an order consistent with the dependencies that need no more evidence than `respects`.
     ///
-    /// Whether there certainly is none is looked into only if that is asked for.
+    /// Tries to prove that none exists only if `asked` is set.
     pub(super) fn seek(self, respects: Evidence, asked: bool) -> Sought {
         let permitted = |link: &Link| {
             link.grounds.evidence <= respects
@@ -145,7 +146,7 @@ impl Seeker<'_, '_> {
         }
     }
 
-    /// What an order is looked for of.
+    /// The parts to be ordered.
     fn parts(self) -> Parts {
         Parts {
             transactions: self.graph.transactions,
@@ -153,7 +154,7 @@ impl Seeker<'_, '_> {
         }
     }
 
-    /// The transactions so that all edges lead forwards, those invoked first as early as that allows.
+    /// A topological order of the transactions, as close to invocation order as possible.
     fn topological(self, permitted: impl Fn(&Link) -> bool) -> Option<Vec<OpId>> {
         let (graph, parts) = (&self.graph.graph, self.parts());
         let mut waits = vec![0u32; parts.of_all(graph.vertex_count())];
@@ -166,10 +167,10 @@ impl Seeker<'_, '_> {
         let place = |part: usize| {
             let transaction = self.transactions.list.get(parts.vertex(part));
             match transaction {
-                // A snapshot comes just before its commit, unless something is in the way.
+                // A snapshot comes just before its commit, unless an edge prevents that.
                 Some(transaction) if !parts.apart => (transaction.invoked, part),
                 Some(transaction) => (transaction.completed, part),
-                // Relays stand for nothing and come at once.
+                // Relays come as early as possible.
                 None => (0, part),
             }
         };
@@ -200,14 +201,13 @@ impl Seeker<'_, '_> {
         (met == waits.len()).then_some(order)
     }
 
-    /// A few of the transactions that no order explains, by what they read and the order of processes or of time
-    /// alone.
+    /// Finds a few transactions that have no order, using only their reads and process or real-time order.
     fn impossible(self, all: Vec<bool>, respects: Evidence) -> Sought {
         let none = |among: &[bool]| self.has_none(among, respects);
         let Some(needed) = self.refutation(&all, respects) else {
             return Sought::Open;
         };
-        // Of lists, the order of appends may rest on reads that the refutation does not name.
+        // For lists, the order of appends may depend on reads that the refutation does not name.
         let mut core = if none(&needed) { needed } else { all };
         let mut size = core.iter().filter(|&&there| there).count();
         if self.transactions.form == Form::RwRegister && size > MOST_REDUCED {
@@ -233,7 +233,7 @@ impl Seeker<'_, '_> {
         }
         match size <= MOST_TOLD {
             true => {
-                // It may not even take that much.
+                // Weaker evidence may be enough.
                 let least = Evidence::ALL
                     .into_iter()
                     .find(|&least| self.has_none(&core, least));
@@ -245,12 +245,13 @@ impl Seeker<'_, '_> {
         }
     }
 
-    /// Whether no order of these explains what they read, by the order of processes or of time alone.
+    /// Whether these transactions provably have no order, using only their reads and process or real-time
+    /// order.
     fn has_none(self, among: &[bool], respects: Evidence) -> bool {
         self.refutation(among, respects).is_some()
     }
 
-    /// If that is so, the transactions that it takes to show it.
+    /// Like `has_none`, but returns the transactions that the proof needs.
     fn refutation(self, among: &[bool], respects: Evidence) -> Option<Vec<bool>> {
         let in_order = |link: &Link| {
             link.grounds.evidence <= respects
@@ -262,7 +263,8 @@ impl Seeker<'_, '_> {
         }
     }
 
-    /// Some transactions on lists, and for each key that they append to whoever read most of it: that shows their order.
+    /// Marks `these` and, for each key that they append to, the transaction with the longest read, which
+    /// shows the order of the appends.
     fn with_readers(self, these: &[OpId]) -> Vec<bool> {
         let longest = longest_reads(self.transactions, self.happened);
         let mut among = vec![false; self.happened.len()];

@@ -1,9 +1,9 @@
 //! Orders the snapshots and commits of list transactions so that no two writers of a key overlap.
 //!
-//! The dependency graph says everything but the order of appends that nobody read. Its strongly connected components can
-//! run one after the other, so only within each is there anything to choose, and they are small however long the history.
-//! A component is sorted by its edges; where two appenders overlap in that order, one must commit before the other takes
-//! its snapshot, and both ways are tried, depth first.
+//! The dependency graph determines everything except the order of unread appends. Its strongly connected
+//! components can run one after another, so choices arise only within a component, and components stay small
+//! however long the history is. Each is sorted topologically. If two appenders overlap in that order, one
+//! must commit before the other takes its snapshot, and both options are tried depth first.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -17,18 +17,19 @@ use crate::history::OpId;
 use crate::transactions::digraph::Link;
 use crate::transactions::transaction::Step;
 
-/// Why there is no order.
+/// Why no order was found.
 pub(super) enum Entangled {
-    /// These transactions overlap whichever way they are put.
+    /// These transactions overlap in every order.
     Always(Vec<OpId>),
     /// The search was given up.
     Perhaps,
 }
 
-/// How many parts may be sorted for one component, in all tries together: some seconds.
+/// Total number of parts that may be sorted for one component, over all attempts. That takes a few seconds.
 const EFFORT: usize = 1 << 26;
 
-/// Every transaction that happened twice, for its snapshot and its commit.
+/// Returns an order in which every transaction that took effect appears twice, for its snapshot and its
+/// commit.
 pub(super) fn separate(
     seeker: Seeker<'_, '_>,
     permitted: impl Fn(&Link) -> bool,
@@ -51,20 +52,20 @@ pub(super) fn separate(
     }
 }
 
-/// A strongly connected component, with parts numbered by themselves.
+/// A strongly connected component, with its own numbering of parts.
 struct Component<'s, 'a> {
     seeker: Seeker<'s, 'a>,
     transactions: Vec<OpId>,
     parts: Parts,
-    /// For each part where its edges lead; those that were chosen come last.
+    /// The successors of each part. Edges added by choices come last.
     leads: Vec<Vec<usize>>,
 }
 
-/// One transaction was put before another.
+/// The decision that `first` commits before `second` takes its snapshot.
 struct Choice {
     first: usize,
     second: usize,
-    /// Whether the other way has been tried.
+    /// Whether the opposite order has been tried.
     is_last: bool,
 }
 
@@ -125,7 +126,7 @@ impl<'s, 'a> Component<'s, 'a> {
         Err(Entangled::Perhaps)
     }
 
-    /// Undoes choices up to the latest that has another way, and gives that.
+    /// Backtracks to the latest choice whose opposite is untried, and returns that opposite.
     fn take_back(&mut self, choices: &mut Vec<Choice>) -> Option<Choice> {
         loop {
             let Choice {
@@ -148,13 +149,14 @@ impl<'s, 'a> Component<'s, 'a> {
         self.transactions[self.parts.vertex(part)]
     }
 
-    /// When the transaction of a part completed; nothing of a relay.
+    /// The completion position of a part's transaction; `None` for a relay.
     fn completed(&self, part: usize) -> Option<u32> {
         let id = self.transactions.get(self.parts.vertex(part))?;
         Some(self.seeker.transactions.list[id.0 as usize].completed)
     }
 
-    /// Snapshots and commits so that all edges lead forwards, otherwise as they completed. Nothing if there is a cycle.
+    /// A topological order of the snapshots and commits, with ties broken by completion. `None` if there is a
+    /// cycle.
     fn sorted(&self) -> Option<Vec<usize>> {
         let mut waits = vec![0u32; self.leads.len()];
         self.leads.iter().flatten().for_each(|&to| waits[to] += 1);
@@ -174,7 +176,7 @@ impl<'s, 'a> Component<'s, 'a> {
         (order.len() == self.parts.of_transactions()).then_some(order)
     }
 
-    /// The first two appenders to one key that overlap in an order, put as they completed.
+    /// The first two appenders to one key that overlap in `order`, as a choice in completion order.
     fn overlap(&self, order: &[usize]) -> Option<Choice> {
         let transactions = self.seeker.transactions;
         let mut appending: FxHashMap<u32, usize> = FxHashMap::default();

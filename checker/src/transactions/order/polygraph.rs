@@ -18,10 +18,10 @@ use rustc_hash::FxHashMap;
 use super::clauses::{Clauses, Literal};
 use crate::history::NEVER;
 
-/// The search stops when its clauses take so many words of 4 bytes, and some more for each node.
+/// Memory limit for clauses, in 4-byte words, plus `WORDS_PER_NODE` for each node.
 const MOST_WORDS: usize = 16 << 20;
 const WORDS_PER_NODE: usize = 64;
-/// The clock is read once in so many steps.
+/// Number of steps between clock checks.
 const STEPS_PER_LOOK: usize = 1 << 16;
 
 /// A transaction, its snapshot or its commit, or a relay of the dependency graph.
@@ -103,7 +103,7 @@ impl Polygraph {
         self.versions[version as usize].writer = Some(node as u32);
     }
 
-    /// Searches for at most so many steps, each of which visits a node, an edge or a clause.
+    /// Searches for at most `steps` steps, each of which visits a node, an edge or a clause.
     pub(super) fn solve(mut self, steps: usize, deadline: Option<Instant>) -> Solution {
         for version in &self.versions[self.keys..] {
             for &reader in &version.readers {
@@ -121,8 +121,9 @@ impl Polygraph {
         }
     }
 
-    /// A topological order, if there is one. Writers come as they completed, and other nodes as early as they can, which
-    /// suits stale reads. Independent parts follow each other, the smallest first, so a hard one hides no easy one.
+    /// A topological order, if there is one. Writers come in completion order and other nodes as early as
+    /// possible, which suits stale reads. Independent components come smallest first, so that a hard one
+    /// cannot hide an easy one.
     fn first_order(&self) -> Option<Vec<u32>> {
         let count = self.nodes.len();
         let mut successors: Vec<Vec<u32>> = vec![Vec::new(); count];
@@ -180,7 +181,7 @@ impl Polygraph {
         }
     }
 
-    /// By node, a number that it shares with those that edges or keys connect it to.
+    /// Labels each node with its connected component, joined by edges or shared keys.
     fn independent_parts(&self) -> Vec<usize> {
         let count = self.nodes.len();
         let mut parts = UnionFind::new(count + self.keys);
@@ -387,7 +388,7 @@ impl Search {
         }
     }
 
-    /// Adds the clause that forbids the choices on the marked cycle through a node to hold together.
+    /// Adds a clause that forbids the combination of choices on the marked cycle through `start`.
     fn exclude_cycle(&mut self, start: u32) -> u32 {
         let (mut literals, mut support) = (Vec::new(), Vec::new());
         let mut from = start;
@@ -429,7 +430,7 @@ impl Search {
         }
     }
 
-    /// Takes the replay back to a place.
+    /// Rewinds the replay to `place`.
     fn rewind(&mut self, place: usize) {
         while self.replayed > place {
             self.replayed -= 1;

@@ -19,13 +19,13 @@ use crate::transactions::prefilled::Prefilled;
 use crate::transactions::transaction::{Form, Step, Transactions};
 
 const NONE: u32 = u32::MAX;
-/// The sweep gives up after examining so many transactions for each one of the history.
+/// The sweep gives up after this many examinations per transaction of the history.
 const EFFORT: usize = 2048;
-/// It also gives up after so many without getting further, within these bounds.
+/// It also gives up after this many per transaction without progress, clamped to the bounds below.
 const STALL: usize = 64;
 const LEAST_STALL: usize = 1 << 14;
 const MOST_STALL: usize = 1 << 23;
-/// Dead ends are forgotten when there are so many.
+/// The set of dead ends is cleared when it reaches this size.
 const MOST_DEAD_ENDS: usize = 1 << 20;
 
 /// What a transaction does to one key. Versions are numbered like writes; the initial ones follow, by key.
@@ -41,7 +41,7 @@ struct Access {
 #[derive(Clone, Copy, Default)]
 struct Version {
     readers: u32,
-    /// When the last of them was invoked.
+    /// Position of the last reader's invocation.
     last_reader: u32,
 }
 
@@ -51,7 +51,7 @@ struct Entry {
     first_access: u32,
     /// It precedes every transaction that was invoked later than this.
     deadline: u32,
-    /// The transaction before it in its process, or [`NONE`]: times do not order those of one instant.
+    /// The previous transaction of its process, or [`NONE`]. Times cannot order those with equal timestamps.
     previous: u32,
 }
 
@@ -105,7 +105,7 @@ fn predecessors(transactions: &Transactions<'_>) -> Option<Vec<u32>> {
 }
 
 impl<'a> Sweep<'a> {
-    /// `None` if some read can have no place in any order, or time or memory ran out.
+    /// Returns `None` if some read fits no order, or time or memory ran out.
     fn new(
         transactions: &'a Transactions<'a>,
         prefilled: &Prefilled<'_>,
@@ -328,7 +328,7 @@ impl<'a> Sweep<'a> {
         accesses.filter(|access| access.finds == NONE && self.readers(access.leaves) > 0)
     }
 
-    /// Takes the ready transactions that leave no choice, and says whether there were any.
+    /// Takes the ready transactions that need no choice. Returns whether there were any.
     fn take_safe(&mut self) -> bool {
         let before = self.order.len();
         for slot in (0..self.window.len()).rev() {

@@ -10,33 +10,34 @@ use crate::model::Registers;
 use crate::reference::{Ruling, judge};
 use crate::verdict::AnomalyKind;
 
-/// Steps of the model that one key may take.
+/// Step budget for one key.
 const STEPS: u64 = 2_000_000;
 
-/// Whether it counts that a watch does not tell a write.
+/// Whether a write's absence from a watch counts as evidence.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Silence {
     Counts,
     Ignored,
 }
 
-/// What some of the operations say, and what was derived from that so far.
+/// The facts that a subset of the operations reports, and those derived from them so far.
 struct Implied<'s> {
     streams: &'s Streams<'s>,
-    /// By key and revision, the value that it was given.
+    /// The value written, by key and revision.
     changes: FxHashMap<&'s Value, BTreeMap<i64, &'s Value>>,
     /// The revisions of writes.
     told: FxHashMap<OpId, i64>,
-    /// From and up to which revisions somebody watched, sorted.
+    /// The revision range of each watch, sorted.
     watched: Vec<(i64, i64)>,
-    /// What has happened, with the highest revision that had been made when it was done.
+    /// The operations known to have taken effect, each with the highest revision known to exist at that
+    /// point.
     reached: FxHashMap<OpId, Option<i64>>,
     changed: bool,
     wrong: BTreeSet<(OpId, AnomalyKind)>,
 }
 
 impl Streams<'_> {
-    /// The operations that have no place among the revisions, by what those say that count.
+    /// The operations that fit nowhere in the order of revisions, using only those that `counts` accepts.
     pub(super) fn misplaced(
         &self,
         counts: impl Fn(OpId) -> bool,
@@ -53,7 +54,8 @@ impl Streams<'_> {
         implied.wrong
     }
 
-    /// Whether no order of a register explains these operations, whatever became of the others of their key.
+    /// Whether these operations are not linearizable as a register, whatever the outcomes of the others on
+    /// their key.
     pub(super) fn is_no_register(&self, named: &[OpId]) -> bool {
         let answered = named.iter().map(|&op| self.history.operation(op));
         let answered = answered.filter(|operation| operation.outcome() != Outcome::Info);
@@ -71,8 +73,8 @@ impl Streams<'_> {
         matches!(judge(&Registers::watched(), &moments, STEPS), Ruling::Illegal(_))
     }
 
-    /// Judges as registers the keys of which revisions do not say everything, and then all keys together; says whether
-    /// there were few enough orders to try.
+    /// Checks as a register each key that revisions do not fully order, and then all keys together. Returns
+    /// `false` if there were too many orders to try.
     pub(in super::super) fn judge_orders(&self) -> Result<bool, (OpId, String)> {
         let keys = Subhistories::by_key(self.history);
         let (mut decided, mut unplaced) = (true, None);
@@ -112,7 +114,7 @@ impl Streams<'_> {
         }
     }
 
-    /// Whether the revisions of all that an operation found and wrote are told.
+    /// Whether every value that the operation found or wrote has a reported revision.
     fn is_placed(&self, operation: Operation<'_>) -> bool {
         let key = operation.key().unwrap_or_default();
         let is_told = |value: Value| value.is_nil() || self.revisions.contains_key(&(key.clone(), value));
@@ -158,10 +160,12 @@ impl<'s> Implied<'s> {
         implied
     }
 
-    /// Goes through the moments, and back again: what a read shows is passed on to writes that began before it.
+    /// Sweeps the events forward and then backward, so that what a read shows reaches the writes invoked
+    /// before it.
     fn sweep(&mut self, moments: &Moments<'_>) {
         let mut made = None;
-        // By key, up to which revision its values have been replaced by one of which no revision is told.
+        // By key, the revision up to which its values have been overwritten by a write without a reported
+        // revision.
         let mut replaced: FxHashMap<Option<Value>, Option<i64>> = FxHashMap::default();
         for (op, completes) in moments.iter() {
             let operation = moments.operation(op);
@@ -193,7 +197,7 @@ impl<'s> Implied<'s> {
         }
     }
 
-    /// Who wrote what an operation saw or expected.
+    /// The writer of the value that an operation saw or expected.
     fn source(&self, operation: Operation<'_>) -> Option<OpId> {
         let found = saw(operation).or_else(|| expected(operation))?;
         self.streams
@@ -221,7 +225,7 @@ impl<'s> Implied<'s> {
         }
     }
 
-    /// An operation is invoked when this revision has been made.
+    /// Processes an invocation. `made` is the highest revision known to exist at that point.
     fn begins(&mut self, operation: Operation<'_>, made: Option<i64>) {
         let (op, key) = (operation.id(), operation.key().unwrap_or_default());
         if !self.has_happened(operation) {

@@ -9,34 +9,35 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::{Streams, expected, found, saw, written};
 use crate::history::{OpId, Operation, Outcome, Subhistories, Value};
 
-/// How many configurations are looked at, besides two for each moment.
+/// Maximum number of configurations to visit, in addition to two per event.
 const TRIES: usize = 500_000;
 
-/// The operations that count, and what they tell.
+/// The operations included in a search, and the revisions that they report.
 struct Trial<'s> {
     streams: &'s Streams<'s>,
     counted: FxHashSet<OpId>,
-    /// The writes that do not count, and may have happened.
+    /// The excluded writes that may have taken effect.
     others: Vec<Operation<'s>>,
     revision: FxHashMap<OpId, i64>,
-    /// The same, sorted.
+    /// The values of `revision`, sorted.
     revisions: Vec<i64>,
-    /// After and up to which revisions somebody watched.
+    /// The revision range of each watch, with an exclusive start and an inclusive end.
     watched: Vec<(i64, i64)>,
 }
 
-/// One thing that the store may be.
+/// A configuration of the search.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 struct Store {
     moment: usize,
-    /// How many writes were made whose revision is told.
+    /// Number of applied writes that have a reported revision.
     made: usize,
     open: BTreeSet<OpId>,
     values: OrdMap<Option<Value>, Value>,
 }
 
 impl Streams<'_> {
-    /// Whether those that count have an order, whatever the others did; nothing if there are too many to try.
+    /// Whether the operations that `counts` accepts have a valid order, whatever the others did; `None` if
+    /// there are too many orders to try.
     pub(super) fn has_order(&self, counts: impl Fn(OpId) -> bool) -> Option<bool> {
         let trial = Trial::new(self, counts);
         let moments = trial.moments();
@@ -58,7 +59,7 @@ impl Streams<'_> {
             let has_room = trial.has_room(&store);
             writes.retain(|op| {
                 let its_turn = |rev: &i64| trial.revisions[store.made] == *rev;
-                // What is written over never comes back for whoever is still to find it.
+                // An overwritten value never returns, so do not overwrite one that a later operation finds.
                 let too_soon = || {
                     let key = self.history.operation(*op).key();
                     let holds = store.values.get(&key).cloned().unwrap_or_default();
@@ -84,7 +85,7 @@ fn may_write(operation: Operation<'_>) -> bool {
     operation.outcome() != Outcome::Fail && written(operation).is_some()
 }
 
-/// Whether it is a cas that says no more than that it did not find the value that it expected.
+/// Whether this is a cas that reported a mismatch without the value that it found.
 fn is_blind(operation: Operation<'_>) -> bool {
     let failed = operation.outcome() == Outcome::Fail && operation.record().mismatched;
     failed && saw(operation).is_none() && operation.asked_rev().is_none()
@@ -125,7 +126,7 @@ impl<'s> Trial<'s> {
         }
     }
 
-    /// Without what has an unknown outcome and makes no difference to anybody.
+    /// The events to search, without the indeterminate operations that affect no other.
     fn moments(&self) -> Vec<(OpId, bool)> {
         let history = self.streams.history;
         let counted = self.counted.iter().map(|&op| history.operation(op));
@@ -164,7 +165,8 @@ impl<'s> Trial<'s> {
         self.streams.writers.get(&written).copied()
     }
 
-    /// What changes nothing takes effect at once where it can; time passes until something else completes.
+    /// Applies every read-only operation that is possible now, and advances to the next completion of a
+    /// pending operation.
     fn read_on(&self, store: &mut Store, moments: &[(OpId, bool)]) {
         let is_done =
             |store: &Store, op| !may_write(self.streams.history.operation(op)) && self.finds(store, op);
@@ -191,7 +193,7 @@ impl<'s> Trial<'s> {
         store.values.insert(write.key(), value);
     }
 
-    /// Whether no watch would have told a write that is made now.
+    /// Whether a write without a revision can take effect now without falling into a watch's range.
     fn has_room(&self, store: &Store) -> bool {
         let (made, to_come) = self.revisions.split_at(store.made);
         made.last().zip(to_come.first()).is_none_or(|(last, next)| {
@@ -202,7 +204,7 @@ impl<'s> Trial<'s> {
         })
     }
 
-    /// Whether the store is as an operation says, or may be by a write that does not count.
+    /// Whether the operation's result agrees with `store`, or an excluded write could explain it.
     fn finds(&self, store: &Store, op: OpId) -> bool {
         let streams = self.streams;
         if let Some(watch) = streams.watches.get(&op) {

@@ -1,7 +1,7 @@
 //! The range of balances that transfers allow in an account.
 //!
-//! What an account can hold, whatever the order of the transfers: those that had completed before a read have moved
-//! their money, those that had not begun when it ended have not, and of all others either may be true.
+//! The range holds for any order of the transfers. Those that completed before a read began have taken
+//! effect, those invoked after it ended have not, and the others may or may not have.
 
 use std::collections::BTreeMap;
 
@@ -14,16 +14,16 @@ pub(super) struct Flows {
     accounts: BTreeMap<Value, Flow>,
 }
 
-/// What came to one account, and what went.
+/// The transfers into and out of one account.
 #[derive(Debug, Default)]
 struct Flow {
-    /// Of transfers that did not fail, from their invocations on.
+    /// Running totals of the transfers that did not fail, by invocation.
     begun: Vec<Moved>,
-    /// Of those that succeeded, from their completions on.
+    /// Running totals of the successful transfers, by completion.
     done: Vec<Moved>,
 }
 
-/// All that was moved up to a moment.
+/// The total amounts moved up to position `at`.
 #[derive(Clone, Copy, Debug)]
 struct Moved {
     at: u32,
@@ -33,7 +33,7 @@ struct Moved {
 }
 
 impl Flow {
-    /// What had come and gone before a moment.
+    /// The incoming and outgoing totals before `moment`.
     fn before(moved: &[Moved], moment: u32) -> (Amount, Amount) {
         let count = moved.partition_point(|moved| moved.at < moment);
         moved[..count]
@@ -42,7 +42,7 @@ impl Flow {
     }
 }
 
-/// Adds each to those before it.
+/// Sorts by position and turns the amounts into running totals.
 fn add_up(moved: &mut [Moved]) {
     moved.sort_unstable_by_key(|moved| moved.at);
     let (mut came, mut went) = (Amount::ZERO, Amount::ZERO);
@@ -54,13 +54,13 @@ fn add_up(moved: &mut [Moved]) {
 }
 
 impl Flows {
-    /// None where no transfer is told, one does not say what it moved, or money may move otherwise.
+    /// Returns `None` if there are no transfers, one cannot be parsed, or other operations may move money.
     pub(super) fn of(history: &History) -> Option<Flows> {
-        // Of some histories only the reads are there.
+        // Some histories record only the reads.
         let writes = |operation: Operation<'_>| {
             operation.f() == "txn" && operation.outcome() != Outcome::Fail && !is_read(operation)
         };
-        // Nor are several banks told apart here.
+        // Histories with several banks are not supported here.
         let has_keys = history.keys.windows(2).any(|pair| pair[0] != pair[1]);
         if has_keys || !history.knows("transfer") || history.operations().any(writes) {
             return None;
@@ -102,7 +102,7 @@ impl Flows {
         (surely_came + may_have_gone, surely_went + may_have_come)
     }
 
-    /// The last transfers of an account, at most so many, that had completed when `read` began.
+    /// The last `most` transfers of an account that had completed when `read` began.
     pub(super) fn last(&self, account: &Value, read: Operation<'_>, most: usize) -> Vec<OpId> {
         let done = self.accounts.get(account).map_or(&[][..], |flow| &flow.done);
         let count = done.partition_point(|moved| moved.at < read.record().invoked);
@@ -113,7 +113,7 @@ impl Flows {
     }
 }
 
-/// What a transfer adds to which accounts; nothing where it does not say that.
+/// The change that a transfer makes to each of its accounts, or `None` if its input cannot be parsed.
 fn moved_by(transfer: Operation<'_>) -> Option<[(Value, Amount); 2]> {
     let input = transfer.input();
     let fields = input.as_map()?;

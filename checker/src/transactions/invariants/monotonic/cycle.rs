@@ -1,14 +1,14 @@
 //! Finds a cycle among the operations of a monotonic history.
 //!
-//! One order for all: the numbers of each key, processes, time and revisions each order some operations, and must agree
-//! as far as the consistency models care for them.
+//! The numbers of each key, process order, real time and revisions each order some operations. Those that the
+//! consistency models require must be consistent with one total order.
 //!
-//! Nothing is left to choose. A number says which increment it was, and those that nobody is known to have made are best
-//! given to the increments of unknown outcome as these were invoked. So there is an order unless there is a cycle
+//! No search is needed. A number identifies its increment, and numbers without a known increment are best
+//! assigned to the indeterminate increments in invocation order. So an order exists unless there is a cycle
 //! (Gibbons & Korach, "Testing Shared Memories", 1997, section 4).
 //!
-//! Snapshot isolation allows no more than serializability here: only reads miss what comes after them, and they write
-//! nothing, so no cycle has two anti-dependencies in a row (Cerone & Gotsman 2018).
+//! Snapshot isolation allows no more than serializability here. Anti-dependencies start only at reads, which
+//! write nothing, so no cycle has two in a row (Cerone & Gotsman 2018).
 
 use std::collections::BTreeMap;
 
@@ -21,19 +21,19 @@ use crate::history::{OpId, ProcessId, Value};
 use crate::transactions::finding::Finding;
 use crate::verdict::{AnomalyKind, Evidence, TransactionOptions};
 
-/// About how much memory it takes for each number that was seen.
+/// Approximate memory use per observed number, in bytes.
 pub(super) const BYTES_EACH: u64 = 600;
 
 /// The order that the consistency models promise.
 #[derive(Clone, Copy)]
 pub(super) struct Promise {
     respects: Evidence,
-    /// What it is called that there is none.
+    /// The anomaly to report if there is no such order.
     broken: fn(Evidence) -> AnomalyKind,
 }
 
 impl Promise {
-    /// The one that respects most; none where the models do without one order of all.
+    /// The strongest order that the models require, or `None` if they require no total order.
     pub(super) fn of(options: &TransactionOptions) -> Option<Self> {
         let names: [fn(Evidence) -> AnomalyKind; 2] =
             [AnomalyKind::NoSerialOrder, AnomalyKind::NoSnapshotOrder];
@@ -49,7 +49,7 @@ impl Promise {
 enum Scale<'n> {
     Time,
     Key(&'n Value),
-    /// Time does not tell it where several turn around within one instant.
+    /// Needed besides time, which does not order operations with equal timestamps.
     Process(ProcessId),
     Revisions,
 }
@@ -64,7 +64,7 @@ impl Scale<'_> {
     }
 }
 
-/// An operation on a scale: it comes before those that begin above its end.
+/// An operation's interval on a scale. It precedes the operations that begin after it ends.
 #[derive(Clone, Copy)]
 struct Extent {
     begin: i64,
@@ -73,16 +73,17 @@ struct Extent {
 
 type Scales<'n> = BTreeMap<Scale<'n>, BTreeMap<OpId, Extent>>;
 
-/// A few operations each of which comes before the next, and the last before the first, if there are such.
+/// Finds a short cycle of operations, if there is one.
 ///
-/// The other passes must have found nothing forbidden: every number was made once, by somebody who was asked to.
+/// The other passes must have found nothing forbidden, so that every number was produced once, by an invoked
+/// increment.
 pub(super) fn find(numbers: &Numbers<'_>, promise: Promise) -> Option<(AnomalyKind, Finding)> {
     let mut scales = scales(numbers);
     scales.retain(|scale, _| scale.evidence() <= promise.respects);
     let graph = graph(numbers.history.len(), &scales);
     let knots = kosaraju_scc(&graph).into_iter().filter(|knot| knot.len() > 1);
     let first = knots.flatten().min()?;
-    // Only operations count: the way past the fewest of them.
+    // Find the cycle with the fewest operations; other nodes are free.
     let (_, mut way) = astar(
         &graph,
         first,
@@ -113,7 +114,8 @@ pub(super) fn find(numbers: &Numbers<'_>, promise: Promise) -> Option<(AnomalyKi
     Some(((promise.broken)(evidence), Finding::new(None, sentence, named)))
 }
 
-/// On the scale of its key, who saw a number stands at twice that, and who made it just below.
+/// Builds the scales. On a key's scale, a read of `n` is at `2n` and the increment that produced it at `2n -
+/// 1`.
 fn scales<'n>(numbers: &'n Numbers<'_>) -> Scales<'n> {
     let mut scales = Scales::new();
     let point = |at| Extent { begin: at, end: at };
@@ -153,8 +155,8 @@ fn scales<'n>(numbers: &'n Numbers<'_>) -> Scales<'n> {
     scales
 }
 
-/// The operations by their ids, then for each scale a chain with a node for every end: three edges an extent, where
-/// there would be one for each pair.
+/// Builds a graph of the operations, indexed by ID, and one chain per scale with a node for each interval's
+/// end. This takes three edges per interval instead of one per pair.
 fn graph<'n>(operations: usize, scales: &Scales<'n>) -> DiGraph<Option<Scale<'n>>, ()> {
     let mut graph = DiGraph::new();
     let nodes: Vec<NodeIndex> = (0..operations).map(|_| graph.add_node(None)).collect();

@@ -1,16 +1,16 @@
 //! Computes each operation's floor: the highest revision that certainly preceded it.
 //!
-//! Revisions are of the whole store, so what one key shows binds all others, and a write whose revision nobody told
-//! is still bound by what came before and after it. Four rules raise floors until none does any more:
+//! Revisions are global, so what one key shows constrains all others, and a write without a reported revision
+//! is still constrained by the operations around it. Four rules raise floors until nothing changes:
 //!
 //! 1. an operation comes after whatever had completed when it was invoked;
 //! 2. and after the write whose value it found;
-//! 3. which comes after every other change of its key up to the floor of whoever found it;
-//! 4. a write that a watch does not tell is outside the revisions that the watch went through.
+//! 3. that write comes after every other change of its key up to the floor of the operation that found it;
+//! 4. a write that a watch does not report lies outside the watch's range of revisions.
 //!
-//! A write whose floor reaches its own revision is a violation, and so is a read of what had been replaced by then.
-//! Every floor keeps its reason, so that the chain of reasons is the explanation. Where all revisions are told, the
-//! first sweep over the history settles everything.
+//! A write whose floor reaches its own revision is a violation, and so is a read of a value that had been
+//! overwritten by its floor. Every floor records its reason, and the chain of reasons is the explanation. If
+//! all revisions are reported, one sweep over the history is enough.
 
 use rustc_hash::FxHashMap;
 
@@ -21,12 +21,13 @@ use crate::transactions::budget::Pace;
 use crate::transactions::finding::{Finding, Findings};
 use crate::verdict::AnomalyKind;
 
-/// Finds the first contradiction among floors; says whether there was time and room to settle them.
+/// Finds the first contradiction among floors. Returns whether it finished within the limits.
 ///
-/// The simpler passes must have found nothing: every change that is told has a writer, and one revision at most.
+/// The simpler passes must have found nothing, so that every reported change has a writer and a single
+/// revision.
 pub(super) fn check(case: &Case<'_>, findings: &mut Findings, pace: &mut Pace) -> bool {
     let mut floors = Floors::new(case);
-    // A watch is blamed only for what is not wrong without it.
+    // Apply rule 4 last, so that a watch is blamed only if the history is consistent without it.
     let mut settled = floors.settle(pace);
     if settled.is_ok() && floors.heed_watches() {
         settled = floors.settle(pace);
@@ -38,11 +39,11 @@ pub(super) fn check(case: &Case<'_>, findings: &mut Findings, pace: &mut Pace) -
     pace.stopped().is_none()
 }
 
-/// The place of a floor among all that were derived.
+/// An index into the list of derived floors.
 #[derive(Clone, Copy)]
 struct FloorId(usize);
 
-/// An operation took effect when this revision had been made; a write whose revision is told made it.
+/// Records that `op` took effect after revision `rev` or, for a write with a reported revision, at it.
 #[derive(Clone, Copy)]
 struct Floor {
     op: OpId,
@@ -52,19 +53,19 @@ struct Floor {
 
 #[derive(Clone, Copy)]
 enum Reason {
-    /// This operation tells the revision.
+    /// This operation reported the revision.
     Told(OpId),
     /// Rule 1.
     After(FloorId),
     /// Rule 2.
     Found(FloorId),
-    /// Rule 3, with who tells the other change.
+    /// Rule 3, with the operation that reported the other change.
     Outlasted(FloorId, OpId),
     /// Rule 4.
     Unwatched(FloorId, Span),
 }
 
-/// The revisions that a watch went through: above the first, up to the second.
+/// The revisions that a watch covered: above `from`, up to and including `until`.
 #[derive(Clone, Copy)]
 struct Span {
     from: i64,
@@ -72,16 +73,17 @@ struct Span {
     by: OpId,
 }
 
-/// A floor that cannot be.
+/// A contradiction among floors.
 #[derive(Clone, Copy)]
 enum Clash {
     /// A write would come after its own revision.
     Late(Floor),
-    /// An operation found what had been replaced at this revision, as `teller` tells.
+    /// An operation found a value that had been overwritten at `rev`, as `teller` reported.
     Stale { floor: FloorId, rev: i64, teller: OpId },
-    /// An operation found the value of this revision after another had shown a later one, whose revision nobody tells.
+    /// An operation found the value of this revision after another had shown a later value without a reported
+    /// revision.
     Back { floor: Floor, teller: OpId },
-    /// A cas of unknown outcome took effect, and expected what was never there.
+    /// An indeterminate cas took effect, but expected a value that was never written.
     Baseless(OpId),
 }
 
@@ -89,7 +91,7 @@ enum Clash {
 #[derive(Default)]
 struct Passed {
     highest: Option<FloorId>,
-    /// By key, the highest floor at which it held a value whose revision nobody tells.
+    /// By key, the highest floor at which it held a value without a reported revision.
     untold: FxHashMap<Value, FloorId>,
 }
 
@@ -98,22 +100,22 @@ struct Passed {
 pub(super) struct Access {
     pub(super) key: Value,
     pub(super) found: Option<Value>,
-    /// Who wrote what it found.
+    /// The writer of the value that it found.
     pub(super) source: Option<OpId>,
     pub(super) writes: bool,
-    /// Of a write whose outcome and revision nobody told: who found its value.
+    /// For an indeterminate write without a reported revision: the operation that found its value.
     shown_by: Option<OpId>,
 }
 
 struct Floors<'c> {
     case: &'c Case<'c>,
     accesses: Vec<Option<Access>>,
-    /// By key its changes in their order: revision, value, and who tells.
+    /// By key, its changes in order: revision, value, and the operation that reported it.
     changes: FxHashMap<&'c Value, Vec<(i64, &'c Value, OpId)>>,
-    /// Watches by where they began, without those that lie within another.
+    /// The ranges of the watches, sorted by start, without those contained in another.
     spans: Vec<Span>,
     all: Vec<Floor>,
-    /// By operation its highest floor.
+    /// The highest floor of each operation.
     of: Vec<Option<FloorId>>,
 }
 
@@ -175,7 +177,8 @@ impl<'c> Floors<'c> {
         floors
     }
 
-    /// What was answered or told has happened, and so has every write whose value one of those found.
+    /// Records the operations known to have taken effect: those with a response or a reported revision and,
+    /// transitively, the writes whose values they found.
     fn note_accesses(&mut self) {
         let history = self.case.history;
         for operation in history.operations() {
@@ -205,7 +208,7 @@ impl<'c> Floors<'c> {
         floor.map(|floor| self.all[floor.0].rev)
     }
 
-    /// The revision of an operation and who tells it, if anybody does.
+    /// The reported revision of an operation, if any, and the operation that reported it.
     fn told(&self, op: OpId) -> Option<(i64, OpId)> {
         match self.all[self.of[op.0 as usize]?.0] {
             Floor {
@@ -222,7 +225,7 @@ impl<'c> Floors<'c> {
         self.all.push(floor);
     }
 
-    /// Sweeps over the history until no floor rises any more, or the pace says to stop.
+    /// Sweeps the history until no floor rises or a limit is reached.
     fn settle(&mut self, pace: &mut Pace) -> Result<(), Clash> {
         let whole = Subhistories::whole(self.case.history);
         loop {
@@ -289,7 +292,7 @@ impl<'c> Floors<'c> {
         self.raise_sources(op)
     }
 
-    /// Rule 3, back along a chain of cas.
+    /// Applies rule 3 backward along a chain of cas operations.
     fn raise_sources(&mut self, mut op: OpId) -> Result<(), Clash> {
         while let Some((floor, rev, teller)) = self.other_change(op) {
             let source = self.access(op).and_then(|access| access.source);
@@ -307,14 +310,16 @@ impl<'c> Floors<'c> {
         Ok(())
     }
 
-    /// The floor of an operation, with the last change of its key before it and who tells that, unless what it found is as new.
+    /// The operation's floor, the revision of its key's last change up to that floor, and the reporter of
+    /// that change. `None` if the value that it found is at least as new.
     fn other_change(&self, op: OpId) -> Option<(FloorId, i64, OpId)> {
         let (access, floor) = (self.access(op)?, self.of[op.0 as usize]?);
         let changes = self.changes.get(&access.key)?;
         let made = changes.partition_point(|&(rev, ..)| rev <= self.all[floor.0].rev);
         let own = usize::from(self.told(op).is_some());
         let &(rev, value, teller) = changes[..made - own].last()?;
-        // A floor may still lie below the write whose value was found: what is older than that has not replaced it.
+        // The floor may still be below the write that was found, and an older change cannot have overwritten
+        // that.
         let found_at = access.source.and_then(|source| Some(self.told(source)?.0));
         (value != access.found.as_ref()? && found_at < Some(rev)).then_some((floor, rev, teller))
     }
@@ -331,7 +336,7 @@ impl<'c> Floors<'c> {
         Ok(())
     }
 
-    /// Has rule 4 apply from now on; says whether there is anything for it to raise.
+    /// Enables rule 4. Returns whether it applies to any write.
     fn heed_watches(&mut self) -> bool {
         let span = |watch: &Watch| Span {
             from: watch.from,
@@ -347,7 +352,7 @@ impl<'c> Floors<'c> {
             .any(|&op| self.silent_watch(op).is_some())
     }
 
-    /// The floor of a write that nobody tells, and the watch that went furthest from there.
+    /// The floor of an unreported write, and the furthest-reaching watch that covers that floor.
     fn silent_watch(&self, op: OpId) -> Option<(FloorId, Span)> {
         let floor = self.of[op.0 as usize].filter(|_| self.told(op).is_none())?;
         let rev = self.all[floor.0].rev;
@@ -366,7 +371,7 @@ impl<'c> Floors<'c> {
     }
 }
 
-/// Sentences.
+/// Explanations.
 impl Floors<'_> {
     fn explain(&self, clash: Clash) -> (AnomalyKind, Finding) {
         let (mut kind, last, rev, teller, but) = match clash {
@@ -442,7 +447,7 @@ impl Floors<'_> {
         std::iter::successors(Some(op), next).collect()
     }
 
-    /// The floors that lead up to one, without the watches that take it higher than is `needed`.
+    /// The chain of floors that leads to `floor`, without the watches that only raise it above `needed`.
     fn chain(&self, mut floor: Floor, mut needed: i64) -> Vec<Floor> {
         let mut chain = Vec::new();
         loop {

@@ -1,12 +1,13 @@
 //! Searches for a position among the revisions for each write that reported none.
 //!
-//! Registers are judged without revisions, and floors without choosing between orders; what is wrong only for both
-//! together is found here, depth first (Wing & Gong 1993) with a memory of where choices were made (Lowe 2017). There is
-//! little to choose: told writes come in the order of their revisions, the others only where nobody watched, and a read
-//! takes effect as soon as it can, which takes nothing from anybody.
+//! The register check ignores revisions, and floors never choose between orders. Violations that need both
+//! are found here, by depth-first search (Wing & Gong 1993) with memoized choice points (Lowe 2017). There
+//! are few choices: writes with a reported revision come in that order, the others only outside the ranges of
+//! watches, and a read takes effect as soon as it can, which never excludes an order.
 //!
-//! Any part of a history can be judged. Values are written once, so that an order of the whole is one of the part, if
-//! nothing is asked of a value whose writer was left out. A small part without an order is the explanation.
+//! The search also works on any subset of a history. Values are unique, so an order of the whole is an order
+//! of the subset, provided that values whose writers were left out impose no constraint. A small subset
+//! without an order serves as the explanation.
 
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -19,26 +20,26 @@ use crate::history::{NEVER, OpId, Operation, Outcome, Value};
 use crate::transactions::budget::{Bounds, Pace};
 use crate::transactions::finding::{Finding, MOST_NAMED, all_of};
 
-/// Writes that may be tried, besides [`TRIES_EACH`] for each operation: seconds.
+/// Maximum number of writes to try, plus [`TRIES_EACH`] per operation. That takes seconds.
 const TRIES: usize = 4_000_000;
 const TRIES_EACH: usize = 16;
-/// Bytes that the memory of choices may take.
+/// Memory limit for memoized configurations, in bytes.
 const MOST_REMEMBERED: usize = 256 << 20;
-/// How long an explanation is made smaller; what is left then has no order all the same.
+/// Time limit for minimizing an explanation. The result is a counterexample even if it is not minimal.
 const EXPLAINING: Duration = Duration::from_secs(10);
 
-/// What came of looking for an order.
+/// The result of the search.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Order {
     Found,
     None,
-    /// There are more than are tried, or the pace said to stop.
+    /// The search reached its own limit, or the time or memory limit.
     Undecided,
 }
 
 /// Whether one order explains all operations. The other passes must have found nothing.
 pub(super) fn order(case: &Case<'_>, pace: &mut Pace) -> Order {
-    // Without a revision, keys have nothing to do with each other.
+    // Without revisions, keys are independent.
     if case.changes.is_empty() {
         return Order::Found;
     }
@@ -46,7 +47,7 @@ pub(super) fn order(case: &Case<'_>, pace: &mut Pace) -> Order {
     Part::of(case, &all, pace).map_or(Order::Undecided, |part| part.search(pace))
 }
 
-/// Of a history without an order, a few operations that have none.
+/// Reduces a history that has no order to a few operations that have none, and explains them.
 pub(super) fn explain(case: &Case<'_>, bounds: Bounds) -> Finding {
     let soon = Instant::now() + EXPLAINING;
     let deadline = Some(bounds.deadline.map_or(soon, |deadline| deadline.min(soon)));
@@ -106,17 +107,17 @@ fn say(case: &Case<'_>, op: OpId) -> String {
     format!("T{} ({f} {input} of key {key}) {did}", op.0)
 }
 
-/// What a key holds, by who wrote it; nothing at first.
+/// The value of a key, identified by its writer; `None` initially.
 type Held = Option<OpId>;
 
-/// What must be so when an operation takes effect.
+/// The precondition of an operation.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Needs {
     Nothing,
     Holding(Held),
-    /// A cas failed, and does not say what it found.
+    /// For a failed cas that did not report what it found.
     AnythingBut(Held),
-    /// A watch went up to this revision.
+    /// For a watch that reported up to this revision.
     Revision(i64),
 }
 
@@ -126,7 +127,7 @@ struct Step {
     needs: Needs,
     writes: bool,
     rev: Option<i64>,
-    /// The moment by which it has taken effect; none if it need not.
+    /// The position by which it must have taken effect; `None` if it is optional.
     by: Option<u32>,
 }
 
@@ -134,21 +135,21 @@ struct Step {
 #[derive(Default)]
 struct Part {
     steps: FxHashMap<OpId, Step>,
-    /// Invocations, and with `true` the moments by which steps have taken effect.
+    /// Invocations (`false`) and deadlines (`true`), by position.
     moments: Vec<(u32, bool, OpId)>,
     keys: FxHashMap<Value, usize>,
-    /// Of the told writes, sorted.
+    /// The reported revisions of the writes, sorted.
     revisions: Vec<i64>,
-    /// For each number of told writes, whether a watch would have told another one that came after so many.
+    /// Entry `n` is whether a watch covers the gap after the first `n` writes with a reported revision.
     watched: Vec<bool>,
-    /// By key, the place among the moments of the last invocation that needs this.
+    /// By key and precondition, the index in `moments` of the last invocation that requires it.
     last_needed: FxHashMap<(usize, Needs), usize>,
 }
 
-/// One thing that the store may be.
+/// A state of the search.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Configuration {
-    /// How many moments have passed, and how many told writes were made.
+    /// The number of moments passed, and of applied writes with a reported revision.
     passed: usize,
     made: usize,
     /// What was invoked and has not taken effect, in the order of invocation.
@@ -157,7 +158,7 @@ struct Configuration {
 }
 
 impl Part {
-    /// Of these operations, which are sorted; nothing if the pace says to stop.
+    /// Builds the part for `ops`, which must be sorted. Returns `None` if a limit is reached.
     fn of(case: &Case<'_>, ops: &[OpId], pace: &mut Pace) -> Option<Part> {
         let counts = |op: &OpId| ops.binary_search(op).is_ok();
         let mut left_out: FxHashMap<&Value, Vec<Operation<'_>>> = FxHashMap::default();
@@ -176,7 +177,7 @@ impl Part {
             let needs = match (&access.found, access.source) {
                 (None, _) if !access.writes => mismatch(case, operation, left_out).unwrap_or(Needs::Nothing),
                 (Some(Value::Nil), _) => Needs::Holding(None),
-                // It expected what never was there.
+                // It expected a value that was never written.
                 (Some(_), None) => continue,
                 (_, Some(source)) if counts(&source) => Needs::Holding(Some(source)),
                 _ => Needs::Nothing,
@@ -196,7 +197,7 @@ impl Part {
         Some(part)
     }
 
-    /// Notes the revisions that watches tell, and between which of them there was nothing else.
+    /// Records the revisions that watches reported, and the gaps between them that can hold no other write.
     fn heed_watches(
         &mut self,
         case: &Case<'_>,
@@ -238,7 +239,8 @@ impl Part {
         Some(())
     }
 
-    /// Has every write precede those that found its value, drops those that help nobody, and sorts the moments.
+    /// Gives each write the deadline of the operations that found its value, drops irrelevant optional
+    /// writes, and sorts the moments.
     fn arrange(&mut self, case: &Case<'_>) {
         let mut due: Vec<(u32, OpId)> = self
             .steps
@@ -316,7 +318,7 @@ impl Part {
         Order::Undecided
     }
 
-    /// Lets reads take effect and time pass, until it takes a write.
+    /// Applies the possible reads and advances time until a write is required.
     fn go_on(&self, now: &mut Configuration) {
         let waits = |now: &Configuration, op: &OpId| self.steps[op].writes || !self.can(now, &self.steps[op]);
         let mut open = std::mem::take(&mut now.open);
@@ -358,7 +360,7 @@ impl Part {
                 Some(rev) => self.revisions[now.made] == rev,
                 None => !self.watched[now.made],
             };
-            // A value never comes back; and a write that nobody saw is good for nothing but to make a cas fail.
+            // An overwritten value never returns, and an unobserved write is useful only to make a cas fail.
             step.writes
                 && has_room
                 && self.can(now, step)
@@ -378,7 +380,8 @@ impl Part {
     }
 }
 
-/// What a cas needs that failed without saying what it found; nothing if a write that is left out may be why.
+/// The precondition of a failed cas that did not report what it found. `None` if a write that was left out
+/// may explain the failure.
 fn mismatch(case: &Case<'_>, cas: Operation<'_>, left_out: &[Operation<'_>]) -> Option<Needs> {
     let held = match cas.input().as_list()?.first()?.clone() {
         Value::Nil => None,

@@ -10,14 +10,15 @@ use crate::transactions::budget::Pace;
 use crate::transactions::finding::{Finding, Findings};
 use crate::verdict::{AnomalyKind, Evidence, Explain, TransactionOptions};
 
-/// Finds the keys that are not linearizable; says whether there was time and room for all.
+/// Finds the keys that are not linearizable. Returns whether it finished within the limits.
 pub(super) fn check(
     history: &History,
     options: &TransactionOptions,
     findings: &mut Findings,
     pace: &mut Pace,
 ) -> bool {
-    // Of single operations on one key, snapshots that keep to time explain no more than an order does.
+    // For single operations on one key, snapshots that respect real time allow no more than a serial order
+    // does.
     let kind = match options.forbids(AnomalyKind::NoSerialOrder(Evidence::Realtime)) {
         true => AnomalyKind::NoSerialOrder(Evidence::Realtime),
         false => AnomalyKind::NoSnapshotOrder(Evidence::Realtime),
