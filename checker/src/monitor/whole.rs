@@ -167,7 +167,7 @@ impl Whole {
         self.looked_at = next;
         let history = &self.builder.history;
         let mut open = self.builder.open().map(|op| history.operation(op));
-        if open.any(|operation| is_told_later(operation, look.model)) {
+        if open.any(|operation| may_reveal_writes(operation, look.model)) {
             return;
         }
         let options = CheckOptions {
@@ -283,7 +283,7 @@ impl Turns {
 }
 
 /// Whether the operation's completion may reveal writes that its invocation does not state.
-fn is_told_later(operation: Operation<'_>, model: ModelName) -> bool {
+fn may_reveal_writes(operation: Operation<'_>, model: ModelName) -> bool {
     if !matches!(
         model,
         ModelName::MultiRegister | ModelName::ListAppend | ModelName::RwRegister

@@ -14,7 +14,7 @@ use crate::search::MOMENTS_PER_MOVE;
 use crate::verdict::{Anomaly, CoreOperation, Counterexample, Explain, Prefix};
 
 /// Move budget of each search during minimization. Optional operations multiply the configurations.
-const PATIENCE: u64 = 200_000;
+const MOVE_BUDGET: u64 = 200_000;
 /// Maximum number of operations for which minimization is attempted.
 const MOST_REDUCED: usize = 2000;
 
@@ -40,7 +40,7 @@ pub(super) fn counterexample<D: Domain>(
     let mut core = if reduces {
         let mut reduction = Reduction {
             illegal: |known: &[OpId]| {
-                let mut meter = budget.meter().patient(PATIENCE);
+                let mut meter = budget.meter().patient(MOVE_BUDGET);
                 // Building a large program is slow, so skip it once the time is up.
                 if budget.is_over() || !meter.prepare(ops.len() as u64 / MOMENTS_PER_MOVE) {
                     gave_up = true;

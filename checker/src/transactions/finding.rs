@@ -48,7 +48,7 @@ pub(super) struct Cases {
 }
 
 /// Maximum number of examples kept for each kind.
-const TOLD: usize = 8;
+const MAX_EXAMPLES: usize = 8;
 /// Maximum number of transactions named in one explanation.
 pub(super) const MOST_NAMED: usize = 8;
 
@@ -71,7 +71,7 @@ impl Findings {
     pub(super) fn add(&mut self, kind: AnomalyKind, tell: impl FnOnce() -> Finding) {
         let cases = self.kinds.entry(kind).or_default();
         cases.count += 1;
-        if cases.told.len() < TOLD {
+        if cases.told.len() < MAX_EXAMPLES {
             cases.told.push(tell());
         }
     }

@@ -16,7 +16,12 @@ use crate::verdict::CheckOptions;
 
 /// Feeds a monitor batches of random size, with a look after each. Returns the verdict and whether a
 /// violation was detected before the end.
-fn told(header: &Header, mut events: &[Event], options: &CheckOptions, seed: u64) -> (&'static str, bool) {
+fn check_in_batches(
+    header: &Header,
+    mut events: &[Event],
+    options: &CheckOptions,
+    seed: u64,
+) -> (&'static str, bool) {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut monitor = Monitor::new(header, options).expect("a model");
     let mut violated = false;
@@ -49,11 +54,11 @@ fn what_comes_late_or_never_changes_nothing_for_the_monitor() {
             whole == "legal" || expected(&header, &before) == "illegal",
             "seed {seed}: what comes late excuses, and accuses nobody"
         );
-        let (found, violated) = told(&header, &events, &plain(), seed);
+        let (found, violated) = check_in_batches(&header, &events, &plain(), seed);
         assert_eq!(found, whole, "seed {seed}, {simulation:?}");
         early += u64::from(violated);
         // A small window discards much, but any definite verdict must still be right.
-        let (found, violated) = told(&header, &events, &forgetful([64, 200, 600][at % 3]), seed);
+        let (found, violated) = check_in_batches(&header, &events, &forgetful([64, 200, 600][at % 3]), seed);
         early += u64::from(violated);
         match found {
             "unknown" => unknown += 1,

@@ -241,7 +241,7 @@ pub(super) fn long_fork(history: &History) -> Result<usize, (OpId, String)> {
 
 /// Whether `key` was never written. Applies only to Ordeal histories that have writes, since imported ones
 /// may omit them.
-fn nobody_wrote(history: &History, key: &Value) -> bool {
+fn is_never_written(history: &History, key: &Value) -> bool {
     let mut writes = history.operations().filter_map(|one| written(history, one.id()));
     history.form() == Form::Ordeal
         && writes
@@ -414,7 +414,7 @@ pub(super) fn check(
             let value = |read: &Read| read.get(&key).filter(|value| !value.is_nil()).cloned();
             let others = [&named[..], &shown].concat();
             let is_read = named.iter().any(|read| value(read).is_some());
-            is_read && nobody_wrote(history, &key)
+            is_read && is_never_written(history, &key)
                 || named.iter().filter_map(value).any(|one| {
                     let mut others = others.iter().filter_map(value);
                     others.any(|other| one != other)

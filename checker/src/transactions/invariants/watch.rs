@@ -286,34 +286,34 @@ impl Case<'_> {
                 .entry((rev, key.clone()))
                 .or_insert_with(|| (value.clone(), by));
             if first.0 != value {
-                let (other, teller) = first.clone();
+                let (other, reporter) = first.clone();
                 findings.add(AnomalyKind::WatchDisagreement, || {
                     let sentence = format!(
                         "T{} reports that key {key} became {value} at revision {rev}, T{} that it became \
                          {other}",
-                        by.0, teller.0
+                        by.0, reporter.0
                     );
-                    Finding::new(Some(key.clone()), sentence, vec![teller, by])
+                    Finding::new(Some(key.clone()), sentence, vec![reporter, by])
                 });
                 continue;
             }
             let known = self.revisions.entry((key.clone(), value.clone()));
-            let (other, teller) = *known.or_insert((rev, by));
+            let (other, reporter) = *known.or_insert((rev, by));
             if other != rev {
                 findings.add(AnomalyKind::WatchDuplicate, || {
                     let earlier = (other, key.clone(), value.clone());
                     let mut own = self.watches.iter().filter(|watch| watch.by == by);
                     // If one watch reported both revisions, it shows the anomaly alone.
-                    let (also, tellers) = match own.any(|watch| watch.told.contains(&earlier)) {
+                    let (also, reporters) = match own.any(|watch| watch.told.contains(&earlier)) {
                         true => ("and".to_owned(), vec![by]),
-                        false => (format!("T{} that it did so", teller.0), vec![teller, by]),
+                        false => (format!("T{} that it did so", reporter.0), vec![reporter, by]),
                     };
                     let sentence = format!(
                         "T{} reports that key {key} became {value} at revision {rev}, {also} at revision \
                          {other}; it was written once",
                         by.0
                     );
-                    Finding::new(Some(key.clone()), sentence, tellers)
+                    Finding::new(Some(key.clone()), sentence, reporters)
                 });
             }
         }
@@ -335,7 +335,7 @@ impl Case<'_> {
                 .changes
                 .range(range)
                 .take_while(|((rev, _), _)| *rev <= until);
-            for ((rev, key), (value, teller)) in owed {
+            for ((rev, key), (value, reporter)) in owed {
                 if !pace.goes_on(1) {
                     return false;
                 }
@@ -344,9 +344,9 @@ impl Case<'_> {
                         let sentence = format!(
                             "T{} watched from revision {} and reported changes up to {until}, but not that \
                              key {key} became {value} at revision {rev}, as T{} reports",
-                            watch.by.0, watch.from, teller.0
+                            watch.by.0, watch.from, reporter.0
                         );
-                        Finding::new(Some(key.clone()), sentence, vec![*teller, watch.by])
+                        Finding::new(Some(key.clone()), sentence, vec![*reporter, watch.by])
                     });
                 }
             }
@@ -442,8 +442,8 @@ impl Case<'_> {
         if !pace.goes_on(self.changes.len()) {
             return false;
         }
-        for ((rev, key), (value, teller)) in &self.changes {
-            by_key.entry(key).or_default().push((*rev, value, *teller));
+        for ((rev, key), (value, reporter)) in &self.changes {
+            by_key.entry(key).or_default().push((*rev, value, *reporter));
         }
         for operation in self.history.operations() {
             if !pace.goes_on(1) {
@@ -462,7 +462,7 @@ impl Case<'_> {
                 Value::Nil => Some((NOTHING, operation.id())),
                 expected => known(expected),
             };
-            let (Some((rev, teller)), Some((found, also))) = (known(new), found) else {
+            let (Some((rev, reporter)), Some((found, also))) = (known(new), found) else {
                 continue;
             };
             let of_key = by_key.get(&key).map_or(&[][..], Vec::as_slice);
@@ -487,7 +487,7 @@ impl Case<'_> {
                         also,
                     ),
                 };
-                let mut involved = vec![operation.id(), teller, also, by];
+                let mut involved = vec![operation.id(), reporter, also, by];
                 involved.sort_unstable();
                 involved.dedup();
                 Finding::new(Some(key.clone()), format!("{what} {why}"), involved)

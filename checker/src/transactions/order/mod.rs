@@ -105,9 +105,9 @@ pub(super) struct Seeker<'s, 'a> {
 }
 
 /// Maximum number of transactions in a reported refutation.
-const MOST_TOLD: usize = 64;
+const MOST_REPORTED: usize = 64;
 /// A refutation of registers that needs more transactions than this is not reduced.
-const MOST_REDUCED: usize = 16 * MOST_TOLD;
+const MOST_REDUCED: usize = 16 * MOST_REPORTED;
 
 impl Seeker<'_, '_> {
     /// Searches for an order consistent with the dependencies that need no more evidence than `respects`.
@@ -231,7 +231,7 @@ impl Seeker<'_, '_> {
             }
             step /= 2;
         }
-        match size <= MOST_TOLD {
+        match size <= MOST_REPORTED {
             true => {
                 // Weaker evidence may be enough.
                 let least = Evidence::ALL

@@ -29,7 +29,7 @@ pub(super) fn check(case: &Case<'_>, findings: &mut Findings, pace: &mut Pace) -
     let mut floors = Floors::new(case);
     // Apply rule 4 last, so that a watch is blamed only if the history is consistent without it.
     let mut settled = floors.settle(pace);
-    if settled.is_ok() && floors.heed_watches() {
+    if settled.is_ok() && floors.apply_watches() {
         settled = floors.settle(pace);
     }
     if let Err(clash) = settled {
@@ -78,11 +78,15 @@ struct Span {
 enum Clash {
     /// A write would come after its own revision.
     Late(Floor),
-    /// An operation found a value that had been overwritten at `rev`, as `teller` reported.
-    Stale { floor: FloorId, rev: i64, teller: OpId },
+    /// An operation found a value that had been overwritten at `rev`, as `reporter` reported.
+    Stale {
+        floor: FloorId,
+        rev: i64,
+        reporter: OpId,
+    },
     /// An operation found the value of this revision after another had shown a later value without a reported
     /// revision.
-    Back { floor: Floor, teller: OpId },
+    Back { floor: Floor, reporter: OpId },
     /// An indeterminate cas took effect, but expected a value that was never written.
     Baseless(OpId),
 }
@@ -153,17 +157,17 @@ impl<'c> Floors<'c> {
             all: Vec::new(),
             of: vec![None; case.history.len()],
         };
-        for ((rev, key), (value, teller)) in &case.changes {
+        for ((rev, key), (value, reporter)) in &case.changes {
             floors
                 .changes
                 .entry(key)
                 .or_default()
-                .push((*rev, value, *teller));
+                .push((*rev, value, *reporter));
             let op = case.writes[&(key.clone(), value.clone())];
             floors.put(Floor {
                 op,
                 rev: *rev,
-                reason: Reason::Told(*teller),
+                reason: Reason::Told(*reporter),
             });
         }
         for watch in case.watches.iter().filter(|watch| !watch.told.is_empty()) {
@@ -213,9 +217,9 @@ impl<'c> Floors<'c> {
         match self.all[self.of[op.0 as usize]?.0] {
             Floor {
                 rev,
-                reason: Reason::Told(teller),
+                reason: Reason::Told(reporter),
                 ..
-            } => Some((rev, teller)),
+            } => Some((rev, reporter)),
             _ => None,
         }
     }
@@ -271,7 +275,7 @@ impl<'c> Floors<'c> {
         if source.is_none() && access.found.as_ref().is_some_and(|found| !found.is_nil()) {
             return Err(Clash::Baseless(op));
         }
-        if let Some((rev, teller)) = source.and_then(|source| self.told(source))
+        if let Some((rev, reporter)) = source.and_then(|source| self.told(source))
             && let Some(&other) = passed.untold.get(&access.key)
             && self.all[other.0].rev >= rev
         {
@@ -280,7 +284,7 @@ impl<'c> Floors<'c> {
                 rev,
                 reason: Reason::After(other),
             };
-            return Err(Clash::Back { floor, teller });
+            return Err(Clash::Back { floor, reporter });
         }
         if let Some(highest) = passed.highest {
             self.raise(op, self.all[highest.0].rev, Reason::After(highest))?;
@@ -294,17 +298,17 @@ impl<'c> Floors<'c> {
 
     /// Applies rule 3 backward along a chain of cas operations.
     fn raise_sources(&mut self, mut op: OpId) -> Result<(), Clash> {
-        while let Some((floor, rev, teller)) = self.other_change(op) {
+        while let Some((floor, rev, reporter)) = self.other_change(op) {
             let source = self.access(op).and_then(|access| access.source);
             let untold = source.filter(|&source| self.told(source).is_none());
-            op = untold.ok_or(Clash::Stale { floor, rev, teller })?;
+            op = untold.ok_or(Clash::Stale { floor, rev, reporter })?;
             if self.rev(self.of[op.0 as usize]) >= Some(rev) {
                 break;
             }
             self.put(Floor {
                 op,
                 rev,
-                reason: Reason::Outlasted(floor, teller),
+                reason: Reason::Outlasted(floor, reporter),
             });
         }
         Ok(())
@@ -317,11 +321,11 @@ impl<'c> Floors<'c> {
         let changes = self.changes.get(&access.key)?;
         let made = changes.partition_point(|&(rev, ..)| rev <= self.all[floor.0].rev);
         let own = usize::from(self.told(op).is_some());
-        let &(rev, value, teller) = changes[..made - own].last()?;
+        let &(rev, value, reporter) = changes[..made - own].last()?;
         // The floor may still be below the write that was found, and an older change cannot have overwritten
         // that.
         let found_at = access.source.and_then(|source| Some(self.told(source)?.0));
-        (value != access.found.as_ref()? && found_at < Some(rev)).then_some((floor, rev, teller))
+        (value != access.found.as_ref()? && found_at < Some(rev)).then_some((floor, rev, reporter))
     }
 
     fn raise(&mut self, op: OpId, rev: i64, reason: Reason) -> Result<(), Clash> {
@@ -337,7 +341,7 @@ impl<'c> Floors<'c> {
     }
 
     /// Enables rule 4. Returns whether it applies to any write.
-    fn heed_watches(&mut self) -> bool {
+    fn apply_watches(&mut self) -> bool {
         let span = |watch: &Watch| Span {
             from: watch.from,
             until: watch.until(),
@@ -374,30 +378,30 @@ impl<'c> Floors<'c> {
 /// Explanations.
 impl Floors<'_> {
     fn explain(&self, clash: Clash) -> (AnomalyKind, Finding) {
-        let (mut kind, last, rev, teller, but) = match clash {
+        let (mut kind, last, rev, reporter, but) = match clash {
             Clash::Baseless(op) => return (AnomalyKind::GarbageRead, self.baseless(op)),
             Clash::Late(floor) => {
-                let (rev, teller) = self.told(floor.op).expect("only a told revision can be reached");
+                let (rev, reporter) = self.told(floor.op).expect("only a told revision can be reached");
                 (
                     AnomalyKind::RevisionOrder,
                     floor,
                     rev,
-                    teller,
+                    reporter,
                     "it took effect at",
                 )
             }
-            Clash::Stale { floor, rev, teller } => {
+            Clash::Stale { floor, rev, reporter } => {
                 let but = "what it found had been replaced by";
-                (AnomalyKind::StaleRead, self.all[floor.0], rev, teller, but)
+                (AnomalyKind::StaleRead, self.all[floor.0], rev, reporter, but)
             }
-            Clash::Back { floor, teller } => {
+            Clash::Back { floor, reporter } => {
                 let but = "it found the older value from";
-                (AnomalyKind::StaleRead, floor, floor.rev, teller, but)
+                (AnomalyKind::StaleRead, floor, floor.rev, reporter, but)
             }
         };
         let access = self.access(last.op).expect("rules are applied to accesses");
         let chain = self.chain(last, rev);
-        let mut named = vec![teller];
+        let mut named = vec![reporter];
         for floor in &chain {
             named.extend(self.witnesses(floor.op));
             match floor.reason {
@@ -416,7 +420,7 @@ impl Floors<'_> {
         let sentence = format!(
             "{}; but {but} revision {rev}{}",
             steps.join("; "),
-            as_told(last.op, teller)
+            as_told(last.op, reporter)
         );
         named.sort_unstable();
         named.dedup();
@@ -438,11 +442,11 @@ impl Floors<'_> {
     /// An operation, and those that show that it took effect.
     fn witnesses(&self, op: OpId) -> Vec<OpId> {
         let next = |&op: &OpId| {
-            let teller = self
+            let reporter = self
                 .told(op)
-                .map(|(_, teller)| teller)
-                .filter(|&teller| teller != op);
-            teller.or(self.access(op)?.shown_by)
+                .map(|(_, reporter)| reporter)
+                .filter(|&reporter| reporter != op);
+            reporter.or(self.access(op)?.shown_by)
         };
         std::iter::successors(Some(op), next).collect()
     }
@@ -487,13 +491,13 @@ impl Floors<'_> {
             None => format!("T{} ({} {} of key {key})", op.0, operation.f(), operation.input()),
         };
         match reason {
-            Reason::Told(teller) => format!("{who} took effect at revision {rev}{}", as_told(op, teller)),
+            Reason::Told(reporter) => format!("{who} took effect at revision {rev}{}", as_told(op, reporter)),
             Reason::After(below) => format!("{who} began after T{} had completed", self.all[below.0].op.0),
             Reason::Found(below) => format!("{who} found what T{} wrote", self.all[below.0].op.0),
-            Reason::Outlasted(_, teller) => {
+            Reason::Outlasted(_, reporter) => {
                 format!(
                     "so {who} came after the change of that key at revision {rev}, which T{} reports",
-                    teller.0
+                    reporter.0
                 )
             }
             Reason::Unwatched(_, Span { from, until, by }) => format!(
@@ -505,9 +509,9 @@ impl Floors<'_> {
     }
 }
 
-fn as_told(op: OpId, teller: OpId) -> String {
-    match op == teller {
+fn as_told(op: OpId, reporter: OpId) -> String {
+    match op == reporter {
         true => String::new(),
-        false => format!(", as T{} reports", teller.0),
+        false => format!(", as T{} reports", reporter.0),
     }
 }

@@ -192,13 +192,13 @@ impl Part {
             };
             part.steps.insert(operation.id(), step);
         }
-        part.heed_watches(case, counts, pace)?;
+        part.apply_watches(case, counts, pace)?;
         part.arrange(case);
         Some(part)
     }
 
     /// Records the revisions that watches reported, and the gaps between them that can hold no other write.
-    fn heed_watches(
+    fn apply_watches(
         &mut self,
         case: &Case<'_>,
         counts: impl Fn(&OpId) -> bool,
