@@ -19,19 +19,19 @@ use crate::secure::stream::Stream;
 
 /// How long one node may take to answer.
 const ANSWER: Duration = Duration::from_secs(10);
-/// How long it may take to change the members: a new node copies all data first.
+/// Timeout for a membership change, which is long because a new node first copies all data.
 const CHANGE: Duration = Duration::from_secs(65);
-/// How long all nodes together are tried.
+/// The total time for retries across all nodes.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// Pause after all of them failed.
+/// The pause after every node has failed once.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// A client of one cluster.
 pub struct Client {
     nodes: Vec<String>,
-    /// What they say they are called.
+    /// The name that each node has reported.
     names: Vec<Option<String>>,
-    /// The node that is asked first: the one that leads, as far as is known.
+    /// The index of the node to try first, normally the leader.
     favourite: usize,
     name: String,
     number: u64,
@@ -40,23 +40,25 @@ pub struct Client {
     answer: Duration,
 }
 
-/// An answer.
+/// A node's response.
 #[derive(Debug, Clone)]
 pub struct Answer {
     /// Its status.
     pub status: StatusCode,
     /// Its body, if it is JSON; else null.
     pub body: Value,
-    /// The node that gave it.
+    /// The node that sent the response.
     pub served_by: Option<String>,
-    /// The node that leads, as far as that one knows.
+    /// The leader, as far as that node knows.
     pub leader: Option<String>,
 }
 
 impl Answer {
-    /// The same, if an earlier try of the request was `doubtful`: a node that refuses this one knows nothing of that.
+    /// Changes `not_applied` to `unknown` if an earlier attempt may have been applied (`doubtful`). The node
+    /// that refused this attempt cannot know about that one.
     fn after(mut self, doubtful: bool, name: &str) -> Answer {
-        // Another node may not know this token, and a member that was removed by the earlier try is none any more.
+        // These refusals say nothing about the earlier attempt: another node may have accepted the token, or
+        // that attempt may already have removed the member.
         let says_nothing = self.status.is_server_error()
             || matches!(self.status.as_u16(), 401 | 403)
             || self.body["error"] == "refused";
@@ -83,19 +85,18 @@ impl NodesArgs {
 }
 
 impl Client {
-    /// A client that tries these nodes (`http://host:port`) and shows nothing.
+    /// Creates a client for these nodes (`http://host:port`), without credentials.
     ///
     /// # Panics
-    /// When there are none.
+    /// If `nodes` is empty.
     pub fn new(nodes: Vec<String>) -> Client {
         Client::with(nodes, Access::default())
     }
 
-    /// A client that tries these nodes (`http://host:port`, `https://host:port`) and
-    /// shows what it was given.
+    /// Creates a client for these nodes (`http://host:port` or `https://host:port`), with credentials.
     ///
     /// # Panics
-    /// When there are none.
+    /// If `nodes` is empty.
     pub fn with(nodes: Vec<String>, access: Access) -> Client {
         assert!(!nodes.is_empty(), "a client needs a node to ask");
         let name = format!("cli-{:016x}", rng::random_u64());
@@ -110,7 +111,7 @@ impl Client {
         }
     }
 
-    /// The same client with the patience that changes of the members need.
+    /// Raises the timeout to what membership changes need.
     #[must_use]
     pub fn patient(self) -> Client {
         Client {
@@ -124,13 +125,13 @@ impl Client {
         Client::with(self.nodes.clone(), self.access.clone())
     }
 
-    /// Where it asks.
+    /// The nodes' URLs.
     pub fn nodes(&self) -> &[String] {
         &self.nodes
     }
 
-    /// Asks until a node answers for good. Sending again is safe: a write bears one
-    /// name for all tries.
+    /// Retries a request until a node gives a final response. Retries are safe, because all attempts carry
+    /// the same idempotency key.
     ///
     /// # Errors
     /// When no node answered within 15 s; a write may then have been applied.
@@ -138,7 +139,7 @@ impl Client {
         self.number += 1;
         let name = format!("{}:{}", self.name, self.number);
         let deadline = clock::now() + PATIENCE;
-        // Whether a try may have been carried out of which nobody has told the outcome.
+        // Whether an earlier attempt may have been applied.
         let mut doubtful = false;
         loop {
             let mut last = None;
@@ -172,8 +173,8 @@ impl Client {
         }
     }
 
-    /// Asks the leader first from now on, which spares the hop; while nobody has said yet
-    /// that he is the leader, those who have not said who they are. Any of them serves.
+    /// Prefers the leader for later requests, which saves a hop. If the leader's URL is not known yet, tries
+    /// a node whose name is still unknown; any node can serve the request.
     fn follow(&mut self, asked: usize, answer: &Answer) {
         self.names[asked].clone_from(&answer.served_by);
         let known = |name: &Option<String>| self.names.iter().position(|each| each == name);
@@ -183,10 +184,10 @@ impl Client {
         };
     }
 
-    /// Begins a long answer of the first node that gives one.
+    /// Starts a streaming download from the first node that accepts the request.
     ///
     /// # Errors
-    /// What the last node said when none did.
+    /// The last node's error, if all of them fail.
     pub async fn download(&mut self, target: &str) -> io::Result<Download> {
         let mut last = None;
         for step in 0..self.nodes.len() {
@@ -262,7 +263,7 @@ async fn begin_download(access: &Access, node: &str, target: &str) -> io::Result
     Err(io::Error::other(describe_error(head.status, body).await?))
 }
 
-/// An answer that is read piece by piece.
+/// A response whose body is read in chunks.
 pub struct Download {
     head: hyper::http::response::Parts,
     body: Incoming,
@@ -274,7 +275,7 @@ impl Download {
         Some(self.head.headers.get(name)?.to_str().ok()?.to_owned())
     }
 
-    /// The next piece; none after the last.
+    /// The next chunk, or `None` at the end.
     ///
     /// # Errors
     /// When the connection breaks, or stays silent for ten seconds.
@@ -296,14 +297,13 @@ impl Download {
     }
 }
 
-/// Whether no other moment will do better: a certificate that is not believed, an
-/// address that is none.
+/// Whether an error is permanent, such as an untrusted certificate or an invalid address.
 fn is_lasting(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, InvalidInput};
     matches!(error.kind(), InvalidData | InvalidInput)
 }
 
-/// Whether nobody was there to take the request.
+/// Whether the connection failed before the request could be sent.
 fn is_unsent(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionRefused, HostUnreachable, NetworkUnreachable};
     matches!(
@@ -312,7 +312,7 @@ fn is_unsent(error: &io::Error) -> bool {
     )
 }
 
-/// Whether another node, or another moment, may do better.
+/// Whether a status is transient, so that a retry may succeed.
 fn is_passing(status: StatusCode) -> bool {
     matches!(
         status,
@@ -354,9 +354,9 @@ fn authorized(access: &Access, target: &str) -> Builder {
 /// Why a watch ended at one node.
 #[derive(Debug)]
 enum Ended {
-    /// No other node would do better.
+    /// An error that retrying cannot fix.
     Fatal(anyhow::Error),
-    /// Another node, or a later attempt, may do better.
+    /// Another node, or a later attempt, may succeed.
     Unavailable(String),
     /// The node no longer has the changes. Another may: a restart or a snapshot empties only one node's change log.
     Compacted(String),
@@ -396,8 +396,8 @@ impl Client {
     /// resumes at another: each event is delivered once, and none is left out.
     ///
     /// # Errors
-    /// It only ends with an error: that of `tell`, a node's refusal, that no node has the changes any more, or that no
-    /// node has served the watch for 15 s.
+    /// Returns only on error: `tell` failed, a node refused the watch, all nodes have compacted the changes,
+    /// or no node has served the watch for 15 s.
     pub async fn watch(
         &mut self,
         target: &str,
@@ -466,11 +466,11 @@ impl Client {
     }
 }
 
-/// Events as they arrive: in pieces that end anywhere, in the middle of a letter too.
+/// Reassembles events from chunks, which may end anywhere, even inside a UTF-8 character.
 #[derive(Default)]
 struct Events {
     bytes: Vec<u8>,
-    /// Up to here there is no end of an event.
+    /// The number of bytes already searched for the end of an event.
     looked: usize,
 }
 

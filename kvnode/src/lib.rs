@@ -56,7 +56,7 @@ pub mod cli;
 mod compat;
 pub use compat::*;
 
-/// The version of this build; it says so when bugs are planted in it.
+/// The version of this build, with a suffix if it contains planted bugs.
 pub const VERSION: &str = if cfg!(feature = "planted-bugs") {
     concat!(env!("CARGO_PKG_VERSION"), "+planted-bugs")
 } else {

@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-// Requests and log entries are many small allocations that move between threads; with
-// this one a set costs a tenth less than with the system's.
+// Requests and log entries are many small allocations that move between threads. mimalloc makes a set about
+// 10% cheaper than the system allocator does.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -28,36 +28,36 @@ use crate::secure::pem::SecureError;
 use crate::shard;
 use crate::state::State;
 
-/// How often the log is looked at for a snapshot that is due.
+/// How often to check whether a snapshot is due.
 const SNAPSHOT_CHECK: Duration = Duration::from_millis(100);
-/// Bytes of log, snapshotted or not, beyond which what is in a snapshot goes.
+/// The log size in bytes above which entries covered by a snapshot are purged.
 const MAX_LOG_BYTES: u64 = 48 << 20;
-/// Bytes of it that then stay.
+/// The bytes of log that such a purge keeps.
 const KEPT_LOG_BYTES: u64 = 8 << 20;
-/// How long a leader that is told to stop tries to hand over.
+/// How long a stopping leader tries to transfer leadership.
 const HAND_OVER: Duration = Duration::from_secs(2);
-/// How long a disk may take nothing of what waits for it before another node should lead. Disks of clouds stand still for
-/// a second or two now and then.
+/// How long the leader's disk may make no progress before leadership is transferred. Cloud disks occasionally
+/// stall for a second or two.
 const HANGING: Duration = Duration::from_secs(5);
-/// How long whoever is being answered may take to be, when the node stops.
+/// How long a stopping node waits for requests in flight.
 const FINISH: Duration = Duration::from_secs(2);
-/// Open files beside clients' connections: the log, snapshots, other nodes.
+/// The file descriptors needed besides client connections: the log, snapshots and peers.
 const SPARE_FILES: u64 = 1536;
-/// How often the room on the disk is looked at.
+/// How often free disk space is checked.
 const DISK_CHECK: Duration = Duration::from_millis(500);
-/// Bytes that writes leave free beside the next snapshot, for what must go on: votes, the log
-/// of other nodes' writes. A tenth of a disk on which that would be more.
+/// The bytes that client writes must leave free beyond the next snapshot, for votes and replicated entries.
+/// It is capped at a tenth of the disk.
 const RESERVE: u64 = 32 << 20;
-/// Bytes of log for which a snapshot is worth its while when there is little room.
+/// The minimum log growth in bytes that justifies a snapshot when space is low.
 const MIN_GAIN: u64 = 1 << 20;
 
-/// Why a node ended.
+/// Why a node exited.
 #[derive(Debug, thiserror::Error)]
 pub enum End {
-    /// Something it was given cannot be used: an address, a directory, a membership.
+    /// An address, directory or membership that it was given is unusable.
     #[error("{0:#}")]
     Input(anyhow::Error),
-    /// It broke: its disk failed, or consensus stopped.
+    /// Its disk failed, or Raft stopped.
     #[error("{0:#}")]
     Broken(anyhow::Error),
 }
@@ -65,21 +65,21 @@ pub enum End {
 /// A node that runs until it is told to stop.
 pub type Running = Pin<Box<dyn Future<Output = Result<(), End>> + Send>>;
 
-/// What is called once a node listens.
+/// A callback that runs once a node is listening.
 pub type Ready = Box<dyn FnOnce(&Node) + Send>;
 
-/// [`run`] on this machine's disk and with nothing at the seams. All of a node is
-/// compiled here, once, and not again with each program that starts one.
+/// [`run`] with the real disk and the default hooks. It is not generic, so the node is compiled once, here,
+/// rather than in each program that starts one.
 pub fn run_here(config: Config, ready: Ready) -> Running {
     let wrap = std::convert::identity::<Arc<Node>>;
     Box::pin(run(config, Arc::new(fs::RealDisk), Seams::default(), wrap, ready))
 }
 
-/// Opens the data directory, serves until told to stop, and says why it ended.
-/// `wrap` puts the service behind the seam; `ready` is called once it listens.
+/// Opens the data directory and serves until told to stop. `wrap` builds the [`Service`] around the node, and
+/// `ready` is called once the node is listening.
 ///
 /// # Errors
-/// [`End`] when the node ended by anything but a signal.
+/// [`End`] if the node exits for any reason other than a signal.
 pub async fn run<S: Service>(
     config: Config,
     disk: Arc<dyn fs::Disk>,
@@ -123,7 +123,7 @@ pub async fn run<S: Service>(
     tokio::select! {
         signal = terminated() => {
             info!(signal, "stopping");
-            // Handing over first spares the others the wait for our silence.
+            // Transferring leadership first saves the others an election timeout.
             if node.is_leader() {
                 let handed = clock::timeout(HAND_OVER, membership::carry_out(&node, Admin::Transfer { to: None }));
                 match handed.await {
@@ -141,8 +141,8 @@ pub async fn run<S: Service>(
     }
 }
 
-/// The data directory, once the disk has room for what a start writes. A node that runs
-/// waits for room, so one that is restarted meanwhile must not end for lack of it.
+/// Opens the data directory, waiting while the disk is full. A running node waits for space, so a restarted
+/// one must not exit for lack of it.
 async fn opened(
     config: &Config,
     disk: Arc<dyn fs::Disk>,
@@ -162,8 +162,8 @@ async fn opened(
     }
 }
 
-/// Answers what is under way and takes no more. Other nodes may send here until they
-/// have heard of the new leader, so it is quiet only when nothing came for a while.
+/// Finishes the requests in flight and accepts no new ones. Other nodes may keep forwarding requests until
+/// they learn of the new leader, so this also waits for a quiet period.
 async fn end_work(node: &Arc<Node>) {
     node.work().end();
     let heard_by_all = Duration::from_millis(2 * node.config().election_max_ms);
@@ -198,7 +198,7 @@ pub fn backups(config: &Config) -> Result<Option<(Schedule, Store)>, StoreError>
     Ok(Some((schedule.clone(), store)))
 }
 
-/// Asks for as many open files as connections may need: systems start with a few.
+/// Raises the open-file limit to cover all connections, since the default is usually low.
 fn raise_limit(connections: usize) {
     use nix::sys::resource::{Resource, getrlimit, setrlimit};
     let wanted = connections as u64 + SPARE_FILES;
@@ -217,7 +217,7 @@ fn raise_limit(connections: usize) {
     }
 }
 
-/// Something for each SIGHUP. Listening also keeps it from ending the node.
+/// A channel that receives a message on SIGHUP. The handler also keeps the signal from killing the node.
 fn hangups() -> mpsc::Receiver<()> {
     use tokio::signal::unix::{SignalKind, signal};
     let (sender, hangups) = mpsc::channel(1);
@@ -226,14 +226,14 @@ fn hangups() -> mpsc::Receiver<()> {
             return std::future::pending().await;
         };
         while signals.recv().await.is_some() {
-            // One that waits stands for those after it.
+            // Signals are coalesced while one is pending.
             let _ = sender.try_send(());
         }
     });
     hangups
 }
 
-/// Ends only if the node must not take part in its cluster.
+/// Completes only if the node must not take part in its cluster.
 async fn wiped(
     bootstrapping: tokio::task::JoinHandle<Result<(), crate::node::bootstrap::BootstrapError>>,
 ) -> anyhow::Error {
@@ -244,7 +244,7 @@ async fn wiped(
     }
 }
 
-/// Ends when openraft has stopped: after a failed write nothing may be believed.
+/// Completes when openraft has stopped, as after a failed write, when the storage can no longer be trusted.
 async fn consensus_stopped(node: Arc<Node>) -> anyhow::Error {
     let mut metrics = node.raft().metrics();
     loop {
@@ -257,7 +257,7 @@ async fn consensus_stopped(node: Arc<Node>) -> anyhow::Error {
     }
 }
 
-/// Notes when the disk gets full, before the log meets its end.
+/// Monitors free disk space, so that writes are refused before the log runs out of it.
 async fn watch_the_disk(node: Arc<Node>) {
     loop {
         let (path, snapshots) = (node.config().data_dir.clone(), node.machine().snapshots().clone());
@@ -274,7 +274,7 @@ async fn watch_the_disk(node: Arc<Node>) {
         if (room, before) != (Room::Plenty, Room::Plenty)
             && let Some(leader) = node.leader().filter(|leader| leader != node.id())
         {
-            // It is told again soon, so an answer is not needed.
+            // The report is repeated soon, so the reply does not matter.
             let report = Request::Room(node.log().room_to_report(room));
             let _ = clock::timeout(DISK_CHECK, node.ask(&leader, report)).await;
         }
@@ -292,8 +292,8 @@ async fn watch_the_disk(node: Arc<Node>) {
     }
 }
 
-/// Has another node lead when this one's disk takes nothing any more. Nobody else would see to that: heartbeats go on, and
-/// two others commit without this disk, until what waits for it is too much and every write is refused.
+/// Transfers leadership when this node's disk hangs. No election would happen otherwise: heartbeats continue
+/// and the followers commit without this disk, until its backlog grows so large that every write is refused.
 async fn leave_a_hanging_disk(node: Arc<Node>) {
     let mut taken = (0, clock::now());
     loop {
@@ -315,10 +315,10 @@ async fn leave_a_hanging_disk(node: Arc<Node>) {
     }
 }
 
-/// What a disk has room for, and how much may be written before that is less. The next snapshot
-/// stands beside the last until it is whole, and without it no log can go: a disk that was filled
-/// further would stay full. `unfinished` bytes of it are there already; what is written may make
-/// it longer by as much.
+/// The disk's space level, and the bytes that may be written before it drops. Space is kept for the next
+/// snapshot, which coexists with the previous one until it is complete: without it the log cannot be purged,
+/// and the disk would stay full. `unfinished` bytes of it are already written. The allowance is halved,
+/// because each write may also enlarge that snapshot.
 fn room(space: fs::Space, unfinished: u64, next: u64) -> (Room, u64) {
     let reserve = RESERVE.min(space.all / 10);
     let spare = (space.free + unfinished).saturating_sub(reserve + next);
@@ -330,16 +330,15 @@ fn room(space: fs::Space, unfinished: u64, next: u64) -> (Room, u64) {
     (room, spare / 2)
 }
 
-/// Writes a snapshot whenever enough was written since the last, and lets go of log
-/// that outweighs its use to followers a little behind. Where there is little room, both
-/// happen as soon as they make some.
+/// Triggers a snapshot whenever enough has been written since the last, and purges the log once it is too
+/// large to keep for lagging followers. When space is low, both happen as soon as they would free some.
 async fn take_snapshots(node: Arc<Node>) {
     let config = node.config();
     let (mut entries_seen, mut bytes_seen) = (node.machine().look(State::applied), 0);
     let mut live_seen = 0;
     let mut asked_to_go = None;
-    // All nodes write the same log. What is due by its bytes comes a little later on some than on others, for a snapshot
-    // makes the disk slow, and a quorum should not be slow at once.
+    // All nodes write the same log, so stagger their size thresholds. A snapshot slows the disk, and a whole
+    // quorum should not be slow at once.
     let turn = u64::from(crc32fast::hash(node.id().as_str().as_bytes()) % 16);
     loop {
         clock::sleep(SNAPSHOT_CHECK).await;
@@ -355,15 +354,15 @@ async fn take_snapshots(node: Arc<Node>) {
         if is_due {
             (entries_seen, bytes_seen, live_seen) = (applied, node.log().written(), live);
         }
-        // The last was not begun if another was being written when it was asked for. What was applied since is no reason
-        // for one more.
+        // A trigger is ignored while another snapshot is being written, so repeat it. Entries applied since
+        // then do not justify another.
         let is_missing = little && snapshot.unwrap_or(0) < entries_seen;
         if (is_due || is_missing)
             && let Err(error) = node.raft().trigger().snapshot().await
         {
             warn!(%error, "cannot write a snapshot");
         }
-        // openraft keeps a number of entries, which may be large.
+        // openraft retains a fixed number of entries, but they may be large.
         let most = match little {
             true => KEPT_LOG_BYTES,
             false => MAX_LOG_BYTES.max(config.snapshot_bytes),
@@ -373,7 +372,7 @@ async fn take_snapshots(node: Arc<Node>) {
             node.log().give_up_sending(0);
             continue;
         }
-        // It keeps, however, all that a follower has not taken yet, be he as slow as he may.
+        // openraft also retains every entry that a follower still lacks, however slow that follower is.
         if let Some(asked) = asked_to_go
             && node.log().purged().is_none_or(|purged| purged.index < asked)
             && (little || node.log().bytes() > 2 * most.max(enough))
@@ -389,8 +388,7 @@ async fn take_snapshots(node: Arc<Node>) {
     }
 }
 
-/// Waits for SIGINT or SIGTERM, which then no longer end the process by themselves; tells
-/// which.
+/// Waits for SIGINT or SIGTERM and returns its name. Once this is called, they no longer kill the process.
 pub async fn terminated() -> &'static str {
     use tokio::signal::unix::{SignalKind, signal};
     let listen = |kind| signal(kind).context("cannot listen for signals");

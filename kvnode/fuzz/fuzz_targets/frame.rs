@@ -1,5 +1,4 @@
-//! Peers' frames: whatever arrives is read, or refused with an error, and takes no more
-//! memory than it has bytes.
+//! Fuzzes peer frames: any input is decoded or rejected with an error, using no more memory than its length.
 #![no_main]
 
 use kvnode::peer::frame;
@@ -7,7 +6,7 @@ use kvnode::peer::message::{Hello, Reply, Request, Welcome};
 use libfuzzer_sys::fuzz_target;
 use serde::de::DeserializeOwned;
 
-/// Reads frames until the end or the first that does not read.
+/// Reads frames until the input ends or a frame fails to decode.
 fn read_all<T: DeserializeOwned>(runtime: &tokio::runtime::Runtime, mut bytes: &[u8], limit: usize) {
     runtime.block_on(async {
         while let Ok(Some(_)) = frame::read_within::<T>(&mut bytes, limit).await {}
@@ -20,7 +19,7 @@ fuzz_target!(|bytes: &[u8]| {
     read_all::<Welcome>(&runtime, bytes, frame::MAX_GREETING_BYTES);
     read_all::<(u64, Request)>(&runtime, bytes, frame::MAX_FRAME_BYTES);
     read_all::<(u64, Reply)>(&runtime, bytes, frame::MAX_FRAME_BYTES);
-    // The same with the checksum put right, or the decoder would hardly ever be reached.
+    // Repeat with a correct checksum; otherwise the decoder would rarely be reached.
     let body = &bytes[..bytes.len().min(frame::MAX_FRAME_BYTES)];
     let framed = frame::around(body);
     read_all::<Hello>(&runtime, &framed, frame::MAX_GREETING_BYTES);

@@ -1,5 +1,4 @@
-//! A snapshot on its way to or from a backup: it passes or does not, whatever the pieces
-//! in which it comes.
+//! Fuzzes the streaming snapshot check: its result must not depend on how the input is split into chunks.
 #![no_main]
 
 use kvnode::raft::snapshot::{About, Check};
@@ -24,7 +23,7 @@ fn agree(bytes: &[u8]) {
 
 fuzz_target!(|bytes: &[u8]| {
     agree(bytes);
-    // The same as a header with the right checksum, and the end behind it.
+    // Repeat with the input as a correctly checksummed header, followed by the end marker.
     let (length, sum) = ((bytes.len() as u32).to_le_bytes(), crc32fast::hash(bytes).to_le_bytes());
     agree(&[MAGIC, &length, &sum, bytes, &[0; 8]].concat());
 });

@@ -1,4 +1,4 @@
-//! A file of the log: whatever is on the disk is read, or refused with file and offset.
+//! Fuzzes WAL recovery: any segment is either read or rejected with its file name and offset.
 #![no_main]
 
 use std::io;
@@ -10,7 +10,7 @@ use libfuzzer_sys::fuzz_target;
 
 const MAGIC: &[u8] = b"KVWAL1\n\0";
 
-/// A disk of one file that cannot be changed.
+/// A read-only disk with a single file.
 #[derive(Clone)]
 struct OneFile(Vec<u8>);
 
@@ -70,8 +70,7 @@ fn look(bytes: Vec<u8>) {
 
 fuzz_target!(|bytes: &[u8]| {
     look(bytes.to_vec());
-    // The same as the records of one whole batch, or the decoder would hardly ever be
-    // reached.
+    // Repeat with the input as the records of a valid batch; otherwise the decoder would rarely be reached.
     let records = &bytes[..bytes.len().min(MAX_BATCH_BYTES - 8)];
     let body = [&1_u64.to_le_bytes()[..], records].concat();
     let length = (records.len() as u32).to_le_bytes();

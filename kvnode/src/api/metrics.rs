@@ -10,7 +10,7 @@ use crate::node::Node;
 use crate::node::membership;
 use crate::node::request_stats::ROUTES;
 
-/// The node's metrics in Prometheus' text form.
+/// The node's metrics in the Prometheus text format.
 pub fn text(node: &Arc<Node>) -> String {
     let mut text = String::new();
     let out = &mut text;

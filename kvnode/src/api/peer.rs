@@ -30,21 +30,21 @@ use crate::rpc::network::{APPEND, HEARTBEAT};
 use crate::secure::stream::Stream;
 use crate::shard;
 
-/// How long a connection may take to introduce itself.
+/// Timeout for a new connection's handshake.
 const HELLO: Duration = Duration::from_secs(2);
 /// Replies that may wait for the writer of one connection.
 const QUEUE: usize = 4096;
-/// Most connections of peers: each has a handful.
+/// Maximum number of peer connections. Each peer opens only a few.
 const MAX_CONNECTIONS: usize = 1024;
-/// Most connections that have not introduced themselves yet. When another comes the oldest ends: a peer needs a moment
-/// for it, and those that say nothing must not keep peers out.
+/// Maximum number of connections that have not completed the handshake. Beyond it the oldest is closed: real
+/// peers finish quickly, and silent connections must not lock them out.
 const MAX_STRANGERS: usize = 256;
 /// Bytes written at once.
 const WRITE_BYTES: usize = 256 << 10;
 
-/// How long a refusal is not logged again. A refused peer retries many times a second.
+/// How long repeats of a refusal are left out of the log. A refused peer retries many times a second.
 const LOG_AGAIN: Duration = Duration::from_secs(60);
-/// Most refusals logged in that time.
+/// Maximum number of refusals logged within `LOG_AGAIN`.
 const MAX_LOGGED: usize = 32;
 
 /// The refusals that were logged recently.
@@ -72,7 +72,7 @@ pub async fn serve<S: Service>(service: Arc<S>, listener: net::TcpListener) {
             Ok((stream, from)) => {
                 let (service, room, logged) = (service.clone(), room.clone(), logged.clone());
                 let (stranger, known) = oneshot::channel();
-                // Those that are known by now, or gone, have dropped their end.
+                // Connections that have completed the handshake or closed have dropped their sender.
                 strangers.retain_mut(|known| matches!(known.try_recv(), Err(TryRecvError::Empty)));
                 if strangers.len() >= MAX_STRANGERS {
                     strangers.pop_front();
@@ -92,7 +92,8 @@ pub async fn serve<S: Service>(service: Arc<S>, listener: net::TcpListener) {
     }
 }
 
-/// Serves a connection, which is a stranger's until it has introduced itself, and then takes a place in `room`.
+/// Serves a connection. It counts as a stranger until its handshake completes, and then takes a permit from
+/// `room`.
 async fn connection<S: Service>(
     service: Arc<S>,
     stream: net::TcpStream,
@@ -156,7 +157,7 @@ async fn connection<S: Service>(
     let ended = async {
         let mut last = 0;
         while let Some((number, request)) = frame::read::<(u64, Request)>(&mut reader).await? {
-            // A frame that comes again must not be carried out again.
+            // A replayed frame must not be executed twice.
             if number <= last {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
@@ -176,7 +177,7 @@ async fn connection<S: Service>(
 
 fn welcome(node: &Node, hello: &Hello, logged: &Logged) -> Welcome {
     let refuse = |why: String| Welcome::Refused(why);
-    // It becomes part of a file's name, so it must be one that a node can have.
+    // The name becomes part of a file name, so it must be a valid node id.
     if hello.from.as_str().parse::<NodeId>().is_err() {
         return refuse("the caller's node name is invalid".to_owned());
     }
@@ -223,8 +224,8 @@ async fn write_replies(
 ) -> io::Result<()> {
     let (mut bytes, mut answered) = (Vec::new(), Vec::new());
     while let Some(first) = pending.recv().await {
-        // Commands are applied in groups, and the task that answers the first wakes this one ahead of those that answer
-        // the others. Raft's own calls come one at a time, and have nobody to go with.
+        // Commands are applied in batches, and the first reply wakes this task before the others are ready,
+        // so yield to collect them. Raft RPCs arrive one at a time and gain nothing from waiting.
         if matches!(first, (_, Reply::Propose(_), _)) {
             tokio::task::yield_now().await;
         }
@@ -244,7 +245,7 @@ async fn write_replies(
     Ok(())
 }
 
-/// A reply to the request with this number; the work for a client ends when it is
+/// A request number, its reply, and for a client's request the in-flight guard to drop once the reply is
 /// written.
 type Answered = (u64, Reply, Option<Working>);
 
@@ -253,8 +254,8 @@ struct Session<S> {
     service: Arc<S>,
     from: NodeId,
     replies: mpsc::Sender<Answered>,
-    /// When the last of raft's calls was answered, or the connection welcomed. They follow each other, so the next was not
-    /// sent before that, however long it lay here unread.
+    /// When the last Raft RPC was answered, or the handshake completed. These RPCs are sequential, so the
+    /// next one was sent after this time, however long it then waited unread.
     asked_after: clock::Instant,
     incoming: Option<Incoming>,
 }
@@ -265,15 +266,14 @@ struct Incoming {
     meta: SnapshotMeta,
     path: PathBuf,
     file: Arc<fs::File>,
-    /// Bytes that came since the last sync.
+    /// Bytes received since the last sync.
     unsynced: u64,
-    /// What has come of it so far; a damaged one must not be installed, which would be the end of this node.
+    /// Verifies the bytes received so far. Installing a damaged snapshot would be fatal to this node.
     check: Check,
 }
 
 impl<S: Service> Session<S> {
-    /// Raft's own calls are answered in order; clients' requests each in a task of
-    /// their own, since they wait for a quorum.
+    /// Handles Raft RPCs in order. Each client request gets its own task, since it waits for a quorum.
     async fn answer(&mut self, number: u64, request: Request) {
         let (service, replies) = (self.service.clone(), self.replies.clone());
         match request {
@@ -326,14 +326,15 @@ impl<S: Service> Session<S> {
                 let at = self.asked_after;
                 let committed = request.leader_commit.map_or(0, |id| id.index);
                 self.service.node().note_call();
-                // It is answered when the disk has written it, and what came before it. A disk that is full for hours
-                // must not leave its connections here.
+                // The reply waits until this and all earlier entries are on disk. The timeout keeps
+                // connections from piling up while the disk is full.
                 let patience = match request.entries.is_empty() {
                     true => HEARTBEAT,
                     false => APPEND,
                 };
-                // What openraft has taken stays with it until the disk has, whoever gives up waiting. So the call keeps its
-                // place, and the leader, who asks again and again, finds none.
+                // openraft holds a request until it is on disk, even if the caller times out. The task
+                // therefore keeps its permit, so that the leader's retries are rejected instead of
+                // accumulating.
                 let late = || "the follower's disk is too slow".to_owned();
                 let calls = self.service.node().calls(request.entries.is_empty());
                 let place = calls.try_acquire_owned().map_err(|_| late())?;
@@ -469,7 +470,7 @@ mod tests {
     use super::*;
     use crate::rpc::message::Refusal;
 
-    /// Keeps each write apart.
+    /// Records each write separately.
     struct Packets(Vec<Vec<u8>>);
 
     impl AsyncWrite for Packets {
@@ -491,7 +492,8 @@ mod tests {
         }
     }
 
-    /// On a runtime like the node's: that of one thread takes tasks in turn, and would pass anyhow.
+    /// Uses a runtime like the node's. A current-thread runtime runs tasks in FIFO order and would pass
+    /// anyway.
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn replies_to_a_group_of_commands_go_together() {
         let writing = tokio::spawn(async {

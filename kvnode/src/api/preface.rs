@@ -13,7 +13,7 @@ use crate::env::clock;
 /// The start of HTTP/2's connection preface (RFC 9113, section 3.4). The method PRI is reserved for it.
 const PREFACE: &[u8; 4] = b"PRI ";
 
-/// A stream that returns the bytes that were looked at before the rest.
+/// A stream that replays the sniffed bytes before the rest.
 pub(super) struct Sniffed<S> {
     stream: S,
     first: [u8; PREFACE.len()],

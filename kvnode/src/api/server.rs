@@ -12,7 +12,7 @@ use crate::env::{clock, net};
 use crate::node::service::Service;
 use crate::secure::stream::Stream;
 
-/// Refusals under way at once; beyond that, connections are closed without a word.
+/// Maximum number of rejections in progress. Beyond it, connections are closed without a response.
 const MAX_REFUSALS: usize = 64;
 
 /// Accepts connections until the node ends.
@@ -64,7 +64,7 @@ async fn connection<S: Service>(service: Arc<S>, grpc: Arc<grpc::routes::Router<
     let (idle, patience) = (node.config().idle, node.config().patience);
     let stream = match node.keyring().http() {
         None => Stream::Plain(stream),
-        // Boxed, since the connection's task would keep room for it for ever.
+        // Boxed, so that the handshake does not enlarge the connection's task for its whole life.
         Some(tls) => match Box::pin(clock::timeout(patience, tls.accept(stream))).await {
             Ok(Ok(stream)) => Stream::Accepted(Box::new(stream)),
             Ok(Err(error)) => return debug!(%error, "a client's TLS handshake failed"),

@@ -73,7 +73,7 @@ pub struct ScheduleArgs {
 }
 
 impl ScheduleArgs {
-    /// What these flags, or the layers below them, ask for; none without a place.
+    /// The schedule from these flags and the other configuration sources; `None` if no destination is set.
     pub fn schedule(self, settings: &mut Settings<'_>) -> Option<Schedule> {
         let url = settings.take("backup_to", self.backup_to, None);
         let hourly = Seconds(Duration::from_secs(3600));
@@ -185,10 +185,10 @@ pub struct RestoreArgs {
     store: StoreArgs,
 }
 
-/// Carries out `kvnode backup`.
+/// Runs `kvnode backup`.
 ///
 /// # Errors
-/// For people: what failed, where, and what would mend it.
+/// A human-readable error that says what failed, where, and how to fix it.
 pub async fn backup(args: BackupArgs) -> anyhow::Result<bool> {
     match args.other {
         Some(BackupCommand::List { url, store }) => list(&Store::open(&store.options(url))?).await,
@@ -222,9 +222,9 @@ pub async fn backup(args: BackupArgs) -> anyhow::Result<bool> {
     }
 }
 
-/// Stores what is left in the directory of a stopped node.
+/// Backs up the data directory of a stopped node.
 async fn salvage(directory: PathBuf, store: Store) -> anyhow::Result<bool> {
-    // Off the worker, which the upload needs.
+    // Runs off the worker thread, which the upload needs.
     let made = aside(move || {
         let found = salvage::read(&directory)?;
         let held = &found.replica;
@@ -262,10 +262,10 @@ async fn list(store: &Store) -> anyhow::Result<bool> {
     Ok(listing.damaged.is_empty())
 }
 
-/// Carries out `kvnode restore`.
+/// Runs `kvnode restore`.
 ///
 /// # Errors
-/// For people: what failed, where, and what would mend it.
+/// A human-readable error that says what failed, where, and how to fix it.
 pub async fn restore(args: RestoreArgs) -> anyhow::Result<bool> {
     let (node, cluster, data_dir) = args.place.all().map_err(input)?;
     let peer = cluster.members().get(&node).cloned();
@@ -388,7 +388,7 @@ impl Source {
     }
 }
 
-/// An address and the name of a backup at its end, if there is one.
+/// Splits a URL into the location and, if it ends with one, a backup's name.
 fn split(url: &str) -> (&str, Option<&str>) {
     let url = url.trim_end_matches('/');
     let is_name = |name: &str| {
@@ -421,7 +421,7 @@ fn about(manifest: &Manifest) -> String {
     )
 }
 
-/// What is left to do: the directory is that of a cluster of one, and grows by commands.
+/// The commands that grow the restored single-node cluster to its full membership.
 fn next_steps(node: &NodeId, data_dir: &Path, cluster: &ClusterSpec, name: &str) -> Vec<String> {
     let spec = spec(cluster);
     let mut steps = vec![format!(
@@ -462,7 +462,7 @@ fn spec(cluster: &ClusterSpec) -> String {
     members.collect::<Vec<_>>().join(",")
 }
 
-/// Tells a person on a terminal how far it is; a pipe is told nothing.
+/// Shows progress on standard error, if that is a terminal.
 struct Progress {
     what: &'static str,
     shown_mb: Option<u64>,

@@ -19,11 +19,11 @@ use super::{Manifest, SHARDED_FORMAT, fresh_id, restore, utc};
 use crate::env::clock;
 use crate::state::shard::Layout;
 
-/// How long to look for a moment between two handovers, and the pause between attempts.
+/// How long to retry for a moment when no handover is in progress, and the pause between attempts.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Opens the state of every group, again and again until they fit together. `open` takes a group's name.
+/// Opens the state of every group, retrying until their layouts are consistent. `open` takes a group's name.
 pub(super) async fn open_all<T, F>(
     mut names: Vec<String>,
     open: impl Fn(Option<String>) -> F,
@@ -57,7 +57,8 @@ fn consistent<T>(opened: Vec<anyhow::Result<(Option<Layout>, T)>>) -> anyhow::Re
     Ok(states)
 }
 
-/// Stores the groups' snapshots side by side, so that no sender waits for another. The first group comes first.
+/// Uploads the groups' snapshots concurrently, so that no sender waits for another. `groups` must start with
+/// the first group.
 pub(super) async fn upload(
     store: &Store,
     cluster: &str,
@@ -90,7 +91,7 @@ pub(super) async fn upload(
     result
 }
 
-/// Stores one snapshot, or removes what it has sent.
+/// Uploads one snapshot, and removes the partial upload on failure.
 pub(super) async fn upload_one(
     mut upload: Upload,
     pieces: impl Stream<Item = anyhow::Result<Bytes>>,

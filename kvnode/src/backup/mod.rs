@@ -1,25 +1,23 @@
 //! Backup and restore.
 //!
-//! A backup is a folder of two objects. `snapshot.kv` is a snapshot as nodes write it
-//! for themselves, taken on a node that had applied everything acknowledged before
-//! (ReadIndex), so it is the store as it was at one moment. `manifest.json` says what
-//! the other is, with its length and SHA-256, and is written last: a folder without a
-//! manifest is an upload that did not come to its end, and no backup.
+//! A backup is a folder with two objects. `snapshot.kv` is an ordinary snapshot, taken on a node that had
+//! applied every write acknowledged before the backup began (ReadIndex), so it is a point-in-time copy.
+//! `manifest.json` describes the snapshot, including its length and SHA-256, and is written last: a folder
+//! without a manifest is an incomplete upload, not a backup.
 //!
-//! A restore makes a data directory of a **new** cluster: its own name, so that nodes of
-//! the old one and of the new one refuse each other, and a membership of the one node
-//! that was restored; others join it empty. Versions go on where they were, since the
-//! log goes on behind the backup's index. Idempotency keys are kept: what is in the
-//! backup is not executed again. What was acknowledged after the backup is gone.
+//! A restore creates the data directory of a **new** cluster. It has a new name, so that old and new nodes
+//! refuse each other, and the restored node is its only member; others join with empty directories. Versions
+//! continue, because the log resumes after the backup's index. Idempotency keys are kept, so requests in the
+//! backup are not executed again. Writes acknowledged after the backup are lost.
 //!
-//! - [`store`] is where backups are: a folder, or an S3-compatible service;
+//! - [`store`] accesses the backup location: a folder, or an S3-compatible service;
 //! - [`transport`] carries `object_store`'s requests over our own sockets and TLS;
 //! - [`upload`] sends a snapshot and checks it on the way;
-//! - [`take`] makes a backup, for an operator or for the node itself;
+//! - [`take`] takes a backup, on request or for the node itself;
 //! - `groups` does so for a sharded cluster;
-//! - [`periodic`] has one node of the cluster make them;
-//! - [`restore`] makes a data directory of one;
-//! - [`salvage`] reads a store out of the directory of a node that does not run.
+//! - [`periodic`] takes backups on a schedule, on one node of the cluster;
+//! - [`restore`] turns a backup into a data directory;
+//! - [`salvage`] recovers the state from a stopped node's directory.
 
 pub mod args;
 mod groups;
@@ -38,25 +36,25 @@ pub use crate::env::clock::utc;
 
 /// Name of the object that holds the state.
 pub const SNAPSHOT: &str = "snapshot.kv";
-/// Name of the object that says that there is a backup.
+/// Name of the manifest object, whose presence marks a backup as complete.
 pub const MANIFEST: &str = "manifest.json";
-/// The form of manifest and snapshot that this version writes and reads.
+/// The format of the manifest and snapshot that this version writes and reads.
 pub const FORMAT: u32 = 1;
 /// The format of a sharded cluster's backup, which holds one backup of [`FORMAT`] for each group.
 const SHARDED_FORMAT: u32 = 2;
 
-/// What a backup is.
+/// The metadata of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// [`FORMAT`] of whoever wrote it.
+    /// The [`FORMAT`] in which it was written.
     pub format: u32,
-    /// The backup's name, that of its folder.
+    /// The backup's name, which is also its folder's name.
     pub id: String,
-    /// The cluster that it is of.
+    /// The name of the cluster that was backed up.
     pub cluster: String,
-    /// When it was taken, ms since the Unix epoch by the clock of whoever wrote it.
+    /// When it was taken, in milliseconds since the Unix epoch by the writer's clock.
     pub taken_ms: u64,
-    /// The same for people, in UTC.
+    /// The same time in human-readable form, in UTC.
     pub taken: String,
     /// Version of the kvnode that wrote it.
     pub version: String,
@@ -66,7 +64,7 @@ pub struct Manifest {
     pub index: u64,
     /// How many keys it has.
     pub keys: u64,
-    /// Hash of the state, in hexadecimal: `/status` of a node at that index says the same.
+    /// Hash of the state, in hexadecimal, as `/status` reports it on a node at that index.
     pub state_hash: String,
     /// Length of the snapshot, bytes.
     pub bytes: u64,
@@ -80,7 +78,7 @@ impl Manifest {
     }
 }
 
-/// A name for a backup taken now: names sort by time, to the millisecond.
+/// Generates a name for a backup. Names sort by time, to the millisecond.
 fn fresh_id(taken_ms: u64) -> String {
     let taken = std::time::UNIX_EPOCH + std::time::Duration::from_millis(taken_ms);
     let time: String = humantime::format_rfc3339_millis(taken)
@@ -91,7 +89,7 @@ fn fresh_id(taken_ms: u64) -> String {
     format!("{time}-{:08x}", crate::env::rng::random_u64() >> 32)
 }
 
-/// Whether a name is one of [`fresh_id`].
+/// Whether a name has the format that [`fresh_id`] generates.
 fn is_id(name: &str) -> bool {
     let of = |letter: char, kind: char| match kind {
         '0' => letter.is_ascii_digit(),
@@ -106,7 +104,7 @@ fn is_id(name: &str) -> bool {
             .all(|(letter, kind)| of(letter, kind))
 }
 
-/// An error of what was given, not of what was met.
+/// An error caused by the user's input rather than by the environment.
 fn input(what: String) -> anyhow::Error {
     anyhow::anyhow!(store::StoreError::Options(what))
 }

@@ -1,8 +1,8 @@
 //! Periodic backups, taken by the leader or by one chosen node.
 //!
-//! When the next is due is read from the store, not remembered: a new leader goes on
-//! where the old one was. A failure is told in the log, in `/metrics` and in `/status`,
-//! and tried again with growing pauses; it touches nothing that serves clients.
+//! The time of the next backup is derived from the stored backups, so a new leader continues the old leader's
+//! schedule. A failure is reported in the log, `/metrics` and `/status`, and retried with exponential
+//! backoff. It does not affect clients.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,21 +19,21 @@ pub use crate::node::backup_status::Backups;
 use crate::node::backup_status::Stored;
 use crate::node::service::Service;
 
-/// How often it is looked whether a backup is due.
+/// How often to check whether a backup is due.
 const LOOK: Duration = Duration::from_millis(500);
 /// Pause after the first failure; it doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// Longest pause.
 const LONGEST_PAUSE: Duration = Duration::from_secs(300);
-/// How long the state may take to be as fresh as a linearizable read.
+/// Timeout for the read barrier before a backup.
 const BARRIER: Duration = Duration::from_secs(10);
 
-/// Makes backups for as long as the node runs, whenever one is due and it is this node's
-/// to make.
+/// Takes a backup whenever one is due and this node is responsible for it. Runs as long as the node does.
 pub async fn make_backups<S: Service>(service: Arc<S>, schedule: Schedule, store: Store) {
     let node = service.node().clone();
     let mut pause = FIRST_PAUSE;
-    // When the newest was taken, once the store was asked, while this is our task.
+    // The time of the newest backup. The outer `None` means that the store has not been queried since this
+    // node became responsible.
     let mut newest: Option<Option<u64>> = None;
     loop {
         clock::sleep(LOOK).await;
@@ -48,7 +48,7 @@ pub async fn make_backups<S: Service>(service: Arc<S>, schedule: Schedule, store
             node.backups().not_mine();
             continue;
         }
-        // One that is ahead of the clock, which was set right since, tells nothing.
+        // A timestamp in the future comes from a clock that has since been corrected, and is ignored.
         if let Some(Some(taken)) = newest
             && let Some(age) = clock::wall_ms().checked_sub(taken)
             && age < schedule.every.as_millis() as u64
@@ -106,9 +106,9 @@ fn stored(manifest: Manifest) -> Stored {
 }
 
 enum Made {
-    /// The store was asked for the newest.
+    /// The newest existing backup, as listed by the store.
     Asked(Option<Manifest>),
-    /// A new one.
+    /// A backup that was just taken.
     New(Manifest),
 }
 

@@ -1,8 +1,8 @@
 //! Restores a backup into the data directory of a new single-node cluster.
 //!
-//! Everything is fetched and checked before the directory is touched. While it is filled
-//! a file `restoring` stands in it, and a node refuses to start there: half a directory
-//! would look like that of a node that has never been in a cluster.
+//! The backup is downloaded and verified before the directory is touched. While the directory is being
+//! written it contains a file `restoring`, and a node refuses to start in it: a partial directory would
+//! otherwise look like that of a new node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufWriter, Write};
@@ -27,14 +27,14 @@ use crate::raft::{SnapshotMeta, StoredMembership, Vote};
 use crate::secure::tokens::hex;
 use crate::state::State;
 
-/// Whom the restored directory is for.
+/// The node that will own the restored directory.
 #[derive(Debug, Clone)]
 pub struct Owner {
-    /// The node.
+    /// The node's id.
     pub id: NodeId,
-    /// Where it will be reached.
+    /// The node's addresses.
     pub peer: Peer,
-    /// The new cluster's name; made of the old one's if none is given.
+    /// The new cluster's name; derived from the old name by default.
     pub cluster: Option<String>,
 }
 
@@ -43,14 +43,14 @@ pub struct Owner {
 pub struct Restored {
     /// The new cluster's name.
     pub cluster: String,
-    /// Of what.
+    /// The manifest of the restored backup.
     pub manifest: Manifest,
 }
 
-/// The backup of this name, or the newest.
+/// Finds the backup with this name, or else the newest.
 ///
 /// # Errors
-/// When there is none, when it is not certain which is the newest, or when the store refuses.
+/// If there is no such backup, the newest is ambiguous, or the store fails.
 pub async fn find(store: &Store, id: Option<&str>) -> anyhow::Result<Manifest> {
     if let Some(id) = id {
         return Ok(store.manifest(id).await?);
@@ -68,7 +68,7 @@ pub async fn find(store: &Store, id: Option<&str>) -> anyhow::Result<Manifest> {
             damaged.len()
         );
     };
-    // A clock was wrong once, or the cluster was made anew under the same name: nobody but a person knows which.
+    // Either a clock was wrong or the cluster was recreated under the same name. Only the operator can tell.
     let of_cluster = backups.iter().filter(|backup| backup.cluster == last.cluster);
     if let Some(ahead) = of_cluster.rev().find(|backup| backup.index > last.index) {
         bail!(
@@ -84,11 +84,11 @@ pub async fn find(store: &Store, id: Option<&str>) -> anyhow::Result<Manifest> {
     Ok(last.clone())
 }
 
-/// Fetches a backup and checks all of it: length, SHA-256, every block, the state's hash.
-/// `progress` is told how many bytes have come.
+/// Downloads a backup and verifies its length, SHA-256, blocks and state hash. Calls `progress` with the
+/// number of bytes received.
 ///
 /// # Errors
-/// Names the object, and the offset where its blocks say so.
+/// The error names the object and, for a damaged block, the offset.
 pub async fn fetch(
     store: &Store,
     manifest: &Manifest,
@@ -134,7 +134,7 @@ pub async fn fetch(
         place: place.clone(),
         what,
     };
-    // The blocks first: they know where the damage is.
+    // Check the blocks first, because their errors locate the damage.
     let shown = SnapshotFile { path: file.clone() };
     let (meta, state) = shown.read().map_err(|error| match error.downcast::<Damage>() {
         // The file is only a temporary copy, so its path is left out.
@@ -191,11 +191,10 @@ pub(super) fn read_file(path: &Path) -> anyhow::Result<(Manifest, SnapshotMeta, 
     Ok((manifest, meta, state))
 }
 
-/// Makes the data directory.
+/// Creates the data directory.
 ///
 /// # Errors
-/// When it is not empty, the new cluster would bear the old one's name, or the file
-/// system refuses.
+/// If the directory is not empty, the new cluster would have the old one's name, or an I/O operation fails.
 pub fn make_directory(
     directory: &Path,
     owner: Owner,
@@ -254,8 +253,7 @@ pub fn make_directory(
         .with_context(|| snapshots.display().to_string())?;
     let log = directory.join("log");
     let (mut wal, _) = Wal::open(Arc::new(RealDisk), &log)?;
-    // Terms go on where they were: an entry of this cluster must never seem older than
-    // those in the backup.
+    // Keep the backup's term: the new cluster's entries must never appear older than those in the backup.
     let term = last.leader_id.term;
     let records = [
         Record::Vote(Vote::new(term, owner.id.clone())),

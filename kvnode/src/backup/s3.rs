@@ -16,7 +16,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 type Variable = (Key, &'static str);
 
 /// The sources of credentials in `object_store`'s order of preference, each with all the variables that it requires.
-/// Without a complete source, the library asks the cloud's instance metadata service, even if nobody named it.
+/// Without a complete source, the library would query the cloud's instance metadata service by default.
 const SOURCES: [&[Variable]; 5] = [
     &[
         (Key::AccessKeyId, "AWS_ACCESS_KEY_ID"),
@@ -98,7 +98,7 @@ fn check_credentials(builder: &AmazonS3Builder) -> Result<(), String> {
         let (set, unset) = (source.iter().find(is_set)?, source.iter().find(|v| !is_set(v))?);
         Some(format!("{} is set and {} is not: set both", set.1, unset.1))
     };
-    // The library does not look beyond half of a key pair.
+    // With half of a key pair, the library does not try the other sources.
     if let Some(problem) = incomplete(SOURCES[0]) {
         return Err(problem);
     }

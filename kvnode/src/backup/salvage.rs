@@ -14,22 +14,22 @@ use crate::raft::snapshot::SnapshotDir;
 use crate::raft::wal::{self, is_covered};
 use crate::state::Changes;
 
-/// What a directory held.
+/// The state recovered from a data directory.
 pub struct Salvaged {
-    /// The cluster that it was of, if that can still be read.
+    /// The cluster's name, or a placeholder if it is unreadable.
     pub cluster: String,
     /// The state after the last entry in the log.
     pub replica: Replica,
-    /// How many of its last entries this node did not know to be committed: nobody need have been
-    /// told that they were done.
+    /// The number of trailing entries that this node did not know to be committed. They may never have been
+    /// acknowledged.
     pub uncertain: u64,
 }
 
-/// What a cluster is called whose name is damaged.
+/// The name used when the cluster's name is damaged.
 const NAMELESS: &str = "salvaged";
 
-/// Applies the whole log of a directory to its newest snapshot. Of what other nodes alone knew to be
-/// committed there is no trace here.
+/// Applies a directory's whole log to its newest snapshot. Entries that were committed on other nodes only
+/// are not recovered.
 ///
 /// # Errors
 /// When a node uses the directory, or something in it is missing or damaged.
@@ -38,7 +38,7 @@ pub fn read(directory: &Path) -> anyhow::Result<Salvaged> {
     let cluster = match data_dir::owner(directory) {
         Ok(Some(owner)) => owner.cluster,
         Ok(None) => return Err(input(format!("{shown}: not a kvnode data directory"))),
-        // The name is for people; what counts is in the log and the snapshot.
+        // The name is only informational; the data is in the log and the snapshot.
         Err(DataDirError::Damaged { .. }) => NAMELESS.to_owned(),
         Err(error) => return Err(error.into()),
     };
@@ -55,7 +55,7 @@ pub fn read(directory: &Path) -> anyhow::Result<Salvaged> {
     data_dir::check_snapshot(directory, kept.purged, replica.meta.last_log_id)?;
     let committed = kept.committed.map_or(0, |id| id.index);
     let mut changes = Changes::new();
-    // Where the snapshot ends with another entry than the log has there, the log was never committed.
+    // If the log conflicts with the snapshot's last entry, its entries were never committed.
     let held = replica.meta.last_log_id;
     let differs =
         |entry: &Entry| held.is_some_and(|held| entry.log_id.index == held.index && entry.log_id != held);

@@ -1,8 +1,8 @@
 //! Backup storage: `file:///FOLDER` or `s3://BUCKET/PREFIX`.
 //!
-//! Credentials come from the environment alone (`AWS_ACCESS_KEY_ID` and what goes with
-//! it), are never written anywhere, and what a service says of them is cut down to its
-//! code and message before it is shown.
+//! Credentials come only from the environment (`AWS_ACCESS_KEY_ID` and related variables) and are never
+//! written anywhere. Errors from the service are reduced to their code and message, so that they cannot leak
+//! credentials.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -17,10 +17,10 @@ use super::{FORMAT, MANIFEST, Manifest, SHARDED_FORMAT, SNAPSHOT, is_id, s3};
 pub use crate::config::backup::StoreOptions;
 use crate::env::fs;
 
-/// Why backups cannot be written or read there.
+/// An error from a backup location.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The address is none, or what goes with it is missing.
+    /// The URL is invalid, or a required option is missing.
     #[error("{0}")]
     Options(String),
     /// The store refused or could not be reached.
@@ -28,10 +28,10 @@ pub enum StoreError {
     Refused {
         /// The object or folder.
         place: String,
-        /// What it said, and what would mend it.
+        /// The store's error, and how to fix it.
         why: String,
     },
-    /// What is there is not what was written.
+    /// A stored object is damaged.
     #[error("{place}: {what}")]
     Damaged {
         /// The object.
@@ -41,14 +41,14 @@ pub enum StoreError {
     },
 }
 
-/// What a store has.
+/// The contents of a backup location.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Listing {
     /// The backups, oldest first.
     pub backups: Vec<Manifest>,
-    /// Folders without a manifest: under way, or broken off.
+    /// Folders without a manifest: uploads in progress or interrupted.
     pub unfinished: Vec<String>,
-    /// What has a manifest that cannot be used, and why.
+    /// Backups that have a manifest but are unusable, each with the reason.
     pub damaged: Vec<String>,
 }
 
@@ -58,12 +58,12 @@ pub struct Store {
     objects: Arc<dyn ObjectStore>,
     root: Path,
     shown: String,
-    /// The folder, where it is one of this machine.
+    /// The directory, if the store is local.
     folder: Option<PathBuf>,
 }
 
 impl Store {
-    /// Opens it, without asking it anything. A folder must exist.
+    /// Opens the store without sending any request. A local folder must already exist.
     ///
     /// # Errors
     /// [`StoreError::Options`] says what is missing.
@@ -74,7 +74,7 @@ impl Store {
             .split_once("://")
             .ok_or_else(|| wrong("is not a backup location: use file:///FOLDER or s3://BUCKET/PREFIX"))?;
         if scheme != "file" && rest.contains('@') {
-            // Not repeated: it may hold what nobody else should read.
+            // The URL is left out of the message, because it may contain a secret.
             let what = "a backup URL must not contain credentials: use s3://BUCKET/PREFIX and set \
                         AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
             return Err(StoreError::Options(what.to_owned()));
@@ -114,7 +114,7 @@ impl Store {
         }
     }
 
-    /// The address, with a backup's name if one is given, for people.
+    /// The URL for display, with `within` appended unless it is empty.
     pub fn shown(&self, within: &str) -> String {
         match within {
             "" => self.shown.clone(),
@@ -132,12 +132,12 @@ impl Store {
         }
     }
 
-    /// The store underneath, and where in it an object of a backup is.
+    /// The underlying object store, and the path of one of a backup's objects.
     pub(super) fn object(&self, id: &str, name: &str) -> (&Arc<dyn ObjectStore>, Path) {
         (&self.objects, self.root.clone().join(id).join(name))
     }
 
-    /// An error about something within.
+    /// Wraps an error about the path `within`.
     pub(super) fn refused(&self, within: &str, error: &object_store::Error) -> StoreError {
         StoreError::Refused {
             place: self.shown(within),
@@ -152,10 +152,10 @@ impl Store {
         }
     }
 
-    /// Says that there is a backup.
+    /// Writes the manifest, which marks the backup as complete.
     ///
     /// # Errors
-    /// When the store refuses.
+    /// If the store fails.
     pub async fn write_manifest(&self, manifest: &Manifest) -> Result<(), StoreError> {
         let (objects, path) = self.object(&manifest.id, MANIFEST);
         let text = serde_json::to_vec_pretty(manifest).expect("texts and numbers encode");
@@ -166,10 +166,10 @@ impl Store {
             .map_err(|error| self.refused(&format!("{}/{MANIFEST}", manifest.id), &error))
     }
 
-    /// The backup of this name.
+    /// Reads the manifest of the backup `id`.
     ///
     /// # Errors
-    /// When there is none, or it is of a form that this version does not know.
+    /// If there is no such backup, or its format is unknown to this version.
     pub async fn manifest(&self, id: &str) -> Result<Manifest, StoreError> {
         self.manifest_if_there(id).await?.ok_or_else(|| {
             let what = "no such backup: see `kvnode backup list`";
@@ -177,7 +177,7 @@ impl Store {
         })
     }
 
-    /// The backup of this name; none if there is none, or no longer.
+    /// Reads the manifest of the backup `id`; `None` if it does not exist.
     async fn manifest_if_there(&self, id: &str) -> Result<Option<Manifest>, StoreError> {
         let (objects, path) = self.object(id, MANIFEST);
         let within = format!("{id}/{MANIFEST}");
@@ -204,10 +204,10 @@ impl Store {
         }
     }
 
-    /// All that is there.
+    /// Lists the complete, unfinished and damaged backups.
     ///
     /// # Errors
-    /// When the store refuses.
+    /// If the store fails.
     pub async fn list(&self) -> Result<Listing, StoreError> {
         let prefix = (!self.root.as_ref().is_empty()).then_some(&self.root);
         let found: Vec<_> = self
@@ -235,7 +235,7 @@ impl Store {
         with_manifest.sort();
         for id in &with_manifest {
             match self.manifest_if_there(id).await {
-                // Removed since the names were listed, to make room for a newer one.
+                // Pruned since the listing was made.
                 Ok(None) => {}
                 Ok(Some(_)) if !with_data.contains(id) => {
                     listing
@@ -247,7 +247,7 @@ impl Store {
                 Err(error) => return Err(error),
             }
         }
-        // What was broken off in a folder has no name yet that the library would tell.
+        // The library does not list the temporary file of an interrupted local upload.
         let folders = self
             .folder
             .iter()
@@ -261,10 +261,10 @@ impl Store {
         Ok(listing)
     }
 
-    /// Removes a backup: first what says that there is one.
+    /// Removes a backup, starting with its manifest.
     ///
     /// # Errors
-    /// When the store refuses.
+    /// If the store fails.
     pub async fn remove(&self, id: &str) -> Result<(), StoreError> {
         self.remove_objects(id).await?;
         if is_id(id) {
@@ -308,10 +308,10 @@ impl StoreOptions {
         Ok(Arc::new(service))
     }
 
-    /// Makes the folder if there is none and one is meant.
+    /// Creates the folder of a `file://` URL if it does not exist.
     ///
     /// # Errors
-    /// When the file system refuses.
+    /// If the folder cannot be created.
     pub fn make_folder(&self) -> Result<(), StoreError> {
         let Some(folder) = self.url.strip_prefix("file:///") else {
             return Ok(());
@@ -321,8 +321,8 @@ impl StoreOptions {
     }
 }
 
-/// What the library says, without what nobody wants to read and nobody may: a service
-/// repeats in its answers what it was sent.
+/// Describes a library error without its noise and without secrets: a service may echo the request in its
+/// response.
 fn told(error: &object_store::Error) -> String {
     let mut text = error.to_string();
     let mut source = std::error::Error::source(error);

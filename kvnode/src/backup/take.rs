@@ -24,19 +24,19 @@ use crate::state::shard::Layout;
 
 /// How long a group may take to begin its export.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
-/// What is broken off longer ago is under way no more.
+/// The age after which an unfinished upload is considered abandoned.
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// Bytes that are checked and passed on at once.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// Has a node send its state and stores it. `fetched` and `stored` are told how many bytes
-/// have come, and how many have gone on.
+/// Downloads a node's state and stores it. Calls `fetched` and `stored` with the number of bytes downloaded
+/// and uploaded.
 ///
-/// What comes goes into a file first: a node hangs up on whoever does not take its answer, and a
-/// store may take hours.
+/// The download is staged in a file, because a node disconnects slow readers and the upload may take hours.
 ///
 /// # Errors
-/// When no node answers, the answer breaks off, there is no room for it, or the store refuses.
+/// If no node responds, the download is interrupted, the temporary file cannot be written, or the store
+/// fails.
 pub async fn from_node(
     client: &mut Client,
     store: Store,
@@ -147,20 +147,20 @@ fn upload_runtime() -> anyhow::Result<tokio::runtime::Runtime> {
     runtime.context("cannot start the upload's runtime")
 }
 
-/// Stores this node's state as it is now. Call it after a barrier, and as [`of_state`].
+/// Backs up this node's current state. Call it after a read barrier and, like [`of_state`], off the worker
+/// thread.
 ///
 /// # Errors
-/// When the store refuses.
+/// If the store fails.
 pub fn of_this_node(node: &Arc<Node>, store: Store) -> anyhow::Result<Manifest> {
     let (meta, state) = node.machine().frozen();
     of_state(node.config().cluster_id.clone(), &meta, &state, store)
 }
 
-/// Stores a state of this cluster. Call it off the worker: it encodes, hashes and encrypts on
-/// this thread, and nobody waits for it.
+/// Backs up a state. Call it off the worker thread: it encodes, hashes and encrypts on the calling thread.
 ///
 /// # Errors
-/// When the store refuses.
+/// If the store fails.
 pub fn of_state(
     cluster: String,
     meta: &SnapshotMeta,
@@ -190,7 +190,7 @@ pub fn of_state(
     }
 }
 
-/// Sends what is written into it.
+/// A writer that feeds an upload.
 struct Sink<'a> {
     runtime: &'a tokio::runtime::Runtime,
     upload: Upload,
@@ -213,20 +213,21 @@ impl Write for Sink<'_> {
     }
 }
 
-/// Backups of this cluster, oldest first, as far as their dates can be believed: whoever wrote one
-/// that is ahead had a wrong clock, and it may be older than any.
+/// This cluster's backups, oldest first. Those dated in the future are skipped: their writer's clock was
+/// wrong, so they may in fact be the oldest.
 fn dated(listing: Listing, cluster: &str) -> Vec<Manifest> {
     let (now_ms, mut own) = (clock::wall_ms(), listing.backups);
     own.retain(|backup| backup.cluster == cluster && backup.taken_ms <= now_ms);
     own
 }
 
-/// Removes the backups beyond the newest `keep` of this cluster, and what was broken off before the oldest of those and
-/// more than a day ago: it does not say whose it was, so it must not be under way any more. Of other clusters nothing else
-/// is touched, and what cannot be removed is left for the next time.
+/// Removes all but the newest `keep` backups of this cluster. Also removes unfinished uploads that are older
+/// than both the oldest kept backup and one day: they do not record their cluster, so they must be certain to
+/// be abandoned. Other clusters' backups are not touched. Anything that cannot be removed is left for the
+/// next call.
 ///
 /// # Errors
-/// When the store refuses.
+/// If the store fails.
 pub async fn prune(store: &Store, cluster: &str, keep: usize) -> Result<usize, StoreError> {
     let mut listing = store.list().await?;
     let unfinished = std::mem::take(&mut listing.unfinished);
@@ -248,7 +249,7 @@ pub async fn prune(store: &Store, cluster: &str, keep: usize) -> Result<usize, S
 /// The newest backup of this cluster.
 ///
 /// # Errors
-/// When the store refuses.
+/// If the store fails.
 pub async fn newest(store: &Store, cluster: &str) -> Result<Option<Manifest>, StoreError> {
     let listing = clock::timeout(Duration::from_secs(120), store.list())
         .await

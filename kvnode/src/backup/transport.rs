@@ -1,7 +1,7 @@
 //! An HTTP transport for `object_store` over this crate's own sockets and TLS.
 //!
-//! Its own client would bring a second HTTP client and a second implementation of TLS
-//! into the binary, and sockets that [`mod@crate::env`] knows nothing of.
+//! The library's own client would add a second HTTP client and a second TLS implementation to the binary, and
+//! would open sockets that bypass [`mod@crate::env`].
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -32,11 +32,11 @@ const UPLOAD: Duration = Duration::from_secs(120);
 /// Makes clients for `object_store`.
 #[derive(Debug, Clone)]
 pub struct Connector {
-    /// Who is believed besides those whom the system believes; instead of them, if given.
+    /// A PEM file of CA certificates to trust instead of the system's.
     pub ca: Option<PathBuf>,
 }
 
-/// One connection for each request: there are few, and large ones.
+/// A client that opens a connection for each request, since requests are few and large.
 struct OneByOne {
     tls: TlsConnector,
     in_plain: bool,
@@ -119,8 +119,8 @@ impl OneByOne {
             .map_err(|elapsed| HttpError::new(HttpErrorKind::Connect, elapsed))??;
         let connected = client::connect(stream).await;
         let mut sender = connected.map_err(|error| HttpError::new(HttpErrorKind::Interrupted, error))?;
-        // What was signed is the address as it stands in the whole; a server wants the
-        // host in its header and the rest in the first line.
+        // The signed request has an absolute URI, but a server expects the host in the `Host` header and only
+        // the path in the request line.
         if let Some(authority) = parts.uri.authority()
             && let Ok(host) = HeaderValue::from_str(authority.as_str())
         {
@@ -160,7 +160,7 @@ impl OneByOne {
         let name = pem::server_name(&address).map_err(unreachable)?;
         match self.tls.connect(name, stream).await {
             Ok(stream) => Ok(Stream::Opened(Box::new(stream))),
-            // A certificate that is not believed will not be believed the next time.
+            // Retrying cannot fix an untrusted certificate.
             Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
                 Err(unusable(format!("{address}: {error}")))
             }

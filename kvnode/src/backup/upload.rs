@@ -9,9 +9,9 @@ use crate::env::clock;
 use crate::raft::snapshot::Check;
 use crate::secure::tokens::hex;
 
-/// Bytes sent at once. S3 wants at least 5 MiB, and takes 10,000 parts.
+/// The size of a part in bytes. S3 requires at least 5 MiB, and allows 10,000 parts.
 const PART_BYTES: usize = 8 << 20;
-/// Parts under way at once.
+/// Maximum number of parts in flight.
 const PARTS: usize = 2;
 
 /// A backup being written.
@@ -20,7 +20,7 @@ pub struct Upload {
     cluster: String,
     id: String,
     taken_ms: u64,
-    /// What was not sent yet, while it is less than a part.
+    /// Buffers the data until there is enough for the first part.
     small: Vec<u8>,
     parts: Option<WriteMultipart>,
     check: Check,
@@ -29,7 +29,7 @@ pub struct Upload {
 }
 
 impl Upload {
-    /// Begins one; nothing is sent yet.
+    /// Creates an upload without sending anything.
     pub fn new(store: Store, cluster: String) -> Upload {
         let taken_ms = clock::wall_ms();
         Upload {
@@ -50,7 +50,7 @@ impl Upload {
         Upload { id, ..self }
     }
 
-    /// The name that it will have.
+    /// The backup's name.
     pub fn id(&self) -> &str {
         &self.id
     }
@@ -58,7 +58,7 @@ impl Upload {
     /// Sends the next bytes of the snapshot.
     ///
     /// # Errors
-    /// When they are damaged, or the store refuses. [`Upload::abort`] then cleans up.
+    /// If the bytes are damaged or the store fails. Call [`Upload::abort`] to clean up.
     pub async fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
         self.check.push(bytes).map_err(|error| self.damaged(&error))?;
         self.sum.update(bytes);
@@ -87,7 +87,7 @@ impl Upload {
     /// Ends the upload: the snapshot first, then the manifest that makes it a backup.
     ///
     /// # Errors
-    /// When the snapshot is not whole, or the store refuses. Nothing is listed then.
+    /// If the snapshot is incomplete or the store fails. No backup is listed in that case.
     pub async fn finish(mut self) -> Result<Manifest, StoreError> {
         let about = match std::mem::take(&mut self.check).finish() {
             Ok(about) => about,
@@ -134,8 +134,8 @@ impl Upload {
         }
     }
 
-    /// Takes back what was sent, as far as the store lets it. Without a manifest what is
-    /// left is no backup, only a waste of room.
+    /// Removes the uploaded data on a best-effort basis. Leftovers have no manifest, so they only waste
+    /// space.
     pub async fn abort(mut self) {
         if let Some(parts) = self.parts.take() {
             let _ = parts.abort().await;

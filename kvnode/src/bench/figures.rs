@@ -36,41 +36,41 @@ pub enum Figure {
     Availability,
 }
 
-/// How much of each.
+/// The sizes of the measurements.
 #[derive(Debug, Clone)]
 pub struct Amounts {
-    /// How often a leader dies, and how often a node is started.
+    /// The number of failovers, and of node starts.
     pub rounds: usize,
-    /// Keys that a restarted node has.
+    /// The number of keys on the restarted node.
     pub keys: usize,
     /// Writes over `OVERWRITTEN` keys.
     pub overwrites: usize,
     /// Idle connections.
     pub idle: usize,
-    /// How long load goes on.
+    /// The duration of the load.
     pub load: Duration,
 }
 
-/// Connections of a load that fills two processors.
+/// The number of connections that saturates two CPUs.
 const LOADED: usize = 64;
-/// In each of these windows a client with retries must have been served once.
+/// A retrying client must succeed at least once in each window of this length.
 const WINDOW: Duration = Duration::from_millis(100);
-/// How long a follower stands still, and then runs.
+/// How long a follower is paused, and how long it then runs.
 const STILL: Duration = Duration::from_secs(5);
 
-/// How long the highest rate is looked for.
+/// How long the maximum throughput is measured.
 const MOST: Duration = Duration::from_secs(5);
-/// How often a follower is asked how far it is.
+/// The pause between two samples of follower lag.
 const LOOK_AT_LAG: Duration = Duration::from_millis(5);
-/// How often the disk is looked at while it fills.
+/// How often disk use is sampled.
 const SAMPLE: Duration = Duration::from_millis(500);
 /// Keys that are overwritten again and again.
 const OVERWRITTEN: usize = 1_000_000;
-/// Bytes of a key and its value that is filled in, roughly.
+/// The approximate size of a filled key and its value, in bytes.
 const ALIVE_BYTES: usize = 64 + 11;
 
 impl Figure {
-    /// How it is measured, and what it does not say.
+    /// Describes the method and its caveats.
     pub(super) fn method(self) -> &'static str {
         match self {
             Figure::Throughput => {
@@ -114,7 +114,7 @@ impl Figure {
     }
 }
 
-/// Measures one figure and says it in a line.
+/// Measures one figure and returns it as a line of text.
 ///
 /// # Errors
 /// When nodes do not start, or do not answer.
@@ -152,7 +152,7 @@ pub(super) async fn failovers(rounds: usize, folder: &Path) -> anyhow::Result<Ve
     let mut took = Vec::new();
     for round in 0..rounds {
         let leader = servers.find_leader().await?;
-        // One of those that are left; it waits for the new leader, if it is not that itself.
+        // A surviving node, which either becomes the leader or waits for the new one.
         let survivor = servers.address((leader + 1 + round % 2) % 3);
         let mut client = Http::open(&survivor).await?;
         client.get("/set?key=failover&value=before".to_owned()).await?;
@@ -299,7 +299,7 @@ async fn half_load(load: Duration, folder: &Path) -> anyhow::Result<String> {
     ))
 }
 
-/// How long after a write was acknowledged both followers had applied it, again and again.
+/// Repeatedly measures the time from a write's acknowledgement until both followers have applied it.
 async fn lags(leader: &str, followers: &[String; 2], load: Duration) -> anyhow::Result<Vec<Duration>> {
     let mut writer = Http::open(leader).await?;
     let [one, other] = followers;
@@ -352,10 +352,10 @@ async fn availability(load: Duration, folder: &Path) -> anyhow::Result<String> {
                     any = true;
                     longest = longest.max(last.elapsed());
                     last = clock::now();
-                    // A steady client, not a load: some twenty requests a window.
+                    // Pace the client to about twenty requests per window.
                     clock::sleep(WINDOW / 20).await;
                 }
-                // What was under way is lost with its connection.
+                // Reconnect, abandoning the request in flight.
                 Ok(Err(_)) | Err(_) => client = Http::open(&servers.address(leader)).await?,
             }
         }
@@ -386,7 +386,7 @@ async fn availability(load: Duration, folder: &Path) -> anyhow::Result<String> {
     ))
 }
 
-/// When the disk alone kept a small write waiting for half a window or longer.
+/// The intervals in which the disk alone delayed a small write by half a window or more.
 fn stalls(path: &Path, until: clock::Instant) -> std::io::Result<Vec<(clock::Instant, clock::Instant)>> {
     let file = fs::create(path)?;
     let mut stalls = Vec::new();

@@ -80,7 +80,7 @@ impl Grpc {
     }
 }
 
-/// Fields 1, 2, … as strings, behind gRPC's five bytes.
+/// Encodes strings as protobuf fields 1, 2, …, after gRPC's five-byte prefix.
 fn message(fields: &[&str]) -> Bytes {
     let mut body = BytesMut::new();
     for (number, field) in fields.iter().enumerate() {

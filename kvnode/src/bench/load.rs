@@ -18,27 +18,27 @@ use crate::secure::stream::Stream;
 const KEYS: usize = 1000;
 /// Connections over which a store is filled.
 pub(super) const FILLERS: usize = 128;
-/// How long a filler tries one key again: an election, a snapshot.
+/// How long a filler retries one key, enough to outlast an election or a snapshot.
 pub(super) const FILL_PATIENCE: Duration = Duration::from_secs(10);
 const FILL_PAUSE: Duration = Duration::from_millis(20);
 /// Bytes of a value.
 pub(super) const VALUE_BYTES: usize = 64;
 
-/// What is asked.
+/// The operation to measure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Set,
     Get,
 }
 
-/// Where it is asked.
+/// The protocol and address to send requests to.
 #[derive(Debug, Clone)]
 pub(super) enum Target {
     Http(String),
     Grpc(String, Methods),
 }
 
-/// What came of a turn.
+/// The result of one timed measurement.
 pub(super) struct Turn {
     pub(super) count: usize,
     pub(super) errors: usize,
@@ -97,7 +97,7 @@ impl Connection {
         }
     }
 
-    /// Asks until the end; how long each answer took, and how many failed.
+    /// Sends requests until `end`. Returns the latencies of the successes and the number of failures.
     async fn run(mut self, kind: Kind, mut number: usize, end: clock::Instant) -> (Vec<Duration>, usize) {
         let value = "v".repeat(VALUE_BYTES);
         let (mut latencies, mut errors) = (Vec::new(), 0);
@@ -126,7 +126,7 @@ impl Connection {
     }
 }
 
-/// A kept connection to a kvnode.
+/// A persistent connection to a kvnode.
 pub(super) struct Http(SendRequest<Empty<Bytes>>);
 
 impl Http {
@@ -135,18 +135,18 @@ impl Http {
         client::connect(stream).await.map(Http)
     }
 
-    /// Asks, and waits for the whole answer.
+    /// Sends a GET and waits for the whole response.
     ///
     /// # Errors
-    /// Also when the answer's status is no success.
+    /// If the request fails or the status is not 2xx.
     pub(super) async fn get(&mut self, target: String) -> io::Result<()> {
         self.ask(target).await.map(drop)
     }
 
-    /// Asks, and tells the whole answer's body.
+    /// Sends a GET and returns the response body.
     ///
     /// # Errors
-    /// Also when its status is no success.
+    /// If the request fails or the status is not 2xx.
     pub(super) async fn ask(&mut self, target: String) -> io::Result<Bytes> {
         self.0.ready().await.map_err(io::Error::other)?;
         let request = Request::get(target)
@@ -164,9 +164,8 @@ impl Http {
     }
 }
 
-/// Sets keys at a steady rate, over so many connections: how long each took from when it
-/// was due, so that a store that stalls is charged for what waited meanwhile; and how many
-/// failed.
+/// Sets keys at a fixed rate. Returns the latencies and the number of failures. Latency is measured from each
+/// request's scheduled start, so that stalls count (avoids coordinated omission).
 ///
 /// # Errors
 /// When a connection cannot be opened.

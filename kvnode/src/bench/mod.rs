@@ -21,25 +21,25 @@ pub use figures::{Amounts, Figure};
 /// What to measure.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// How long each turn lasts.
+    /// The duration of each timed measurement (a turn).
     pub turn: Duration,
     /// Numbers of connections.
     pub connections: Vec<usize>,
-    /// etcd's binary; left out if it cannot be started.
+    /// The etcd executable. The comparison is skipped if it cannot be started.
     pub etcd: PathBuf,
     /// What to measure, in this order.
     pub figures: Vec<Figure>,
-    /// How much of it.
+    /// The sizes of the measurements.
     pub amounts: Amounts,
 }
 
-/// What is called with each line as it is known; its failure ends the measuring.
+/// A callback for each line of output. An error from it stops the benchmark.
 pub type Tell<'a> = &'a mut dyn FnMut(&str) -> anyhow::Result<()>;
 
-/// Measures, telling each line as it is known, and returns the whole table.
+/// Runs the benchmark, passing each line to `tell` as it is ready, and returns the whole table.
 ///
 /// # Errors
-/// When kvnode's own cluster cannot be started; what `tell` says.
+/// If a kvnode cluster cannot be started, or `tell` fails.
 pub async fn bench(plan: &Plan, tell: Tell<'_>) -> anyhow::Result<String> {
     let benchmark = Benchmark {
         plan: plan.clone(),
@@ -51,7 +51,7 @@ pub async fn bench(plan: &Plan, tell: Tell<'_>) -> anyhow::Result<String> {
     benchmark.run(tell).await
 }
 
-/// What `--figure` can name. [`Figure`] is released, and cannot grow.
+/// The values of `--figure`. [`Figure`] is part of the released API and cannot gain variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Measurement {
     Figure(Figure),
@@ -77,7 +77,7 @@ impl Benchmark {
     /// Like [`bench()`].
     ///
     /// # Errors
-    /// When a kvnode cluster cannot be started; what `tell` says.
+    /// If a kvnode cluster cannot be started, or `tell` fails.
     pub async fn run(&self, tell: Tell<'_>) -> anyhow::Result<String> {
         let mut all = String::new();
         for &measurement in &self.measurements {

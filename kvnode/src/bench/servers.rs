@@ -17,19 +17,19 @@ use crate::env::{clock, fs, net};
 
 /// How long a cluster may take to have a leader.
 const READY: Duration = Duration::from_secs(15);
-/// How often it is looked for.
+/// How often to poll for a leader.
 const LOOK: Duration = Duration::from_millis(50);
-/// How often a node is asked whether it is ready, where the time counts.
+/// How often to poll for readiness, which is being timed.
 const LOOK_CLOSELY: Duration = Duration::from_millis(2);
-/// Ticks of a processor's time a second, as Linux reports them.
+/// Clock ticks per second in the CPU times that Linux reports.
 const TICKS: u64 = 100;
 
 pub(super) struct Servers {
     commands: Vec<Command>,
     children: Vec<Child>,
-    /// The node that led when it was last looked for.
+    /// The index of the last known leader.
     leader: usize,
-    /// Ports of the clients' protocol, node by node.
+    /// Each node's client port.
     ports: Vec<u16>,
     folder: PathBuf,
     /// The kvnodes, as `--cluster` lists them.
@@ -48,19 +48,19 @@ impl Servers {
         }
     }
 
-    /// Three kvnodes of this very binary, with a leader.
+    /// Starts three nodes of this executable and waits for a leader.
     pub(super) async fn kvnode(folder: &Path) -> anyhow::Result<Servers> {
         let mut servers = Servers::kvnodes(folder, 3)?;
         servers.find_leader().await?;
         Ok(servers)
     }
 
-    /// So many kvnodes of this very binary, just started.
+    /// Starts `count` nodes of this executable, without waiting for them.
     pub(super) fn kvnodes(folder: &Path, count: usize) -> anyhow::Result<Servers> {
         Servers::of_program(&this_program()?, folder, 1..=count)
     }
 
-    /// Up to three nodes of a kvnode program, just started. Their names are `n` and these numbers.
+    /// Starts up to three nodes of `program`, without waiting for them. Each is named `n` plus its number.
     pub(super) fn of_program(
         program: &Path,
         folder: &Path,
@@ -84,7 +84,7 @@ impl Servers {
         Ok(servers)
     }
 
-    /// Waits until one of the kvnodes leads; tells which.
+    /// Waits for a leader and returns its index.
     pub(super) async fn find_leader(&mut self) -> anyhow::Result<usize> {
         let leads = |port| async move {
             let status = ask(port, Method::GET, "/status", None).await?;
@@ -99,12 +99,12 @@ impl Servers {
         self.folder.join(format!("kvnode-{}", node + 1))
     }
 
-    /// Where a node takes clients.
+    /// A node's client address.
     pub(super) fn address(&self, node: usize) -> String {
         format!("127.0.0.1:{}", self.ports[node])
     }
 
-    /// Ends a node without a word (SIGKILL).
+    /// Kills a node with SIGKILL.
     pub(super) fn kill(&mut self, node: usize) -> anyhow::Result<()> {
         self.children[node].kill().context("cannot kill the node")?;
         self.children[node].wait().context("the node did not exit")?;
@@ -127,7 +127,7 @@ impl Servers {
         terms.into_iter().max().context("no node reported its term")
     }
 
-    /// Starts a node again that was ended, and waits until it is ready.
+    /// Restarts a killed node and waits until it is ready.
     pub(super) async fn start(&mut self, node: usize) -> anyhow::Result<()> {
         self.children[node] = quiet(&mut self.commands[node])
             .spawn()
@@ -150,7 +150,7 @@ impl Servers {
         Ok(())
     }
 
-    /// Three etcds.
+    /// Starts a three-node etcd cluster.
     pub(super) async fn etcd(program: &Path, folder: &Path) -> anyhow::Result<Servers> {
         let (client, peer) = ports()?;
         let members: Vec<String> = (0..3)
@@ -192,7 +192,7 @@ impl Servers {
         self.leader
     }
 
-    /// Where the leader takes clients.
+    /// The leader's client address.
     pub(super) fn leader_address(&self) -> String {
         self.address(self.leader)
     }
@@ -202,7 +202,7 @@ impl Servers {
         let ticks = self.children.iter().map(|child| {
             let stat = fs::read_if_there(Path::new(&format!("/proc/{}/stat", child.id()))).ok()??;
             let stat = String::from_utf8_lossy(&stat).into_owned();
-            // Fields are counted from behind the name, which may hold anything.
+            // Count fields from the end of the process name, which may contain any character.
             let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
             Some(fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?)
         });
@@ -211,7 +211,7 @@ impl Servers {
             .collect()
     }
 
-    /// Memory of the largest of the three.
+    /// The largest resident set size among the nodes, in MB.
     pub(super) fn memory_mb(&self) -> u64 {
         let resident = self.children.iter().filter_map(|child| {
             let status = fs::read_if_there(Path::new(&format!("/proc/{}/status", child.id()))).ok()??;

@@ -41,7 +41,7 @@ const PROBES: usize = 32;
 const PAUSE: Duration = Duration::from_millis(10);
 /// How long a move may take.
 const MOVE_PATIENCE: Duration = Duration::from_secs(300);
-/// How often a move is asked whether it is done.
+/// How often to poll for a move's completion.
 const POLL: Duration = Duration::from_millis(100);
 
 /// One group, or two.
@@ -287,11 +287,11 @@ impl Load {
 struct Turn {
     rate: f64,
     failed: usize,
-    /// Each node's microseconds for one set of the cluster, as [`Cluster::by_role`] orders them.
+    /// Each node's CPU time in microseconds per set, in the order of [`Cluster::by_role`].
     cpu: Vec<Vec<f64>>,
 }
 
-/// So many keys in these slots.
+/// Generates `count` keys in these slots.
 fn keys_in(slots: Range<Slot>, count: usize) -> Arc<[String]> {
     let keys = (0_u64..).map(|number| format!("key-{number}"));
     keys.filter(|key| slots.contains(&slot_of(key)))

@@ -55,7 +55,7 @@ impl Store {
     }
 }
 
-/// Measures every store, and tells each row when it is known.
+/// Measures every store, and passes each row to `tell` when it is ready.
 pub(super) async fn table(benchmark: &Benchmark, folder: &Path, tell: Tell<'_>) -> anyhow::Result<()> {
     let mut stores = start(benchmark, folder, tell).await?;
     tell("| store | operation | connections | per second | p50 ms | p99 ms | CPU us/op | MB |")?;

@@ -16,32 +16,32 @@ use crate::client::Client;
 use crate::env::fs;
 use crate::env::out;
 
-/// Lines that a person finds again.
+/// Maximum number of lines in the command history.
 const MAX_HISTORY: usize = 1000;
 
-/// What a line of the client may say.
+/// The help text that lists the client's commands.
 pub const HELP: &str = "get K | set K=V | set K V | cas K OLD NEW | cas K - NEW (must not exist) | append K V | \
 delete K | scan [PREFIX [AFTER]] | watch [PREFIX] | watch key K | status | members | help | quit";
 
-/// A request that a line stands for.
+/// A parsed line of input.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Line {
     /// A request and its body.
     Ask(Method, String, Option<Value>),
     /// A stream of changes.
     Watch(String),
-    /// The words that there are.
+    /// The `help` command.
     Help,
-    /// Nothing.
+    /// An empty line.
     Empty,
-    /// The end.
+    /// The `quit` command.
     Quit,
 }
 
 /// Turns a command and its arguments into a request.
 ///
 /// # Errors
-/// When it says nothing that is known.
+/// If the command is unknown or malformed.
 pub fn parse(words: &[String]) -> anyhow::Result<Line> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let post = |target: &str, body: Value| Line::Ask(Method::POST, target.to_owned(), Some(body));
@@ -214,7 +214,7 @@ fn prompt(runtime: &Runtime, client: &mut Client, output: Output) -> anyhow::Res
         match editor.readline("kvnode> ") {
             Ok(line) => {
                 let _ = editor.add_history_entry(&line);
-                // At once: whoever is killed has it too.
+                // Save at once, so that the history survives if the client is killed.
                 if let Some(file) = &history {
                     let _ = editor.append_history(file);
                 }
@@ -238,8 +238,8 @@ fn prompt(runtime: &Runtime, client: &mut Client, output: Output) -> anyhow::Res
     }
 }
 
-/// Where a person's lines are kept from one time to the next, as the XDG Base Directory
-/// Specification says; nowhere if there is no home.
+/// The history file, placed according to the XDG Base Directory Specification; `None` without a home
+/// directory.
 fn history_file() -> Option<PathBuf> {
     let absolute = |name: &str| {
         let path = PathBuf::from(std::env::var_os(name)?);
@@ -249,8 +249,7 @@ fn history_file() -> Option<PathBuf> {
     Some(state.join("kvnode/history"))
 }
 
-/// Reads the lines of earlier times, and makes room for those of this one. The file is its
-/// owner's alone.
+/// Loads the history, and creates its directory if necessary. Only its owner can read the file.
 fn recall(editor: &mut Editor<Words, DefaultHistory>, file: &Path) -> rustyline::Result<()> {
     if let Some(folder) = file.parent() {
         fs::create_dir_all(folder)?;
@@ -293,7 +292,7 @@ impl rustyline::highlight::Highlighter for Words {}
 impl rustyline::validate::Validator for Words {}
 impl rustyline::Helper for Words {}
 
-/// Percent-encodes whatever has a meaning of its own in an address.
+/// Percent-encodes every character that is not unreserved in a URL.
 pub fn encoded(text: &str) -> String {
     text.bytes()
         .map(|byte| match byte {

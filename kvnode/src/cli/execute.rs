@@ -171,7 +171,7 @@ fn is_input(error: &anyhow::Error) -> bool {
 fn serve(runtime: Runtime, plan: NodePlan) -> ExitCode {
     let logs = tracing_subscriber::fmt()
         .with_env_filter(plan.log)
-        // Told with `eprintln!`, it would end a node whose log nobody reads any more.
+        // These are reported with `eprintln!`, which would panic once standard error is closed.
         .log_internal_errors(false)
         .with_writer(std::io::stderr);
     match plan.log_format {
@@ -186,17 +186,18 @@ fn serve(runtime: Runtime, plan: NodePlan) -> ExitCode {
             } else {
                 "http"
             };
-            // The node serves whether or not anybody wants to know where.
+            // The node keeps serving even if standard output is closed.
             let _ = out::line(format_args!("{scheme}://{}", node.config().own().http));
         }
     };
-    // The main thread only waits: all work is the one worker's.
+    // The main thread only waits; all work runs on the single worker thread.
     #[cfg(feature = "planted-bugs")]
     let node = crate::planted::run(plan.config, Box::new(ready));
     #[cfg(not(feature = "planted-bugs"))]
     let node = crate::run::run_here(plan.config, Box::new(ready));
     let ended = runtime.block_on(runtime.spawn(node));
-    // What still runs would speak after the last line, which says why the node ended. A disk that hangs is not waited for.
+    // Stop the remaining tasks, so that the exit reason is the last line logged. The timeout covers a hung
+    // disk.
     runtime.shutdown_timeout(Duration::from_secs(1));
     match ended {
         Ok(Ok(())) => ExitCode::SUCCESS,

@@ -12,8 +12,7 @@ use crate::secure::access::Access;
 /// How long the node may take to answer.
 const LIMIT: Duration = Duration::from_secs(2);
 
-/// Whether the node at `url` (`http://host:port` or `https://host:port`) says that it is
-/// alive.
+/// Whether the node at `url` (`http://host:port` or `https://host:port`) passes its health check.
 pub async fn alive(access: &Access, url: &str) -> bool {
     let request = Request::get("/health");
     let response = clock::timeout(LIMIT, exchange(access, url, request, Bytes::new())).await;

@@ -11,24 +11,24 @@ use crate::raft::data_dir::{self, Owner};
 use crate::raft::snapshot::SnapshotDir;
 use crate::raft::wal;
 
-/// What a node's directory holds.
+/// The result of inspecting a data directory.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// What it is, a line each.
+    /// A description of the contents, one line per item.
     pub found: Vec<String>,
-    /// What is missing or damaged, naming file and, where there is one, offset. The rest was
-    /// read all the same: it may be all that is left.
+    /// Missing or damaged data, with the file and, if known, the offset. The rest is still read, since it may
+    /// be the only surviving copy.
     pub damage: Vec<anyhow::Error>,
 }
 
-/// Reads everything in a node's directory and says what it is.
+/// Reads and describes everything in a data directory.
 ///
 /// # Errors
-/// When it is no node's directory, or a node uses it.
+/// If it is not a data directory, or a running node uses it.
 pub fn inspect(directory: &Path) -> anyhow::Result<Report> {
     let shown = directory.display();
     if fs::is_locked(&directory.join("lock")) {
-        // What is being written would look like damage.
+        // A write in progress would look like damage.
         bail!("{shown}: a running kvnode uses this directory: stop it first")
     }
     let mut report = Report::default();
@@ -59,7 +59,7 @@ fn about(owner: &Owner) -> String {
 }
 
 impl Report {
-    /// Tells the last entry that was let go.
+    /// Describes the log, and returns the last purged entry.
     fn log(&mut self, directory: &Path) -> anyhow::Result<Option<LogId>> {
         let log = wal::inspect(&RealDisk, &directory.join("log"))?;
         self.found.extend(log.files);
@@ -75,7 +75,7 @@ impl Report {
         Ok(kept.purged)
     }
 
-    /// Tells the last entry that the newest stands for.
+    /// Describes the snapshots, and returns the last entry that the newest one covers.
     fn snapshots(&mut self, directory: &Path) -> anyhow::Result<Option<LogId>> {
         let mut held = None;
         let snapshots = SnapshotDir::look(&directory.join("snapshots"));

@@ -67,7 +67,7 @@ pub enum AdminCommand {
 }
 
 impl AdminCommand {
-    /// The request that it stands for.
+    /// Converts the command to a request.
     pub fn line(self) -> Line {
         let post = |target: String, body| Line::Ask(Method::POST, target, body);
         match self {
@@ -107,7 +107,7 @@ pub enum LogFormat {
 /// A node's flags. All optional, since the file may give them.
 #[derive(Debug, Args)]
 pub struct NodeArgs {
-    /// Who it is.
+    /// The node's id, cluster and data directory.
     #[command(flatten)]
     place: PlaceArgs,
     /// Run a single development node on 127.0.0.1:8000 (or a free port), with data in a temporary directory.
@@ -222,7 +222,7 @@ impl Mistakes {
         Mistakes(vec![what.to_string()])
     }
 
-    /// All of them.
+    /// Iterates over the error messages.
     pub fn iter(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(String::as_str)
     }
@@ -241,24 +241,24 @@ impl std::fmt::Display for Mistakes {
 /// A node to run.
 #[derive(Debug)]
 pub struct NodePlan {
-    /// Its settings as a file that says the same, with where each comes from.
+    /// The effective settings as a configuration file, with the source of each.
     pub effective: String,
     /// Its settings.
     pub config: Config,
     /// How to write logs.
     pub log_format: LogFormat,
-    /// Which.
+    /// The log filter.
     pub log: EnvFilter,
     /// The temporary folder of `--dev`, removed when the node ends.
     pub scratch: Option<tempfile::TempDir>,
 }
 
 impl NodeArgs {
-    /// Turns flags, variables and file into settings. `matches` are what `self` was made
-    /// of.
+    /// Combines flags, environment variables and the configuration file. `self` must have been parsed from
+    /// `matches`.
     ///
     /// # Errors
-    /// All mistakes, a line each: which setting, where it was given, what would mend it.
+    /// All errors, one line each, naming the setting, its source and the fix.
     pub fn plan(self, matches: &ArgMatches) -> Result<NodePlan, Mistakes> {
         let mut settings = Settings::layered(matches, self.config.as_deref());
         let scratch = self.scratch()?;
@@ -320,7 +320,7 @@ impl NodeArgs {
             .map_err(|error| Mistakes::one(format!("cannot create a temporary directory: {error}")))
     }
 
-    /// Who the node is, among whom, and where it keeps its data.
+    /// Resolves the node's id, cluster and data directory.
     fn place(
         &self,
         settings: &mut Settings<'_>,

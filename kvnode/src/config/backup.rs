@@ -5,30 +5,30 @@ use std::time::Duration;
 
 use super::cluster::NodeId;
 
-/// When the node makes backups, and where.
+/// The settings for periodic backups.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Schedule {
-    /// Where.
+    /// The destination.
     pub store: StoreOptions,
-    /// How old the newest may become.
+    /// The interval between backups.
     pub every: Duration,
-    /// How many of this cluster's are kept.
+    /// The number of this cluster's backups to keep.
     pub keep: usize,
     /// The node that makes them; the leader by default.
     pub node: Option<NodeId>,
 }
 
-/// Where, and how it is spoken to.
+/// A backup location and its connection options.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoreOptions {
     /// `file:///FOLDER` or `s3://BUCKET/PREFIX`.
     pub url: String,
     /// `https://HOST:PORT` of an S3-compatible service; none for Amazon's.
     pub endpoint: Option<String>,
-    /// Whether to speak to it in plain.
+    /// Whether to allow unencrypted HTTP.
     pub allow_http: bool,
-    /// Whether the bucket stands in the host's name rather than in the path.
+    /// Whether the bucket is part of the host name rather than the path.
     pub virtual_hosted: bool,
-    /// Authorities to believe instead of the system's (PEM).
+    /// CA certificates to trust instead of the system's (PEM).
     pub ca: Option<PathBuf>,
 }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// A node's name, such as `n1`: 1 to 32 of `a-z A-Z 0-9 - _ .`. It names one data
-/// directory for the life of the cluster and is never given to another.
+/// A node's name, such as `n1`: 1 to 32 characters from `a-z A-Z 0-9 - _ .`. It identifies one data directory
+/// for the life of the cluster and is never given to another.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NodeId(Arc<str>);
 
@@ -50,23 +50,23 @@ impl FromStr for NodeId {
     }
 }
 
-/// Where a node is reached, and which data directory it had when it joined.
+/// A node's addresses, and the identity of the data directory with which it joined.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
     /// `host:port` of its HTTP server.
     pub http: String,
     /// `host:port` of its Raft server.
     pub raft: String,
-    /// The random number in its data directory when it was admitted, if it was
-    /// reached then. A node that comes back with another number has lost its disk:
-    /// it forgot what it voted for and acknowledged, and must not take part.
+    /// The random number in its data directory when it was admitted, if it was reachable then. A node that
+    /// returns with another number has lost its disk, including its votes and acknowledged entries, and must
+    /// not participate.
     pub incarnation: Option<u64>,
 }
 
-/// Why the text of a cluster is no cluster.
+/// An error in a cluster specification.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClusterError {
-    /// A node name outside the legal alphabet or length.
+    /// A node name with an invalid character or length.
     #[error("'{0}' is not a valid node name: use 1 to 32 characters from a-z A-Z 0-9 - _ .")]
     Name(String),
     /// A member that is not `NAME=HOST:HTTPPORT:RAFTPORT`.
@@ -98,7 +98,7 @@ impl ClusterSpec {
 impl FromStr for ClusterSpec {
     type Err = ClusterError;
 
-    /// Reads `n1=HOST:HTTPPORT:RAFTPORT,n2=...`; an IPv6 host stands in brackets.
+    /// Parses `n1=HOST:HTTPPORT:RAFTPORT,n2=...`. An IPv6 host is written in brackets.
     fn from_str(text: &str) -> Result<ClusterSpec, ClusterError> {
         let mut members = BTreeMap::new();
         for member in text.split(',').map(str::trim).filter(|member| !member.is_empty()) {
@@ -145,10 +145,10 @@ pub struct PlaceArgs {
 }
 
 impl PlaceArgs {
-    /// All three, where nothing else gives them.
+    /// Returns all three values, for commands that read no configuration file.
     ///
     /// # Errors
-    /// Which is missing, or what is wrong with it.
+    /// If one is missing or invalid.
     pub fn all(self) -> Result<(NodeId, ClusterSpec, PathBuf), String> {
         let (Some(node), Some(cluster), Some(data_dir)) = (self.node, self.cluster, self.data_dir) else {
             return Err("--node, --cluster and --data-dir are required".to_owned());

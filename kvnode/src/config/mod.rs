@@ -12,49 +12,47 @@ use crate::config::backup::Schedule;
 use crate::config::cluster::{ClusterSpec, NodeId, Peer};
 use crate::secure::keyring::SecureFiles;
 
-/// A node's settings. Checked once by [`Config::check`]; beyond it nobody checks again.
+/// A node's settings. They are validated once, by [`Config::check`], and trusted afterwards.
 #[derive(Debug, Clone)]
 pub struct Config {
     /// This node.
     pub id: NodeId,
-    /// The members the cluster starts with, and where this node looks for them.
+    /// The cluster's initial members, and the addresses that this node uses for them.
     pub cluster: ClusterSpec,
     /// The cluster's name: nodes of different clusters refuse each other.
     pub cluster_id: String,
-    /// Whether it waits to be added to a cluster that there is, and never makes one.
+    /// Whether the node waits to be added to an existing cluster instead of bootstrapping one.
     pub join: bool,
-    /// Where this node keeps what must survive.
+    /// The directory for the node's persistent state.
     pub data_dir: PathBuf,
-    /// Where it listens, if not at its own address in `cluster`.
+    /// The host to listen on, instead of the node's own in `cluster`.
     pub listen_host: Option<String>,
-    /// Whether it may listen beyond the loopback unprotected.
+    /// Whether the node may listen on non-loopback addresses without TLS and tokens.
     pub insecure: bool,
     /// Milliseconds between heartbeats.
     pub heartbeat_ms: u64,
-    /// Shortest and longest time without a leader after which a node stands for
-    /// election. The longest is also the lease that a leader's followers give it.
+    /// The minimum election timeout, in milliseconds.
     pub election_min_ms: u64,
-    /// See `election_min_ms`.
+    /// The maximum election timeout, in milliseconds. It is also the length of the leader's lease.
     pub election_max_ms: u64,
-    /// Applied entries after which a snapshot is written; 0: by bytes of log alone.
+    /// The number of applied entries between snapshots; 0 leaves it to `snapshot_bytes`.
     pub snapshot_every: u64,
-    /// Bytes of log after which a snapshot is written, or the size of the state if
-    /// that is more: what is rewritten stays in proportion to what is written.
+    /// The log growth in bytes that triggers a snapshot. The size of the state is used if it is larger, which
+    /// bounds write amplification.
     pub snapshot_bytes: u64,
-    /// Entries kept in the log although a snapshot has them, for followers a little
-    /// behind.
+    /// The number of entries kept in the log behind a snapshot, for lagging followers.
     pub log_keep: u64,
-    /// Bytes of all keys and values beyond which a leader takes nothing that adds to them.
+    /// The size of all keys and values, in bytes, beyond which a leader rejects writes that add data.
     pub max_data_bytes: u64,
     /// How long a client's request may take.
     pub deadline: Duration,
     /// Certificates and tokens.
     pub secure: SecureFiles,
-    /// Most connections of clients at once.
+    /// The maximum number of client connections.
     pub max_connections: usize,
     /// How long a client's connection may be idle between requests.
     pub idle: Duration,
-    /// How long a client may take to send a head or a body, or to take an answer.
+    /// How long a client may take to send a request head or body, or to read a response.
     pub patience: Duration,
     /// When and where this node makes backups, if it does.
     pub backup: Option<Schedule>,
@@ -81,25 +79,25 @@ pub enum ConfigError {
         /// Longest election timeout, ms.
         max: u64,
     },
-    /// A length of time of nothing.
+    /// A timeout is zero.
     #[error("--{0} must be at least 1")]
     NoTime(&'static str),
-    /// No connection at all.
+    /// The connection limit is zero.
     #[error("--max-connections must be at least 1")]
     NoConnections,
-    /// No key at all.
+    /// The data limit is zero.
     #[error("--max-data-bytes must be at least 1")]
     NoData,
-    /// Certificates of clients are asked for where no certificate is shown.
+    /// Client certificates are required, but the node has no certificate of its own.
     #[error("--client-ca needs --tls-cert and --tls-key")]
     ClientCa,
-    /// Backups by nobody.
+    /// The backup node is not a member.
     #[error("--backup-node {0} is not in --cluster: name a member, or omit the flag to use the leader")]
     BackupNode(NodeId),
-    /// Backups that are all thrown away, or never made.
+    /// The backup interval or the number of backups to keep is zero.
     #[error("--{0} must be greater than 0")]
     NoBackups(&'static str),
-    /// It would listen beyond the loopback for everyone.
+    /// The node would listen on a non-loopback address without protection.
     #[error(
         "this node would listen on {address} {}: set {}, or pass --insecure to allow that",
         .open.0, .open.1
@@ -107,16 +105,16 @@ pub enum ConfigError {
     Exposed {
         /// Where it would listen.
         address: String,
-        /// What anyone could do, and what would prevent it.
+        /// The missing protection, and the flags that enable it.
         open: (&'static str, &'static str),
     },
 }
 
 impl Config {
-    /// Checks what the flags cannot check one by one.
+    /// Validates the settings and their combinations.
     ///
     /// # Errors
-    /// All that contradicts itself.
+    /// Every error that was found.
     pub fn check(&self) -> Result<(), Vec<ConfigError>> {
         let mut wrong = Vec::new();
         let (heartbeat, min, max) = (self.heartbeat_ms, self.election_min_ms, self.election_max_ms);
@@ -167,7 +165,7 @@ impl Config {
         }
     }
 
-    /// What it would offer to everyone.
+    /// The errors for unprotected non-loopback addresses.
     fn exposed(&self) -> Vec<ConfigError> {
         if self.insecure {
             return Vec::new();
@@ -207,8 +205,8 @@ impl Config {
     }
 }
 
-/// Whether `host:port` names this machine alone. A name other than `localhost` may
-/// resolve to anything.
+/// Whether `host:port` is a loopback address. Host names other than `localhost` are not trusted, since they
+/// may resolve to anything.
 fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');

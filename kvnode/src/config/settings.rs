@@ -24,25 +24,25 @@ pub enum Source {
     Variable(String),
     /// A file, `PATH:LINE`.
     File(String),
-    /// Nobody said anything.
+    /// The default value.
     Default,
 }
 
-/// The layers, and what was taken from them.
+/// The configuration sources, and the settings read from them so far.
 pub struct Settings<'a> {
     matches: &'a ArgMatches,
     path: String,
     file: BTreeMap<String, (usize, toml::Value)>,
-    /// Mistakes in the file, and all others.
+    /// Errors in the file. All other errors are in `mistakes`.
     file_mistakes: Vec<String>,
     mistakes: Vec<String>,
-    /// All names that were asked for, found or not.
+    /// The names of all settings that were looked up, whether or not they were set.
     known: Vec<&'static str>,
     taken: Vec<(&'static str, String, Source)>,
 }
 
 impl<'a> Settings<'a> {
-    /// The flags and variables, and a file if there is one.
+    /// Combines the flags and environment variables with an optional file.
     pub fn layered(matches: &'a ArgMatches, file: Option<&Path>) -> Settings<'a> {
         let mut settings = Settings {
             matches,
@@ -79,14 +79,15 @@ impl<'a> Settings<'a> {
         for (key, value) in table.into_inner() {
             let at = line(key.span().start);
             let name = key.into_inner().into_owned();
-            // Every value of the grammar is one, so this cannot fail.
+            // Every parsed value is a valid `toml::Value`, so this cannot fail.
             if let Ok(value) = toml::Value::deserialize(value.into_deserializer()) {
                 self.file.insert(name, (at, value));
             }
         }
     }
 
-    /// The value of a setting, if any layer has one. `flag` is what flag or variable said.
+    /// The value of a setting, if any source has one. `flag` is the value of its flag or environment
+    /// variable.
     pub fn take<T: Serialize + DeserializeOwned>(
         &mut self,
         name: &'static str,
@@ -122,7 +123,7 @@ impl<'a> Settings<'a> {
         self.take(name, flag, Some(default.clone())).unwrap_or(default)
     }
 
-    /// Notes a mistake in the value of a setting, with its place.
+    /// Records an error in a setting's value, together with its source.
     pub fn mistake(&mut self, name: &str, what: impl std::fmt::Display) {
         let source = self.taken.iter().rev().find(|(taken, ..)| *taken == name);
         match source.map(|(_, _, source)| source) {
@@ -134,13 +135,13 @@ impl<'a> Settings<'a> {
         }
     }
 
-    /// Notes a mistake that no single setting made.
+    /// Records an error that involves several settings.
     pub fn contradiction(&mut self, what: impl std::fmt::Display) {
         self.mistakes.push(what.to_string());
     }
 
-    /// Ends the taking: whatever the file has beyond that is unknown. Tells all mistakes,
-    /// those first that may be the cause of others.
+    /// Reports the file's unused keys as unknown, and returns all errors. Those that may cause others come
+    /// first.
     pub fn finish(&mut self) -> Vec<String> {
         let unknown = std::mem::take(&mut self.file).into_iter();
         let mut mistakes: Vec<String> = unknown
@@ -156,7 +157,7 @@ impl<'a> Settings<'a> {
         mistakes
     }
 
-    /// What was taken, as a file that says the same, each with where it comes from.
+    /// Renders the effective settings as a configuration file, with each one's source in a comment.
     pub fn effective(&self) -> String {
         let mut out = String::new();
         for (name, value, source) in &self.taken {

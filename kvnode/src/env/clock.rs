@@ -24,7 +24,7 @@ pub fn wall_ms() -> u64 {
         .map_or(0, |since| since.as_millis() as u64)
 }
 
-/// A time in UTC, as RFC 3339 writes it.
+/// Formats milliseconds since the Unix epoch as an RFC 3339 time in UTC.
 pub fn utc(ms: u64) -> String {
     let since = Duration::from_millis(ms);
     humantime::format_rfc3339_seconds(std::time::SystemTime::UNIX_EPOCH + since).to_string()
@@ -43,13 +43,12 @@ pub fn timer(duration: Duration) -> Timer {
     Box::pin(tokio::time::sleep(duration))
 }
 
-/// Makes a timer ready after `duration` from now instead; whoever waits for it goes on
-/// waiting.
+/// Resets a timer to fire after `duration` from now. A task that is waiting for it stays registered.
 pub fn rearm(timer: &mut Timer, duration: Duration) {
     timer.as_mut().reset(now() + duration);
 }
 
-/// Blocks this thread for `duration`. Never on the worker: it would stop the node.
+/// Blocks this thread for `duration`. Never call it on the worker thread, where it would stall the node.
 pub fn block(duration: Duration) {
     std::thread::sleep(duration);
 }

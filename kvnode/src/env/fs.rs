@@ -8,43 +8,42 @@ use std::time::Duration;
 
 pub use std::fs::File;
 
-/// What the log and snapshots need of a disk, so that a failing one can stand in.
+/// The disk operations that the log and snapshots use, as a trait so that tests can inject failures.
 pub trait Disk: Send + Sync + 'static {
     /// Creates a directory and its parents.
     ///
     /// # Errors
-    /// As the file system says.
+    /// Any I/O error.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
     /// Creates a file, or empties it.
     ///
     /// # Errors
-    /// As the file system says.
+    /// Any I/O error.
     fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>>;
     /// Reads a whole file.
     ///
     /// # Errors
-    /// As the file system says.
+    /// Any I/O error.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
     /// The files of a directory.
     ///
     /// # Errors
-    /// As the file system says.
+    /// Any I/O error.
     fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>>;
     /// Removes a file.
     ///
     /// # Errors
-    /// As the file system says.
+    /// Any I/O error.
     fn remove(&self, path: &Path) -> io::Result<()>;
-    /// Gives a file another name in its directory, durable with the next
-    /// [`Disk::sync_dir`].
+    /// Renames a file within its directory. The rename is durable after the next [`Disk::sync_dir`].
     ///
     /// # Errors
-    /// As the file system says.
+    /// Any I/O error.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Makes the names in a directory durable.
     ///
     /// # Errors
-    /// As the file system says.
+    /// Any I/O error.
     fn sync_dir(&self, directory: &Path) -> io::Result<()>;
 }
 
@@ -53,24 +52,23 @@ pub trait DiskFile: Send + 'static {
     /// Writes all bytes at an offset.
     ///
     /// # Errors
-    /// As the file system says; a part may have been written.
+    /// Any I/O error. Some of the bytes may have been written.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// Makes what was written durable.
     ///
     /// # Errors
-    /// As the file system says; what is durable is then unknown.
+    /// Any I/O error. It is then unknown which writes are durable.
     fn sync(&self) -> io::Result<()>;
-    /// Cuts or grows the file.
+    /// Truncates or extends the file.
     ///
     /// # Errors
-    /// As the file system says.
+    /// Any I/O error.
     fn set_len(&self, length: u64) -> io::Result<()>;
-    /// Grows the file to `length` bytes, zeros to read, with room for them on the disk, such
-    /// that a write into them changes no metadata: its sync then waits for no journal. They
-    /// become durable with the next sync.
+    /// Preallocates the file to `length` bytes of zeros, so that later writes into that range change no
+    /// metadata and their sync need not wait for the journal. The zeros are durable after the next sync.
     ///
     /// # Errors
-    /// As the file system says; many cannot. The file is then as it was.
+    /// Any I/O error; many file systems do not support this. The file is then unchanged.
     fn reserve(&self, length: u64) -> io::Result<()>;
 }
 
@@ -108,7 +106,7 @@ impl Disk for RealDisk {
     }
 }
 
-/// What room ahead is filled with, piece by piece.
+/// A block of zeros for filling preallocated space.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
 impl DiskFile for File {
@@ -133,8 +131,8 @@ impl DiskFile for File {
             return Ok(());
         }
         fallocate(self, FallocateFlags::empty(), offset(from)?, offset(room)?)?;
-        // Blocks that were only taken are marked as unwritten; without zeros in them the first
-        // write into each would have to change its mark, through the file system's journal.
+        // Preallocated blocks are marked as unwritten. Unless they are zeroed now, the first write to each
+        // would have to update that mark through the file system's journal.
         let mut at = from;
         while at < length {
             let zeros = &ZEROS[..ZEROS.len().min((length - at) as usize)];
@@ -145,10 +143,10 @@ impl DiskFile for File {
     }
 }
 
-/// Takes the directory for this process until the file is dropped.
+/// Takes an exclusive lock on the lock file at `path`, held until the returned file is dropped.
 ///
 /// # Errors
-/// When another process has it, or the file system refuses.
+/// If another process holds the lock, or on an I/O error.
 pub fn lock(path: &Path) -> io::Result<File> {
     let file = File::options()
         .create(true)
@@ -165,22 +163,22 @@ pub fn lock(path: &Path) -> io::Result<File> {
     }
 }
 
-/// Whether another process has taken the directory with [`lock`]; touches nothing.
+/// Whether another process holds the [`lock`] at `path`. Modifies nothing.
 pub fn is_locked(path: &Path) -> bool {
     let tried = File::open(path).map(|file| file.try_lock_shared());
     matches!(tried, Ok(Err(TryLockError::WouldBlock)))
 }
 
-/// What a disk holds, bytes.
+/// The capacity of a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Space {
-    /// What is free for this process.
+    /// The bytes available to this process.
     pub free: u64,
-    /// All of it.
+    /// The total size in bytes.
     pub all: u64,
 }
 
-/// The space on the disk that holds `path`; none if its file system does not say.
+/// The space on the disk that holds `path`; `None` if its file system does not report it.
 ///
 /// # Errors
 /// As `statvfs`.
@@ -214,10 +212,10 @@ pub fn read_if_there(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
-/// When a file was last changed, and how long it is: differs after it was replaced.
+/// A file's modification time and length, used to detect that it was replaced.
 pub type Mark = (std::time::SystemTime, u64);
 
-/// The mark of the file at `path`, following links; none when there is none.
+/// The [`Mark`] of the file at `path`, following symlinks; `None` if there is no such file.
 pub fn mark(path: &Path) -> Option<Mark> {
     let about = std::fs::metadata(path).ok()?;
     Some((about.modified().ok()?, about.len()))
@@ -248,7 +246,7 @@ pub fn create(path: &Path) -> io::Result<File> {
 /// power failure although the file's bytes are safe.
 ///
 /// # Errors
-/// Whatever the open or the fsync says.
+/// If the open or the fsync fails.
 pub fn sync_dir(directory: &Path) -> io::Result<()> {
     File::open(directory)?.sync_all()
 }
@@ -256,16 +254,16 @@ pub fn sync_dir(directory: &Path) -> io::Result<()> {
 /// Renames within one directory and makes the new name durable.
 ///
 /// # Errors
-/// Whatever the rename or the fsync of the directory says.
+/// If the rename or the directory's fsync fails.
 pub fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
     std::fs::rename(from, to)?;
     to.parent().map_or(Ok(()), sync_dir)
 }
 
-/// Writes a small file so that a crash leaves the old one or the new one, whole.
+/// Replaces a small file atomically: a crash leaves either the old contents or the new.
 ///
 /// # Errors
-/// Whatever the write, the fsyncs or the rename say.
+/// If the write, an fsync or the rename fails.
 pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let aside = path.with_extension("tmp");
     let mut file = create(&aside)?;
@@ -277,40 +275,42 @@ pub fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
 /// Runs blocking work on a thread that may block.
 ///
 /// # Errors
-/// What the work says, or that it panicked.
+/// If `work` fails or panics.
 pub async fn off_worker<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     super::worker::aside(work).await.map_err(io::Error::other)?
 }
 
-/// Opens a file that is to be read to its end though it may be removed meanwhile.
+/// Opens a file with a shared lock, so that it stays fully readable even if it is removed meanwhile.
 ///
 /// # Errors
-/// As the file system says; `NotFound` where it is being removed.
+/// Any I/O error; `NotFound` if the file is already being removed.
 pub fn open_to_the_end(path: &Path) -> io::Result<File> {
     let file = open(path)?;
     match file.try_lock_shared() {
         Err(TryLockError::WouldBlock) => Err(io::ErrorKind::NotFound.into()),
-        // Where files cannot be locked, it is read as far as it goes.
+        // Without lock support, a concurrent removal may truncate the file.
         Ok(()) | Err(TryLockError::Error(_)) => Ok(file),
     }
 }
 
-/// How much of a large file goes at a time, in bytes.
+/// The number of bytes by which a large file is truncated in each step of its removal.
 const PART: u64 = 16 << 20;
-/// How long others have the disk in between.
+/// The pause between those steps, which lets other I/O proceed.
 const BETWEEN_PARTS: Duration = Duration::from_millis(10);
 
-/// What a large file is called while it goes: whoever opens its directory next removes what is left.
+/// The name of a large file while it is being removed. Any remainder is deleted when its directory is next
+/// opened.
 pub const LEAVING: &str = "leaving.tmp";
 
-/// Removes a file, a large one part by part: 400 MB at once held up every sync on the same disk for 0.4 s. Takes that long,
-/// so not for a thread that others wait for. Whoever [reads](open_to_the_end) it has it whole.
+/// Removes a file, truncating a large one in steps: removing 400 MB at once can delay every sync on the disk
+/// by 0.4 s. This is slow, so do not call it on a thread that others wait for. A file opened with
+/// [`open_to_the_end`] is not truncated.
 fn remove_by_parts(path: &Path) -> io::Result<()> {
     let mut length = std::fs::symlink_metadata(path).map_or(0, |file| file.len());
     if length > 2 * PART {
-        // Under its own name the rest would pass for a damaged file, were this not to come to its end.
+        // Rename first: after a crash, a truncated file under its own name would look damaged.
         let leaving = path.with_file_name(LEAVING);
         rename_durably(path, &leaving)?;
         let file = File::options().write(true).open(&leaving)?;
@@ -349,7 +349,7 @@ pub fn remove_dir_all(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether there was no room: on the disk, or within somebody's share of it.
+/// Whether the error means that the disk is full or a quota is exceeded.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -372,7 +372,7 @@ pub fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
 /// Bytes that the files below `directory` take on the disk.
 ///
 /// # Errors
-/// As `std::fs::read_dir`; what goes while it is looked at counts as nothing.
+/// As `std::fs::read_dir`. Files that disappear during the scan count as empty.
 pub fn bytes_below(directory: &Path) -> io::Result<u64> {
     use std::os::unix::fs::MetadataExt;
     let mut bytes = 0;

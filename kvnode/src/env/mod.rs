@@ -1,11 +1,10 @@
 //! All access to the outside world: sockets, files, time, randomness and standard output.
 //!
-//! Nothing else in this crate names `tokio::net`, `std::fs`, `Instant::now` or an
-//! unseeded generator, and `clippy.toml` says so. A simulated world therefore has
-//! one module to replace, and a failing disk one place to stand in.
+//! Nothing else in this crate uses `tokio::net`, `std::fs`, `Instant::now` or an unseeded generator, and
+//! `clippy.toml` enforces that. A simulation or a failing disk therefore has only this module to replace.
 //!
-//! With the feature `simulation` that world is [turmoil](https://docs.rs/turmoil): its network, its clock, one thread for
-//! all nodes, and one seed that decides everything (`tests/simulation`, `ci/simulation`).
+//! The feature `simulation` uses [turmoil](https://docs.rs/turmoil) for the network and the clock. All nodes
+//! then run on one thread, and one seed determines the run (`tests/simulation`, `ci/simulation`).
 
 pub mod clock;
 pub mod fs;

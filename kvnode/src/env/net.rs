@@ -15,25 +15,25 @@ pub use turmoil::net::{TcpListener, TcpStream};
 /// Listens on `address` (`host:port`; port 0 takes any free one).
 ///
 /// # Errors
-/// Whatever the resolver or the kernel says, with the address added.
+/// Any resolver or socket error, with the address added.
 pub async fn listen(address: &str) -> io::Result<TcpListener> {
     TcpListener::bind(address.to_owned())
         .await
         .map_err(|error| io::Error::new(error.kind(), format!("cannot listen on {address}: {error}")))
 }
 
-/// Quiet after which the other end is asked whether it is still there, and between one question and the next.
+/// The idle time before the first TCP keepalive probe, and the interval between probes.
 #[cfg(not(feature = "simulation"))]
 const QUIET: Duration = Duration::from_secs(15);
-/// Questions without an answer after which it is not.
+/// The number of unanswered probes after which the connection is closed.
 #[cfg(not(feature = "simulation"))]
 const QUESTIONS: u32 = 4;
 
-/// Has a connection sent at once what is written, and end about a minute after the machine at its other end has gone
-/// without a word, which TCP by itself never notices while there is nothing to send.
+/// Enables `TCP_NODELAY` and keepalive. The connection then closes about a minute after the remote machine
+/// disappears, which TCP would otherwise never notice on an idle connection.
 ///
 /// # Errors
-/// Whatever the kernel says.
+/// Any socket error.
 pub fn set_up(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     #[cfg(not(feature = "simulation"))]
@@ -46,22 +46,22 @@ pub fn set_up(stream: &TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// Connects to `address` (`host:port`, resolved anew each time: a restarted
-/// container may have moved), set up as [`set_up`] says.
+/// Connects to `address` (`host:port`) and applies [`set_up`]. The host is resolved on every call, since a
+/// restarted container may have moved.
 ///
 /// # Errors
-/// Whatever the resolver or the kernel says.
+/// Any resolver or socket error.
 pub async fn connect(address: &str) -> io::Result<TcpStream> {
-    // turmoil wants a name of its own.
+    // turmoil requires an owned string.
     let stream = TcpStream::connect(address.to_owned()).await?;
     set_up(&stream)?;
     Ok(stream)
 }
 
-/// Whether `port` of the loopback is free (0: any), by taking and releasing it.
+/// Binds and releases a loopback port (0 for any), and returns its number.
 ///
 /// # Errors
-/// Whatever the kernel says when it is taken.
+/// If the port is in use or cannot be bound.
 pub fn free_port(port: u16) -> io::Result<u16> {
     Ok(std::net::TcpListener::bind(("127.0.0.1", port))?
         .local_addr()?

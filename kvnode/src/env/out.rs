@@ -1,33 +1,32 @@
 //! Writes to standard output and standard error without panicking on a closed pipe.
 //!
-//! `println!` panics when its reader has gone, as in `kvnode client scan | head -1`. That
-//! is no failure of ours: what was asked was done, and the exit code says what came of it.
-//! Where there would be more to say, [`Gone`] ends it: handed up like an error, so that
-//! whatever was begun (servers that are measured, a temporary folder) is given back, and
-//! told to nobody.
+//! `println!` panics when the reader has closed the pipe, as in `kvnode client scan | head -1`. That is not a
+//! failure: the command was executed, and the exit code reports its result. A command with more output stops
+//! with [`Gone`], which propagates like an error so that resources (benchmark servers, temporary folders) are
+//! released, but is never printed.
 
 use std::fmt::Display;
 use std::io::{self, Write};
 
 use anyhow::Context;
 
-/// Nobody reads standard output any more.
+/// Standard output has been closed by its reader.
 #[derive(Debug, thiserror::Error)]
 #[error("standard output is closed")]
 pub struct Gone;
 
-/// Says the last line, or one of a few. Whether anybody reads it does not matter.
+/// Prints a line, ignoring a closed pipe. Use it for final or short output.
 ///
 /// # Errors
-/// When it cannot be written where there is a reader: a full disk.
+/// On any other write error, such as a full disk.
 pub fn line(text: impl Display) -> anyhow::Result<()> {
     write(io::stdout().lock(), &text).map(|_| ())
 }
 
-/// Says one line of many.
+/// Prints one line of a long output.
 ///
 /// # Errors
-/// [`Gone`], which should end what has more to say; else as [`line()`].
+/// [`Gone`] if the pipe is closed, in which case the caller should stop; otherwise as [`line()`].
 pub fn more(text: impl Display) -> anyhow::Result<()> {
     match write(io::stdout().lock(), &text)? {
         Reader::There => Ok(()),
@@ -35,7 +34,7 @@ pub fn more(text: impl Display) -> anyhow::Result<()> {
     }
 }
 
-/// Says on standard error what is wrong. Nothing is left to do when nobody hears that.
+/// Prints a message to standard error, ignoring write errors.
 pub fn complain(text: impl Display) {
     let _ = writeln!(io::stderr().lock(), "{text}");
 }

@@ -1,8 +1,8 @@
 //! Randomness.
 #![allow(clippy::disallowed_methods)]
 
-/// A random number that nobody can guess, seeded by the operating system. Used to tell
-/// data directories apart and to make tokens, never to decide a result.
+/// An unpredictable random number, seeded by the operating system. Used to identify data directories and to
+/// generate tokens, never to decide a result.
 pub fn random_u64() -> u64 {
     #[cfg(feature = "simulation")]
     if let Some(number) = seeded::next() {
@@ -11,7 +11,7 @@ pub fn random_u64() -> u64 {
     rand::random()
 }
 
-/// What decides in a simulation.
+/// Seeded randomness for simulations.
 #[cfg(feature = "simulation")]
 pub mod seeded {
     use std::cell::RefCell;

@@ -1,18 +1,18 @@
 //! Background threads for blocking work.
 #![allow(clippy::disallowed_methods)]
 
-/// Something that does what is queued for it.
+/// A consumer of a job queue.
 pub trait Queued: Send + 'static {
-    /// Does all of it, until there will never be more.
+    /// Processes jobs until the queue is closed.
     fn run(self)
     where
         Self: Sized;
-    /// Does what is there, and waits for nothing.
+    /// Processes the jobs that are already queued, without waiting.
     fn catch_up(&mut self);
 }
 
-/// Whoever does it: a thread of its own. In a simulation, which is one thread with a clock that it moves itself, it is done
-/// as soon as it is there, and takes no time.
+/// Runs a [`Queued`] on a dedicated thread. A simulation has one thread and a virtual clock, so there each
+/// job runs as soon as it is queued and takes no time.
 #[derive(Clone)]
 pub struct Worker {
     #[cfg(feature = "simulation")]
@@ -33,33 +33,33 @@ impl Worker {
         Worker {}
     }
 
-    /// There is work. Its queue wakes the thread.
+    /// Signals that a job was queued. Does nothing here, because the queue wakes the thread.
     pub fn wake(&self) {}
 }
 
 #[cfg(feature = "simulation")]
 impl Worker {
-    /// Keeps the work at hand.
+    /// Stores `work` without starting a thread.
     pub fn start(_name: &str, work: impl Queued) -> Worker {
         let work = std::sync::Arc::new(parking_lot::Mutex::new(work));
         Worker { work }
     }
 
-    /// There is work: does it.
+    /// Processes the queued jobs at once.
     pub fn wake(&self) {
         self.work.lock().catch_up();
     }
 }
 
-/// Does what takes long, or waits for a disk, on a thread that may block; in a simulation as a task like others, or nobody
-/// could say when it will be done.
+/// Runs slow or disk-bound work on a blocking thread. A simulation runs it as an ordinary task, to stay
+/// deterministic.
 #[cfg(not(feature = "simulation"))]
 pub fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> tokio::task::JoinHandle<T> {
     tokio::task::spawn_blocking(work)
 }
 
-/// Does what takes long, or waits for a disk, on a thread that may block; in a simulation as a task like others, or nobody
-/// could say when it will be done.
+/// Runs slow or disk-bound work as an ordinary task instead of on a blocking thread, so that the simulation
+/// stays deterministic.
 #[cfg(feature = "simulation")]
 pub fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> tokio::task::JoinHandle<T> {
     tokio::spawn(async move { work() })

@@ -12,10 +12,10 @@ use crate::config::backup::Schedule;
 use crate::config::duration::Seconds;
 use crate::env::clock::utc;
 
-/// How many states may be sent or stored at once: each holds what it froze.
+/// The maximum number of concurrent backups. Each keeps its copy of the state in memory.
 const AT_ONCE: usize = 2;
 
-/// What came of backups on this node.
+/// The status of this node's backups.
 #[derive(Debug)]
 pub struct Backups {
     made: AtomicU64,
@@ -38,7 +38,7 @@ pub(crate) struct Stored {
 struct Last {
     backup: Option<Stored>,
     took: Duration,
-    /// Why the newest try failed, and when the next is, if the newest failed.
+    /// If the last attempt failed: the error, and the time of the next attempt in Unix milliseconds.
     error: Option<(String, u64)>,
 }
 
@@ -54,12 +54,12 @@ impl Default for Backups {
 }
 
 impl Backups {
-    /// Room for one that is sent or stored now.
+    /// The semaphore that limits concurrent backups.
     pub fn room(&self) -> &Arc<Semaphore> {
         &self.room
     }
 
-    /// What `/status` says of them.
+    /// The backup section of `/status`.
     pub fn status(&self, schedule: &Schedule) -> Value {
         let last = self.last.lock().clone();
         json!({
@@ -73,7 +73,7 @@ impl Backups {
         })
     }
 
-    /// What `/metrics` says of them: name, help, type, value.
+    /// The backup metrics, each as name, help, type and value.
     pub fn metrics(&self) -> [(&'static str, &'static str, &'static str, f64); 6] {
         let last = self.last.lock();
         let made = last.backup.as_ref();
@@ -127,7 +127,7 @@ impl Backups {
         };
     }
 
-    /// This one already exists.
+    /// Records a backup that already exists in the store.
     pub(crate) fn found(&self, backup: Stored) {
         let mut last = self.last.lock();
         if last.backup.as_ref() != Some(&backup) {
@@ -143,7 +143,7 @@ impl Backups {
         self.last.lock().error = Some((why, next_ms));
     }
 
-    /// Another node makes them now: what failed here is not failing any more.
+    /// Clears the error, because another node is now responsible for backups.
     pub(crate) fn not_mine(&self) {
         self.last.lock().error = None;
     }

@@ -5,19 +5,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::Node;
 
-/// Most bytes of bodies that are held at once; short ones are taken beyond it, or a few clients that send long ones slowly
-/// would keep everybody else out, operators too.
+/// The maximum bytes of bodies held at once. Small bodies are accepted beyond it; otherwise a few slow
+/// clients with large bodies could lock everyone else out, including operators.
 pub(crate) const MAX_HELD_BYTES: usize = 64 << 20;
 
 /// Counts the bytes of all bodies that are held.
 #[derive(Debug, Default)]
 pub struct Intake {
     pub(crate) held: AtomicUsize,
-    /// Bytes of long answers that wait for their clients.
+    /// The bytes of large responses that clients have not read yet.
     answers: AtomicUsize,
 }
 
-/// Bytes of an answer that its client has not taken yet; they count until this is dropped.
+/// A reservation for an unread response, released on drop.
 pub struct Untaken {
     node: Arc<Node>,
     bytes: usize,
@@ -33,7 +33,7 @@ impl Drop for Untaken {
 }
 
 impl Intake {
-    /// Counts an answer of so many bytes; `None` if there is no room for it beside the others.
+    /// Reserves `bytes` for a response; `None` if that would exceed the budget.
     pub fn answer(node: &Arc<Node>, bytes: usize) -> Option<Untaken> {
         let held = node.intake().answers.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let untaken = Untaken {
@@ -43,7 +43,7 @@ impl Intake {
         (held <= MAX_HELD_BYTES).then_some(untaken)
     }
 
-    /// How many bytes are held.
+    /// The bytes of request bodies currently held.
     pub fn held(&self) -> usize {
         self.held.load(Ordering::Relaxed)
     }

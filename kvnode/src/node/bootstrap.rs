@@ -1,20 +1,18 @@
 //! Cluster bootstrap, and detection of a lost data directory.
 //!
-//! All nodes start with the same `--cluster`. The one with the lowest name makes the
-//! cluster when it has never been part of one, and when enough of the others say the
-//! same of themselves: so many that no cluster can exist among the rest. Its first
-//! log entry is the membership, which remembers each data directory that answered.
+//! All nodes start with the same `--cluster`. The node with the lowest name initializes the cluster if it has
+//! never been a member and all the others report the same, so that no cluster can exist yet. The first log
+//! entry is the membership, which records the identity of each node's data directory.
 //!
-//! A node that starts with an empty directory although the cluster remembers another
-//! has lost what it had voted for and acknowledged. If it took part again, an
-//! acknowledged write could be forgotten, so it must not: it has to be removed and
-//! added as a new one. A member that was cut off may not have heard of that yet and still
-//! remembers the old directory, so the word of whoever knows the latest membership counts,
-//! and it must stand for a while.
+//! A node that starts with an empty directory, although the membership records another one, has lost its
+//! votes and acknowledged entries. If it participated again, an acknowledged write could be lost, so it must
+//! be removed and added as a new node. A member that was cut off may have missed that change and still expect
+//! the old directory. The node therefore believes only the member with the latest membership, and only once
+//! the report has persisted for a while.
 //!
-//! All this holds for a cluster that began with all of its members. One that was restored
-//! from a backup begins with one, and nodes that start before it could make a second, empty
-//! cluster of its name. Told to join, a node never makes one.
+//! This assumes a cluster that started with all of its members. A cluster restored from a backup starts with
+//! one, and nodes started before it could form a second, empty cluster of the same name. With `--join`, a
+//! node never initializes a cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,28 +27,28 @@ use crate::node::Node;
 use crate::rpc::dial::Caller;
 use crate::rpc::message::{Reply, Request, Standing};
 
-/// Pause before asking those again who did not answer.
+/// The pause between rounds of probes.
 const RETRY: Duration = Duration::from_millis(50);
-/// How long one of them may take to answer.
+/// The timeout for one probe.
 const ANSWER: Duration = Duration::from_millis(500);
 
-/// How often it is told for whom a cluster waits.
+/// How often to log the members that bootstrap is waiting for.
 const TELL: Duration = Duration::from_secs(10);
 
-/// How long this node is turned away before it believes it: only a member that lags may have
-/// been reached yet.
+/// How long a rejection must persist before this node accepts it. At first, only a lagging member may have
+/// been reached.
 const HEARSAY: Duration = Duration::from_secs(3);
 
 /// Why a node must not take part.
 #[derive(Debug, thiserror::Error)]
 pub enum BootstrapError {
-    /// The cluster remembers another data directory.
+    /// The membership records a different data directory for this node.
     #[error(
         "{peer} knows {node} with a different data directory; this one is empty, so {node} has lost its votes and \
          log. Check that its disk is mounted, or remove {node} from the cluster and add it again"
     )]
     Wiped {
-        /// Who remembers.
+        /// The member that reported it.
         peer: NodeId,
         /// This node.
         node: NodeId,
@@ -60,7 +58,7 @@ pub enum BootstrapError {
     Stopped(String),
 }
 
-/// Makes the cluster if this node is to; returns when it is part of one.
+/// Initializes the cluster if that is this node's job. Returns once the node is a member.
 ///
 /// # Errors
 /// When this node must not take part.
@@ -122,16 +120,15 @@ fn silent<'m>(
         .collect()
 }
 
-/// Since when this node is turned away.
+/// Tracks how long other members have been rejecting this node's data directory.
 #[derive(Debug, Default)]
 struct Hearsay {
     since: Option<Instant>,
 }
 
 impl Hearsay {
-    /// Who remembers another data directory of this node's name, if nobody is known to know
-    /// better and that has been so for [`HEARSAY`]. Whoever answered once and is silent now
-    /// still counts: what it knew was so.
+    /// The member with the latest membership, if it expects another data directory for this node and that has
+    /// been so for [`HEARSAY`]. A member's last report still counts after it becomes unreachable.
     fn believed<'s>(
         &mut self,
         standings: &'s BTreeMap<NodeId, Standing>,
@@ -151,9 +148,8 @@ impl Hearsay {
     }
 }
 
-/// Whether no cluster of these members exists, and all of them are known: each has said that it knows of none. Whoever
-/// had not would be a member of whom nobody remembers which data directory he has: he could lose it, with all that
-/// he had promised, and vote again.
+/// Whether every other member has reported that it is in no cluster. A majority is not enough: a silent
+/// member's data directory would not be recorded, so it could lose that directory unnoticed and vote again.
 fn may_initialize(members: usize, standings: &BTreeMap<NodeId, Standing>) -> bool {
     let pristine = standings.values().filter(|standing| standing.pristine).count();
     pristine == members - 1
@@ -208,7 +204,7 @@ mod tests {
             .collect()
     }
 
-    /// What a member says that knows the membership at this index.
+    /// The report of a member that knows the membership at this index.
     fn member(index: u64, expects: Option<u64>) -> Standing {
         Standing {
             incarnation: 1,
@@ -218,7 +214,8 @@ mod tests {
         }
     }
 
-    /// What is believed, at each of these times (ms), if the members then say this.
+    /// Whether the rejection is believed at each of these times (ms), given the members' reports at that
+    /// time.
     fn believed(said: &[(u64, &[Standing])]) -> Vec<bool> {
         const OWN: u64 = 7;
         let (begun, mut hearsay, mut standings) = (clock::now(), Hearsay::default(), BTreeMap::new());
@@ -241,9 +238,9 @@ mod tests {
             believed(&[(0, &away), (2_999, &away), (LATER, &away)]),
             [false, false, true]
         );
-        // One of them was reached late, and says the same.
+        // A second member is reached late, and agrees.
         assert_eq!(believed(&[(0, &away[..1]), (LATER, &away)]), [false, true]);
-        // Nobody else answers any more: what was said was so.
+        // The reports still count when no member responds any more.
         assert_eq!(believed(&[(0, &away), (LATER, &[])]), [false, true]);
     }
 
@@ -256,18 +253,18 @@ mod tests {
             believed(&[(0, &both), (LATER, &both), (9 * LATER, &both)]),
             [false; 3]
         );
-        // Only the one that lags was reached at first: what it says is not believed at once.
+        // At first only the lagging member is reached, and it is not believed at once.
         assert_eq!(
             believed(&[(0, &both[..1]), (2_999, &both), (9 * LATER, &both)]),
             [false; 3]
         );
-        // It has heard; then this node was taken in, and is remembered as it is.
+        // The lagging member has caught up, and this node was added with its current directory.
         let heard = [knows, member(9, Some(7))];
         assert_eq!(believed(&[(0, &both[..1]), (LATER, &heard)]), [false; 2]);
-        // Taken in, and wiped once more: the latest word counts both ways.
+        // Added and then wiped again: the latest membership also counts against the node.
         let again = [lags, member(9, Some(11))];
         assert_eq!(believed(&[(0, &again), (LATER, &again)]), [false, true]);
-        // Being turned away begins anew after a better word.
+        // A favourable report restarts the waiting period.
         let better = [member(8, None)];
         let worse = [member(9, WIPED)];
         assert_eq!(
@@ -282,8 +279,8 @@ mod tests {
         );
     }
 
-    /// For every cluster size: a cluster that existed is on a majority, perhaps with
-    /// this (wiped) node among it. Whoever is silent may be part of it.
+    /// For every cluster size: an existing cluster lives on a majority, which may include this (wiped) node
+    /// and any silent member.
     #[test]
     fn no_second_cluster_can_be_made() {
         for members in 1..=7_usize {

@@ -27,7 +27,7 @@ pub(crate) enum RouteError {
 }
 
 impl RouteError {
-    /// An operator's request that makes no sense.
+    /// An error for an invalid administrative request.
     pub(crate) fn refused(why: impl Into<String>) -> RouteError {
         RouteError::Rejected(Rejection::Refused(why.into()))
     }

@@ -28,7 +28,7 @@ use crate::state::table::{Group, GroupId, Members};
 pub(crate) const GROUP_PROTOCOL: u32 = 1001;
 /// Addresses a node whatever its group.
 pub(crate) const ANY_GROUP: GroupId = 0;
-/// How long the members of a group are tried in turn. After that the client does better at another node.
+/// How long to keep trying the members of a group. After that, the client should try another node.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// How long after a failure the member that answered is preferred to the leader, which may be out of this node's reach.
 const DETOUR: Duration = Duration::from_secs(5);
@@ -233,7 +233,7 @@ impl Remote {
     }
 }
 
-/// Whether nothing was applied, and another member may do better.
+/// Whether nothing was applied, and another member may succeed.
 fn is_local(error: &RouteError) -> bool {
     matches!(
         error,

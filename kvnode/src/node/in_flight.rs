@@ -8,10 +8,10 @@ use tokio::sync::watch;
 
 use crate::env::clock::{self, Instant};
 
-/// How often it is looked at while ending.
+/// How often the count is polled during shutdown.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// Counts what was begun and has not ended.
+/// Counts the requests in flight, and signals shutdown.
 pub struct Work {
     inner: Arc<Mutex<Inner>>,
     ending: watch::Sender<bool>,
@@ -22,7 +22,7 @@ struct Inner {
     last_begun: Option<Instant>,
 }
 
-/// Something under way; it ends when this is dropped.
+/// A guard for one request in flight, which ends when the guard is dropped.
 pub struct Working {
     inner: Arc<Mutex<Inner>>,
 }
@@ -41,7 +41,7 @@ impl Default for Work {
 }
 
 impl Work {
-    /// Begins something.
+    /// Registers a request.
     pub fn begin(&self) -> Working {
         let mut inner = self.inner.lock();
         inner.under_way += 1;
@@ -51,28 +51,28 @@ impl Work {
         }
     }
 
-    /// How much is under way.
+    /// The number of requests in flight.
     pub fn under_way(&self) -> usize {
         self.inner.lock().under_way
     }
 
-    /// Tells everyone to begin nothing more.
+    /// Signals shutdown, so that no new work is started.
     pub fn end(&self) {
         self.ending.send_replace(true);
     }
 
-    /// Whether the node is ending.
+    /// Whether the node is shutting down.
     pub fn is_ending(&self) -> bool {
         *self.ending.borrow()
     }
 
-    /// Waits until the node is ending.
+    /// Waits until the node is shutting down.
     pub async fn ending(&self) {
         // The sender lives as long as `self`, so this cannot fail.
         let _ = self.ending.subscribe().wait_for(|ending| *ending).await;
     }
 
-    /// Waits until nothing is under way and nothing was begun for so long.
+    /// Waits until no request is in flight and none has started within `for_long`.
     pub async fn quiet(&self, for_long: Duration) {
         loop {
             {

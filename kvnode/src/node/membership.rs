@@ -1,12 +1,11 @@
 //! Membership changes and leadership transfer.
 //!
-//! A node joins as a learner, catches up, and only then votes: a voter that has still to copy
-//! all data would have every write wait for it where the others are too few without it. One is
-//! removed only if a majority of those left is answering, unless the operator insists.
+//! A node joins as a learner and becomes a voter only after it has caught up. Otherwise, whenever the quorum
+//! needed it, every write would wait for it to copy all data. A node is removed only if a majority of the
+//! remaining voters responds, unless the operator forces it.
 //!
-//! Looking takes a while, and others ask for changes meanwhile. So every change names the
-//! membership on which it was decided, and consensus makes it only if that is still the last one
-//! (`Basis`): what was looked at holds when the change is made, or nothing is changed.
+//! These checks take time, and other changes may be requested meanwhile. Each change therefore names the
+//! membership that it was checked against (`Basis`), and Raft applies it only if that is still the latest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,18 +24,18 @@ use crate::rpc::link::LinkError;
 use crate::rpc::message::{Admin, AdminError, Reply, Request};
 use crate::rpc::request_id;
 
-/// How long a node may take to say that it is there.
+/// The timeout for probing a node.
 const ANSWER: Duration = Duration::from_secs(1);
 /// How long a transfer of leadership may take.
 const TRANSFER: Duration = Duration::from_secs(3);
-/// How long a new node may take to copy the data until it is not waited for any more, although
-/// it goes on copying. Whoever asked is answered before that.
+/// How long to wait for a new node to catch up. It keeps copying after that, and the request's own timeout is
+/// shorter.
 const CATCH_UP: Duration = Duration::from_secs(600);
-/// How often the end of either is looked for.
+/// The polling interval while waiting for a transfer or a catch-up.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// Has the request carried out by whichever node leads. Between two leaders it waits for the
-/// next, as long as a client's request may take.
+/// Executes an administrative request on the leader. If there is no leader, waits for one up to the default
+/// request deadline.
 ///
 /// # Errors
 /// [`AdminError`] says whether anything may have been done.
@@ -47,7 +46,7 @@ pub async fn request(node: &Arc<Node>, admin: Admin) -> Result<(), AdminError> {
         let answer = try_request(node, admin.clone()).await;
         match answer {
             Err(AdminError::HalfWay(why)) => half_way = Some(why),
-            // Nothing was done, so asking again is no repetition.
+            // Nothing was done, so a retry is safe.
             Err(AdminError::NotLeader(_)) if clock::now() + LOOK < until => {}
             Err(AdminError::NotLeader(_) | AdminError::Refused(_)) if half_way.is_some() => {}
             answer => return answer,
@@ -62,8 +61,8 @@ pub async fn request(node: &Arc<Node>, admin: Admin) -> Result<(), AdminError> {
 async fn try_request(node: &Arc<Node>, admin: Admin) -> Result<(), AdminError> {
     let leader = node.leader().ok_or(AdminError::NotLeader(None))?;
     if leader == *node.id() {
-        // Carried through although whoever asked may not wait for it: a new node that has the
-        // data and no vote would otherwise stay so.
+        // Spawned, so that it completes even if the caller stops waiting. A new node could otherwise remain a
+        // learner.
         let node = node.clone();
         let carried = tokio::spawn(async move { carry_out(&node, admin).await });
         return carried
@@ -83,7 +82,7 @@ async fn try_request(node: &Arc<Node>, admin: Admin) -> Result<(), AdminError> {
     }
 }
 
-/// Carries the request out here, if this node leads.
+/// Executes the request on this node, if it is the leader.
 ///
 /// # Errors
 /// [`AdminError`] says whether anything may have been done.
@@ -112,7 +111,7 @@ pub async fn carry_out(node: &Arc<Node>, admin: Admin) -> Result<(), AdminError>
     }
 }
 
-/// The members when a change was decided on.
+/// The membership against which a change was checked.
 struct Basis {
     members: Arc<StoredMembership>,
 }
@@ -121,9 +120,9 @@ impl Basis {
     /// The members now.
     ///
     /// # Errors
-    /// When this node leads without being one of them: a leader that was removed leads until that
-    /// is committed, and a little longer (Ongaro 2014, section 4.2.2). openraft takes it amiss if
-    /// it is asked for another change in that time; its successor is to be asked.
+    /// If this node is the leader but not a voter. A removed leader keeps leading until shortly after its
+    /// removal is committed (Ongaro 2014, section 4.2.2). openraft does not allow another change in that
+    /// time, so the request must go to its successor.
     fn now(node: &Arc<Node>) -> Result<Basis, AdminError> {
         let members = {
             let metrics = node.raft().server_metrics();
@@ -145,7 +144,7 @@ impl Basis {
         self.members.membership().get_node(id).cloned()
     }
 
-    /// Makes the change if these are the members still; tells where in the log it stands.
+    /// Applies the change if the membership is still the same, and returns its log id.
     async fn change(
         &self,
         node: &Arc<Node>,
@@ -163,7 +162,8 @@ impl Basis {
             .await;
         let changed = changed.map(|changed| changed.log_id);
         changed.map_err(|error| match error {
-            // The second step of a change has a condition of its own, that of the first.
+            // A change's second step has its own precondition, so only a mismatch with `seen` means that
+            // nothing was done.
             RaftError::APIError(ClientWriteError::PreconditionFailed(
                 PreconditionFailed::LastMembershipLogIdMismatch { expected, .. },
             )) if expected == seen => AdminError::Refused(
@@ -171,7 +171,7 @@ impl Basis {
                     .to_owned(),
             ),
             error => match refusal(error) {
-                // Of the two steps of a change the first is in the log.
+                // The first of the change's two steps is already in the log.
                 AdminError::NotLeader(_) if last_change(node) != seen => {
                     AdminError::Unknown("leadership was lost during the change: retry".to_owned())
                 }
@@ -181,19 +181,19 @@ impl Basis {
     }
 }
 
-/// Where in the log the last change of the members stands.
+/// The log id of the latest membership change.
 fn last_change(node: &Arc<Node>) -> Option<LogId> {
     let metrics = node.raft().server_metrics();
     let metrics = metrics.borrow_watched();
     *metrics.membership_config.log_id()
 }
 
-/// What becomes of those who no longer vote.
+/// What happens to the nodes that stop being voters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Departing {
-    /// They go on as learners.
+    /// They remain as learners.
     Stay,
-    /// They are no members any more.
+    /// They are removed from the cluster.
     Go,
 }
 
@@ -246,14 +246,14 @@ async fn add(node: &Arc<Node>, id: NodeId, mut peer: Peer, voter: bool) -> Resul
     if !voter {
         return Ok(());
     }
-    // Also of one that votes: it may do so in the older half of a change that was left half-way, which this one ends,
-    // and that this node leads still is known only when a quorum has agreed.
+    // Also done for an existing voter: it may vote in only one half of an unfinished joint membership, which
+    // this completes, and only a quorum can confirm that this node is still the leader.
     let change = ChangeMembers::AddVoterIds(BTreeSet::from([id.clone()]));
     let added = async { Basis::now(node)?.change(node, change, Departing::Stay).await };
     match added.await.map(drop) {
-        // Asked twice: the other request was first.
+        // A concurrent request has already promoted it.
         Err(AdminError::Refused(_)) if voters_to_be(node).contains(&id) => Ok(()),
-        // It was made a learner, whatever became of the rest.
+        // The node was added as a learner, so this is not a clean refusal.
         Err(AdminError::Refused(why)) if known.is_none() => Err(AdminError::Unknown(format!(
             "{id} was added as a learner, but not promoted to voter: {why}"
         ))),
@@ -264,9 +264,9 @@ async fn add(node: &Arc<Node>, id: NodeId, mut peer: Peer, voter: bool) -> Resul
     }
 }
 
-/// Waits until a learner has what this leader has, in rounds (Ongaro 2014, section 4.2.1): each
-/// brings it to where the log ended when the round began. When one takes no longer than an
-/// election would, the learner keeps up.
+/// Waits for a learner to catch up, in rounds (Ongaro 2014, section 4.2.1). Each round ends when the learner
+/// has the log as it was at the round's start. It has caught up once a round takes no longer than an election
+/// timeout.
 async fn catch_up(node: &Arc<Node>, id: &NodeId, member_since: Option<LogId>) -> Result<(), AdminError> {
     let until = clock::now() + CATCH_UP;
     let soon = Duration::from_millis(node.config().election_max_ms);
@@ -286,13 +286,13 @@ async fn catch_up(node: &Arc<Node>, id: &NodeId, member_since: Option<LogId>) ->
     }
 }
 
-/// How much of the log a member is known to have.
+/// The highest log index that a member is known to have.
 fn matched(node: &Arc<Node>, id: &NodeId, member_since: Option<LogId>) -> Result<Option<u64>, AdminError> {
     let lost = |why: &str| AdminError::Unknown(format!("{id} was added as a learner, but {why}: retry"));
     let metrics = node.raft().metrics();
     let metrics = metrics.borrow_watched();
     let members = &metrics.membership_config;
-    // They may not tell of it yet.
+    // The metrics may not show the new member yet.
     if members.membership().get_node(id).is_none() && *members.log_id() > member_since {
         return Err(lost("has since been removed"));
     }
@@ -365,7 +365,7 @@ async fn transfer(node: &Arc<Node>, to: Option<NodeId>) -> Result<(), AdminError
     Ok(())
 }
 
-/// The voter that has most of the log, of those that answer.
+/// The most up-to-date of the other voters that respond.
 pub async fn successor(node: &Arc<Node>) -> Option<NodeId> {
     let answering = answering(node, &voters(node)).await;
     let progress = node.metrics().replication?;
@@ -396,7 +396,7 @@ pub fn voters(node: &Arc<Node>) -> BTreeSet<NodeId> {
     metrics.membership_config.membership().voter_ids().collect()
 }
 
-/// The members that vote when the change that is under way, if there is one, has ended.
+/// The voters after the change in progress, if any, has completed.
 fn voters_to_be(node: &Arc<Node>) -> BTreeSet<NodeId> {
     let metrics = node.raft().server_metrics();
     let metrics = metrics.borrow_watched();
@@ -404,8 +404,8 @@ fn voters_to_be(node: &Arc<Node>) -> BTreeSet<NodeId> {
     halves.last().cloned().unwrap_or_default()
 }
 
-/// Those of the members who answer now. Asked, not remembered: a node that died a
-/// moment ago must not count.
+/// The members that respond to a probe now. Past heartbeats are not used, because a node that has just died
+/// must not count.
 async fn answering(node: &Arc<Node>, members: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     let caller = node.caller();
     let ask = |id: &NodeId| {
@@ -428,7 +428,7 @@ async fn answering(node: &Arc<Node>, members: &BTreeSet<NodeId>) -> BTreeSet<Nod
     answering
 }
 
-/// How long each member has not answered this leader; empty if it does not lead.
+/// The time since each member last responded to this leader; empty on other nodes.
 pub fn silence(node: &Arc<Node>) -> BTreeMap<NodeId, Option<Duration>> {
     let metrics = node.metrics();
     let heard = metrics.heartbeat.unwrap_or_default();

@@ -53,51 +53,52 @@ use crate::state::shard::Shard;
 use crate::state::table::Members;
 use crate::state::{KEY_BYTES, State};
 
-/// How often keys that are due to end are looked for.
+/// How often to check for expired keys.
 const TICK: Duration = Duration::from_millis(50);
-/// How far the log may fall behind the leader's clock while keys are to end, ms: the next
-/// leader knows only the log. Were leaders to change more often than this and nobody to
-/// write, keys would not end.
+/// How far the replicated clock may lag the leader's while keys have a TTL, in milliseconds. The next leader
+/// knows only the replicated clock, so keys would never expire if leaders changed more often than this and no
+/// client wrote.
 const MAX_BEHIND_MS: u64 = 2_000;
-/// What the keys of one transaction take at most beside their own bytes.
+/// The maximum per-key overhead that one transaction can add, in bytes.
 const MOST_GROWTH: u64 = MAX_TXN_STEPS as u64 * KEY_BYTES;
-/// How long it counts what another node has told of its disk: it tells every half second.
+/// How long another node's disk report stays valid. Reports are sent every half second.
 const TOLD: Duration = Duration::from_secs(3);
 
-/// Silence after which no leader is expected back soon: an election takes a fraction of it.
+/// The silence after which a node considers itself cut off. An election takes a fraction of it.
 const CUT_OFF: Duration = Duration::from_secs(1);
-/// The same in longest election timeouts, where those are long.
+/// The same limit in maximum election timeouts, used if that is longer.
 const CUT_OFF_ELECTIONS: u32 = 4;
-/// How long a cut-off node lets a client wait all the same: who is refused at once asks
-/// again at once.
+/// How long a cut-off node still holds a request, since a client that is refused at once retries at once.
 const HOPE: Duration = Duration::from_millis(500);
 
-/// What commands under way are counted in, bytes.
+/// The unit in which commands in flight are counted, in bytes.
 const UNIT: usize = 256;
-/// How many long answers are written at once, off the worker: it must keep a core.
+/// The number of large responses encoded at once. It is low so that the worker thread keeps a core.
 const LONG_ANSWERS: usize = 1;
-/// How much may be under way at once, in units: 64 MiB.
+/// The limit on commands in flight, in units (64 MiB).
 const UNDER_WAY: usize = (64 << 20) / UNIT;
-/// Calls of leaders that openraft may hold at once, each with up to a batch of entries, while the disk takes nothing.
+/// The number of append requests, each with up to a batch of entries, that openraft may hold while the disk
+/// is stalled.
 const CALLS: usize = 16;
-/// Heartbeats of them that it may hold: those of ten minutes. Whoever no longer hears them would take its leader for gone.
+/// The same limit for heartbeats, about ten minutes' worth. A follower that stopped accepting them would
+/// assume that its leader had failed.
 const HEARTBEATS: usize = 1 << 14;
 /// Bytes of commands that may wait for this node's own disk while it leads.
 const MOST_BEHIND: u64 = 64 << 20;
 
-/// What a leader has told, and when.
+/// Tracks how up to date this node is, from the leader's messages.
 #[derive(Debug, Default)]
 struct Heard {
-    /// The last moment of which all that was acknowledged by then is applied here.
+    /// The latest time for which all writes acknowledged by then are applied here.
     current: Option<Instant>,
-    /// The next one: up to which entry that is.
+    /// The next such time, and the commit index that must be applied to reach it.
     told: Option<(u64, Instant)>,
 }
 
 impl Heard {
     fn settle(&mut self, applied: u64) {
         if let Some((_, at)) = self.told.take_if(|(committed, _)| *committed <= applied) {
-            // A connection that was idle knows only when it was used last.
+            // The time may be older, because an idle connection knows only when it was last used.
             self.current = self.current.max(Some(at));
         }
     }
@@ -132,7 +133,7 @@ pub struct Node {
     heard: Mutex<Heard>,
     /// When a leader last called, or this node started.
     called: Mutex<Instant>,
-    /// The others' disks with little room, and when that was told.
+    /// The disk reports of other nodes that are short of space, with the time of each.
     rooms: Mutex<BTreeMap<NodeId, (Room, Instant)>>,
 }
 
@@ -186,7 +187,7 @@ impl Node {
         &self.id
     }
 
-    /// How it was started.
+    /// The node's configuration.
     pub fn config(&self) -> &Config {
         &self.config
     }
@@ -196,17 +197,17 @@ impl Node {
         self.incarnation
     }
 
-    /// What calls other nodes.
+    /// The dialer for connections to other nodes.
     pub fn caller(&self) -> &Caller {
         &self.caller
     }
 
-    /// Its certificates, and whom it believes.
+    /// The node's certificates, trusted CAs and tokens.
     pub fn keyring(&self) -> &Arc<Keyring> {
         &self.keyring
     }
 
-    /// What it has under way for others.
+    /// The requests in flight.
     pub fn work(&self) -> &Work {
         &self.work
     }
@@ -231,7 +232,7 @@ impl Node {
         self.raft.metrics().borrow_watched().clone()
     }
 
-    /// Who leads, as far as this node knows.
+    /// The leader, as far as this node knows.
     pub fn leader(&self) -> Option<NodeId> {
         self.raft.server_metrics().borrow_watched().current_leader.clone()
     }
@@ -251,15 +252,15 @@ impl Node {
         self.log.is_pristine()
     }
 
-    /// Where a member is reached, by the membership this node knows.
+    /// A member's addresses, according to the membership that this node knows.
     pub fn peer(&self, id: &NodeId) -> Option<Peer> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         metrics.membership_config.membership().get_node(id).cloned()
     }
 
-    /// Where a member serves clients. The operator's settings are newer than the membership:
-    /// a node may have moved.
+    /// A member's HTTP address. The configuration takes precedence over the membership, since the node may
+    /// have moved.
     pub fn http_of(&self, id: &NodeId) -> Option<String> {
         let moved = self
             .config
@@ -287,7 +288,7 @@ impl Node {
         members.collect()
     }
 
-    /// What its group owns and knows; none unless the cluster is sharded.
+    /// The shard state of this node's group; `None` unless the cluster is sharded.
     pub(crate) fn shard(&self) -> Option<Arc<Shard>> {
         self.machine.look(|state| state.shard().cloned())
     }
@@ -297,7 +298,7 @@ impl Node {
         &self.groups
     }
 
-    /// What it tells another node of itself and of the cluster.
+    /// This node's reply to a probe from `asker`.
     pub fn standing(&self, asker: &NodeId) -> Standing {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -314,7 +315,7 @@ impl Node {
     /// Sends a command one hop to the leader.
     ///
     /// # Errors
-    /// Whether it may have been proposed there.
+    /// [`Forward`] says whether the leader may have proposed the command.
     pub async fn forward(
         &self,
         leader: &NodeId,
@@ -333,22 +334,22 @@ impl Node {
         }
     }
 
-    /// What requests took and came to.
+    /// The request counters and latencies.
     pub fn requests(&self) -> &Requests {
         &self.requests
     }
 
-    /// The bodies of requests that it holds.
+    /// The memory budget for request and response bodies.
     pub fn intake(&self) -> &Intake {
         &self.intake
     }
 
-    /// Whoever writes a long answer takes a turn.
+    /// The semaphore that limits concurrent encoding of large responses.
     pub fn long_answers(&self) -> &Semaphore {
         &self.long_answers
     }
 
-    /// What came of its backups.
+    /// The status of this node's backups.
     pub fn backups(&self) -> &Backups {
         &self.backups
     }
@@ -358,10 +359,10 @@ impl Node {
         &self.gate
     }
 
-    /// Asks another member.
+    /// Sends a request to another member.
     ///
     /// # Errors
-    /// Whether the request may have been carried out.
+    /// [`LinkError`] says whether the request may have been executed.
     pub async fn ask(&self, to: &NodeId, request: Request) -> Result<Reply, LinkError> {
         let peer = self.peer(to).ok_or_else(|| LinkError::NotSent {
             to: to.clone(),
@@ -370,8 +371,7 @@ impl Node {
         self.links.call(to, &peer, request).await
     }
 
-    /// The time by which keys end: the leader's clock if this node leads, else as far as it
-    /// has applied.
+    /// The time used for key expiry: the leader's clock on the leader, and the replicated clock elsewhere.
     pub(crate) fn time_ms(&self) -> u64 {
         let replicated_ms = self.machine.look(State::clock_ms);
         let term = {
@@ -380,19 +380,19 @@ impl Node {
             (metrics.state == ServerState::Leader).then_some(metrics.vote.leader_id.term)
         };
         let Some(term) = term else { return replicated_ms };
-        // Locked before the clock is read: looks must not overtake each other.
+        // Lock before reading the clock, so that readings are applied in order.
         let mut time = self.time.lock();
         time.read(term, replicated_ms, clock::now())
     }
 
-    /// Whether the command is a repetition of one whose answer is kept.
+    /// Whether the command is a retry whose response is stored.
     fn has_answered(&self, command: &Command) -> bool {
         let request = command.request.as_ref();
         request.is_some_and(|request| self.machine.look(|state| state.sessions().has_answer(request)))
     }
 
-    /// Whether the command would leave more data than this node takes. What is under way beside
-    /// it does not count, and is bounded.
+    /// Whether the command would exceed this node's data limit. Other commands in flight are not counted, but
+    /// their size is bounded.
     fn is_too_much(&self, command: &Command) -> bool {
         let (limit, weight) = (self.config.max_data_bytes, command.weight() as u64);
         let near = |state: &State| (state.held() + weight + MOST_GROWTH > limit).then(|| state.clone());
@@ -400,21 +400,21 @@ impl Node {
         state.is_some_and(|state| state.outgrows(limit, command))
     }
 
-    /// Proposes ticks while this node leads and keys are to end: when one is due, so that it
-    /// ends although nobody writes, and when the log has fallen behind.
+    /// Proposes ticks while this node leads and keys have a TTL: when a key is due, so that it expires
+    /// without client writes, and when the replicated clock lags.
     pub async fn let_keys_end<S: Service>(service: Arc<S>) {
         let node = service.node();
         let mut more = false;
         loop {
-            // Where many end at once, an entry removes some of them.
+            // One entry expires a limited number of keys, so continue at once after a tick.
             if !more {
                 clock::sleep(TICK).await;
             }
-            // Who is deposed has not been without a leader for as long as it led.
+            // Count leading as contact with a leader, so that a deposed leader does not appear to be cut off.
             if node.is_leader() {
                 node.note_call();
             }
-            // Read whether keys end or not: a leader's time counts from one look to the next.
+            // Read even if no key has a TTL, because the leader's clock advances only between readings.
             let time_ms = node.time_ms();
             let (next_end_ms, replicated_ms) =
                 node.machine.look(|state| (state.next_end_ms(), state.clock_ms()));
@@ -424,13 +424,13 @@ impl Node {
         }
     }
 
-    /// Notes what another node's disk has room for.
+    /// Records another node's disk report.
     pub fn note_room_of(&self, id: &NodeId, room: Room) {
         self.rooms.lock().insert(id.clone(), (room, clock::now()));
     }
 
-    /// What the disks of a majority have room for. Entries that it cannot keep would hold up
-    /// heartbeats too, and with them reads. Who has not answered of late keeps nothing.
+    /// The disk space available on a majority. Entries that a majority cannot store would also delay
+    /// heartbeats, and therefore reads. A node that has not responded recently counts as full.
     fn room_of_majority(&self) -> Room {
         let mut rooms = self.rooms.lock();
         rooms.retain(|_, (room, told)| *room != Room::Plenty && told.elapsed() < TOLD);
@@ -440,7 +440,7 @@ impl Node {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let Some(heard) = &metrics.heartbeat else {
-            return Room::Plenty; // Whoever leads knows better.
+            return Room::Plenty; // Only the leader can tell.
         };
         let is_silent = |id: &NodeId| {
             let heard = heard.get(id).and_then(Option::as_ref);
@@ -458,7 +458,7 @@ impl Node {
         of_voters.get(of_voters.len() / 2).copied().unwrap_or_default()
     }
 
-    /// Places for what leaders call about, heartbeats or entries: each is held until consensus has answered.
+    /// The permits for incoming heartbeats or appends. Each is held until Raft has responded.
     pub fn calls(&self, heartbeats: bool) -> Arc<Semaphore> {
         match heartbeats {
             true => self.heartbeat_calls.clone(),
@@ -466,12 +466,13 @@ impl Node {
         }
     }
 
-    /// Notes that a leader calls, whether or not this node's disk takes what it says.
+    /// Records contact from a leader, whether or not the disk accepts its entries.
     pub fn note_call(&self) {
         *self.called.lock() = clock::now();
     }
 
-    /// Notes that what a leader said at `at` is in the log: entries up to `committed` are acknowledged.
+    /// Records that the leader's message from time `at` is in the log, and that its commit index was
+    /// `committed`.
     pub fn note_heard(&self, at: Instant, committed: u64) {
         let applied = self.machine.look(State::applied);
         let mut heard = self.heard.lock();
@@ -479,13 +480,14 @@ impl Node {
         heard.told.get_or_insert((committed, at));
     }
 
-    /// How old this node's state may be: the time since a leader told it of entries that it has all applied by now, or,
-    /// if it leads, since a quorum last answered it. None if there was no such moment.
+    /// An upper bound on the age of this node's state, if one is known. On a follower, it is the time since
+    /// the leader sent a commit index that is now applied. On the leader, it is the time since a quorum last
+    /// responded.
     pub fn lag(&self) -> Option<Duration> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         if metrics.state == ServerState::Leader {
-            // A leader alone is its own quorum, and asks nobody.
+            // A single voter is its own quorum.
             let mut voters = metrics.membership_config.membership().voter_ids();
             let asked = metrics
                 .last_quorum_acked
@@ -498,15 +500,15 @@ impl Node {
         heard.current.map(|at| at.elapsed())
     }
 
-    /// Who leads, unless that is another node of which this one has heard nothing for so long
-    /// that a request would only be lost on the way.
+    /// The leader, unless it is another node that has been silent for so long that a request would probably
+    /// be lost.
     pub fn leader_in_reach(&self) -> Option<NodeId> {
         self.leader()
             .filter(|leader| *leader == self.id || !self.is_cut_off())
     }
 
-    /// Whether a client that has waited for a leader since `begun` is told that there is none.
-    /// On a node that is cut off that comes before its deadline: another node may serve it.
+    /// Whether to stop waiting for a leader on behalf of a request that started at `begun`. A cut-off node
+    /// gives up before the deadline, so that the client can try another node.
     pub fn gives_up(&self, begun: Instant, deadline: Instant) -> bool {
         clock::now() + RETRY >= deadline || (begun.elapsed() >= HOPE && self.is_cut_off())
     }
@@ -531,24 +533,24 @@ impl Service for Node {
         let room = self.log.room_for(&command.operation, coming as u64);
         match room.max(self.room_of_majority()) {
             Room::Plenty => {}
-            // What makes the data smaller makes room; what was done already takes none but in the log.
+            // Deletes free space, and a retry needs space only in the log.
             Room::Little if !command.operation.adds() || self.has_answered(&command) => {}
             Room::Little | Room::None => return Err(Refusal::DiskFull),
         }
         if command.operation.adds() && self.is_too_much(&command) {
             return Err(Refusal::DataFull);
         }
-        // Two others may acknowledge what this node's disk has not taken, and all of that stays in memory.
+        // The followers can commit entries that this node's disk has not written, and those stay in memory.
         if self.log.behind() > MOST_BEHIND {
             return Err(Refusal::Busy);
         }
-        // Held until the command is applied, whether or not its client still waits: what is
-        // under way stays in memory on all nodes, so it must have a bound.
+        // The permit is held until the command is applied, even if its client leaves. Commands in flight
+        // occupy memory on all nodes, so they must be bounded.
         let weight = command.weight().div_ceil(UNIT) as u32;
         let Ok(room) = self.under_way.clone().try_acquire_many_owned(weight) else {
             return Err(Refusal::Busy);
         };
-        // One clock for all: the leader's, whoever took the request.
+        // Always use the leader's clock, whichever node received the request.
         let command = Command {
             stamp_ms: self.rules.stamp_ms(self.time_ms()),
             ..command
@@ -560,7 +562,8 @@ impl Service for Node {
             }
             Err(Refused::Write(ClientWriteError::ForwardToLeader(forward))) => {
                 if forward.reason == ForwardReason::LeaseExpired {
-                    // After a moment in which no disk answered; who asks again need not wait for the next heartbeat.
+                    // The lease lapses after a brief disk stall. Renew it now, so that a retry need not wait
+                    // for the next heartbeat.
                     let _ = self.raft.trigger().heartbeat().await;
                 }
                 Err(Refusal::NotLeader(forward.leader_id))

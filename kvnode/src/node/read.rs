@@ -141,7 +141,7 @@ pub(crate) async fn freshen<S: Service>(
     Ok(service.freshen(level, deadline).await?)
 }
 
-/// How old the local state may be, if nothing was done to make it fresh.
+/// The maximum age of the local state, for a stale read.
 fn lag_ms(node: &Node, level: Level) -> Option<u64> {
     let lag = (level == Level::Stale).then(|| node.lag()).flatten()?;
     Some(u64::try_from(lag.as_millis()).unwrap_or(u64::MAX))

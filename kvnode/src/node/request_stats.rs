@@ -10,12 +10,12 @@ use crate::env::clock;
 use crate::histogram::Histogram;
 use crate::rpc::request_id::Tags;
 
-/// The routes that are told apart.
+/// The routes that have their own metrics.
 pub(crate) const ROUTES: [&str; 10] = [
     "set", "get", "cas", "append", "delete", "txn", "scan", "kvraft", "cluster", "other",
 ];
 
-/// What requests took and came to.
+/// Request counters and latencies.
 #[derive(Debug, Default)]
 pub struct Requests {
     pub(crate) latencies: [Histogram; ROUTES.len()],
@@ -25,23 +25,22 @@ pub struct Requests {
     told: Mutex<(u64, u32)>,
 }
 
-/// Lines about failed requests in one second's log; beyond that their number is in the
-/// metrics.
+/// The maximum number of failed requests logged per second. The metrics count them all.
 const TOLD_PER_SECOND: u32 = 10;
 
 impl Requests {
-    /// Makes the names of requests.
+    /// The generator of request ids.
     pub fn tags(&self) -> &Tags {
         &self.tags
     }
 
-    /// Counts a connection for which there was no room.
+    /// Counts a connection rejected at the connection limit.
     pub fn count_refused(&self) {
         self.refused.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Whether the log has room for another line about a failed request: an outage must
-    /// not bury its own cause.
+    /// Whether another failed request may be logged. The rate limit keeps an outage from burying its own
+    /// cause in the log.
     pub fn may_tell(&self) -> bool {
         let now = clock::wall_ms() / 1000;
         let mut told = self.told.lock();

@@ -23,7 +23,7 @@ use crate::state::command::{Applied, Command};
 /// Pause before asking again when no leader is known or it did not answer.
 pub const RETRY: Duration = Duration::from_millis(10);
 
-/// What clients are served with.
+/// The operations that serve clients and other nodes.
 pub trait Service: Sized + Send + Sync + 'static {
     /// The node underneath.
     fn node(self: &Arc<Self>) -> &Arc<Node>;
@@ -41,7 +41,7 @@ pub trait Service: Sized + Send + Sync + 'static {
     /// When it does not lead, or no quorum confirms it.
     fn confirm(&self, proof: Proof) -> impl Future<Output = Result<u64, Refusal>> + Send;
 
-    /// Takes entries, or a heartbeat, from a leader.
+    /// Handles entries or a heartbeat from a leader.
     fn append_entries(
         self: &Arc<Self>,
         request: AppendEntriesRequest<TypeConfig>,
@@ -55,7 +55,7 @@ pub trait Service: Sized + Send + Sync + 'static {
         }
     }
 
-    /// Answers a candidate, or one that asks whether it would be elected.
+    /// Handles a vote or pre-vote request.
     fn vote(
         self: &Arc<Self>,
         _from: &NodeId,
@@ -76,7 +76,7 @@ pub trait Service: Sized + Send + Sync + 'static {
     /// whichever node leads.
     ///
     /// # Errors
-    /// When that cannot be had by the deadline.
+    /// If that is not confirmed by the deadline.
     fn barrier(self: &Arc<Self>, deadline: Instant) -> impl Future<Output = Result<(), ReadError>> + Send {
         async move {
             let index = ReadGate::index(self, deadline).await?;
@@ -87,12 +87,12 @@ pub trait Service: Sized + Send + Sync + 'static {
         }
     }
 
-    /// What a client is told of a write without an outcome.
+    /// The error that a client receives for a failed write. A planted bug overrides this.
     fn as_told(&self, error: WriteError) -> WriteError {
         error
     }
 
-    /// Has a command applied, here or by forwarding it one hop to the leader.
+    /// Applies a command, either here or by forwarding it one hop to the leader.
     ///
     /// # Errors
     /// [`WriteError`] says whether the command may have taken effect.
@@ -125,7 +125,7 @@ pub trait Service: Sized + Send + Sync + 'static {
                 match refusal {
                     Ok(applied) => return Ok(applied),
                     Err(Refusal::NotLeader(hint)) => {
-                        // Nothing was proposed, so asking again is no repetition.
+                        // Nothing was proposed, so a retry is safe.
                         if node.gives_up(begun, deadline) {
                             return Err(WriteError::NoLeader);
                         }
@@ -147,7 +147,7 @@ pub trait Service: Sized + Send + Sync + 'static {
     /// Waits until the local state is as fresh as the level promises.
     ///
     /// # Errors
-    /// When that cannot be had by the deadline.
+    /// If that is not confirmed by the deadline.
     fn freshen(
         self: &Arc<Self>,
         level: Level,
@@ -183,21 +183,21 @@ pub trait Service: Sized + Send + Sync + 'static {
 /// What a candidate asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ballot {
-    /// The vote.
+    /// A real vote.
     Vote,
-    /// Whether the vote would be given.
+    /// A pre-vote, which asks whether the vote would be granted.
     PreVote,
 }
 
-/// How fresh a read must be. (Reading through the log is a write of nothing: an
-/// `Operation::Get`.)
+/// How fresh a read must be. A read through the log is not a level here: it is proposed as an
+/// `Operation::Get`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Level {
-    /// Every write acknowledged before the read began, proved by a quorum.
+    /// Reflects every write acknowledged before the read began, as confirmed by a quorum.
     Linearizable,
-    /// The same, proved by the leader's lease: sound only while clocks run alike.
+    /// The same, but confirmed by the leader's lease. Safe only while clocks run at the same rate.
     Lease,
-    /// Whatever this node has.
+    /// The node's local state, however old.
     Stale,
 }
 
@@ -216,13 +216,13 @@ pub enum WriteError {
     /// No leader took it by the deadline, or none is in reach. Nothing was proposed.
     #[error("no leader accepted the write: there is none, or this node cannot reach it")]
     NoLeader,
-    /// The leader's disk is full, or those of too many others. Nothing was proposed.
+    /// The disk is full on the leader or on too many followers. Nothing was proposed.
     #[error("the disk is full on the leader or on too many nodes: writes are refused until space is freed")]
     DiskFull,
-    /// There would be more data than the leader takes. Nothing was proposed.
+    /// The write would exceed the leader's data limit. Nothing was proposed.
     #[error("the data has reached max_data_bytes: delete keys, or raise the limit on all nodes")]
     DataFull,
-    /// The leader has too much under way. Nothing was proposed.
+    /// The leader has too many writes in flight. Nothing was proposed.
     #[error("too many writes are in flight: retry later")]
     Busy,
     /// It was proposed and the deadline came first. It may yet take effect.
@@ -234,7 +234,7 @@ pub enum WriteError {
 }
 
 impl ReadError {
-    /// What is told of it where nobody waits until the deadline: it cannot have passed.
+    /// Changes the error to `NoLeader` if the node gives up before `deadline`, when a timeout would be wrong.
     pub fn before(self, deadline: Instant) -> ReadError {
         match clock::now() + RETRY >= deadline {
             true => self,
@@ -284,7 +284,7 @@ impl ReadGate {
     /// Waits for an index confirmed by a quorum after this call.
     ///
     /// # Errors
-    /// When none is had by the deadline.
+    /// If no index is confirmed by the deadline.
     pub async fn index<S: Service>(service: &Arc<S>, deadline: Instant) -> Result<u64, ReadError> {
         let begun = clock::now();
         loop {
@@ -330,7 +330,7 @@ async fn rounds<S: Service>(service: Arc<S>) {
     }
 }
 
-/// Has the leader confirm that it leads, here or there.
+/// Asks the leader, local or remote, to confirm its leadership, and returns the read index.
 ///
 /// # Errors
 /// When no leader is known, or it cannot confirm it.

@@ -20,7 +20,7 @@ pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(5);
 const CONFIRM_AFTER: Duration = Duration::from_secs(1);
 /// How long that may take. A failover takes a fraction of it, and does not end a watch.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(3);
-/// The same in election timeouts, where those are long.
+/// The same limit in election timeouts, used if that is longer.
 const CONFIRM_ELECTIONS: u32 = 8;
 /// Changes examined under one lock of the state machine.
 const BATCH_CHANGES: usize = 512;

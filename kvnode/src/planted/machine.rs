@@ -16,7 +16,7 @@ use crate::state::control::{Control, Item, Rejection};
 use crate::state::sessions::Sessions;
 use crate::state::{Changes, State};
 
-/// One entry in so many is passed over.
+/// One entry in this many is skipped.
 const SKIP: u64 = 64;
 
 /// Rules that misbehave.
@@ -44,7 +44,7 @@ impl PlantedRules {
         }
     }
 
-    /// Whether the command is passed over as if it had been applied.
+    /// The outcome to report if a bug skips the command instead of applying it.
     fn drops(&self, state: &State, index: u64, place: Place, command: &Command) -> Option<Outcome> {
         let follower = place == Place::Follower;
         if self.bugs.has(Bug::ApplySkipsOne) && follower && index.is_multiple_of(SKIP) {
@@ -58,8 +58,7 @@ impl PlantedRules {
                 .answers()
                 .filter(|(other, _)| other.client == request.client);
             let highest = of_client.map(|(other, _)| other.number).max();
-            // The highest itself is repeated in earnest; whatever is below is taken for
-            // an old one.
+            // A retry of the highest number is handled correctly; any lower number is mistaken for a retry.
             if highest.is_some_and(|highest| request.number < highest) {
                 return Some(Outcome::Written);
             }
@@ -79,13 +78,12 @@ impl PlantedRules {
     }
 }
 
-/// The membership from when this node was alone, and the others were about to join.
+/// A stale membership in which this node is the only voter.
 ///
-/// A cluster of ours begins with all of its voters and changes them one at a time, and
-/// majorities before and after such a change always meet: a snapshot with the membership
-/// before the last change would only make the cluster stand still, when nodes refuse those
-/// who were replaced since. In stores that grow from one node this is the stale membership
-/// that there is.
+/// A kvnode cluster starts with all of its voters and changes them one at a time, so consecutive majorities
+/// always overlap. A snapshot with only the previous membership would therefore just stall the cluster, when
+/// nodes refuse those that were replaced since. A single-voter membership is the stale one found in systems
+/// that grow from one node.
 fn as_it_began(node: &NodeId, now: &StoredMembership) -> StoredMembership {
     let members: BTreeMap<NodeId, Peer> = now
         .membership()
@@ -94,7 +92,7 @@ fn as_it_began(node: &NodeId, now: &StoredMembership) -> StoredMembership {
         .collect();
     match Membership::new(vec![BTreeSet::from([node.clone()])], members) {
         Ok(began) => StoredMembership::new(*now.log_id(), began),
-        // It is no member.
+        // This node is not a member.
         Err(_) => now.clone(),
     }
 }

@@ -1,9 +1,9 @@
 //! Planted bugs, which test the test suite. Compiled only with the feature `planted-bugs`.
 //!
-//! Each is a wrapper at a seam, so that the code around it is the code that ships:
-//! - [`service`]: the paths of requests, and what other nodes are answered;
-//! - [`machine`]: how commands become state, and state becomes snapshots;
-//! - [`storage`]: what goes to the disk, and what is believed of it.
+//! Each bug is a wrapper around a hook, so the surrounding code is the production code:
+//! - [`service`]: the request paths, and replies to other nodes;
+//! - [`machine`]: applying commands and taking snapshots;
+//! - [`storage`]: writing and recovering the log.
 
 pub mod machine;
 pub mod service;
@@ -17,12 +17,12 @@ use crate::config::Config;
 use crate::raft::hooks::Seams;
 use crate::run::{Ready, Running};
 
-/// A way to misbehave.
+/// A planted bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bug {
     /// Reads answer from the local state, unconfirmed, on every node.
     FollowerRead,
-    /// Whoever believes that it leads answers reads without asking a quorum.
+    /// A node that believes it is the leader serves reads without asking a quorum.
     LeaderLocalRead,
     /// A leader trusts a confirmation for ten seconds.
     LeaseTooLong,
@@ -33,32 +33,31 @@ pub enum Bug {
     AckBeforeCommit,
     /// A cas reads first, compares, and then proposes a plain set; a transaction that compares does likewise.
     CasNotAtomic,
-    /// A write that timed out is said not to have been applied.
+    /// A write that timed out is reported as not applied.
     TimeoutAsFail,
-    /// Repetitions of a named request are applied again.
+    /// Retries with the same idempotency key are applied again.
     DupApply,
-    /// Only a client's highest request number is looked at: late ones are dropped, with
-    /// an answer as if they had been applied.
+    /// Only a client's highest request number is checked: late requests are dropped, but reported as applied.
     SessionSeqGreater,
     /// A vote is not written to disk.
     VoteNotPersisted,
     /// Nothing is ever fsynced.
     NoFsync,
-    /// A batch that a crash tore is patched up and believed.
+    /// Recovery repairs the checksum of a torn batch and accepts it.
     TornTailAccepted,
     /// The last entries of the log are dropped at every start.
     LogTruncatedOnRestart,
-    /// Snapshots do not hold what named requests answered.
+    /// Snapshots omit the stored responses of client sessions.
     SnapshotWithoutSessions,
     /// A snapshot lacks the last entry that it claims to hold.
     SnapshotOffByOne,
-    /// A snapshot holds the membership from when the node that writes it was alone.
+    /// A snapshot holds a membership in which the node that wrote it is the only voter.
     SnapshotStaleMembership,
-    /// Whoever receives a snapshot keeps its old data, and believes it to be new.
+    /// A node that installs a snapshot keeps its old data, but adopts the snapshot's index.
     StaleSnapshotInstall,
     /// Deletes are applied only where they were proposed.
     DeleteIgnoredOnReplica,
-    /// Followers pass over one entry in 64.
+    /// Followers skip one entry in 64.
     ApplySkipsOne,
     /// A follower accepts entries although it lacks those before them.
     AppendEntriesIgnoresPrev,
@@ -104,10 +103,10 @@ pub fn names() -> impl Iterator<Item = &'static str> {
     BUGS.iter().map(|(name, _)| *name)
 }
 
-/// The names, if all of them are known.
+/// Validates bug names.
 ///
 /// # Errors
-/// When one is not.
+/// If a name is unknown.
 pub fn checked_names(names: Vec<String>) -> anyhow::Result<Vec<String>> {
     for name in &names {
         if !BUGS.iter().any(|(known, _)| known == name) {

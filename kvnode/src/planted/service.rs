@@ -16,7 +16,7 @@ use crate::raft::TypeConfig;
 use crate::rpc::message::{Proof, Refusal};
 use crate::state::command::{Applied, Command, Expected, Operation, Outcome, Txn};
 
-/// How long a lease that is too long lasts.
+/// The length of the lease under `LeaseTooLong`.
 const LEASE: Duration = Duration::from_secs(10);
 
 /// A node that misbehaves.
@@ -97,7 +97,7 @@ impl Planted {
         Ok(applied)
     }
 
-    /// Waits until this node knows all that was acknowledged by now.
+    /// Waits until this node has applied every write acknowledged so far.
     async fn read_index(&self) -> Result<u64, Refusal> {
         let index = self.node.confirm(Proof::Quorum).await?;
         self.node.machine().wait_applied(index).await;

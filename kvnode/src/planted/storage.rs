@@ -11,16 +11,16 @@ use crate::raft::wal::{Kept, Record};
 
 /// How many entries are dropped at a start.
 const DROPPED: usize = 8;
-/// Longer batches are none: what stands where the length should be is something else.
+/// The largest plausible batch, in bytes. A larger length field is garbage.
 const LONGEST: usize = 1 << 24;
 
-/// A log that forgets.
+/// Log hooks that lose votes or entries.
 pub struct PlantedKeeping {
     bugs: Bugs,
 }
 
 impl PlantedKeeping {
-    /// With these bugs.
+    /// Creates the hooks with these bugs.
     pub fn new(bugs: Bugs) -> PlantedKeeping {
         PlantedKeeping { bugs }
     }
@@ -50,7 +50,7 @@ pub struct PlantedDisk {
 }
 
 impl PlantedDisk {
-    /// With these bugs.
+    /// Creates the disk with these bugs.
     pub fn new(bugs: Bugs) -> PlantedDisk {
         PlantedDisk { bugs }
     }
@@ -62,7 +62,7 @@ impl PlantedDisk {
     }
 }
 
-/// An open file of it.
+/// An open file on a [`PlantedDisk`].
 pub struct PlantedFile {
     file: Box<dyn DiskFile>,
     syncs: bool,
@@ -126,8 +126,8 @@ impl DiskFile for PlantedFile {
     }
 }
 
-/// Gives the batch that a crash tore, the last, the checksum that fits what is there: what is missing of it counts
-/// as zeros. Whole batches and the room that is taken behind the last one stay as they are.
+/// Rewrites the checksum of a torn last batch to match its contents, treating missing bytes as zeros. Intact
+/// batches and the preallocated space after them are unchanged.
 fn patch(bytes: &mut Vec<u8>) {
     let Some((salt, mut at)) = Salt::of(bytes) else {
         return;
@@ -137,10 +137,10 @@ fn patch(bytes: &mut Vec<u8>) {
         if batch.whole {
             (at, next) = (batch.end, Some(batch.number + 1));
         } else if Batch::at(bytes, at + HEAD, salt).is_some_and(|behind| behind.whole) {
-            // A seal that the crash took; the log knows how to do without.
+            // A seal lost in the crash, which recovery tolerates.
             at += HEAD;
         } else {
-            // A number that does not follow was never written here: this is room, or the head itself is torn.
+            // An out-of-sequence number means preallocated space or a torn header.
             if batch.number > 0 && next.is_none_or(|next| next == batch.number) && batch.end - at <= LONGEST {
                 bytes.resize(bytes.len().max(batch.end), 0);
                 let sum = salt.sum(&bytes[at + 8..batch.end]);
@@ -151,7 +151,7 @@ fn patch(bytes: &mut Vec<u8>) {
     }
 }
 
-/// What the head of a batch says of it.
+/// The parsed header of a batch.
 struct Batch {
     number: u64,
     end: usize,
@@ -159,7 +159,7 @@ struct Batch {
 }
 
 impl Batch {
-    /// The batch whose head stands at `at`, torn or not.
+    /// The batch whose header is at offset `at`, torn or not.
     fn at(bytes: &[u8], at: usize, salt: Salt) -> Option<Batch> {
         let head = bytes.get(at..at + HEAD)?;
         let length = u32::from_le_bytes(head[..4].try_into().expect("four bytes")) as usize;
@@ -186,7 +186,7 @@ mod tests {
         bytes
     }
 
-    /// A file of whole batches with room behind them, and where the room begins.
+    /// A file of intact batches followed by preallocated space, and the offset of that space.
     fn file(bodies: &[&[u8]]) -> (Vec<u8>, usize) {
         let salt = Salt::fresh();
         let mut bytes = salt.beginning();
@@ -198,7 +198,7 @@ mod tests {
         (bytes, used)
     }
 
-    /// The number of the batch at a place, if it is whole.
+    /// The number of the batch at `at`, if it is intact.
     fn whole(bytes: &[u8], at: usize) -> Option<u64> {
         let (salt, _) = Salt::of(bytes).expect("a file of the log");
         let batch = Batch::at(bytes, at, salt).filter(|batch| batch.whole);

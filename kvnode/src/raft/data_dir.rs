@@ -14,13 +14,13 @@ use crate::raft::log::LogStore;
 use crate::raft::snapshot::SnapshotDir;
 use crate::raft::wal::WalError;
 
-/// A file that stands in a directory while a backup is being restored into it.
+/// A marker file that exists while a backup is being restored into the directory.
 pub const RESTORING: &str = "restoring";
 
-/// What is in the directory, opened.
+/// An open data directory.
 pub struct DataDir {
-    /// A random number made when the directory was: a node that comes back with
-    /// another number has lost what it had promised.
+    /// A random number chosen when the directory was created. A node that returns with another number has
+    /// lost its votes and log.
     pub incarnation: u64,
     /// The log.
     pub log: LogStore,
@@ -30,15 +30,15 @@ pub struct DataDir {
     pub lock: fs::File,
 }
 
-/// Why a directory cannot be used. All of these are for the operator to mend.
+/// Why a directory cannot be used. All of these need action by the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// The file system refused.
+    /// An I/O error.
     #[error("{path}: {error}")]
     Io {
         /// The file or directory.
         path: String,
-        /// The system's words.
+        /// The underlying error.
         error: std::io::Error,
     },
     /// It belongs to another node or cluster.
@@ -49,12 +49,12 @@ pub enum DataDirError {
     Foreign {
         /// The directory.
         path: String,
-        /// Whose it is.
+        /// The node that owns it.
         node: String,
-        /// Of which cluster.
+        /// That node's cluster.
         cluster: String,
     },
-    /// The file that says whose it is does not read.
+    /// The owner file, `node.json`, is damaged.
     #[error(
         "{path} is damaged: remove this node from the cluster and add it again with an empty directory, never with an older copy of this one; if no other node has its data, `kvnode backup --from-dir` still reads it"
     )]
@@ -73,7 +73,7 @@ pub enum DataDirError {
         /// The last entry that is missing.
         index: u64,
     },
-    /// The log is missing, though the directory has been in use: it held what the node had promised.
+    /// The directory has been used, but its log, which held the node's votes and entries, is missing.
     #[error(
         "{path} holds no log, although this data directory has been used: check that its disk is mounted, or remove \
          this node from the cluster and add it again with an empty directory"
@@ -82,7 +82,7 @@ pub enum DataDirError {
         /// Where it should be.
         path: String,
     },
-    /// A restore into it did not come to its end.
+    /// A restore into the directory did not finish.
     #[error("{path} holds an incomplete restore: empty it and restore again")]
     Restoring {
         /// The directory.
@@ -94,7 +94,7 @@ pub enum DataDirError {
 }
 
 impl DataDirError {
-    /// Whether there was no room on the disk, which passes.
+    /// Whether the disk was full, which may be temporary.
     pub fn is_full_disk(&self) -> bool {
         let (DataDirError::Io { error, .. } | DataDirError::Log(WalError::Io { error, .. })) = self else {
             return false;
@@ -103,8 +103,8 @@ impl DataDirError {
     }
 }
 
-/// Whose a directory is, as its `node.json` says. Nothing else may stand there: a name
-/// that is damaged must not pass for one that is missing.
+/// The owner of a directory, as stored in `node.json`. Unknown fields are rejected, so that a damaged field
+/// name is not mistaken for a missing field.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Owner {
@@ -114,13 +114,13 @@ pub struct Owner {
     pub cluster: String,
     /// See [`DataDir::incarnation`].
     pub incarnation: u64,
-    /// CRC-32 of the others; directories made before there was one have none.
+    /// The CRC-32 of the other fields; absent in directories from older versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     crc32: Option<u32>,
 }
 
 impl Owner {
-    /// What the bytes of a `node.json` say; nothing if they are damaged.
+    /// Parses a `node.json`; `None` if it is damaged.
     fn read(bytes: &[u8]) -> Option<Owner> {
         let owner: Owner = serde_json::from_slice(bytes).ok()?;
         owner.crc32.is_none_or(|sum| sum == owner.sum()).then_some(owner)
@@ -136,7 +136,7 @@ impl DataDir {
     /// Opens or creates the directory of this node.
     ///
     /// # Errors
-    /// [`DataDirError`] says what, where, and what would mend it.
+    /// [`DataDirError`] says what failed, where, and how to fix it.
     pub fn open(
         config: &Config,
         disk: Arc<dyn fs::Disk>,
@@ -159,7 +159,7 @@ impl DataDir {
             });
         }
         let known = incarnation(config)?;
-        // First of all it lets go of what was never finished: on a full disk the log may need that room.
+        // Opened first, because it removes unfinished snapshots: on a full disk the log may need that space.
         let snapshots = path.join("snapshots");
         let snapshots =
             SnapshotDir::open(disk.clone(), &snapshots).map_err(|error| failed(&snapshots, error))?;
@@ -172,8 +172,7 @@ impl DataDir {
         let newest = snapshots.newest().map_err(|error| failed(path, error))?;
         let held = newest.as_ref().and_then(|(meta, _)| meta.last_log_id);
         let log = LogStore::open(disk, &log, held, keeping)?;
-        // Reading all of it now, rather than when it is needed, turns damage into one
-        // clear line before the node takes part in anything.
+        // Verify the whole snapshot now, so that damage is one clear error before the node joins the cluster.
         if let Some((_, newest)) = &newest {
             newest.read().map_err(|error| failed(&newest.path, error))?;
         }
@@ -183,11 +182,11 @@ impl DataDir {
         {
             warn!(%held, "discarding uncommitted log entries that the newest snapshot supersedes");
         }
-        // Nor may a node that lacks them be sent what was proposed under other rules.
+        // Entries proposed under other rules must not be replicated either, so purge them.
         if let Some(held) = held.filter(|_| log.has_other_rules()) {
             log.let_go(held).map_err(|error| failed(path, error))?;
         }
-        // Written last: where it stands there has been a log.
+        // Written last, so that the owner file implies that a log has existed.
         let incarnation = match known {
             Some(incarnation) => incarnation,
             None => made(config)?,
@@ -202,13 +201,13 @@ impl DataDir {
     }
 }
 
-/// A number for a new directory: 53 bits, so that tools that read JSON numbers as floats
-/// see it whole.
+/// A random incarnation number for a new directory. It has 53 bits, so that tools that parse JSON numbers as
+/// floats read it exactly.
 pub fn fresh_incarnation() -> u64 {
     rng::random_u64() >> 11
 }
 
-/// That the newest snapshot, which ends with `held`, holds what the log has let go.
+/// Checks that the newest snapshot, which ends at `held`, covers all purged entries.
 ///
 /// # Errors
 /// [`DataDirError::NoSnapshot`] if it does not.
@@ -226,7 +225,7 @@ pub fn check_snapshot(
     }
 }
 
-/// Whose a directory is; none if it is no node's.
+/// Reads a directory's owner; `None` if it has no owner file.
 ///
 /// # Errors
 /// [`DataDirError::Io`] and [`DataDirError::Damaged`].
@@ -243,7 +242,7 @@ pub fn owner(directory: &Path) -> Result<Option<Owner>, DataDirError> {
         .transpose()
 }
 
-/// Writes down whose a directory is.
+/// Writes a directory's owner file.
 ///
 /// # Errors
 /// [`DataDirError::Io`].
@@ -268,7 +267,7 @@ pub fn write_owner(
     })
 }
 
-/// The number of this node's directory; none if there is no directory yet.
+/// The incarnation number of this node's directory; `None` if the directory is not initialized.
 ///
 /// # Errors
 /// When it is another node's, or cannot be read.
@@ -285,7 +284,7 @@ pub fn incarnation(config: &Config) -> Result<Option<u64>, DataDirError> {
     }
 }
 
-/// Makes the directory this node's.
+/// Records this node as the directory's owner, and returns the new incarnation number.
 fn made(config: &Config) -> Result<u64, DataDirError> {
     let incarnation = fresh_incarnation();
     write_owner(
@@ -311,7 +310,7 @@ mod tests {
         let mut bytes = fs::read_if_there(&file).unwrap().unwrap();
         for bit in 0..bytes.len() * 8 {
             bytes[bit / 8] ^= 1 << (bit % 8);
-            // Between the fields a bit may mean nothing.
+            // A flipped bit between the fields may be harmless.
             if let Some(found) = Owner::read(&bytes) {
                 assert_eq!(found, whole, "bit {bit}");
             }

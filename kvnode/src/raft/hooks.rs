@@ -1,8 +1,7 @@
 //! Hooks in the log and the state machine, which the `planted-bugs` build overrides.
 //!
-//! (The paths of requests have a seam of their own, the
-//! [`Service`](crate::node::service::Service) trait.) What ships is the defaults of the
-//! traits here; they do nothing but the right thing.
+//! The request paths have their own hook, the [`Service`](crate::node::service::Service) trait. Production
+//! builds use the default methods of the traits here, which behave correctly.
 
 use std::sync::Arc;
 
@@ -11,7 +10,7 @@ use crate::raft::wal::{Kept, Record};
 use crate::state::command::{Command, Outcome};
 use crate::state::{Changes, State};
 
-/// Whether an entry is applied for a client that waits here, or to follow.
+/// Whether an entry is applied on the node that proposed it or on another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place {
     /// The node that proposed it.
@@ -22,7 +21,7 @@ pub enum Place {
 
 /// How committed commands become state, and state becomes snapshots.
 pub trait Rules: Send + Sync + 'static {
-    /// What a command is stamped with when the leader's clock shows this.
+    /// The timestamp for a command, given the leader's clock.
     fn stamp_ms(&self, time_ms: u64) -> u64 {
         time_ms
     }
@@ -39,38 +38,38 @@ pub trait Rules: Send + Sync + 'static {
         state.apply(term, index, command, changes)
     }
 
-    /// What a snapshot of this state holds, and what it says it stands for.
+    /// The metadata and state to write to a snapshot.
     fn frozen(&self, meta: SnapshotMeta, state: State) -> (SnapshotMeta, State) {
         (meta, state)
     }
 
-    /// What the state is after a snapshot was received.
+    /// The state to adopt after receiving a snapshot.
     fn installed(&self, _before: &State, received: State) -> State {
         received
     }
 }
 
-/// What goes through to the log on disk, and back.
+/// Hooks for writing the log and recovering it.
 pub trait LogHooks: Send + Sync + 'static {
     /// Whether the record is written.
     fn keeps(&self, _record: &Record) -> bool {
         true
     }
 
-    /// What was found at start, as the node is told.
+    /// The recovered log to hand to the node at startup.
     fn found(&self, kept: Kept) -> Kept {
         kept
     }
 }
 
-/// The rules that ship.
+/// The correct behaviour, used in production.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Honest;
 
 impl Rules for Honest {}
 impl LogHooks for Honest {}
 
-/// All of them.
+/// All hooks of a node.
 #[derive(Clone)]
 pub struct Seams {
     /// See [`Rules`].

@@ -1,9 +1,8 @@
 //! openraft's log store: entries are readable at once and fsynced in batches.
 //!
-//! The whole retained log is mirrored in memory, where replication and applying
-//! read it. Every write goes through one queue to one thread, which takes all that
-//! has queued, makes it one batch and one fsync, and then calls back
-//! everyone whose records it held. While that fsync runs the next batch gathers.
+//! The whole retained log is mirrored in memory, where replication and the state machine read it. Writes are
+//! queued for a single thread, which writes everything queued as one batch with one fsync, and then runs the
+//! callbacks. The next batch accumulates during that fsync.
 //!
 //! Invariants:
 //! - an entry is in the mirror when `append` returns and on disk when its callback is
@@ -38,28 +37,28 @@ use crate::histogram::Histogram;
 use crate::raft::hooks::LogHooks;
 use crate::state::command::{MAX_TXN_BYTES, Operation};
 
-/// Most bytes of keys and values read for one message to a follower: one more
-/// entry than fits is never added, and one entry always is.
+/// The maximum bytes of keys and values in one message to a follower. A message always has at least one
+/// entry.
 const READ_BYTES: usize = 2 << 20;
-/// Bytes after which a batch takes no further jobs. One job is at most what openraft
-/// appends at once; far below what a reader accepts.
+/// The size in bytes at which a batch takes no more jobs. A job is at most one openraft append, so a batch
+/// stays far below the size that recovery accepts.
 const BATCH_BYTES: u64 = 8 << 20;
-/// Quiet after which the end of the file is sealed.
+/// The idle time after which the end of the file is sealed.
 const IDLE: Duration = Duration::from_millis(20);
 /// Pause between tries on a full disk.
 const FULL_RETRY: Duration = Duration::from_millis(200);
-/// Bytes of log that deletes leave on a full disk, for votes and new leaders' first entries.
+/// The bytes that deletes must leave free on a full disk, for votes and new leaders' first entries.
 const LAST_BYTES: u64 = 64 << 10;
 
-/// What the disk has room for.
+/// Which writes the disk has space for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Room {
-    /// All that may come.
+    /// All writes.
     #[default]
     Plenty,
-    /// The next snapshot, and commands that add nothing to the data.
+    /// The next snapshot, and commands that add no data.
     Little,
-    /// Nothing that can be refused.
+    /// Only writes that cannot be refused.
     None,
 }
 
@@ -70,7 +69,7 @@ pub struct LogStore {
     queue: Sender<Job>,
     writer: Worker,
     space: Arc<Space>,
-    /// Why nothing is written any more, once that is so.
+    /// The error that stopped the writer, if any.
     failure: Arc<OnceLock<String>>,
     commits: Arc<Histogram>,
     /// Bytes of commands on their way to the disk.
@@ -101,9 +100,9 @@ struct Mirror {
     purged: Option<LogId>,
     committed: Option<LogId>,
     room: Room,
-    /// What `written` may come to before there is little room.
+    /// The value of `written` at which space becomes [`Room::Little`].
     plenty_until: u64,
-    /// What `written` may come to before there is no room even for deletes.
+    /// The value of `written` at which even deletes are refused.
     deletes_until: u64,
 }
 
@@ -141,7 +140,7 @@ impl LogStore {
     /// Opens the log kept in `directory` beside a snapshot that ends with `held`, and starts its writer thread.
     ///
     /// # Errors
-    /// When a file is damaged, the file system refuses, or entries that the snapshot does not stand for were proposed under
+    /// If a file is damaged, on an I/O error, or if entries not covered by the snapshot were proposed under
     /// other [rules](crate::state::RULES).
     pub fn open(
         disk: Arc<dyn Disk>,
@@ -189,7 +188,7 @@ impl LogStore {
         })
     }
 
-    /// What the disk has room for when so many more bytes of commands have come.
+    /// The space that would remain after another `coming` bytes of commands.
     pub fn room(&self, coming: u64) -> Room {
         if self.space.full.load(Ordering::Relaxed) || self.space.short.load(Ordering::Relaxed) {
             return Room::None;
@@ -232,18 +231,18 @@ impl LogStore {
         mirror.deletes_until = mirror.written.saturating_add(usable / 2);
     }
 
-    /// Whether there may be too little room for a command, were it the longest and alone.
+    /// Whether space may be too short for a single command of the maximum size.
     pub fn is_short_of_room(&self) -> bool {
         self.room(MAX_TXN_BYTES as u64) != Room::Plenty
     }
 
-    /// How long batches took to be on disk.
+    /// The histogram of batch commit latencies.
     pub fn commits(&self) -> &Histogram {
         &self.commits
     }
 
-    /// Notes what the disk has room for, and how many bytes may come before it is less; tells
-    /// what was noted before.
+    /// Records the disk's space, and the bytes that can be written before it drops a level. Returns the
+    /// previous level.
     pub fn note_room(&self, room: Room, spare: u64) -> Room {
         self.space.short.store(false, Ordering::Relaxed);
         let mut mirror = self.mirror.write();
@@ -251,8 +250,7 @@ impl LogStore {
         std::mem::replace(&mut mirror.room, room)
     }
 
-    /// Whether this node has ever been part of a cluster: it has an entry, or a
-    /// snapshot stood for some.
+    /// Whether this node has never been part of a cluster: it has no entries and has purged none.
     pub fn is_pristine(&self) -> bool {
         let mirror = self.mirror.read();
         mirror.entries.is_empty() && mirror.purged.is_none()
@@ -268,8 +266,8 @@ impl LogStore {
         self.mirror.read().written
     }
 
-    /// The index up to which entries may go so that those left weigh at most `bytes`;
-    /// none if nothing need go.
+    /// The index to purge up to so that the remaining entries take at most `bytes`; `None` if they already
+    /// do.
     pub fn index_leaving(&self, bytes: u64) -> Option<u64> {
         let mirror = self.mirror.read();
         let mut left = 0;
@@ -280,8 +278,9 @@ impl LogStore {
         first_too_many.map(|entry| entry.log_id.index)
     }
 
-    /// From now on entries up to this one are sent to nobody, so that consensus, which keeps what it is sending, can let go
-    /// of them: whoever is so slow that he still lacks them is sent a snapshot. 0 ends that.
+    /// Stops replicating entries up to `index`, so that openraft, which retains the entries that it is
+    /// sending, can purge them. A follower that still lacks them gets a snapshot. An index of 0 lifts the
+    /// restriction.
     pub fn give_up_sending(&self, index: u64) {
         self.unsent.store(index, Ordering::Relaxed);
     }
@@ -291,13 +290,14 @@ impl LogStore {
         self.unsent.load(Ordering::Relaxed)
     }
 
-    /// The last entry that was let go, if one was: a snapshot stands for it.
+    /// The last purged entry, if any. A snapshot covers it.
     pub fn purged(&self) -> Option<LogId> {
         self.mirror.read().purged
     }
 
-    /// Lets go of a log that another leader's snapshot has overtaken, and tells whether it was so: this node ended
-    /// when it had the snapshot and had not yet cut off the entries that nobody else heard of.
+    /// Discards the log if it conflicts with another leader's snapshot, and returns whether it did. This
+    /// happens when the node stopped after installing the snapshot but before truncating its uncommitted
+    /// entries.
     ///
     /// # Errors
     /// When the writer has stopped.
@@ -308,11 +308,12 @@ impl LogStore {
         let last = mirror.entries.back().map(|entry| entry.log_id);
         let overtaken = match same {
             Some(entry) => entry.log_id != snapshot,
-            // It ends before: its last entries may be of a leader whom nobody followed.
+            // The log ends before the snapshot, but its last entries may be from a leader that never
+            // committed them.
             None => last.is_some_and(|last| last.index < snapshot.index && last > snapshot),
         };
         if overtaken {
-            // What follows another entry than the snapshot's last follows nothing that anybody else has.
+            // Entries after a conflicting entry cannot be part of the committed log.
             let first = mirror.first;
             mirror.truncate_from(first);
             mirror.purge(snapshot);
@@ -322,7 +323,7 @@ impl LogStore {
         Ok(overtaken)
     }
 
-    /// Lets go of everything that a snapshot stands for: whoever lacks it is sent the snapshot.
+    /// Purges all entries that `snapshot` covers. A follower that lacks them gets the snapshot.
     ///
     /// # Errors
     /// When the writer has stopped.
@@ -360,7 +361,7 @@ impl LogStore {
         if self.failure.get().is_some() {
             return Err(self.stopped());
         }
-        // A commit mark alone is worth no fsync, so nobody is woken for it.
+        // A commit mark alone is not worth an fsync, so it does not wake the writer.
         let haste = match &records {
             Records::One(Record::Committed(_)) => Haste::Waits,
             Records::One(_) => Haste::Presses,
@@ -446,7 +447,7 @@ impl Mirror {
     }
 }
 
-/// What an entry weighs in memory and on disk, roughly.
+/// An entry's approximate size in memory and on disk, in bytes.
 pub fn weight(entry: &Entry) -> u64 {
     match &entry.payload {
         EntryPayload::Normal(command) => command.weight() as u64,
@@ -467,7 +468,7 @@ struct Writer {
     committed: Option<Record>,
     records: Vec<Record>,
     waiting: Vec<Done>,
-    /// Why nothing may be written any more, until somebody who wants to is told.
+    /// A fatal error from tidying the files, reported to the next writer.
     untidy: Option<io::Error>,
 }
 
@@ -476,7 +477,7 @@ impl Queued for Writer {
         while let Some(job) = self.next_job() {
             let written = self.write(job);
             if written.is_err() {
-                // No more is taken; who had come before that was known is told.
+                // Fail the jobs that were queued before the error was known.
                 while let Ok(job) = self.jobs.next(None) {
                     job.done.tell(&written);
                 }
@@ -489,7 +490,7 @@ impl Queued for Writer {
         while let Ok(job) = self.jobs.next(Some(Duration::ZERO)) {
             let written = self.write(job);
             if written.is_err() {
-                // Nor is anything written here after a failure.
+                // As in `run`, nothing is written after a failure.
                 while let Some(job) = self.jobs.waiting() {
                     job.done.tell(&written);
                 }
@@ -499,7 +500,7 @@ impl Queued for Writer {
 }
 
 impl Writer {
-    /// Writes what a job wants and what has queued behind it, and tells whoever waits for that.
+    /// Writes a job and those queued behind it as one batch, and notifies their waiters.
     fn write(&mut self, job: Job) -> io::Result<()> {
         let mut weight = 0;
         let mut next = Some(job);
@@ -553,8 +554,8 @@ impl Writer {
         let job = self.jobs.next(Some(IDLE)).or_else(|nothing| match nothing {
             Nothing::More => Err(nothing),
             Nothing::Yet => {
-                // Only a hint for readers, so a full disk does not matter here; any
-                // other failure will meet the next batch too.
+                // The seal is only a hint for recovery, so a full disk does not matter here. Any other error
+                // will recur on the next batch.
                 if self.untidy.is_none() {
                     let _ = self.wal.seal();
                     self.wal.restore_headroom();
@@ -566,8 +567,8 @@ impl Writer {
         job.ok()
     }
 
-    /// Writes the batch; on a full disk waits for room rather than giving up, since
-    /// nothing was half written and nothing was promised.
+    /// Writes the batch. On a full disk it waits for space, which is safe because nothing was partly written
+    /// or acknowledged.
     fn commit(&mut self) -> io::Result<()> {
         loop {
             let begun = clock::now();
@@ -702,15 +703,16 @@ mod tests {
 
     #[tokio::test]
     async fn a_log_yields_to_a_snapshot_that_has_overtaken_it() {
-        // The next leader had but 12 of them, and its snapshot came in before power went.
+        // The next leader had only 12 of these entries, and its snapshot arrived before the power failed.
         yields(1, 20, Some(12)).await;
-        // Of a leader whom nobody followed, and who came after that of the snapshot.
+        // Uncommitted entries from a leader with a later term than the snapshot's.
         yields(3, 12, None).await;
         yields(3, 15, None).await;
         yields(3, 20, None).await;
     }
 
-    /// A log of one term, up to this index, yields to a snapshot of term 2 up to 15, and goes on after it.
+    /// Checks that a log of `term` up to `last` yields to a snapshot of term 2 up to 15, and continues after
+    /// it.
     async fn yields(term: u64, last: u64, committed: Option<u64>) {
         let id = |term, index| LogId::new(CommittedLeaderId::new(term), index);
         let directory = tempfile::tempdir().unwrap();
@@ -740,7 +742,7 @@ mod tests {
             assert_eq!(log.get_log_state().await.unwrap().last_log_id, Some(held));
             let next = Entry::new(id(2, 16), EntryPayload::Blank);
             if start == 1 {
-                // Written, and taken back, as when a leader fell: what follows the purge is kept in order.
+                // Append and truncate, as after a leader change: records after the purge must stay in order.
                 log.append([next], IOFlushed::noop()).await.unwrap();
                 log.truncate_after(Some(held)).await.unwrap();
             }

@@ -1,8 +1,7 @@
 //! Applies committed entries to the state, in memory.
 //!
-//! The state is rebuilt at start from the newest snapshot and the log behind it, so
-//! applying touches no disk. Readers take the lock for one lookup; whoever waits
-//! for an index watches `applied`.
+//! The state is rebuilt at startup from the newest snapshot and the log after it, so applying does no disk
+//! I/O. Readers hold the lock for one lookup, and tasks that wait for an index watch `applied`.
 
 use std::io;
 use std::sync::Arc;
@@ -27,7 +26,7 @@ use crate::state::{Changes, State};
 
 /// Pause before a snapshot is tried again on a full disk.
 const FULL_RETRY: Duration = Duration::from_secs(1);
-/// An entry that changed more keys lets heartbeats pass before the next is applied.
+/// After an entry that changes more keys than this, applying yields so that heartbeats can run.
 const MANY: usize = 1000;
 
 /// The state machine; clones share one state.
@@ -45,17 +44,17 @@ struct Inner {
     feed: Feed,
 }
 
-/// What the log up to some entry comes to.
+/// The result of applying the log up to some entry.
 #[derive(Default)]
 pub struct Replica {
-    /// That entry, and who belonged then.
+    /// That entry's id, and the membership at that point.
     pub meta: SnapshotMeta,
     /// The keys.
     pub state: State,
 }
 
 impl Replica {
-    /// Applies the next entry and answers what came of it.
+    /// Applies the next entry and returns its outcome.
     pub fn apply(&mut self, entry: Entry, place: Place, rules: &dyn Rules, changes: &mut Changes) -> Outcome {
         let (id, index) = (entry.log_id, entry.log_id.index);
         self.meta.last_log_id = Some(id);
@@ -85,12 +84,12 @@ impl Machine {
         }
     }
 
-    /// Looks at the state. Keep it short: applying waits meanwhile.
+    /// Calls `look` with the state. Keep it short, since it blocks applying.
     pub fn look<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         look(&self.inner.read().replica.state)
     }
 
-    /// Looks at the recent changes, and at the revision up to which they are known.
+    /// Calls `look` with the change log and the current revision.
     pub fn look_at_feed<T>(&self, look: impl FnOnce(&Feed, u64) -> T) -> T {
         let inner = self.inner.read();
         look(&inner.feed, inner.replica.state.revision())
@@ -119,8 +118,8 @@ impl Machine {
         }
     }
 
-    /// The state now and what it stands for. Cheap: the original goes on and shares what
-    /// it does not change.
+    /// A copy of the current state, with its snapshot metadata. This is cheap, because the copy shares
+    /// structure with the original.
     pub fn frozen(&self) -> (SnapshotMeta, State) {
         let replica = &self.inner.read().replica;
         self.rules.frozen(replica.meta.clone(), replica.state.clone())
@@ -199,7 +198,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             },
         };
         let before = std::mem::replace(&mut *self.inner.write(), now);
-        // To free millions of keys takes long, too.
+        // Freeing millions of keys is also slow.
         drop(aside(move || drop(before)));
         self.applied.send_replace(applied);
         Ok(())
@@ -225,7 +224,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Machine {
                 io::Result::Ok(Snapshot { meta, snapshot })
             };
             match off_worker(build).await {
-                // To openraft any failure is the end of the node, but a full disk passes.
+                // openraft treats any error as fatal, but a full disk may be temporary.
                 Err(error) if fs::is_full(&error) => {
                     warn!(%error, "not enough disk space for a snapshot; retrying");
                     clock::sleep(FULL_RETRY).await;

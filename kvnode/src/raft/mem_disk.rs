@@ -18,7 +18,7 @@ pub(super) struct MemDisk(Arc<Mutex<Mem>>);
 #[derive(Default)]
 struct Mem {
     files: BTreeMap<PathBuf, MemFileData>,
-    /// From, to, and what had that name before: not durable yet.
+    /// Renames that are not durable yet: source, destination, and the file that was replaced.
     renamed: Vec<(PathBuf, PathBuf, Option<MemFileData>)>,
     calls: usize,
     fail: Option<(usize, Failure)>,
@@ -31,7 +31,7 @@ const PAGE: usize = 64;
 struct MemFileData {
     cached: Vec<u8>,
     synced: Vec<u8>,
-    /// Pages that the next sync writes; the others it takes for written.
+    /// The pages that the next sync writes. It assumes that the others are on disk.
     dirty: BTreeSet<usize>,
     named: bool,
 }
@@ -63,14 +63,14 @@ pub(super) enum Failure {
     Error,
     /// The call fails after half its bytes were written, and all later ones.
     Torn,
-    /// The same as an error, but a sync leaves its pages clean, though not written.
+    /// Like `Error`, but a failed sync marks its pages clean without writing them.
     Lost,
     /// This one call finds the disk full after half its bytes.
     Full,
 }
 
 impl Mem {
-    /// Counts a call; tells how it fails, if it does.
+    /// Counts a call, and returns the failure to inject, if any.
     fn call(&mut self) -> Option<Failure> {
         self.calls += 1;
         match self.fail {
@@ -89,7 +89,7 @@ fn failed(failure: Failure) -> io::Error {
 }
 
 impl MemDisk {
-    /// One whose call with this number fails so, counted from 1.
+    /// A disk whose call number `at`, counted from 1, fails with `failure`.
     pub(super) fn failing(at: usize, failure: Failure) -> MemDisk {
         let disk = MemDisk::default();
         disk.0.lock().fail = Some((at, failure));
@@ -101,16 +101,16 @@ impl MemDisk {
         self.0.lock().calls
     }
 
-    /// The process ends and the machine goes on: another finds all that was written.
+    /// Simulates a process restart without power loss: all writes remain visible.
     pub(super) fn restart(&self) {
         self.0.lock().fail = None;
     }
 
-    /// Power goes: what was not synced is gone, kept, or kept in part, page by page.
+    /// Simulates power loss: each unsynced page is randomly kept or lost.
     pub(super) fn crash(&self, rng: &mut ChaCha8Rng) {
         let mut mem = self.0.lock();
         let mem = &mut *mem;
-        // The last renames never were, as many as it may be.
+        // Undo a random number of the most recent renames.
         while rng.random_bool(0.5)
             && let Some((from, to, over)) = mem.renamed.pop()
         {
@@ -133,7 +133,7 @@ impl MemDisk {
                 }
             }
             for (left, synced) in left.iter().zip(&file.synced) {
-                // Only room that was taken ahead is ever written again.
+                // Only preallocated space is ever overwritten.
                 assert!(
                     left == synced || *synced == 0,
                     "the test's disk must keep what was synced"
@@ -154,7 +154,7 @@ impl MemDisk {
         self.0.lock().files.keys().cloned().collect()
     }
 
-    /// Changes a file behind everybody's back.
+    /// Modifies a file directly, bypassing the `Disk` interface.
     pub(super) fn edit(&self, path: &Path, edit: impl FnOnce(&mut Vec<u8>)) {
         let mut mem = self.0.lock();
         edit(&mut mem.files.get_mut(path).expect("the file").cached);
@@ -169,7 +169,7 @@ impl MemDisk {
     }
 }
 
-/// An open file of it.
+/// An open file on a `MemDisk`.
 pub(super) struct MemFile {
     disk: MemDisk,
     path: PathBuf,

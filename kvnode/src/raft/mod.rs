@@ -1,12 +1,13 @@
 //! Raft on openraft: its type parameters, settings and storage.
 //!
-//! The version is pinned exactly, since the 0.10 alphas move. An upgrade reaches beyond this folder: `rpc`,
-//! `node`, `api`, `planted`, `run`, `backup::restore` and `cli::inspect` use openraft's types too. Why 0.10: reads
-//! are confirmed together (0.9 spends a round of messages on each), and it has pre-vote and leader transfer.
+//! The version is pinned exactly, since the 0.10 alphas change their API. An upgrade affects more than this
+//! folder: `rpc`, `node`, `api`, `planted`, `run`, `backup::restore` and `cli::inspect` use openraft's types
+//! too. 0.10 is used because it confirms reads in batches (0.9 needs a round of messages for each), and has
+//! pre-vote and leader transfer.
 //!
-//! - [`log`] keeps entries and votes, with one fsync for all that queued meanwhile;
-//! - [`queue`] is the way to the thread that does so;
-//! - [`wal`] is where it keeps them;
+//! - [`log`] stores entries and votes, with one fsync per batch;
+//! - [`queue`] is the job queue of its writer thread;
+//! - [`wal`] is the on-disk format of the log;
 //! - [`machine`] applies committed entries to the [`State`](crate::state::State);
 //! - [`snapshot`] writes that state to files and reads it back;
 //! - [`data_dir`] opens the directory that holds both;
@@ -32,10 +33,10 @@ use crate::config::Config;
 use crate::config::cluster::{NodeId, Peer};
 use crate::state::command::{Command, Outcome};
 
-/// What runs openraft's tasks.
+/// The runtime for openraft's tasks.
 #[cfg(not(feature = "simulation"))]
 pub type Runtime = openraft::impls::TokioRuntime;
-/// The same, with election timeouts and the like drawn from a seed.
+/// The runtime for openraft's tasks, with seeded randomness for election timeouts.
 #[cfg(feature = "simulation")]
 pub type Runtime = openraft_rt::deterministic_rng::DeterministicRng<openraft::impls::TokioRuntime>;
 
@@ -56,19 +57,19 @@ pub type Raft = openraft::Raft<TypeConfig, machine::Machine>;
 pub type Entry = of::EntryOf<TypeConfig>;
 /// Term and index of an entry.
 pub type LogId = of::LogIdOf<TypeConfig>;
-/// Whom a node votes for, or follows, in which term.
+/// A term, and the node that this one voted for or follows in it.
 pub type Vote = of::VoteOf<TypeConfig>;
 /// The membership as of some log entry.
 pub type StoredMembership = of::StoredMembershipOf<TypeConfig>;
-/// What a snapshot stands for.
+/// A snapshot's last log id and membership.
 pub type SnapshotMeta = of::SnapshotMetaOf<TypeConfig>;
-/// A snapshot: what it stands for, and its file.
+/// A snapshot's metadata and file.
 pub type Snapshot = of::SnapshotOf<TypeConfig, snapshot::SnapshotFile>;
 
 /// openraft's settings for this node.
 ///
 /// # Errors
-/// When the timings contradict each other, in openraft's words.
+/// openraft's validation error, if the timings are inconsistent.
 pub fn settings(config: &Config) -> Result<openraft::Config, openraft::ConfigError> {
     openraft::Config {
         cluster_name: config.cluster_id.clone(),
@@ -76,10 +77,10 @@ pub fn settings(config: &Config) -> Result<openraft::Config, openraft::ConfigErr
         election_timeout_min: config.election_min_ms,
         election_timeout_max: config.election_max_ms,
         enable_pre_vote: Some(true),
-        // A restarted leader stands for election like everyone else: restored
-        // leadership could serve a state machine that lags what was acknowledged.
+        // A restarted leader must win a new election. With restored leadership it could serve reads from a
+        // state machine that lacks acknowledged writes.
         enable_leader_restore: Some(false),
-        // The node asks for snapshots itself: by entries or by bytes of log.
+        // The node triggers snapshots itself, by entry count or log size.
         snapshot_policy: openraft::SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: config.log_keep,
         purge_batch_size: 1,

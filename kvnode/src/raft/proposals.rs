@@ -1,22 +1,19 @@
 //! Batches proposals on their way into the log.
 //!
-//! Every round of replication costs each node a wakeup, a frame and a sync whatever it
-//! carries. openraft sends each command off as it comes, so with many clients a round
-//! would carry few. Here a command that finds a group under way waits, and all that
-//! wait go together when it is done.
+//! Each round of replication costs every node a wakeup, a frame and a sync, whatever it carries. openraft
+//! sends each command as it arrives, so with many clients each round would carry only a few. Here, commands
+//! that arrive while a group is in flight wait, and are submitted together when it completes.
 //!
-//! Clients that wait for their answers would then fall into two halves: while one half
-//! is on the disks the other asks, and every round carries half of what it could. So the
-//! next group waits a moment for those who were just answered: `TURNS` looks at the
-//! sockets, some tens of microseconds, and not at all for a single client. Sixteen
-//! connections on two cores, beside two groups at once without that moment: faster in
-//! each of six pairs; where nothing else ran 12.2k to 16.2k sets a second (median of
-//! three), median 1.23 to 0.86 ms, processor time 104 to 74 us a set.
+//! Closed-loop clients would then split into two alternating halves, and each round would carry half of what
+//! it could. So the next group waits briefly for the clients that were just answered: up to `TURNS` scheduler
+//! yields (some tens of microseconds), and not at all for a single client. With 16 connections on two cores,
+//! this gives about a third more sets per second than two concurrent groups without the wait, at lower
+//! latency and CPU cost.
 //!
 //! Invariants:
-//! - a command is handed to consensus at most once, and in the order in which it came;
-//! - a command whose client has gone before that is never handed over;
-//! - a group that is not answered keeps the next waiting for `PATIENCE` at most.
+//! - a command is submitted to Raft at most once, and in arrival order;
+//! - a command whose client has left before then is never submitted;
+//! - a group without a response delays the next by at most `PATIENCE`.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -33,28 +30,28 @@ use crate::env::clock;
 use crate::raft::{Raft, TypeConfig};
 use crate::state::command::Command;
 
-/// Groups under way at once. A second would have company neither from those whom the
-/// first answers nor from those who come after it.
+/// The number of groups in flight at once. A second group would miss both the clients that the first one
+/// answers and those that arrive later.
 const DEPTH: usize = 1;
-/// How often the worker's other tasks, and its sockets, have their turn before a group
-/// goes without those who were just answered.
+/// How many times to yield to other tasks and sockets before a group leaves without the clients that were
+/// just answered.
 const TURNS: usize = 16;
-/// How long a group without an answer, such as that of a leader cut off, holds up others.
+/// How long a group without a response, as on a cut-off leader, may delay the next.
 const PATIENCE: Duration = Duration::from_millis(20);
 
-/// What became of a command.
+/// The result of a proposal.
 pub type Answer = Result<WriteResponse<TypeConfig>, Refused>;
 
 /// Why a command was not applied, or not to this node's knowledge.
 #[derive(Debug)]
 pub enum Refused {
-    /// Consensus says.
+    /// Raft returned an error.
     Write(ClientWriteError<TypeConfig>),
     /// Consensus has stopped on this node.
     Stopped(Fatal<TypeConfig>),
 }
 
-/// The way into the log.
+/// Submits commands to Raft in batches.
 pub struct Proposals {
     raft: Raft,
     gate: Arc<Mutex<Gate>>,
@@ -71,14 +68,14 @@ struct Proposal {
     waiter: Waiter,
 }
 
-/// Who waits for an answer, and the room that the command takes until there is one.
+/// A proposal's response channel, and the memory permit that it holds until the response.
 struct Waiter {
     answer: oneshot::Sender<Answer>,
     _room: OwnedSemaphorePermit,
 }
 
 impl Proposals {
-    /// The way into this log.
+    /// Creates a batcher for this Raft instance.
     pub fn new(raft: Raft) -> Proposals {
         Proposals {
             raft,
@@ -86,11 +83,11 @@ impl Proposals {
         }
     }
 
-    /// Has a command applied. Dropped before it was handed to consensus, it never is; afterwards `room` is held until
-    /// consensus has answered.
+    /// Proposes a command and waits until it is applied. If the future is dropped before submission, the
+    /// command is never submitted. After submission, `room` is held until Raft responds.
     ///
     /// # Errors
-    /// [`Refused`] says whether it may be applied yet.
+    /// [`Refused`] says whether the command may still be applied.
     pub async fn propose(&self, command: Command, room: OwnedSemaphorePermit) -> Answer {
         let (answer, answered) = oneshot::channel();
         let group = {
@@ -107,7 +104,7 @@ impl Proposals {
 }
 
 impl Gate {
-    /// The next group, if it may go now and there is one.
+    /// Takes the next group, if there is one and it may start now.
     fn begin(&mut self) -> Option<Vec<Proposal>> {
         if self.under_way >= DEPTH {
             return None;
@@ -123,15 +120,15 @@ impl Gate {
         })
     }
 
-    /// A group is done with, so the next may go.
+    /// Marks a group as complete, and takes the next.
     fn end(&mut self) -> Option<Vec<Proposal>> {
         self.under_way -= 1;
         self.begin()
     }
 }
 
-/// Gives so many clients, who were just answered, a moment to ask again, so that they
-/// and those who wait already go together.
+/// Gives the `answered` clients a moment to send their next commands, so that these join the ones already
+/// waiting.
 async fn let_them_return(gate: &Mutex<Gate>, answered: usize) {
     let all = gate.lock().waiting.len() + answered;
     if all < 2 {
@@ -147,7 +144,7 @@ async fn let_them_return(gate: &Mutex<Gate>, answered: usize) {
 
 type Driving = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Sees groups through until none waits.
+/// Submits groups until none is waiting.
 fn drive(raft: Raft, gate: Arc<Mutex<Gate>>, mut group: Vec<Proposal>) -> Driving {
     Box::pin(async move {
         loop {
@@ -180,7 +177,7 @@ fn drive(raft: Raft, gate: Arc<Mutex<Gate>>, mut group: Vec<Proposal>) -> Drivin
     })
 }
 
-/// Hands commands to consensus and their answers to those who wait.
+/// Submits commands to Raft, and delivers each result to its waiter.
 async fn hand_over(raft: &Raft, commands: Vec<Command>, mut waiters: VecDeque<Waiter>) {
     let mut stopped = match raft.client_write_many(commands).await {
         Ok(mut written) => loop {
@@ -217,7 +214,8 @@ mod tests {
         answered
     }
 
-    /// The first go at once; what comes while [`DEPTH`] groups are under way goes together.
+    /// The first commands start at once; those that arrive while [`DEPTH`] groups are in flight form one
+    /// group.
     #[test]
     fn what_waits_goes_together() {
         let mut gate = Gate::default();
@@ -243,7 +241,7 @@ mod tests {
         );
     }
 
-    /// Those who ask again at once are waited for, and those who do not are not.
+    /// The next group waits for clients that send again at once, but not for others.
     #[tokio::test]
     async fn who_was_answered_may_come_along() {
         let gate = Arc::new(Mutex::new(Gate::default()));
@@ -267,7 +265,7 @@ mod tests {
         );
     }
 
-    /// Whoever has gone before consensus was told of his command is not in the log later.
+    /// A command whose client left before submission never reaches the log.
     #[test]
     fn a_command_without_a_client_is_never_handed_over() {
         let mut gate = Gate {

@@ -1,14 +1,13 @@
 //! The job queue of the log-writer thread.
 //!
-//! Not every job is worth waking it for: a mark that entries are committed is written with
-//! the next batch anyhow, and on a busy node there is one a batch. A channel would wake the
-//! thread for each, only to find nothing to write, on every node and in the way of those
-//! who have work.
+//! Not every job is worth waking the thread for. A commit mark is written with the next batch anyway, and a
+//! busy node produces one per batch. With a plain channel, each would wake the thread for nothing and take
+//! CPU time from useful work.
 //!
 //! Invariants:
-//! - jobs come out in the order in which they went in;
-//! - a job that presses wakes the writer, and whatever went in before it comes out first;
-//! - after the writer has ended nothing goes in, and what was still in it is dropped.
+//! - jobs are received in the order in which they were sent;
+//! - an urgent job ([`Haste::Presses`]) wakes the writer, which first receives all earlier jobs;
+//! - once the writer has stopped, sends fail and the queued jobs are dropped.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,18 +18,18 @@ use parking_lot::{Condvar, Mutex};
 /// Whether the writer is woken for a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Haste {
-    /// Now.
+    /// Urgent: wake the writer now.
     Presses,
-    /// With the next that presses.
+    /// Not urgent: wait for the next urgent job.
     Waits,
 }
 
-/// Why no job comes.
+/// Why no job was received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Nothing {
-    /// None that presses came in time.
+    /// No urgent job arrived in time.
     Yet,
-    /// All senders are gone, and everything has come out.
+    /// All senders are gone, and the queue is empty.
     More,
 }
 
@@ -45,7 +44,7 @@ struct Shared<T> {
 
 struct Queue<T> {
     jobs: VecDeque<(T, Haste)>,
-    /// How many of them press.
+    /// The number of urgent jobs in the queue.
     pressing: usize,
     senders_gone: bool,
     ended: bool,
@@ -59,13 +58,13 @@ impl<T> Queue<T> {
     }
 }
 
-/// Where jobs go in. Clones are one sender.
+/// The sending half. All clones count as one sender.
 pub struct Sender<T>(Arc<Only<T>>);
 
-/// Shared by all clones, so that the last one tells that there are no more.
+/// Shared by all clones of a sender, so that dropping the last one closes the queue.
 struct Only<T>(Arc<Shared<T>>);
 
-/// Where they come out.
+/// The receiving half.
 pub struct Receiver<T>(Arc<Shared<T>>);
 
 /// An empty queue.
@@ -90,10 +89,10 @@ impl<T> Clone for Sender<T> {
 }
 
 impl<T> Sender<T> {
-    /// Puts a job in.
+    /// Queues a job.
     ///
     /// # Errors
-    /// When nobody takes it out any more.
+    /// If the receiver has been dropped.
     pub fn send(&self, job: T, haste: Haste) -> Result<(), Ended> {
         let shared = &self.0.0;
         {
@@ -119,7 +118,7 @@ impl<T> Drop for Only<T> {
 }
 
 impl<T> Receiver<T> {
-    /// The next job, once one presses; within `limit`, if there is one.
+    /// Waits until an urgent job is queued, for at most `limit`, and returns the oldest job.
     ///
     /// # Errors
     /// [`Nothing`] says whether there may be another.
@@ -144,7 +143,7 @@ impl<T> Receiver<T> {
         }
     }
 
-    /// The next job that is there already.
+    /// Returns the oldest job without waiting.
     pub fn waiting(&self) -> Option<T> {
         self.0.queue.lock().pop()
     }
@@ -158,7 +157,7 @@ impl<T> Drop for Receiver<T> {
             queue.pressing = 0;
             std::mem::take(&mut queue.jobs)
         };
-        // Whoever waits for one of them is told by its end, and may want the lock.
+        // Dropped outside the lock: dropping a job wakes its waiter, which may need the lock.
         drop(left);
     }
 }
@@ -185,7 +184,7 @@ mod tests {
         assert_eq!(receiver.waiting(), None);
     }
 
-    /// Whichever side is first, and however often they meet, nothing is lost or overtaken.
+    /// No job is lost or reordered, however the two threads interleave.
     #[test]
     fn two_threads_keep_the_order() {
         let (sender, receiver) = queue();

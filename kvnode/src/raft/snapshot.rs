@@ -1,11 +1,10 @@
 //! Snapshots: the whole state in one checksummed file.
 //!
-//! A file is written aside, fsynced, renamed to `snapshot-INDEX.kv`, and its
-//! directory fsynced, so what bears that name is whole. Layout: the magic bytes,
-//! then blocks of `length u32 | crc32 u32 | postcard`, the first a header, the
-//! rest runs of entries and of remembered requests, the last block empty. A file that
-//! lacks its last block, or whose entries do not add up to the header's digest, is
-//! refused.
+//! A snapshot is written to a temporary file, fsynced, and renamed to `snapshot-INDEX.kv`, and then its
+//! directory is fsynced, so a file with that name is complete. Layout: the magic bytes, then blocks of
+//! `length u32 | crc32 u32 | postcard`. The first block is a header, the following ones hold entries and
+//! client sessions, and the last is empty. A file is rejected if it lacks the last block or its entries do
+//! not match the header's digest.
 
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
@@ -31,11 +30,11 @@ pub use check::{About, Check};
 const MAGIC: &[u8; 8] = b"KVSNAP1\n";
 /// Bytes of entries after which a block is closed.
 const BLOCK_BYTES: u64 = 64 << 10;
-/// No block is longer: one answer of the longest transaction, reading the longest
-/// values, with its encoding.
+/// The maximum size of a block in bytes, enough for the encoded response of the largest transaction reading
+/// the largest values.
 const MAX_BLOCK_BYTES: u32 = 512 << 20;
-/// Bytes of a snapshot that are written between two syncs. With one sync of all of it those of the log, on the same disk,
-/// waited for up to 0.9 s; with these, for less than 0.1 s.
+/// The bytes of a snapshot written between two syncs. A single sync at the end can delay the log's syncs on
+/// the same disk by 0.9 s; this keeps the delay below 0.1 s.
 pub const SYNC_BYTES: u64 = 8 << 20;
 
 /// A complete snapshot file.
@@ -55,7 +54,7 @@ struct Header {
     keys: u64,
 }
 
-/// A run of one kind of things.
+/// A block of items of one kind.
 #[derive(Serialize, Deserialize)]
 enum Block {
     Entries(Vec<(Arc<str>, Versioned)>),
@@ -76,11 +75,12 @@ pub struct SnapshotDir {
 }
 
 impl SnapshotDir {
-    /// Opens or creates the directory and removes what a crash left half-written. Names that are found are made durable:
-    /// whoever gave them may have ended before that, and the log will go by them.
+    /// Opens or creates the directory, and removes files that a crash left half-written. It also syncs the
+    /// directory: the previous process may have stopped before a rename was durable, and the log will rely on
+    /// that snapshot.
     ///
     /// # Errors
-    /// Whatever the disk says.
+    /// Any I/O error.
     pub fn open(disk: Arc<dyn Disk>, path: &Path) -> io::Result<SnapshotDir> {
         disk.create_dir(path)?;
         for file in disk.list(path)? {
@@ -93,7 +93,7 @@ impl SnapshotDir {
         Ok(SnapshotDir { disk, path })
     }
 
-    /// The directory as it is, touching nothing.
+    /// Opens the directory without modifying it.
     pub fn look(path: &Path) -> SnapshotDir {
         SnapshotDir {
             disk: Arc::new(RealDisk),
@@ -101,10 +101,10 @@ impl SnapshotDir {
         }
     }
 
-    /// Bytes of those that are being written or received.
+    /// The total bytes of snapshots that are being written or received.
     ///
     /// # Errors
-    /// Whatever the file system says.
+    /// Any I/O error.
     pub fn unfinished(&self) -> io::Result<u64> {
         let mut files = fs::list(&self.path)?;
         files.retain(|path| path.extension().is_some_and(|extension| extension == "tmp"));
@@ -112,7 +112,7 @@ impl SnapshotDir {
         Ok(lengths.map(|(_, length)| length).sum())
     }
 
-    /// The newest snapshot and what it stands for.
+    /// The newest snapshot's metadata and file.
     ///
     /// # Errors
     /// When its header cannot be read.
@@ -140,7 +140,7 @@ impl SnapshotDir {
     /// Writes the state as the newest snapshot and removes the older ones.
     ///
     /// # Errors
-    /// Whatever the file system says; the older snapshots are then still there.
+    /// Any I/O error. The older snapshots are then still there.
     pub fn save(&self, meta: &SnapshotMeta, state: &State) -> io::Result<SnapshotFile> {
         let aside = self.path.join("building.tmp");
         self.write(&aside, meta, state)
@@ -156,24 +156,25 @@ impl SnapshotDir {
         out.file.sync()
     }
 
-    /// Gives a complete file its name and removes the older ones. A newer one stays: a snapshot may come in from the
-    /// leader while an older one is still being written here, and the log goes by the newest.
+    /// Renames a complete file to its final name and removes older snapshots. A newer one is kept: the
+    /// leader's snapshot may arrive while an older one is being written here, and the log relies on the
+    /// newest.
     ///
     /// # Errors
-    /// Whatever the file system says.
+    /// Any I/O error.
     pub fn adopt(&self, file: &Path, applied: u64) -> io::Result<SnapshotFile> {
         let path = self.path.join(format!("snapshot-{applied:020}.kv"));
         if file != path {
             self.disk.rename(file, &path)?;
             self.disk.sync_dir(&self.path)?;
         }
-        // Names are in the order of what they stand for.
+        // Names sort by log index.
         for other in self.snapshots()?.into_iter().filter(|other| other.path < path) {
-            // It goes part by part, and what is left of it must not bear its name.
+            // Removal truncates the file in steps, so it must lose its snapshot name first.
             let leaving = other.path.with_extension("tmp");
             let left = self.disk.rename(&other.path, &leaving);
             match left.and_then(|()| self.disk.remove(&leaving)) {
-                // Whoever adopts one at the same time has been faster.
+                // A concurrent `adopt` has already removed it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 done => done?,
             }
@@ -184,7 +185,7 @@ impl SnapshotDir {
     /// All snapshot files, oldest first.
     ///
     /// # Errors
-    /// Whatever the file system says.
+    /// Any I/O error.
     pub fn snapshots(&self) -> io::Result<Vec<SnapshotFile>> {
         let mut files = self.disk.list(&self.path)?;
         files.retain(|path| path.extension().is_some_and(|extension| extension == "kv"));
@@ -192,7 +193,7 @@ impl SnapshotDir {
     }
 }
 
-/// Writes a file from its beginning to its end.
+/// Writes a file sequentially, syncing it periodically.
 struct Appending {
     file: Box<dyn DiskFile>,
     length: u64,
@@ -270,10 +271,10 @@ impl<R: Read> Reader<R> {
     }
 }
 
-/// Writes the state as a snapshot's bytes, wherever they go.
+/// Encodes the state as a snapshot to `out`.
 ///
 /// # Errors
-/// Whatever `out` says.
+/// Any error from `out`.
 pub fn write_to(out: &mut impl Write, meta: &SnapshotMeta, state: &State) -> io::Result<()> {
     out.write_all(MAGIC)?;
     let header = Header {

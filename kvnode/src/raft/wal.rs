@@ -1,30 +1,24 @@
 //! The write-ahead log: segments of checksummed batches, with one fsync per batch.
 //!
-//! Why not a database: a batch here costs one write and one fdatasync, what is no
-//! longer needed is deleted by the file, a full disk is survived by waiting, and damage
-//! has an offset. We began with redb, which has none of these. It was not chosen for
-//! speed: three nodes on one busy two-core machine answered 1.1k / 9.0k / 11.0k sets a
-//! second at 1 / 16 / 64 connections with redb and 1.6k / 5.3k / 13.0k with this, one
-//! run each, which settles nothing.
+//! Why not an embedded database such as redb: here a batch costs one write and one fdatasync, old entries are
+//! deleted a file at a time, a full disk is survived by waiting, and damage is reported with an offset. Speed
+//! is not the reason.
 //!
-//! Layout: `wal-NUMBER.log`, each beginning with the magic bytes, a salt, and a batch that
-//! repeats the vote and the marks, so that older files can go. A batch is
+//! Layout: files `wal-NUMBER.log`, each starting with the magic bytes, a salt, and a batch that repeats the
+//! vote and the purge and commit marks, so that older files can be deleted. A batch is
 //! `length u32 | crc32 u32 | number u64 | records`; the checksum covers salt, number and
 //! records, and batches are numbered without a gap across files.
 //!
-//! A batch is written only after the one before it was synced. So when one does not
-//! read:
-//! - a later one does: it was synced once and is damaged now; the node must not go on,
-//!   for it may have acknowledged what it cannot read;
-//! - none does: it is the tail that a crash tore; nobody was told of it, and it is cut.
-//!   To tell damage of the *last* batch from a torn one, an empty batch follows it as
-//!   soon as the writer is idle.
+//! A batch is written only after the previous one was synced. So an unreadable batch is one of two things:
+//! - damage, if a later batch is intact. The node must stop, because it may have acknowledged that batch;
+//! - a torn write, if no later batch is intact. It was never acknowledged, and is truncated. To distinguish
+//!   damage to the *last* batch from a torn write, the writer appends an empty batch (a seal) as soon as it
+//!   is idle.
 //!
-//! What reads well need not be on the disk. A process that ended before its last sync, or
-//! because that failed, leaves a batch in the page cache; and pages whose writing failed
-//! count as clean, so no later sync of that file writes them. What is read at start is
-//! believed and acknowledged, so the last file is written anew first. Those before it were
-//! synced before another was begun.
+//! A readable batch is not necessarily on disk. A process that stopped before its last sync, or because that
+//! sync failed, leaves the batch in the page cache. Pages whose writeback failed count as clean, so no later
+//! sync writes them. Since the node trusts and acknowledges what it reads at startup, it first rewrites the
+//! last file. Earlier files were synced before the next was started.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -46,34 +40,34 @@ use batch::{HEAD, Salt};
 
 /// Bytes after which a new file is begun.
 const SEGMENT_BYTES: u64 = 16 << 20;
-/// How much room is taken at a time, ahead of the batches.
+/// The bytes preallocated at a time, ahead of the batches.
 const RESERVE_BYTES: u64 = 1 << 20;
 /// Room that stays reserved after the last batch, so that deletes can be logged when another program has filled the disk.
 const HEADROOM_BYTES: u64 = 1 << 20;
-/// Bytes of a batch for which none is taken.
+/// The batch size in bytes from which nothing is preallocated.
 const LARGE_BYTES: u64 = 128 << 10;
-/// No batch is longer: the writer takes no more into one.
+/// The maximum size of a batch, in bytes.
 pub const MAX_BATCH_BYTES: usize = 64 << 20;
 
-/// One change of what is kept.
+/// One change to the log's persistent state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Record {
     /// The vote is now this.
     Vote(#[serde(with = "codec")] Vote),
     /// This entry follows the last.
     Append(#[serde(with = "codec")] Entry),
-    /// Entries from this index on never were.
+    /// Entries from this index on are discarded.
     TruncateFrom(u64),
-    /// Entries up to and with this one are in a snapshot.
+    /// Entries up to and including this one are in a snapshot.
     Purge(#[serde(with = "codec")] LogId),
-    /// Entries up to and with this one are known to be committed. A hint: losing it
-    /// costs a restarted node a later start of its state machine, nothing else.
+    /// Entries up to and including this one are committed. This is only a hint: losing it merely delays the
+    /// state machine after a restart.
     Committed(#[serde(with = "codec")] Option<LogId>),
     /// The entries from here on were proposed under these [rules](RULES).
     Rules(u32),
 }
 
-/// What a node finds when it starts.
+/// The state recovered from the log at startup.
 #[derive(Debug, Default, Clone, PartialEq)]
 pub struct Kept {
     /// The last vote.
@@ -84,22 +78,23 @@ pub struct Kept {
     pub committed: Option<LogId>,
     /// All entries after the purged ones, without a hole.
     pub entries: Vec<Entry>,
-    /// The last of them that was proposed under other [rules](RULES) and may come to another result by these.
+    /// The last entry that was proposed under other [rules](RULES) and may have a different result under the
+    /// current ones.
     pub of_other_rules: Option<LogId>,
 }
 
 /// Why the log cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum WalError {
-    /// The file system refused.
+    /// An I/O error.
     #[error("{path}: {error}", path = path.display())]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// The system's words.
+        /// The underlying error.
         error: io::Error,
     },
-    /// Entries that no snapshot stands for were proposed under other [rules](RULES).
+    /// Entries that no snapshot covers were proposed under other [rules](RULES).
     #[error(
         "{path} holds entries (up to {index}) from another version of kvnode, which this version may apply \
          differently. Restart the cluster with that version, stop all writes, take a snapshot on each node in turn \
@@ -110,10 +105,10 @@ pub enum WalError {
     OtherRules {
         /// The log.
         path: PathBuf,
-        /// The last of them.
+        /// The index of the last such entry.
         index: u64,
     },
-    /// Bytes that were once synced do not read any more.
+    /// Data that was synced is now damaged.
     #[error(
         "{path} is damaged at byte {offset}: {what}; remove this node from the cluster and add it again with an \
          empty directory (do not use an older copy of the directory: that can lose acknowledged writes)",
@@ -122,7 +117,7 @@ pub enum WalError {
     Damaged {
         /// The file.
         path: PathBuf,
-        /// Where in it.
+        /// The byte offset in the file.
         offset: u64,
         /// What is wrong there.
         what: String,
@@ -136,7 +131,7 @@ pub struct Wal {
     file: Box<dyn DiskFile>,
     /// Bytes of the current file that are whole batches.
     length: u64,
-    /// Bytes that the current file has room for; none if the file system cannot say.
+    /// The preallocated size of the current file in bytes; `None` if the file system cannot preallocate.
     reserved: Option<u64>,
     /// Whether a reservation has found the disk full since [`Wal::take_shortage`].
     shortage: bool,
@@ -159,7 +154,7 @@ struct Segment {
     last: Option<u64>,
 }
 
-/// What every file begins with.
+/// The vote and the purge and commit marks, which every file repeats at its start.
 #[derive(Debug, Default, Clone)]
 struct Marks {
     vote: Option<Vote>,
@@ -176,11 +171,11 @@ impl Wal {
         Wal::open_if(disk, directory, |_| Ok(()))
     }
 
-    /// The same, if `check` has nothing against what is there: else nothing is written, and whoever wrote it can read it
-    /// as before.
+    /// Like [`Wal::open`], but first passes the recovered state to `check`. If that fails, nothing is
+    /// written, so the version that wrote the log can still read it.
     ///
     /// # Errors
-    /// As [`Wal::open`], and what `check` says.
+    /// As [`Wal::open`], or the error from `check`.
     pub fn open_if(
         disk: Arc<dyn Disk>,
         directory: &Path,
@@ -201,7 +196,7 @@ impl Wal {
         let (next, marks) = (replay.next, replay.marks.clone());
         let kept = replay.finish(segments.first().map(|first| first.path.as_path()))?;
         check(&kept)?;
-        // What a crash left of a file that was being removed. First of all: a full disk may need that room.
+        // Delete the remainder of an interrupted removal first, since a full disk may need that space.
         disk.remove(&directory.join(LEAVING)).map_err(failed)?;
         if !last.whole.is_empty() {
             let (path, offset) = (&segments.last().expect("it was read").path, last.whole.len());
@@ -210,7 +205,7 @@ impl Wal {
             }
             write_anew(&*disk, path, &last.whole).map_err(failed)?;
         } else if let Some(empty) = segments.pop() {
-            // A file begun by a crash in the middle of beginning it holds nothing.
+            // A crash while creating this file left it without any batch.
             disk.remove(&empty.path).map_err(failed)?;
         }
         let (directory, number) = (
@@ -243,15 +238,15 @@ impl Wal {
         ))
     }
 
-    /// Writes a batch and makes it durable. Whoever waits for that is told before the files are [tidied](Wal::tidy).
+    /// Writes a batch and makes it durable. Notify its waiters before calling [`Wal::tidy`].
     ///
     /// # Errors
     /// `StorageFull`: nothing of the batch remains, and it may be tried again. Anything
     /// else: what the disk holds is unknown, and nothing may be written any more.
     pub fn commit(&mut self, records: &[Record]) -> io::Result<()> {
         self.write(records)?;
-        // Whatever kind the system gives it, a failed sync is never tried again: the
-        // page cache may have dropped what the disk did not take.
+        // A failed sync is never retried, whatever its error kind: the page cache may have dropped the
+        // unwritten data.
         self.file
             .sync()
             .map_err(|error| io::Error::other(format!("fsync failed: {error}")))?;
@@ -260,25 +255,24 @@ impl Wal {
         Ok(())
     }
 
-    /// Begins another file where one is long enough, and removes one that is needed no more.
+    /// Starts a new file if the current one is full, and removes one file that is no longer needed.
     ///
     /// # Errors
-    /// Nothing may be written any more.
+    /// Any error is fatal: nothing may be written afterwards.
     pub fn tidy(&mut self) -> io::Result<()> {
         let tidied = match self.length >= self.segment_bytes {
             true => self.rotate(),
-            // Not only when another file is begun: a full disk waits for this room.
+            // Also done between rotations, since a full disk may be waiting for this space.
             false => self.remove_purged(),
         };
-        // No room for another file means going on in this one.
+        // Without space for a new file, keep using the current one.
         match tidied {
             Err(error) if is_full(&error) => Ok(()),
             tidied => tidied,
         }
     }
 
-    /// Ends the file with an empty batch, not synced: it tells a reader that the batch
-    /// before it was.
+    /// Appends an empty batch without syncing it. It shows recovery that the previous batch was synced.
     ///
     /// # Errors
     /// As [`Wal::commit`].
@@ -310,7 +304,7 @@ impl Wal {
         let bytes = batch::encode(self.next, records, self.salt);
         self.reserve(self.length + bytes.len() as u64);
         if let Err(error) = self.file.write_at(&bytes, self.length) {
-            // A full disk may have taken a part; without it the file is as before.
+            // A full disk may have accepted part of the batch. Truncating restores the file.
             if is_full(&error) {
                 self.file.set_len(self.length)?;
                 self.reserved = self.reserved.and(Some(self.length));
@@ -322,10 +316,9 @@ impl Wal {
         Ok(())
     }
 
-    /// Takes room up to `end` and some more, unless the batch is large: its own bytes then
-    /// outweigh what the file system notes of them, and room would be written twice. Without
-    /// room the file grows batch by batch, which is only slower; a disk that is full says so
-    /// to the write.
+    /// Preallocates space up to `end` and some more. Large batches skip this: their data outweighs the
+    /// metadata update, and the space would be written twice. Without preallocation the file grows with each
+    /// batch, which is only slower, and the write itself reports a full disk.
     fn reserve(&mut self, end: u64) {
         let large = end - self.length >= LARGE_BYTES;
         let needed = end + HEADROOM_BYTES.min(self.segment_bytes);
@@ -352,7 +345,7 @@ impl Wal {
         }
     }
 
-    /// Begins a new file, and removes one that holds only what was purged.
+    /// Starts a new file, and removes one that holds only purged entries.
     fn rotate(&mut self) -> io::Result<()> {
         if self.reserved.is_some_and(|reserved| reserved > self.length) {
             self.file.set_len(self.length)?;
@@ -367,8 +360,8 @@ impl Wal {
         self.remove_purged()
     }
 
-    /// Removes the oldest file if it holds only what was purged. One at a time: to remove eight held up the next sync for
-    /// 0.1 s.
+    /// Removes the oldest file if it holds only purged entries. Only one is removed per call, since removing
+    /// eight at once can delay the next sync by 0.1 s.
     fn remove_purged(&mut self) -> io::Result<()> {
         let Some(purged) = self.marks.purged.map(|log_id| log_id.index) else {
             return Ok(());
@@ -389,7 +382,7 @@ struct Begun {
     salt: Salt,
 }
 
-/// Makes a new file that begins with the marks, durable with its name.
+/// Creates a file that starts with the marks, and makes both its contents and its name durable.
 fn begin_segment(
     disk: &dyn Disk,
     directory: &Path,
@@ -410,7 +403,7 @@ fn begin_segment(
         .and_then(|()| file.sync())
         .and_then(|()| disk.sync_dir(directory));
     if let Err(error) = made {
-        // Left behind, it would stand for batches that go into the old file.
+        // If it were left behind, its batch number would conflict with later batches in the old file.
         let removed = disk.remove(&path).and_then(|()| disk.sync_dir(directory));
         removed.map_err(io::Error::other)?;
         return Err(error);
@@ -428,7 +421,7 @@ fn begin_segment(
     })
 }
 
-/// Puts a file with these bytes, durable with its name, in the place of the one at `path`.
+/// Atomically and durably replaces the file at `path` with these bytes.
 fn write_anew(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let aside = path.with_file_name("last.tmp");
     let file = disk.create(&aside)?;
@@ -485,15 +478,15 @@ fn read_segment(
         return Err(damaged(0, "not a kvnode log file"));
     };
     let (mut batches, mut torn) = (0, 0);
-    // Room that was taken and not used. What follows an inner file proves by its number
-    // that no batch stood there.
+    // Trailing zeros are unused preallocated space. For an inner file, the next file's batch number proves
+    // that no batch is missing.
     let used = bytes
         .iter()
         .rposition(|byte| *byte != 0)
         .map_or(0, |last| last + 1);
     while offset < bytes.len() {
-        // A crash may take the end's seal and leave the batch behind it, for one sync
-        // covers both. A seal holds nothing, so nothing is missing.
+        // A crash can lose a seal but keep the batch after it, since one sync covers both. A seal has no
+        // records, so nothing is missing.
         let behind_seal = |(number, _): &(u64, _)| *number == replay.next + 1;
         if batch::read(&bytes, offset, salt).is_none()
             && batch::read(&bytes, offset + HEAD, salt)
@@ -544,10 +537,10 @@ fn read_segment(
     })
 }
 
-/// Where a file stands.
+/// A file's position in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Place {
-    /// Others follow it: it must be whole.
+    /// Other files follow it, so it must be intact.
     Inner,
     /// The last: a crash may have torn its tail.
     Last,
@@ -565,8 +558,7 @@ impl Place {
 /// What was found in a file.
 #[derive(Debug, Default)]
 struct Found {
-    /// Its whole batches, with what stands before them; nothing when not even the file's
-    /// beginning is whole.
+    /// The file's header and intact batches; empty if even the start of the file is torn.
     whole: Vec<u8>,
     /// How many batches.
     batches: u64,
@@ -574,16 +566,16 @@ struct Found {
     torn: u64,
 }
 
-/// What a look at a log tells.
+/// The result of inspecting a log.
 #[derive(Debug, Default)]
 pub struct Report {
-    /// One line a file.
+    /// A one-line description of each file.
     pub files: Vec<String>,
-    /// What a node would find.
+    /// The state that a node would recover.
     pub kept: Kept,
 }
 
-/// Looks at a log without touching it.
+/// Reads a log without modifying it.
 ///
 /// # Errors
 /// [`WalError`] names file and offset.
@@ -617,14 +609,14 @@ pub fn inspect(disk: &dyn Disk, directory: &Path) -> Result<Report, WalError> {
     Ok(Report { files, kept })
 }
 
-/// Whether a snapshot up to `held` stands for an entry: for all of no higher index, and, by the term, for a tail that was
-/// never committed.
+/// Whether a snapshot up to `held` supersedes an entry: either the entry's index is not higher, or its older
+/// term shows that it was never committed.
 pub(crate) fn is_covered(entry: &LogId, held: &LogId) -> bool {
     entry.index <= held.index || entry <= held
 }
 
-/// Whether applying an entry may come to another result by other rules. Ticks only end keys whose time has come, which
-/// nobody sees any more.
+/// Whether an entry may have a different result under other rules. Ticks only remove expired keys, which are
+/// already invisible.
 fn may_differ(entry: &Entry) -> bool {
     match &entry.payload {
         EntryPayload::Normal(command) => command.operation != Operation::Tick,
@@ -632,14 +624,14 @@ fn may_differ(entry: &Entry) -> bool {
     }
 }
 
-/// What the records read so far make.
+/// The state built from the records read so far.
 #[derive(Default)]
 struct Replay {
     /// Number of the next batch; 0 before the first.
     next: u64,
     marks: Marks,
     entries: std::collections::VecDeque<Entry>,
-    /// Files from before there was a record of them say nothing.
+    /// The rules in effect; `None` for files from before the rules were recorded.
     rules: Option<u32>,
     of_other_rules: Option<LogId>,
 }

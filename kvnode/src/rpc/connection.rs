@@ -1,32 +1,28 @@
 //! A reusable connection to one peer for one kind of call, which survives a caller's timeout.
 //!
-//! openraft gives a heartbeat one interval (40 ms) and a ballot the shortest election
-//! timeout (80 ms), and then drops the call. Were the connection dropped with it, the next
-//! call would have to connect and be welcomed within the same time, and on a machine that
-//! is busy enough to miss it once, no call would ever be in time again: nodes that could
-//! answer in 100 ms would never elect a leader.
+//! openraft drops a heartbeat after one interval (40 ms), and a vote request after the minimum election
+//! timeout (80 ms). If the connection were dropped too, the next call would have to connect and complete the
+//! handshake within the same time. On a machine busy enough to miss that once, no call would ever succeed
+//! again, and nodes that respond in 100 ms would never elect a leader.
 //!
-//! So a call that is given up goes on without its caller ([`Line::ask`]), and leaves its
-//! connection to the next. What it is answered is of no use to a heartbeat: openraft
-//! counts an answer from when its question was sent. It is to a pre-vote, which is asked
-//! again in the same words until one comes in time: an answer that comes late is the next
-//! round's. That is how long a round may take in the end, [`Line::ask`]'s limit and not
-//! openraft's, while a round that fails quickly is followed by the next as quickly as
-//! before.
+//! An abandoned call therefore continues in the background ([`Line::ask`]), and passes its connection to the
+//! next call. A late reply to a heartbeat is useless, because openraft counts a reply from when its request
+//! was sent. A pre-vote, however, is repeated unchanged until a reply arrives in time, so a late reply can
+//! serve the next round. The effective timeout of a round is thus [`Line::ask`]'s limit rather than
+//! openraft's, while a round that fails quickly is still retried quickly.
 //!
-//! A heartbeat does not wait for the one before. A follower answers none before its disk has
-//! written what it was sent earlier; where a disk stands still for as long as an election
-//! takes, followers that heard nothing more in that time would elect another leader, and the
-//! disk is no better for that. So the next goes over another connection, as long as the peer
-//! opens any: one that does not is not there, and is asked one thing at a time.
+//! A heartbeat does not wait for the previous one. A follower replies only after its disk has written the
+//! earlier entries. If a disk stalled for an election timeout, followers that received nothing more would
+//! elect another leader, which would not help the disk. So the next heartbeat uses another connection,
+//! provided that the peer accepts connections. A peer that does not is down, and gets one call at a time.
 //!
 //! Invariants:
-//! - one call at a time is under way on a connection, and its answer is the next that is read;
-//! - an answer goes only to the question that was sent, or to one that
-//!   [may be late](Late::Serves), is equal to it and follows soon;
-//! - a connection on which a call failed, or outlived its limit, is not used again;
-//! - what goes on without its caller may be asked twice: only what may be done twice
-//!   (heartbeats, ballots) is asked so.
+//! - a connection has at most one call in flight, and the next reply read belongs to that call;
+//! - a reply goes only to its own request, or to an identical one that follows soon and [accepts a late
+//!   reply](Late::Serves);
+//! - a connection on which a call failed or timed out is not reused;
+//! - a call that continues in the background may be sent twice, so only idempotent requests (heartbeats and
+//!   votes) are sent that way.
 
 use std::io;
 use std::sync::Arc;
@@ -41,41 +37,41 @@ use super::message::{Reply, Request};
 use crate::config::cluster::{NodeId, Peer};
 use crate::env::clock::{self, Instant};
 
-/// Heartbeats or ballots in a row with an answer that came too late to count, of which the log tells. A
-/// disk that stands still for a moment makes fewer.
+/// The number of consecutive late replies to heartbeats or votes that triggers a warning. A brief disk stall
+/// causes fewer.
 const MANY_LATE: u32 = 25;
 
-/// What an answer is good for whose question was given up.
+/// How to treat the reply to an abandoned call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Late {
-    /// Nothing.
+    /// Discard it. The next call waits for it first.
     Useless,
-    /// Nothing, and who asks next does not wait for it.
+    /// Discard it. The next call does not wait for it.
     Overtaken,
-    /// It serves whoever asks the same next.
+    /// Use it for the next call, if that request is identical.
     Serves,
 }
 
-/// See the module.
+/// A reusable connection to one peer; see the module documentation.
 pub struct Line {
     caller: Caller,
     to: NodeId,
     peer: Peer,
-    /// Connections on which nothing is under way: one, or a few where heartbeats overtook each other.
+    /// Idle connections: one, or a few if heartbeats have overlapped.
     idle: Vec<Connection>,
     given_up: Option<Asked>,
-    /// Calls that were overtaken. Each ends with its limit, so there are few.
+    /// Abandoned calls that a later one did not wait for. Each has a timeout, so there are few.
     overtaken: Vec<Asked>,
-    /// How many calls in a row were answered after they had been given up.
+    /// The number of consecutive calls whose replies arrived after they were abandoned.
     late: u32,
 }
 
-/// A call that goes on without its caller.
+/// A call that continues in the background.
 struct Asked {
-    /// The question, if its answer may be late.
+    /// The encoded request, if a late reply can be reused.
     question: Option<Vec<u8>>,
     begun: Instant,
-    /// Whether the peer has opened a connection for it.
+    /// Whether the peer has accepted a connection for it.
     welcomed: Arc<AtomicBool>,
     answer: JoinHandle<io::Result<(Connection, Reply)>>,
 }
@@ -100,8 +96,8 @@ impl Line {
         }
     }
 
-    /// Calls within `limit`. Dropped before its end it takes the connection along, which is
-    /// then in the middle of a frame.
+    /// Makes a call with the timeout `limit`. Dropping the future closes the connection, which may be in the
+    /// middle of a frame.
     ///
     /// # Errors
     /// When the connection breaks; whether the request took effect is then unknown.
@@ -124,7 +120,7 @@ impl Line {
         Ok(reply)
     }
 
-    /// Calls within `limit`. Dropped before its end, it goes on.
+    /// Makes a call with the timeout `limit`. If the future is dropped, the call continues in the background.
     ///
     /// # Errors
     /// When the connection breaks; whether the request took effect is then unknown.
@@ -134,7 +130,7 @@ impl Line {
             self.overtake().await;
         }
         if let Some(asked) = &mut self.given_up {
-            // What a peer would have granted long ago says nothing of what it grants now.
+            // An old reply says nothing about what the peer would grant now.
             let same = question.is_some() && asked.question == question && asked.begun.elapsed() < 2 * limit;
             let finished = finished(asked).await;
             self.given_up = None;
@@ -155,9 +151,8 @@ impl Line {
         let welcomed = Arc::new(AtomicBool::new(kept.is_some()));
         let tell = welcomed.clone();
         let answer = tokio::spawn(within(limit, async move {
-            // A peer that was restarted since has closed the connection, which is only
-            // noticed now. To ask it again does no harm, and a ballot lost so costs an
-            // election's whole round.
+            // The connection may have been closed by a restart of the peer. Resending is harmless, and a lost
+            // vote request would cost a whole election round.
             if let Some(mut connection) = kept
                 && let Ok(reply) = connection.call(&request).await
             {
@@ -182,7 +177,8 @@ impl Line {
         Ok(reply)
     }
 
-    /// Lets a call that is under way go on beside the next, and takes back the connections of those that have ended.
+    /// Lets the call in flight continue alongside the next one, and reclaims the connections of finished
+    /// calls.
     async fn overtake(&mut self) {
         let welcomed = |asked: &mut Asked| asked.welcomed.load(Ordering::Relaxed);
         self.overtaken.extend(self.given_up.take_if(welcomed));
@@ -196,7 +192,7 @@ impl Line {
         }
     }
 
-    /// An answer came after its question had been given up.
+    /// Records a reply that arrived after its call was abandoned.
     fn note_late(&mut self) {
         self.late += 1;
         if self.late == MANY_LATE {
@@ -209,7 +205,7 @@ impl Line {
     }
 }
 
-/// Waits for a call that goes on anyhow.
+/// Waits for a background call.
 async fn finished(asked: &mut Asked) -> io::Result<(Connection, Reply)> {
     (&mut asked.answer).await.map_err(io::Error::other)?
 }

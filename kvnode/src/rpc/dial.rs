@@ -16,14 +16,14 @@ use crate::secure::keyring::Keyring;
 use crate::secure::pem;
 use crate::secure::stream::Stream;
 
-/// How long a connection may take to open. Short: after a partition heals, a SYN
-/// sent into it is only repeated a second later, while a fresh one goes through. The
-/// system alone answers it, however busy the process behind it is.
+/// The TCP connect timeout. It is short because after a partition heals, a lost SYN is retransmitted only a
+/// second later, while a new one gets through at once. The peer's kernel responds however busy its process
+/// is.
 const CONNECT: Duration = Duration::from_millis(100);
-/// How long that process may take to welcome it.
+/// The timeout for the handshake, which the peer's process must answer.
 const WELCOME: Duration = Duration::from_millis(400);
 
-/// Who this node is when it calls others, and where its flags say they are.
+/// Opens connections to other nodes, using this node's identity and configured addresses.
 #[derive(Clone)]
 pub struct Caller {
     protocol: u32,
@@ -32,7 +32,7 @@ pub struct Caller {
     reachability: Arc<Reachability>,
 }
 
-/// An open connection on which the [`Hello`] was welcomed.
+/// An open connection whose [`Hello`] was accepted.
 pub struct Connection {
     stream: BufReader<Stream>,
     next: u64,
@@ -45,7 +45,7 @@ pub struct Connection {
 #[error("{by} refused: {why}")]
 pub(crate) struct Refusal {
     by: NodeId,
-    /// That node's own words, which differ between versions.
+    /// The reason that the node gave, whose wording differs between versions.
     why: String,
 }
 
@@ -72,10 +72,10 @@ impl Caller {
         }
     }
 
-    /// Connects to `peer` and introduces itself.
+    /// Connects to `peer` and performs the handshake.
     ///
     /// # Errors
-    /// When the peer does not answer in time or refuses; nothing was asked of it yet.
+    /// If the peer times out or refuses. No request has been sent in that case.
     pub async fn connect(&self, to: &NodeId, peer: &Peer) -> io::Result<Connection> {
         // The operator's flags are newer than the membership: a node may have moved.
         let address = &self.config.cluster.members().get(to).unwrap_or(peer).raft;
@@ -119,7 +119,7 @@ impl Caller {
         clock::timeout(WELCOME, open).await.map_err(timed_out)?
     }
 
-    /// Encrypts a connection if this node's peers are to be certain of each other.
+    /// Wraps a connection in TLS, if mutual TLS between nodes is configured.
     async fn secured(&self, address: &str, stream: net::TcpStream) -> io::Result<Stream> {
         match self.keyring.peer_connector() {
             None => Ok(Stream::Plain(stream)),
@@ -132,7 +132,7 @@ impl Caller {
 }
 
 impl Connection {
-    /// Asks and waits for the answer.
+    /// Sends a request and waits for the reply.
     ///
     /// # Errors
     /// When the connection breaks; whether the request took effect is then unknown.
@@ -153,7 +153,7 @@ impl Connection {
         }
     }
 
-    /// The stream, for a caller that keeps its own order.
+    /// Returns the stream, for callers that match replies to requests themselves.
     pub fn into_stream(self) -> BufReader<Stream> {
         self.stream
     }

@@ -10,15 +10,14 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 /// and a value with their encoding; a transaction may hold several values.
 pub const MAX_FRAME_BYTES: usize = 16 << 20;
 
-/// Longest body before the other side is known: a [`Hello`](super::message::Hello) or its
-/// answer.
+/// The maximum body size during the handshake: a [`Hello`](super::message::Hello) or its reply.
 pub const MAX_GREETING_BYTES: usize = 4 << 10;
 
 /// Appends a frame holding `message` to `out`.
 ///
 /// # Panics
-/// When the message does not encode or is longer than [`MAX_FRAME_BYTES`]: what we
-/// send is bounded where it is made.
+/// If the message cannot be encoded or exceeds [`MAX_FRAME_BYTES`]. Messages are bounded where they are
+/// built.
 pub fn encode<T: Serialize>(message: &T, out: &mut Vec<u8>) {
     let start = out.len();
     out.extend_from_slice(&[0; 8]);
@@ -26,7 +25,7 @@ pub fn encode<T: Serialize>(message: &T, out: &mut Vec<u8>) {
     close(out, start);
 }
 
-/// A frame around these bytes, whatever they are.
+/// Wraps arbitrary bytes in a frame.
 ///
 /// # Panics
 /// When they are more than [`MAX_FRAME_BYTES`].
@@ -52,8 +51,7 @@ fn close(out: &mut [u8], start: usize) {
 /// Reads one frame; `None` when the stream ends between frames.
 ///
 /// # Errors
-/// `InvalidData` for a body too long, damaged, or not decoding; otherwise what the
-/// stream says.
+/// `InvalidData` if the body is too long, damaged or undecodable; otherwise any error from the stream.
 pub async fn read<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<T>> {
     read_within(stream, MAX_FRAME_BYTES).await
 }
@@ -127,7 +125,7 @@ mod tests {
         assert_eq!(postcard::from_bytes(&bytes), Ok(answer));
         let forged = [bytes[0], 1, 1].repeat(1 << 20);
         assert!(postcard::from_bytes::<Outcome>(&forged).is_err());
-        // That was noted nowhere for good.
+        // The rejected message leaves no state behind that affects later decoding.
         assert_eq!(decoded(&postcard::to_stdvec(&plain).unwrap()), Ok(plain));
     }
 
@@ -142,7 +140,7 @@ mod tests {
         })
     }
 
-    /// Whatever bytes stand in a frame, decoding them ends in a message or an error.
+    /// Decoding an arbitrary frame body yields a message or an error, never a panic.
     #[test]
     fn any_bytes_are_read_or_refused() {
         use rand::{RngExt, SeedableRng};

@@ -24,7 +24,7 @@ use crate::secure::stream::Stream;
 
 /// Requests that may wait for the writer.
 const QUEUE: usize = 4096;
-/// How often a link with unanswered requests is looked at.
+/// How often a link with unanswered requests is checked.
 const CHECK: Duration = Duration::from_millis(250);
 /// Silence after which a link with unanswered requests is given up, although it was
 /// probed meanwhile. TCP itself takes minutes to notice a cut, and seconds to notice
@@ -35,31 +35,31 @@ const WRITE_BYTES: usize = 256 << 10;
 /// Bytes that must go out within [`SILENCE`].
 const PIECE_BYTES: usize = 64 << 10;
 
-/// Why there is no answer.
+/// Why a request got no reply.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LinkError {
     /// Nothing of the request left this node.
     #[error("cannot reach {to}: {why}")]
     NotSent {
-        /// Whom.
+        /// The destination node.
         to: NodeId,
-        /// The system's words.
+        /// The underlying error.
         why: String,
     },
     /// The connection broke after the request's first byte.
     #[error("the connection to {to} broke after the request was sent")]
     Broken {
-        /// Whom.
+        /// The destination node.
         to: NodeId,
     },
 }
 
 /// The requests of a protocol.
 pub trait Message: Serialize + Send + 'static {
-    /// What answers one.
+    /// The type of the reply.
     type Reply: DeserializeOwned + Send + 'static;
 
-    /// A request that only asks for a sign of life.
+    /// A request that only checks that the peer is alive.
     fn probe() -> Self;
 
     /// Whether this is such a request.
@@ -111,8 +111,8 @@ impl<M: Message> Multiplexer<M> {
     /// Sends a request to a peer and waits for its answer.
     ///
     /// # Errors
-    /// [`LinkError`] says whether the request may have been carried out. Dropping the
-    /// future does not take the request back.
+    /// [`LinkError`] says whether the request may have been executed. Dropping the future does not cancel the
+    /// request.
     pub async fn call(&self, to: &NodeId, peer: &Peer, request: M) -> Result<M::Reply, LinkError> {
         let (answer, reply) = oneshot::channel();
         let not_sent = |why: &str| LinkError::NotSent {
@@ -198,8 +198,8 @@ impl LinkTask {
         let mut replies = tokio::spawn(read_replies(reader, waiting.clone(), heard.clone()));
         let (mut number, mut bytes, mut next) = (0, Vec::new(), Some(first));
         loop {
-            // tokio runs a task that was just woken before all others, so each request would go in a packet of its own.
-            // Those that are ready have their turn first; nobody is waited for.
+            // tokio runs a newly woken task before all others, so each request would get its own packet.
+            // Yielding lets the tasks that are ready queue theirs first, without waiting for any.
             tokio::task::yield_now().await;
             bytes.clear();
             while let Some(Pending { request, answer }) = next.take() {
@@ -209,7 +209,7 @@ impl LinkTask {
                     number += 1;
                     frame::encode(&(number, &request), &mut bytes);
                     if !probe && is_first(&waiting, number, answer) {
-                        // Before that there was nothing to answer, however long it was.
+                        // Silence counts only from the first unanswered request.
                         *heard.lock() = clock::now();
                     }
                 }
@@ -222,7 +222,7 @@ impl LinkTask {
                 break;
             }
             if begun.elapsed() > CHECK {
-                // What went out so slowly was taken on the other side.
+                // A slow write that completed shows that the peer is reading.
                 *heard.lock() = clock::now();
             }
             tokio::select! {
@@ -239,7 +239,7 @@ impl LinkTask {
                     if silent > SILENCE {
                         break;
                     }
-                    // Any answer will do; nobody waits for this one.
+                    // Any reply proves that the peer is alive, so the probe's own reply is not awaited.
                     next = Some(Pending { request: M::probe(), answer: oneshot::channel().0 });
                 }
             }
@@ -251,8 +251,8 @@ impl LinkTask {
     }
 }
 
-/// Writes piece by piece: what does not go out in time meets a cut, of which TCP itself would tell much later, and of its
-/// healing later still.
+/// Writes in pieces, each with a timeout. This detects a partition much sooner than TCP, which is even slower
+/// to notice that it has healed.
 async fn write(writer: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
     for piece in bytes.chunks(PIECE_BYTES) {
         let written = async {
@@ -266,7 +266,7 @@ async fn write(writer: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Resu
     Ok(())
 }
 
-/// Lets a request wait for its answer; tells whether no other does.
+/// Registers a request as waiting for its reply, and returns whether it is the only one.
 fn is_first<R>(waiting: &Waiting<R>, number: u64, answer: oneshot::Sender<Result<R, LinkError>>) -> bool {
     let mut waiting = waiting.lock();
     waiting.insert(number, answer);

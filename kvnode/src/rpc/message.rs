@@ -23,27 +23,27 @@ pub struct Hello {
     pub protocol: u32,
     /// The cluster's name.
     pub cluster: String,
-    /// Who connects.
+    /// The connecting node.
     pub from: NodeId,
-    /// Whom it means to reach.
+    /// The intended receiver.
     pub to: NodeId,
-    /// Which data directory it means to reach, if it knows.
+    /// The receiver's expected incarnation number, if known.
     pub to_incarnation: Option<u64>,
 }
 
 /// The answer to a [`Hello`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Welcome {
-    /// Go on.
+    /// The connection is accepted.
     Ready {
         /// The random number in the receiver's data directory.
         incarnation: u64,
     },
-    /// The receiver will not talk, and says why.
+    /// The connection is refused, for this reason.
     Refused(String),
 }
 
-/// What a node asks another.
+/// A request from one node to another.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Request {
     /// Raft: entries, or a heartbeat.
@@ -59,7 +59,7 @@ pub enum Request {
         /// The leader's vote.
         #[serde(with = "codec")]
         vote: Vote,
-        /// What the snapshot stands for.
+        /// The snapshot's metadata.
         #[serde(with = "codec")]
         meta: SnapshotMeta,
     },
@@ -67,20 +67,20 @@ pub enum Request {
     SnapshotBytes(Vec<u8>),
     /// The snapshot is complete: install it.
     SnapshotEnd,
-    /// A client's command, forwarded, and the name of its request. Never forwarded on.
+    /// A forwarded client command and its request id. It is never forwarded a second time.
     Propose(Command, Option<Arc<str>>),
-    /// An index such that whoever has applied it may answer a read that began before
-    /// this request was sent.
+    /// Requests a read index. A node that has applied that index may serve reads that began before this
+    /// request was sent.
     ReadIndex(Proof),
-    /// An operator's request, forwarded, and its name. Never forwarded on.
+    /// A forwarded administrative request and its request id. It is never forwarded a second time.
     Admin(Admin, Option<Arc<str>>),
-    /// Who are you, and have you been part of a cluster?
+    /// Requests the node's [`Standing`].
     Probe,
-    /// What the sender's disk has room for: told whoever leads while it is not plenty.
+    /// The sender's disk space, reported to the leader while it is low.
     Room(Room),
 }
 
-/// What it answers.
+/// The reply to a [`Request`].
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Reply {
     /// To [`Request::Append`].
@@ -105,36 +105,35 @@ pub enum Reply {
     Failed(String),
 }
 
-/// How a leader proves that it leads.
+/// How a leader confirms its leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Proof {
-    /// A quorum answers after the question: sound whatever clocks do.
+    /// A quorum responds after the request. This is safe regardless of clocks.
     Quorum,
-    /// A quorum answered not longer ago than its lease: sound while no clock runs away
-    /// from another by more than the lease within the lease.
+    /// A quorum responded within the lease. This is safe only while the clocks drift apart by less than the
+    /// lease during one lease.
     Lease,
 }
 
-/// Why a request was not carried out where it was put.
+/// Why a node did not execute a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    /// Nothing was proposed: this node does not lead. The name is who may.
+    /// Nothing was proposed: this node is not the leader. Holds the presumed leader, if any.
     #[error("this node is not the leader")]
     NotLeader(Option<NodeId>),
     /// Leadership could not be confirmed by a quorum in time. Reads only.
     #[error("no quorum responded")]
     NoQuorum,
-    /// Nothing was proposed: the leader's disk is full, or those of so many others that no
-    /// quorum could keep it.
+    /// Nothing was proposed: the disk is full on the leader, or on too many nodes to form a quorum.
     #[error("the disk is full on the leader, or on too many nodes to form a quorum")]
     DiskFull,
-    /// Nothing was proposed: more is under way than the leader takes.
+    /// Nothing was proposed: the leader has too many requests in flight.
     #[error("the leader has too many requests in flight")]
     Busy,
     /// The command may or may not take effect.
     #[error("{0}")]
     Unknown(String),
-    /// Nothing was proposed: there would be more data than the leader takes.
+    /// Nothing was proposed: the write would exceed the leader's data limit.
     #[error("the data has reached the leader's max_data_bytes")]
     DataFull,
 }
@@ -146,23 +145,21 @@ pub struct Standing {
     pub incarnation: u64,
     /// Whether it has no log and no snapshot.
     pub pristine: bool,
-    /// Which data directory it expects the asker to have, if the membership it knows
-    /// says so.
+    /// The incarnation number that its membership records for the requesting node, if any.
     pub expects: Option<u64>,
-    /// Where in the log that membership stands, if it knows one: of two members, the one
-    /// with the later membership is right.
+    /// The log id of that membership, if any. When two members disagree, the later membership is right.
     #[serde(with = "codec")]
     pub members_since: Option<LogId>,
 }
 
 impl Standing {
-    /// Whether it remembers the asker, whose directory bears this number, with another one.
+    /// Whether this member expects an incarnation number other than `own`, the requesting node's.
     pub fn is_against(&self, own: u64) -> bool {
         self.expects.is_some_and(|expected| expected != own)
     }
 }
 
-/// What an operator asks of the leader.
+/// An administrative request to the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Admin {
     /// Add a node: learner first, then voter.
@@ -180,29 +177,29 @@ pub enum Admin {
     Remove {
         /// Its name.
         id: NodeId,
-        /// Even if too few of those left answer to make a quorum.
+        /// Whether to remove it even if the remaining reachable voters do not form a quorum.
         force: bool,
     },
-    /// Let another node lead.
+    /// Transfer leadership.
     Transfer {
-        /// Which; any that has all entries if none is named.
+        /// The new leader; by default, the most up-to-date voter.
         to: Option<NodeId>,
     },
 }
 
-/// Why it was not done.
+/// Why an administrative request failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum AdminError {
     /// This node does not lead; nothing was done.
     #[error("this node is not the leader")]
     NotLeader(Option<NodeId>),
-    /// It makes no sense, or would cost the quorum; nothing was done.
+    /// The request is invalid or would lose the quorum; nothing was done.
     #[error("{0}")]
     Refused(String),
-    /// It was begun, and whether it was or will be done is not known.
+    /// The request was started, and its outcome is unknown.
     #[error("{0}")]
     Unknown(String),
-    /// It was begun by a node that does not lead any more; the next leader ends it when asked again.
+    /// The leader was deposed partway through. Repeating the request at the next leader completes it.
     #[error("{0}")]
     HalfWay(String),
 }

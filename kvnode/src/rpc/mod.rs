@@ -1,10 +1,9 @@
 //! Node-to-node RPC: length-prefixed postcard frames over TCP.
 //!
-//! A connection opens with a `Hello` that names cluster, sender and
-//! receiver; a node that is not meant, or that lost its disk, refuses. Then come
-//! numbered requests one way and replies the other. Log entries, heartbeats, votes
-//! and snapshots each have connections of their own, so that a heartbeat never waits
-//! behind a megabyte of log; forwarded client requests share one per peer.
+//! A connection opens with a `Hello` that names the cluster, the sender and the receiver. A node refuses it
+//! if it is not the intended receiver or has lost its disk. Numbered requests then flow one way and replies
+//! the other. Log entries, heartbeats, votes and snapshots each have their own connections, so that a
+//! heartbeat never waits behind a megabyte of log. Forwarded client requests share one connection per peer.
 //!
 //! - `frame` splits the byte stream, `message` defines what frames carry, and `codec` the layout of Raft's messages;
 //! - `dial` opens a connection and performs the handshake, and `reachability` logs when that keeps failing;

@@ -30,21 +30,22 @@ use crate::raft::log::{self, LogStore};
 use crate::raft::snapshot::SnapshotFile;
 use crate::raft::{Snapshot, TypeConfig, Vote};
 
-/// How long a heartbeat may take, although openraft counts only those that took less than
-/// an interval: beyond it the connection is taken for dead, on both sides.
+/// The timeout after which both sides consider a heartbeat's connection dead. openraft itself counts only
+/// replies that arrive within one interval.
 pub const HEARTBEAT: Duration = Duration::from_millis(250);
-/// How long one batch of entries may take. On a silent link this is what notices.
+/// The timeout for one batch of entries. It is what detects a silent link.
 pub const APPEND: Duration = Duration::from_millis(1000);
-/// How often the time for a batch is doubled, at most: behind a slow line a large one takes longer.
+/// The maximum number of times that this timeout is doubled, for large batches on a slow link.
 const MOST_DOUBLED: u32 = 5;
-/// A smaller batch that takes too long has met something else than a slow line.
+/// The batch size in bytes below which a timeout is not attributed to a slow link.
 const LARGE: usize = 64 << 10;
 /// How long a vote may take: it includes an fsync on the other side.
 const VOTE: Duration = Duration::from_millis(500);
 /// How long one part of a snapshot may take, and its installation.
 const SNAPSHOT_PART: Duration = Duration::from_secs(5);
 const SNAPSHOT_INSTALL: Duration = Duration::from_secs(60);
-/// Bytes of a snapshot's file in one frame: it must pass in the time of a part wherever entries do.
+/// The bytes of a snapshot in one frame. Any link that can carry entries must carry this within
+/// `SNAPSHOT_PART`.
 const SNAPSHOT_CHUNK: usize = 256 << 10;
 
 /// Makes openraft's clients.
@@ -55,8 +56,8 @@ pub struct Network {
     ballots: Ballots,
 }
 
-/// The lines on which votes are asked for. openraft makes a client for each ballot and
-/// peer; a line outlives them.
+/// The connections for vote requests. openraft creates a client for each election and peer, and the
+/// connections outlive those clients.
 type Ballots = Arc<Mutex<HashMap<NodeId, (Peer, Arc<tokio::sync::Mutex<Line>>)>>>;
 
 impl Network {
@@ -74,7 +75,7 @@ impl Network {
 pub struct Client {
     line: Line,
     log: LogStore,
-    /// How often the time for a batch was doubled since a large one did not get through.
+    /// The number of times that the append timeout has been doubled after large batches timed out.
     doubled: u32,
     ballots: Arc<tokio::sync::Mutex<Line>>,
 }
@@ -85,7 +86,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     async fn new_client(&mut self, target: NodeId, node: &Peer) -> Client {
         let line = || Line::new(self.caller.clone(), target.clone(), node.clone());
         let mut ballots = self.ballots.lock();
-        // A peer that moved has a line of its own; the old one goes with its last client.
+        // A peer that has moved gets a new connection. The old one is dropped with its last client.
         let of_peer = ballots
             .get(&target)
             .filter(|(peer, _)| peer == node)
@@ -111,7 +112,7 @@ impl Client {
         limit: Duration,
         answer: impl FnOnce(Reply) -> Option<T>,
     ) -> Result<T, RPCError<TypeConfig>> {
-        // What openraft may give up must go on without it.
+        // Calls that openraft may abandon must continue in the background.
         let reply = match request {
             Request::Append(append) if append.entries.is_empty() => {
                 self.line
@@ -135,7 +136,7 @@ impl Client {
                 let took = begun.elapsed();
                 self.doubled = match &reply {
                     Err(_) if large && took >= limit => (self.doubled + 1).min(MOST_DOUBLED),
-                    // Whoever is not there says so sooner, and nothing of the line.
+                    // An early failure means that the peer is down, not that the link is slow.
                     Err(_) => 0,
                     Ok(_) if took < APPEND / 2 => self.doubled.saturating_sub(1),
                     Ok(_) => self.doubled,
@@ -173,7 +174,7 @@ impl Client {
     }
 }
 
-/// What a follower answers to a stream of entries, in order.
+/// A follower's replies to a stream of entries, in order.
 type Answers<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 fn unreachable(error: &io::Error) -> RPCError<TypeConfig> {
@@ -218,7 +219,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         self.ask(Request::Vote(request), VOTE, vote_response).await
     }
 
-    // openraft's default grants every pre-vote unasked, which makes it no protection.
+    // openraft's default grants every pre-vote without asking the peer, which defeats its purpose.
     async fn pre_vote(
         &mut self,
         request: VoteRequest<TypeConfig>,
@@ -237,7 +238,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = self.send_snapshot(vote, &snapshot) => sent.map_err(|error| {
-                // Anything else is a peer that is not there, of which heartbeats tell.
+                // Other errors mean that the peer is unreachable, which heartbeats already report.
                 if error.kind() == io::ErrorKind::Other {
                     let snapshot = snapshot.snapshot.path.display();
                     warn!(%error, %snapshot, "a peer rejected this snapshot and will be sent the next one; write one now with `kvnode admin snapshot`");

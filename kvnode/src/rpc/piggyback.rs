@@ -1,15 +1,13 @@
 //! Delays commit notifications briefly, so that they travel with the next entries.
 //!
-//! Every advance of the commit has openraft send each follower a request without entries,
-//! and the next entries wait for its answer. With clients that ask again as soon as they
-//! are answered, that is a second round of messages between any two rounds of entries, in
-//! the way of the second: the new commit is all that it says, and the entries say it too.
+//! Whenever the commit index advances, openraft sends each follower a request without entries, and the next
+//! entries wait for its reply. With closed-loop clients, that adds a round of messages between any two rounds
+//! of entries. It carries only the new commit index, which the next entries carry too.
 //!
-//! So a request that says nothing else waits for `COMPANY`, and is left out if another
-//! follows meanwhile. Nothing is acknowledged by that: openraft takes an answer to stand
-//! for all that was asked before it, by their log ids, and counts its lease from when each
-//! was made, which only is earlier. The price is that a follower learns of the last commit
-//! before a pause that much later.
+//! A commit-only request therefore waits for `COMPANY`, and is dropped if another request follows in that
+//! time. This acknowledges nothing extra: openraft applies a reply to all earlier requests by log id, and
+//! counts the lease from when each was created, which is conservative. The cost is that a follower learns of
+//! the last commit before a pause that much later.
 
 use std::time::Duration;
 
@@ -19,12 +17,12 @@ use openraft::raft::AppendEntriesRequest;
 use crate::env::clock;
 use crate::raft::TypeConfig;
 
-/// How long a commit waits: longer than a client that was answered takes to ask again,
-/// shorter than anybody notices.
+/// How long a commit-only request waits: longer than a client takes to send its next request, but too short
+/// to notice.
 const COMPANY: Duration = Duration::from_millis(1);
 
-/// The requests of one stream, those left out that another says better. The first goes at
-/// once: it may be a heartbeat, or ask what the follower has.
+/// Filters a stream of requests, dropping commit-only ones that the next request supersedes. The first is
+/// sent at once, since it may be a heartbeat or a probe of the follower's log.
 pub fn in_company<S>(
     requests: S,
 ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static
@@ -63,7 +61,7 @@ mod tests {
         LogId::new(CommittedLeaderId::new(1), index)
     }
 
-    /// A request with entries from `first` on, up to and with `last`, and a commit.
+    /// A request with the entries `first..=last` and a commit index.
     fn request(first: u64, last: u64, commit: u64) -> AppendEntriesRequest<TypeConfig> {
         AppendEntriesRequest {
             vote: Vote::new_committed(1, "n1".parse().expect("a name")),
@@ -83,7 +81,7 @@ mod tests {
         format!("{prev}+{} {commit}", request.entries.len())
     }
 
-    /// Requests that come one after the other, and the end after the last.
+    /// A channel that feeds requests to the filter.
     fn stream() -> (
         mpsc::UnboundedSender<AppendEntriesRequest<TypeConfig>>,
         impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
@@ -119,7 +117,7 @@ mod tests {
     #[tokio::test]
     async fn a_commit_that_nothing_follows_goes_alone() {
         let (requests, mut sent) = stream();
-        // A heartbeat, or a question what the follower has.
+        // A heartbeat, or a probe of the follower's log.
         requests.send(request(5, 4, 4)).unwrap();
         assert_eq!(next(&mut sent).await, "4+0 4");
         requests.send(request(5, 5, 4)).unwrap();

@@ -1,7 +1,6 @@
 //! Request ids for logs: taken from `X-Request-Id` or generated, and forwarded to the leader.
 //!
-//! It belongs to the task that serves the request, as the request itself does, and is
-//! no part of what is replicated.
+//! The id is local to the task that serves the request, and is not replicated.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -9,14 +8,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::env::rng;
 
-/// Longest name that is taken from a client, bytes.
+/// The maximum length of a client-supplied id, in bytes.
 const LONGEST: usize = 128;
 
 tokio::task_local! {
     static TAG: Arc<str>;
 }
 
-/// Makes names that no other node makes, nor this one after a restart.
+/// Generates request ids that are unique across nodes and restarts.
 #[derive(Debug)]
 pub struct Tags {
     base: u64,
@@ -33,7 +32,7 @@ impl Default for Tags {
 }
 
 impl Tags {
-    /// The client's name for its request if it is printable and short, else a new one.
+    /// Returns the client's request id if it is short and printable, and a new one otherwise.
     pub fn of(&self, given: Option<&[u8]>) -> Arc<str> {
         let legal =
             |text: &&[u8]| (1..=LONGEST).contains(&text.len()) && text.iter().all(u8::is_ascii_graphic);
@@ -50,12 +49,12 @@ impl Tags {
     }
 }
 
-/// Runs `future` as the work of the request named so.
+/// Runs `future` with `tag` as its request id.
 pub fn tagged<F: Future>(tag: Arc<str>, future: F) -> impl Future<Output = F::Output> {
     TAG.scope(tag, future)
 }
 
-/// The name of the request that this task serves, if it serves one.
+/// The id of the request that this task serves, if any.
 pub fn current() -> Option<Arc<str>> {
     TAG.try_with(Clone::clone).ok()
 }

@@ -42,7 +42,7 @@ pub struct NodesArgs {
     pub(crate) access: AccessArgs,
 }
 
-/// [`AccessArgs`], read.
+/// The credentials loaded from [`AccessArgs`].
 #[derive(Clone, Default)]
 pub struct Access {
     tls: Option<TlsConnector>,
@@ -78,7 +78,7 @@ impl Access {
     /// Connects to `http://HOST:PORT` or `https://HOST:PORT`.
     ///
     /// # Errors
-    /// When the node cannot be reached, or shows a certificate that is not believed.
+    /// If the node is unreachable or its certificate is not trusted.
     pub async fn connect(&self, url: &str) -> io::Result<Stream> {
         let address = address(url);
         if !url.starts_with("https://") {

@@ -14,23 +14,23 @@ use super::pem::{self, Identity, IdentityFiles, SecureError, accepting, authorit
 use super::tokens::Tokens;
 use crate::env::{clock, fs};
 
-/// How often the files are looked at.
+/// How often the files are checked for changes.
 const LOOK: Duration = Duration::from_secs(2);
 /// The protocols of the client port (ALPN), preferred first. HTTP/2 carries only gRPC, whose clients offer nothing else;
 /// curl and browsers offer both, and must get HTTP/1.
 const CLIENT_PROTOCOLS: [&str; 3] = ["http/1.1", "http/1.0", "h2"];
 
-/// Where the operator keeps them.
+/// The paths of a node's certificates, keys and tokens.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SecureFiles {
-    /// What clients are shown; without it they are served in plain.
+    /// The certificate presented to clients. Without it, clients are served without TLS.
     pub http: Option<IdentityFiles>,
-    /// Authorities of which clients must show a certificate.
+    /// The CAs that must have signed clients' certificates.
     pub client_ca: Option<PathBuf>,
-    /// What other nodes are shown, and the authorities that vouch for them; without it
-    /// nodes talk in plain.
+    /// The certificate presented to other nodes, and the CAs that verify theirs. Without them, peer traffic
+    /// is unencrypted.
     pub peers: Option<(IdentityFiles, PathBuf)>,
-    /// Tokens of clients; without it everyone may do everything.
+    /// The clients' tokens. Without them, all requests are allowed.
     pub tokens: Option<PathBuf>,
 }
 
@@ -48,7 +48,7 @@ impl SecureFiles {
             .map(PathBuf::as_path)
     }
 
-    /// When each was changed, and how long it is: differs when one was replaced.
+    /// Each file's modification time and length, to detect changes.
     fn marks(&self) -> Vec<Option<fs::Mark>> {
         self.all().map(fs::mark).collect()
     }
@@ -60,16 +60,16 @@ struct Keys {
     tokens: Option<Tokens>,
 }
 
-/// What they say now.
+/// The currently loaded certificates and tokens.
 pub struct Keyring {
     files: SecureFiles,
-    /// Where other nodes call this one (`HOST:PORT`).
+    /// This node's Raft address (`HOST:PORT`).
     own: String,
     keys: RwLock<Arc<Keys>>,
 }
 
 impl Keyring {
-    /// Reads all files, of a node that others call at `own` (`HOST:PORT`).
+    /// Loads all files for a node whose Raft address is `own` (`HOST:PORT`).
     ///
     /// # Errors
     /// [`SecureError`] names the first that cannot be used.
@@ -80,7 +80,7 @@ impl Keyring {
         Ok(Keyring { files, own, keys })
     }
 
-    /// Reads them again; when one cannot be used, everything stays as it was.
+    /// Reloads the files. If any is unusable, nothing changes.
     ///
     /// # Errors
     /// [`SecureError`] names the first that cannot be used.
@@ -90,8 +90,8 @@ impl Keyring {
         Ok(())
     }
 
-    /// Reads them again whenever `asked` says so or one has changed, for ever.
-    /// Connections that are open stay as they are.
+    /// Reloads the files whenever one changes or `asked` receives a message. Never returns. Open connections
+    /// are not affected.
     pub async fn follow(self: Arc<Self>, mut asked: mpsc::Receiver<()>) {
         let mut seen = self.files.marks();
         loop {
@@ -108,12 +108,12 @@ impl Keyring {
         }
     }
 
-    /// How clients' connections are accepted; in plain if there is none.
+    /// The TLS acceptor for client connections; `None` without TLS.
     pub fn http(&self) -> Option<TlsAcceptor> {
         self.now().http.clone().map(TlsAcceptor::from)
     }
 
-    /// How other nodes' connections are accepted; in plain if there is none.
+    /// The TLS acceptor for connections from other nodes; `None` without TLS.
     pub fn peer_acceptor(&self) -> Option<TlsAcceptor> {
         let keys = self.now();
         keys.peers
@@ -121,7 +121,7 @@ impl Keyring {
             .map(|(server, _)| TlsAcceptor::from(server.clone()))
     }
 
-    /// How other nodes are called; in plain if there is none.
+    /// The TLS connector for connections to other nodes; `None` without TLS.
     pub fn peer_connector(&self) -> Option<TlsConnector> {
         let keys = self.now();
         keys.peers
@@ -129,7 +129,7 @@ impl Keyring {
             .map(|(_, client)| TlsConnector::from(client.clone()))
     }
 
-    /// What a token allows; `None` where no tokens are asked for.
+    /// Calls `judge` with the current tokens; `None` if tokens are not required.
     pub fn judge<T>(&self, judge: impl FnOnce(&Tokens) -> T) -> Option<T> {
         self.now().tokens.as_ref().map(judge)
     }

@@ -19,20 +19,20 @@ use crate::env::{clock, fs};
 /// Why a file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum SecureError {
-    /// The file system refused, or there is no such file.
+    /// The file is missing or unreadable.
     #[error("{path}: {why}")]
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// The system's words.
+        /// The underlying error.
         why: String,
     },
-    /// It holds something else.
+    /// The file's contents are invalid.
     #[error("{path}: {what}")]
     Content {
         /// The file.
         path: PathBuf,
-        /// What is wrong, and what belongs there.
+        /// What is wrong, and what was expected.
         what: String,
     },
     /// A line of it is wrong.
@@ -40,9 +40,9 @@ pub enum SecureError {
     Line {
         /// The file.
         path: PathBuf,
-        /// Which line, from 1.
+        /// The line number, counted from 1.
         line: usize,
-        /// What is wrong, and what belongs there.
+        /// What is wrong, and what was expected.
         what: String,
     },
 }
@@ -50,7 +50,7 @@ pub enum SecureError {
 /// Reads a whole file.
 ///
 /// # Errors
-/// When it is not there, or the file system refuses.
+/// If the file is missing or unreadable.
 pub fn read(path: &Path) -> Result<Vec<u8>, SecureError> {
     let unreadable = |why: String| SecureError::Unreadable {
         path: path.to_owned(),
@@ -68,16 +68,16 @@ fn content(path: &Path, what: impl Into<String>) -> SecureError {
     }
 }
 
-/// A certificate with what leads to its authority, and its key.
+/// The paths of a certificate chain and its private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IdentityFiles {
-    /// PEM: the certificate first, then those between it and the authority.
+    /// PEM: the certificate, followed by any intermediate certificates.
     pub cert: PathBuf,
     /// PEM: its private key (PKCS#8, PKCS#1 or SEC1).
     pub key: PathBuf,
 }
 
-/// What one side shows to prove who it is.
+/// A certificate chain and its private key.
 pub struct Identity {
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
@@ -88,7 +88,7 @@ impl Identity {
     /// Reads both files.
     ///
     /// # Errors
-    /// When one holds nothing of the kind.
+    /// If a file is unreadable or holds no certificate or key.
     pub fn read(files: &IdentityFiles) -> Result<Identity, SecureError> {
         let chain = certificates(&files.cert)?;
         let key = PrivateKeyDer::from_pem_slice(&read(&files.key)?)
@@ -121,7 +121,7 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, SecureError
     }
 }
 
-/// The authorities in a file.
+/// Reads the CA certificates in a file.
 ///
 /// # Errors
 /// When there is none, or one cannot be used.
@@ -135,7 +135,7 @@ pub fn authorities(path: &Path) -> Result<Arc<RootCertStore>, SecureError> {
     Ok(Arc::new(roots))
 }
 
-/// The wall clock, by the one door that there is to it.
+/// Gives rustls the wall clock through `env::clock`.
 #[derive(Debug)]
 struct WallClock;
 
@@ -151,11 +151,11 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// Settings for the side that accepts; with authorities, whoever connects must show a
-/// certificate of theirs.
+/// Builds a server configuration. With `callers`, clients must present a certificate signed by one of those
+/// CAs.
 ///
 /// # Errors
-/// When key and certificate do not go together.
+/// If the key does not match the certificate.
 pub fn accepting(
     identity: &Identity,
     callers: Option<(&Path, Arc<RootCertStore>)>,
@@ -177,10 +177,10 @@ pub fn accepting(
         .map_err(|error| identity.mismatch(&error))
 }
 
-/// Settings for the side that connects, believing these authorities.
+/// Builds a client configuration that trusts `roots`.
 ///
 /// # Errors
-/// When key and certificate do not go together.
+/// If the key does not match the certificate.
 pub fn connecting(
     roots: Arc<RootCertStore>,
     identity: Option<&Identity>,
@@ -198,11 +198,11 @@ pub fn connecting(
         .map_err(|error| identity.mismatch(&error))
 }
 
-/// Whether the authorities would vouch for this identity under this name, now. Told at
-/// start rather than by every peer in its own log.
+/// Checks that `roots` currently accept this identity for `name`, so that a problem is reported at startup
+/// rather than in every peer's log.
 ///
 /// # Errors
-/// What is wrong with it, in rustls' words.
+/// The verification error from rustls.
 pub fn vouched(identity: &Identity, roots: Arc<RootCertStore>, name: &ServerName<'_>) -> Result<(), String> {
     let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider())
         .build()
@@ -214,10 +214,10 @@ pub fn vouched(identity: &Identity, roots: Arc<RootCertStore>, name: &ServerName
         .map_err(|error| error.to_string())
 }
 
-/// The name under which the host of `HOST:PORT` must be certified.
+/// The name that the certificate of the host in `HOST:PORT` must have.
 ///
 /// # Errors
-/// When it is neither an address nor a name.
+/// If the host is neither an IP address nor a valid DNS name.
 pub fn server_name(address: &str) -> io::Result<ServerName<'static>> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');

@@ -8,13 +8,13 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::env::net::TcpStream;
 
-/// One connection's bytes.
+/// A TCP connection, with or without TLS.
 pub enum Stream {
-    /// As they are.
+    /// Unencrypted.
     Plain(TcpStream),
-    /// Accepted by this node, under TLS.
+    /// The server side of a TLS connection.
     Accepted(Box<tokio_rustls::server::TlsStream<TcpStream>>),
-    /// Opened by this side, under TLS.
+    /// The client side of a TLS connection.
     Opened(Box<tokio_rustls::client::TlsStream<TcpStream>>),
 }
 

@@ -12,7 +12,7 @@ use subtle::{Choice, ConditionallySelectable, ConstantTimeEq};
 use super::pem::{self, SecureError};
 use crate::env::rng;
 
-/// Shortest token that is accepted in plain, characters: shorter ones can be guessed.
+/// The minimum length of an unhashed token, in characters. Shorter ones could be guessed.
 const SHORTEST: usize = 16;
 
 /// What a token allows. Each role may do all that those before it may.
@@ -53,8 +53,8 @@ impl Tokens {
     /// Reads a file of tokens.
     ///
     /// # Errors
-    /// The line that does not read; a file without a token locks everyone out and counts
-    /// as a mistake too.
+    /// Names the first invalid line. A file without tokens is also an error, since it would lock everyone
+    /// out.
     pub fn read(path: &Path) -> Result<Tokens, SecureError> {
         let bytes = pem::read(path)?;
         let text = String::from_utf8_lossy(&bytes);
@@ -79,7 +79,7 @@ impl Tokens {
         }
     }
 
-    /// The role of a token, if it is known. Takes as long whichever it is.
+    /// The role of a token, if it is known. The lookup takes constant time.
     pub fn role(&self, token: &str) -> Option<Role> {
         let hash = hash(token);
         let (mut found, mut role) = (Choice::from(0), 0_u8);

@@ -1,4 +1,4 @@
-//! Has a request served by a group: here if it is this node's own, else by one of its members.
+//! Executes a request in a group: locally if it is this node's group, otherwise at one of its members.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(super) async fn call<S: Service>(
     }
 }
 
-/// Has a group apply a control command.
+/// Applies a control command in a group.
 pub(super) async fn control<S: Service>(
     service: &Arc<S>,
     group: &Group,
@@ -51,7 +51,7 @@ pub(super) async fn status<S: Service>(
     }
 }
 
-/// A reply of another kind than the request.
+/// The error for a reply that does not match its request.
 pub(super) fn unexpected() -> RouteError {
     WriteError::Unknown("unexpected reply from another group".to_owned()).into()
 }
@@ -80,7 +80,7 @@ pub(super) async fn serve<S: Service>(
     })
 }
 
-/// Has this node's group apply a command.
+/// Applies a command in this node's group.
 pub(super) async fn write<S: Service>(
     service: &Arc<S>,
     command: Command,

@@ -99,7 +99,7 @@ impl<S: Service> Handover<'_, S> {
             // The first round reads all of the state, so much may have changed during it however little it sent.
             if (round > 1 && count <= FEW_CHUNKS) || round >= MAX_ROUNDS {
                 match self.tell(self.from, Control::Freeze(self.moving.id)).await {
-                    // The next round shows whether it is worth another try.
+                    // The next round decides whether to try again.
                     Ok(()) | Err(RouteError::Rejected(_)) => {}
                     Err(error) => return Err(error),
                 }
@@ -130,7 +130,7 @@ impl<S: Service> Handover<'_, S> {
         }
     }
 
-    /// The state now, if this attempt is to go on.
+    /// The current state, or an error if this attempt must stop.
     fn state(&self) -> Result<State, RouteError> {
         let node = self.service.node();
         let state = node.machine().look(State::clone);
@@ -148,7 +148,7 @@ impl<S: Service> Handover<'_, S> {
     }
 }
 
-/// At least one chunk, which may be empty.
+/// Splits items into chunks. There is always at least one, which may be empty.
 fn into_chunks(items: Vec<Item>) -> Vec<Vec<Item>> {
     let (mut chunks, mut chunk, mut bytes) = (Vec::new(), Vec::new(), 0);
     for item in items {

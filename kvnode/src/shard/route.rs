@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// A request is not repeated this close to its deadline, so that it fails as not applied rather than as unknown.
 const MARGIN: Duration = Duration::from_millis(100);
 
-/// Has a command applied by the group of its first key.
+/// Applies a command in the group of its first key.
 pub(crate) async fn write<S: Service>(
     service: &Arc<S>,
     command: Command,

@@ -1,8 +1,7 @@
 //! The log of recent changes, which `/watch` reads.
 //!
-//! Kept in memory, up to a bound. A watcher that asks for changes older than the
-//! oldest kept is told so and reads the keys anew: a gap is never passed over in
-//! silence.
+//! The log is kept in memory and bounded in size. A watcher that asks for changes older than the oldest kept
+//! gets an error and must read the keys again, so a gap is never silent.
 //!
 //! The indexes here are [revisions](crate::state::State::revision).
 
@@ -18,12 +17,12 @@ const MAX_BYTES: usize = 16 << 20;
 pub struct Feed {
     changes: VecDeque<(u64, Change)>,
     bytes: usize,
-    /// Changes up to and with this index are not kept.
+    /// Changes up to and including this index are not kept.
     before: u64,
 }
 
 impl Feed {
-    /// A feed that knows nothing of the changes up to `index`.
+    /// An empty change log that starts after `index`.
     pub fn starting_after(index: u64) -> Feed {
         Feed {
             before: index,
@@ -41,7 +40,7 @@ impl Feed {
             && let Some((index, change)) = self.changes.pop_front()
         {
             self.bytes -= weight(&change);
-            // The others of the same entry go with it: half an entry is a gap.
+            // Drop the rest of the same entry too, since a partial entry would be a gap.
             self.before = index;
             while self.changes.front().is_some_and(|(other, _)| *other == index) {
                 self.bytes -= self.changes.pop_front().map_or(0, |(_, change)| weight(&change));

@@ -13,9 +13,8 @@ pub const MAX_KEY_BYTES: usize = 4 << 10;
 pub const MAX_VALUE_BYTES: usize = 1 << 20;
 /// Most comparisons and steps in one transaction.
 pub const MAX_TXN_STEPS: usize = 256;
-/// Bytes of all keys and values of a transaction, which is what one log entry may weigh; and of
-/// all values that it answers, which are remembered with its name and pass between nodes in one
-/// frame.
+/// The maximum bytes of keys and values in a transaction, which bounds a log entry. It also bounds the values
+/// that the transaction returns, which are stored in its session and sent between nodes in one frame.
 pub const MAX_TXN_BYTES: usize = 4 << 20;
 
 /// One entry of the replicated log: an operation on the keys.
@@ -30,7 +29,7 @@ pub struct Command {
     pub stamp_ms: u64,
 }
 
-/// A client's name for one of its requests: `Idempotency-Key: client:number`.
+/// An idempotency key, from the header `Idempotency-Key: client:number`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RequestId {
     /// The client.
@@ -43,13 +42,13 @@ pub struct RequestId {
 /// state and the command, so every replica comes to the same result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
-    /// Gives the key this value, whatever it had.
+    /// Sets the key unconditionally.
     Set {
         /// The key.
         key: Arc<str>,
         /// Its new value.
         value: Arc<str>,
-        /// How long the key lives by the replicated clock, ms; for ever if none.
+        /// The time to live in milliseconds, by the replicated clock; `None` for no expiry.
         ttl_ms: Option<u64>,
     },
     /// Gives the key this value if it is as expected.
@@ -78,34 +77,34 @@ pub enum Operation {
         /// The key.
         key: Arc<str>,
     },
-    /// Compares several keys and does one list of steps or the other, at once.
+    /// Compares several keys, and atomically executes one of two lists of steps.
     Txn(Arc<Txn>),
-    /// Nothing but the stamp: lets keys expire while nobody writes.
+    /// Only advances the replicated clock, so that keys expire without client writes.
     Tick,
 }
 
 /// A transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Txn {
-    /// What must hold, all of it, for `then` to be done.
+    /// The comparisons that must all hold for `then` to be executed.
     pub compare: Vec<(Arc<str>, Expected)>,
-    /// Done in order when everything compared holds.
+    /// The steps executed, in order, if all comparisons hold.
     #[serde(deserialize_with = "shallow")]
     pub then: Vec<Operation>,
-    /// Done in order when something does not.
+    /// The steps executed, in order, if any comparison fails.
     #[serde(deserialize_with = "shallow")]
     pub otherwise: Vec<Operation>,
 }
 
-/// So deep one operation, or one answer, may stand within another: a repeated transaction's are.
+/// The maximum nesting depth of operations and outcomes, which a repeated transaction's outcome reaches.
 const DEEPEST: usize = 3;
 
 thread_local! {
-    /// How deep the present one stands.
+    /// The current nesting depth.
     static DEPTH: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Decodes what may hold its own kind again, but not as deep as a forged frame says: that would take all of the stack.
+/// Decodes a recursive field with a depth limit, so that a forged frame cannot overflow the stack.
 fn shallow<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<T, D::Error> {
     let depth = DEPTH.get();
     if depth == DEEPEST {
@@ -136,30 +135,30 @@ pub struct Versioned {
     pub value: Arc<str>,
     /// Log index of the key's last write.
     pub version: u64,
-    /// When the key ends by the replicated clock, ms.
+    /// When the key expires, in milliseconds by the replicated clock.
     pub expires_ms: Option<u64>,
 }
 
-/// What applying a log entry answers.
+/// The result of applying a log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// There was nothing to answer: a new leader's first entry, a membership, a tick.
+    /// The entry has no result: a new leader's first entry, a membership change or a tick.
     Nothing,
     /// The key was written; its version is the entry's log index.
     Written,
-    /// The key is gone, and whether it was there before.
+    /// The key was deleted. Holds whether it existed.
     Deleted(bool),
     /// The key as it was.
     Read(Option<Versioned>),
     /// The comparison failed; nothing was written.
     Mismatch {
-        /// What the key was instead.
+        /// The key's current entry, if it exists.
         current: Option<Versioned>,
     },
     /// The value would have become longer than [`MAX_VALUE_BYTES`]; nothing was
     /// written.
     TooLong,
-    /// A transaction: whether its comparisons held, and what its steps answered.
+    /// A transaction: whether its comparisons held, and the results of its steps.
     Txn {
         /// Whether `then` was done.
         succeeded: bool,
@@ -167,27 +166,27 @@ pub enum Outcome {
         #[serde(deserialize_with = "shallow")]
         steps: Vec<Outcome>,
     },
-    /// The request was applied before; this is what it answered then.
+    /// The request was applied before, with this result.
     Repeated {
         /// Term of the entry that applied it.
         term: u64,
         /// Its log index.
         index: u64,
-        /// What it answered.
+        /// The original outcome.
         #[serde(deserialize_with = "shallow")]
         outcome: Box<Outcome>,
     },
-    /// The request's name was used for another request; nothing was done.
+    /// The idempotency key was already used for a different request; nothing was done.
     Reused,
-    /// The request's name is older than what is remembered: whether it was applied is
-    /// not known, so it is not applied now.
+    /// The idempotency key is older than the stored responses. The request may have been applied before, so
+    /// it is not applied now.
     Forgotten,
-    /// More clients are remembered than may be; nothing was done.
+    /// The limit on client sessions was reached; nothing was done.
     TooManyClients,
-    /// A transaction would have answered more than [`MAX_TXN_BYTES`]; nothing was written.
+    /// A transaction would have returned more than [`MAX_TXN_BYTES`]; nothing was written.
     TooMuchRead,
-    /// A transaction would have written values of more than [`MAX_TXN_BYTES`], those that it appends to counted whole;
-    /// nothing was written.
+    /// A transaction would have written more than [`MAX_TXN_BYTES`], counting the full size of each value
+    /// that it appends to; nothing was written.
     TooMuchWritten,
 }
 
@@ -204,21 +203,21 @@ impl Outcome {
     }
 }
 
-/// An outcome and where in the log it came to be.
+/// An outcome and the position of its log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Applied {
     /// Term of the entry.
     pub term: u64,
     /// Log index of the entry.
     pub index: u64,
-    /// What applying it answered.
+    /// The result of applying the entry.
     pub outcome: Outcome,
-    /// Whether that was an earlier time, and this request a repetition.
+    /// Whether the request was a retry, and this is the result of the earlier attempt.
     pub repeated: bool,
 }
 
 impl Command {
-    /// A command that is not protected against repetition, not yet stamped.
+    /// A command without an idempotency key or a timestamp.
     pub fn new(operation: Operation) -> Command {
         Command {
             operation,
@@ -227,14 +226,14 @@ impl Command {
         }
     }
 
-    /// What the command weighs in memory and on disk, in bytes, roughly.
+    /// The command's approximate size in memory and on disk, in bytes.
     pub fn weight(&self) -> usize {
         64 + self.operation.weight() + self.request.as_ref().map_or(0, |request| request.client.len())
     }
 }
 
 impl Operation {
-    /// Whether it may leave more data than there was.
+    /// Whether the operation may increase the size of the data.
     pub fn adds(&self) -> bool {
         match self {
             // The empty key carries the commands of sharding.

@@ -1,22 +1,21 @@
 //! A Bloom filter of the client names whose sessions have expired.
 //!
-//! Whoever comes back under such a name may repeat a request that was executed, so it
-//! must be refused for ever, and for ever cannot be kept as a list. A Bloom filter
-//! (Bloom 1970) errs on the safe side only: it never calls a departed name new. Now and
-//! then it calls a new one departed; that client is refused although it need not be,
-//! and goes on under another name. Of a million departed names it errs once in 80,000
-//! new ones, of four million once in 500, of ten million once in 25.
+//! A client that returns under such a name may retry a request that was already executed, so the name must be
+//! refused forever, and a list would grow without bound. A Bloom filter (Bloom 1970) errs only on the safe
+//! side: it never reports an expired name as new. A false positive refuses a new client, which then continues
+//! under another name. The false positive rate is 1 in 80,000 with a million expired names, 1 in 500 with
+//! four million, and 1 in 25 with ten million.
 
 use imbl::Vector;
 use xxhash_rust::xxh3::xxh3_128;
 
-/// Bits of the filter: 8 MiB, taken when the first name departs.
+/// The size of the filter in bits (8 MiB), allocated when the first name is added.
 const BITS: u64 = 1 << 26;
 const WORDS: usize = (BITS / 64) as usize;
 /// Bits that one name sets.
 const MARKS: u64 = 4;
 
-/// The names. Cloning is cheap, as for the rest of the state.
+/// The set of expired client names. Cloning is cheap, as for the rest of the state.
 #[derive(Debug, Clone, Default)]
 pub struct Departed {
     /// Empty, or [`WORDS`] long.
@@ -26,10 +25,10 @@ pub struct Departed {
 }
 
 impl Departed {
-    /// What these words make, by position; those left out are zero.
+    /// Builds a filter from positions and words. Omitted words are zero.
     ///
     /// # Errors
-    /// The position of a word beyond the last.
+    /// The position of a word that is out of range.
     pub fn from_words(words: impl IntoIterator<Item = (u32, u64)>) -> Result<Departed, u32> {
         let mut departed = Departed::default();
         for (position, word) in words {
@@ -49,7 +48,7 @@ impl Departed {
             .map(|(position, word)| (position as u32, word))
     }
 
-    /// A hash of all of them, kept up with every change.
+    /// A hash of the filter, updated incrementally.
     pub fn digest(&self) -> u128 {
         self.digest
     }
@@ -80,12 +79,12 @@ impl Departed {
             && marks(name).all(|bit| self.words[(bit / 64) as usize] >> (bit % 64) & 1 == 1)
     }
 
-    /// Whether there are so many (two million) that further ones should come slowly.
+    /// Whether the filter holds so many names (two million) that it should grow more slowly.
     pub fn is_crowded(&self) -> bool {
         self.ones >= BITS / 8
     }
 
-    /// Bytes that they take in a snapshot, at most: each word with its position.
+    /// An upper bound on the filter's size in a snapshot, in bytes, counting each word with its position.
     pub fn weight(&self) -> u64 {
         15 * self.ones.min(WORDS as u64)
     }
@@ -113,8 +112,7 @@ impl Departed {
     }
 }
 
-/// The bits of a name: two halves of one hash make all of them (Kirsch & Mitzenmacher
-/// 2006).
+/// The bit positions for a name, derived from the two halves of one hash (Kirsch & Mitzenmacher 2006).
 fn marks(name: &str) -> impl Iterator<Item = u64> + use<> {
     let hash = xxh3_128(name.as_bytes());
     let (first, step) = (hash as u64, (hash >> 64) as u64 | 1);

@@ -1,25 +1,24 @@
 //! The leader's clock, by which keys expire.
 //!
-//! Commands carry it into the log, and the largest there is the replicated clock: every
-//! node ends a key when it applies the same entry. A new leader goes on from where the log
-//! has it, by its own monotonic clock. No wall clock has a say: one that is an hour ahead
-//! would end keys an hour early, on all nodes, for good.
+//! Commands carry this clock into the log, and the largest timestamp there is the replicated clock, so every
+//! node expires a key at the same entry. A new leader continues from the replicated clock, using its own
+//! monotonic clock. Wall clocks are never used: one that was an hour ahead would irreversibly expire keys an
+//! hour early on all nodes.
 //!
-//! Invariant: between two entries of the log it shows no more time than there was, to the
-//! millisecond. So no key ends early. It may live longer: by the time without a leader, by
-//! what of a leader's time was not in the log yet when that leader went, and by what passes
-//! while a leader is not running.
+//! Invariant: between two log entries, the clock advances by no more than the real time elapsed, to the
+//! millisecond, so no key expires early. A key may live longer, by the time without a leader, by any of a
+//! deposed leader's time that was not yet in the log, and by the time that a leader is paused.
 //!
-//! Time is counted from one look to the next, and of each step at most [`MAX_STEP`]. A
-//! monotonic clock that jumps forth all the same, as one may when a virtual machine is moved,
-//! ends keys early by no more than that; one that jumps back costs nothing but the step.
+//! Time accumulates between readings, by at most [`MAX_STEP`] each. If the monotonic clock does jump forward,
+//! as it may when a virtual machine migrates, keys expire early by no more than that. A backward jump loses
+//! only that step.
 
 use std::time::Duration;
 
 use crate::env::clock::Instant;
 
-/// The longest that is believed to lie between two looks. Whoever leads looks many times as
-/// often, and one that was stopped for so long leads no more.
+/// The most that the clock advances between two readings. A leader reads it far more often, and one that was
+/// paused for this long has lost its leadership.
 pub const MAX_STEP: Duration = Duration::from_secs(1);
 
 /// The clock of the term in which this node leads.
@@ -36,9 +35,9 @@ struct Look {
 }
 
 impl LeaderClock {
-    /// The time at `now` for the leader of `term`, whose replicated clock is at
-    /// `replicated_ms`. `now` must be read when nobody else can look before this is done:
-    /// two looks in the wrong order would count the time between them twice.
+    /// The time at `now` for the leader of `term`, whose replicated clock is at `replicated_ms`. Read `now`
+    /// while holding the lock on this clock: two readings applied out of order would count the time between
+    /// them twice.
     pub fn read(&mut self, term: u64, replicated_ms: u64, now: Instant) -> u64 {
         let replicated = Duration::from_millis(replicated_ms);
         let shown = match &self.last {
@@ -75,7 +74,7 @@ mod tests {
         let mut read = reader(LeaderClock::default());
         assert_eq!(read(1, 0, 0), 0, "a new cluster");
         assert_eq!(read(1, 0, 70), 70);
-        // What was stamped 70 is applied meanwhile, and changes nothing.
+        // Applying the entry stamped 70 meanwhile changes nothing.
         assert_eq!(read(1, 70, 90), 90);
     }
 
@@ -107,8 +106,8 @@ mod tests {
         assert_eq!(read(1, 0, 10), 1_010, "and on from there");
     }
 
-    /// Leaders come and go, look at any time, know more or less of the log, and have clocks
-    /// of which one shows an hour more than the other.
+    /// Leaders change, read the clock at random times, know varying amounts of the log, and have clocks an
+    /// hour apart.
     #[test]
     fn the_log_never_shows_more_time_than_there_was() {
         for seed in 0..200 {
@@ -129,7 +128,7 @@ mod tests {
                 let offset_ms = leader as u64 * 3_600_000;
                 let now = begun + Duration::from_millis(now_ms + offset_ms);
                 let stamp_ms = nodes[leader].read(term, log[known].1, now);
-                // Some looks are for no entry.
+                // Only some readings produce an entry.
                 if random.random_ratio(1, 3) {
                     let clock_ms = stamp_ms.max(log[log.len() - 1].1);
                     for (at_ms, before_ms) in &log {

@@ -6,8 +6,8 @@
 //! - `digest` is the sum over all parts of their hashes, kept up with every write, so
 //!   two replicas at the same `applied` are the same exactly when their digests are
 //!   (up to collisions of a 128-bit hash);
-//! - every key with an end is in `ends`; one whose end the replicated clock has reached is read
-//!   and written as if it were gone, whether or not an entry has removed it yet.
+//! - every key with a TTL is in `ends`. Once the replicated clock reaches its expiry, reads and writes treat
+//!   the key as absent, whether or not an entry has removed it yet.
 
 pub(crate) mod change_log;
 pub(crate) mod command;
@@ -39,16 +39,17 @@ use sessions::Sessions;
 pub use shard::Layout;
 use shard::Shard;
 
-/// Bytes that a key takes in memory beside its own and its value's: a million of eight bytes take 323 MB.
+/// The memory overhead of a key in bytes, beyond the key and value themselves. A million 8-byte keys take 323
+/// MB.
 pub const KEY_BYTES: u64 = 256;
 
-/// The rules by which entries become state. Whoever changes what an entry comes to gives them the next number, and the
-/// [protocol](crate::rpc::message::PROTOCOL) too: a node then starts only where a snapshot stands for all that was proposed
-/// under the old ones.
+/// The version of the rules for applying entries. Increment it, and the
+/// [protocol](crate::rpc::message::PROTOCOL), whenever the result of an entry changes. A node then starts
+/// only if a snapshot covers everything proposed under the old rules.
 pub const RULES: u32 = 6;
 
-/// Most keys that one entry removes because their time has come: as many as end at midnight would
-/// hold up everything behind them for longer than an election takes.
+/// The maximum number of expired keys that one entry removes. A mass expiry would otherwise block later
+/// entries for longer than an election timeout.
 const MOST_ENDS: usize = 2_000;
 /// How long the expiry of a key is put off while its slot is in transit, ms.
 const TRANSIT_MS: u64 = 1_000;
@@ -80,7 +81,7 @@ pub struct Change {
 pub type Changes = Vec<Change>;
 
 impl State {
-    /// The state that these parts make, at log index `applied`.
+    /// Builds the state at log index `applied` from its parts.
     pub fn from_parts(
         applied: u64,
         clock_ms: u64,
@@ -104,7 +105,8 @@ impl State {
         self.applied
     }
 
-    /// The replicated clock: the largest stamp in the log, ms. It means nothing outside.
+    /// The replicated clock in milliseconds: the largest timestamp in the log. It is unrelated to wall-clock
+    /// time.
     pub fn clock_ms(&self) -> u64 {
         self.clock_ms
     }
@@ -122,16 +124,15 @@ impl State {
         self.bytes
     }
 
-    /// Bytes that its keys and values take in memory, roughly: short ones take little beside what leads to them.
+    /// The approximate memory used by the keys and values in bytes, including the per-key overhead.
     pub fn held(&self) -> u64 {
         self.bytes + KEY_BYTES * self.entries.len() as u64
     }
 
-    /// Whether the command, applied now, would leave more data than there is and than `limit`
-    /// bytes. Looked at before it is proposed: limits may differ between nodes, and what is
-    /// applied must not.
+    /// Whether applying the command now would grow the data beyond `limit` bytes. This is checked before
+    /// proposing, because limits may differ between nodes while applying must be deterministic.
     pub fn outgrows(&self, limit: u64, command: &Command) -> bool {
-        // A trial says exactly what a cas, a transaction or a repetition would do.
+        // A trial run gives the exact effect of a cas, a transaction or a retry.
         let mut trial = self.clone();
         trial.clock_ms = trial.clock_ms.max(command.stamp_ms);
         trial.carry_out(0, self.applied + 1, command, &mut Changes::new());
@@ -143,7 +144,7 @@ impl State {
         self.bytes + 32 * self.entries.len() as u64 + self.sessions.weight()
     }
 
-    /// How many keys there are, with those that have ended and are yet to be removed.
+    /// The number of keys, including expired ones that are not yet removed.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
@@ -153,12 +154,12 @@ impl State {
         self.entries.is_empty()
     }
 
-    /// What requests answered.
+    /// The client sessions.
     pub fn sessions(&self) -> &Sessions {
         &self.sessions
     }
 
-    /// When the next key ends, by the replicated clock; in the past where some are yet to be removed.
+    /// The earliest expiry time, by the replicated clock. It is in the past if expired keys await removal.
     pub fn next_end_ms(&self) -> Option<u64> {
         self.ends.get_min().map(|((end, _), ())| *end)
     }
@@ -172,7 +173,7 @@ impl State {
         entry.expires_ms.is_some_and(|end| end <= self.clock_ms)
     }
 
-    /// All entries in key order, with those that have ended and are yet to be removed.
+    /// All entries in key order, including expired ones that are not yet removed.
     pub fn entries(&self) -> impl Iterator<Item = (&Arc<str>, &Versioned)> {
         self.entries.iter()
     }
@@ -198,7 +199,7 @@ impl State {
         self.advance(index);
     }
 
-    /// Applies the command at `index` and answers what came of it.
+    /// Applies the command at `index` and returns its outcome.
     ///
     /// # Panics
     /// When `index` is not beyond everything applied: an entry applied twice, or out
@@ -252,7 +253,7 @@ impl State {
         outcome
     }
 
-    /// What a request must answer instead of being executed, if anything.
+    /// The outcome to return instead of executing the request, if it must not be executed.
     fn verdict(&self, request: &RequestId, operation: &Operation) -> Option<Outcome> {
         let verdict = self.sessions.verdict(request, operation, self.clock_ms);
         // A client that is known here may have been dropped by the group that had the slot before.
@@ -332,7 +333,7 @@ impl State {
             if read > MAX_TXN_BYTES {
                 return Outcome::TooMuchRead;
             }
-            // What is appended may be little, and what it makes long.
+            // A small append can still rewrite a large value.
             if written > MAX_TXN_BYTES {
                 return Outcome::TooMuchWritten;
             }
@@ -388,7 +389,7 @@ impl State {
         Outcome::Written
     }
 
-    /// Says whether it takes the place of an entry that has ended.
+    /// Stores an entry, and returns whether it replaced an expired one.
     fn put(&mut self, key: Arc<str>, entry: Versioned) -> bool {
         self.bytes += (key.len() + entry.value.len()) as u64;
         self.digest = self.digest.wrapping_add(digest_of(&key, &entry));
@@ -409,8 +410,8 @@ impl State {
         }
     }
 
-    /// Takes an entry that is no longer there out of the sums and the ends, unless the
-    /// key's new end is the same.
+    /// Removes a replaced or deleted entry from the size and the digest, and from `ends` unless the key's new
+    /// expiry is the same.
     fn forget(&mut self, key: Arc<str>, old: &Versioned, new_end: Option<u64>) {
         self.bytes -= (key.len() + old.value.len()) as u64;
         self.digest = self.digest.wrapping_sub(digest_of(&key, old));

@@ -6,13 +6,11 @@
 //! values that are in the log: the replicated clock, and how many there are.
 //!
 //! Invariants:
-//! - when an answer is dropped, its client's `forgotten` rises to at least its number,
-//!   and a request at or below that with no answer kept is refused: whether it was
-//!   executed is no longer known;
-//! - a client is dropped only to make room for another, and only after it was silent for
-//!   [`CLIENT_MS`]; its name is then among the departed, and whatever comes under it is
-//!   refused for ever;
-//! - so no request is ever executed twice, however late it is repeated.
+//! - when a response is dropped, its client's `forgotten` rises to at least its number. A request at or below
+//!   that number without a stored response is refused, since it may have been executed;
+//! - a client is dropped only to make room for another, and only after [`CLIENT_MS`] of inactivity. Its name
+//!   is then added to the [`Departed`] filter, and all its later requests are refused;
+//! - so no request is ever executed twice, however late it is retried.
 
 use std::sync::Arc;
 
@@ -27,12 +25,11 @@ use crate::state::command::{Operation, Outcome, RequestId};
 
 /// How long an answer is kept, by the replicated clock.
 pub const ANSWER_MS: u64 = 60 * 60 * 1000;
-/// How long a silent client is remembered at least, by the replicated clock; longer
-/// while there is room. No answer of it is kept then, so its departure loses nothing but its
-/// name.
+/// The minimum time for which an inactive client is remembered, by the replicated clock. It stays longer
+/// while there is room. Its responses have expired by then, so dropping it loses only its name.
 pub const CLIENT_MS: u64 = ANSWER_MS;
-/// The same once the filter of the [departed](Departed) is crowded: a crowd of names that are used once would go on to
-/// fill it within days, and then new clients would be taken for departed ones.
+/// The same minimum once the [`Departed`] filter is crowded. Many single-use names would otherwise fill the
+/// filter within days, and new clients would be mistaken for expired ones.
 pub const CROWDED_CLIENT_MS: u64 = 24 * CLIENT_MS;
 /// Most answers kept, of all clients.
 pub const MAX_ANSWERS: usize = 100_000;
@@ -42,18 +39,18 @@ pub const MAX_ANSWER_BYTES: u64 = 64 << 20;
 /// enough to make room.
 pub const MAX_CLIENTS: usize = 200_000;
 
-/// An answer that is kept.
+/// A stored response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
     /// Term of the entry that applied the request.
     pub term: u64,
     /// Its log index.
     pub index: u64,
-    /// Hash of the operation: the same name for another operation is an error.
+    /// A hash of the operation, to detect reuse of the idempotency key for another operation.
     pub fingerprint: u128,
-    /// The replicated clock then.
+    /// The replicated clock when the request was applied, in milliseconds.
     pub clock_ms: u64,
-    /// What it answered.
+    /// The request's outcome.
     pub outcome: Outcome,
 }
 
@@ -64,10 +61,10 @@ impl Answer {
     }
 }
 
-/// What is remembered of a client.
+/// The session state of a client.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Client {
-    /// The highest number of which the answer was dropped.
+    /// The highest request number whose response was dropped.
     pub forgotten: Option<u64>,
     /// The replicated clock at its last request.
     pub heard_ms: u64,
@@ -82,11 +79,12 @@ pub(crate) enum SessionItem {
     Departed(u32, u64),
 }
 
-/// All that is remembered.
+/// All client sessions.
 #[derive(Debug, Clone, Default)]
 pub struct Sessions {
     answers: OrdMap<RequestId, Answer>,
-    /// The same by clock and index, oldest first. Answers from other groups may share both.
+    /// An index of the answers by clock and log index, oldest first. Answers from other groups may share
+    /// both.
     order: OrdMap<(u64, u64, RequestId), ()>,
     /// The slots of the answers. Those from before the cluster was sharded have none, and go with every move.
     slots: OrdMap<RequestId, Slot>,
@@ -99,7 +97,7 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// What these answers, clients and names make.
+    /// Builds the sessions from their parts.
     pub fn from_parts(
         answers: impl IntoIterator<Item = (RequestId, Answer)>,
         clients: impl IntoIterator<Item = (Arc<str>, Client)>,
@@ -158,8 +156,8 @@ impl Sessions {
         self.answers.contains_key(request)
     }
 
-    /// What a request must answer instead of being executed at this replicated clock, if
-    /// it must not be.
+    /// The outcome to return instead of executing the request at this replicated time, if it must not be
+    /// executed.
     pub fn verdict(&self, request: &RequestId, operation: &Operation, clock_ms: u64) -> Option<Outcome> {
         if let Some(answer) = self.answers.get(request) {
             return Some(if answer.fingerprint == fingerprint(operation) {
@@ -189,7 +187,7 @@ impl Sessions {
         }
     }
 
-    /// Keeps what a request answered.
+    /// Stores a request's outcome. `at` is the term, log index and replicated clock.
     pub fn keep(
         &mut self,
         request: &RequestId,
@@ -224,8 +222,7 @@ impl Sessions {
         self.put_answer(request.clone(), answer);
     }
 
-    /// Drops what is older than it need be at this replicated clock, but no more than `most` answers: what is left goes with
-    /// the next entries.
+    /// Drops up to `most` responses that have expired or exceed the limits. Later entries drop the rest.
     pub fn expire(&mut self, clock_ms: u64, most: usize) {
         for _ in 0..most {
             let Some((oldest, ())) = self.order.get_min() else {

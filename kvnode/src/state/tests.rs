@@ -171,7 +171,7 @@ fn a_repeated_request_is_answered_but_not_executed() {
     assert_eq!(replica.state.get("k").unwrap().value, "735".into());
     assert_eq!(replica.request("c", 7, append("k", "other")), Outcome::Reused);
     assert_eq!(replica.request("d", 7, append("k", "d")), Outcome::Written);
-    // A mismatch is an answer like any other, although it would hold by now.
+    // A mismatch is stored like any other response, even though the comparison would now hold.
     let wrong = cas("new", Expected::Value("1".into()), "2");
     assert_eq!(
         replica.request("c", 9, wrong.clone()),
@@ -198,14 +198,14 @@ fn what_is_forgotten_is_refused_and_never_executed_again() {
     );
     assert_eq!(replica.request("c", 6, append("k", "6")), Outcome::Written);
     assert_eq!(replica.state.get("k").unwrap().value, "56".into());
-    // However long the client is silent, while there is room for it.
+    // The client is remembered however long it is inactive, while there is room.
     replica.clock_ms += 1000 * CLIENT_MS;
     assert_eq!(replica.request("c", 6, append("k", "6")), Outcome::Forgotten);
     assert_eq!(replica.request("c", 7, append("k", "7")), Outcome::Written);
     assert_eq!(replica.state.get("k").unwrap().value, "567".into());
 }
 
-/// A client that had to make room comes back with what it had been answered.
+/// An evicted client retries a request that was already answered.
 #[test]
 fn whoever_made_room_is_refused_for_ever() {
     let mut replica = Replica {
@@ -295,8 +295,8 @@ fn keys_end_by_the_replicated_clock() {
     );
 }
 
-/// Those that are yet to be removed are gone to whoever reads or writes, and a replica made of a snapshot goes on
-/// with them.
+/// Expired keys awaiting removal are invisible to reads and writes, and a replica restored from a snapshot
+/// continues to remove them.
 #[test]
 fn many_keys_that_end_at_once_are_removed_in_turns() {
     let mut replica = Replica::default();
@@ -318,7 +318,7 @@ fn many_keys_that_end_at_once_are_removed_in_turns() {
         replica.apply(cas(&last, Expected::Absent, "new")),
         Outcome::Written
     );
-    // Whoever watches the key hears that it ended, and only then of the new value.
+    // A watcher sees the expiry before the new value.
     let of_last = replica.changes.iter().filter(|change| *change.key == *last);
     let values: Vec<_> = of_last.map(|change| change.value.as_deref()).collect();
     assert_eq!(values, [None, Some("new")]);
@@ -391,7 +391,7 @@ fn a_transaction_that_would_answer_too_much_does_nothing() {
     assert!(matches!(replica.apply(reads(4)), Outcome::Txn { .. }));
 }
 
-/// Little is appended, and much is written.
+/// A small append counts with the full size of the value.
 #[test]
 fn a_transaction_that_would_write_too_much_does_nothing() {
     let mut replica = Replica::default();
@@ -423,7 +423,7 @@ fn scans_are_in_order_and_can_be_continued() {
     assert!(keys("d", None).is_empty());
 }
 
-/// Whatever was applied, what a snapshot holds makes the same state.
+/// Rebuilding from a snapshot's contents always gives the same state.
 #[test]
 fn the_digest_is_that_of_the_parts_however_they_came_about() {
     let mut replica = Replica::default();
@@ -464,7 +464,7 @@ fn an_entry_applied_twice_is_no_state() {
     state.apply(1, 2, &Command::new(set("k", "v")), &mut Changes::new());
 }
 
-/// What makes the data no larger passes whatever the limit; so does what would not be done.
+/// Commands that do not grow the data, or that would not be executed, pass any limit.
 #[test]
 fn only_what_makes_the_data_larger_outgrows_a_limit() {
     let mut replica = Replica::default();
@@ -472,7 +472,7 @@ fn only_what_makes_the_data_larger_outgrows_a_limit() {
     replica.request("c", 1, append("k", "5678"));
     let state = &replica.state;
     assert_eq!(state.bytes(), 9);
-    // What the one key takes beside these bytes.
+    // Allow for the existing key's overhead.
     let outgrows = |limit, operation| state.outgrows(KEY_BYTES + limit, &Command::new(operation));
     assert!(outgrows(9, set("l", "")));
     assert!(outgrows(9 + KEY_BYTES, set("l", "")), "many short keys take much");

@@ -1,4 +1,4 @@
-//! What clients are told, by every node.
+//! Tests of the HTTP API's responses, on every node.
 
 use serde_json::{Value, json};
 
@@ -52,7 +52,7 @@ fn every_node_serves_every_request() {
     cluster.converged();
 }
 
-/// What a query says, a query of a POST and a JSON body say as well.
+/// A GET query, a POST query and a JSON body are equivalent.
 #[test]
 fn both_forms_say_the_same_on_every_route_that_writes() {
     let cluster = Cluster::started(1, &[]);
@@ -105,7 +105,7 @@ fn both_forms_say_the_same_on_every_route_that_writes() {
     let again = cluster.get(1, &format!("/cas?key=v&expected_version={version}&value=3"));
     assert_eq!((again.status, &again.json()["current"]), (409, &json!("2")));
 
-    // HEAD asks and never writes.
+    // HEAD never writes.
     let head = cluster.ask(1, "HEAD", "/set?key=v&value=by-head", b"");
     assert_eq!((head.status, head.header("allow")), (405, Some("GET, POST")));
     let head = cluster.ask(1, "HEAD", "/get?key=v", b"");
@@ -225,7 +225,7 @@ fn the_longest_legal_key_and_value_are_served_by_followers_too() {
     cluster.converged();
 }
 
-/// Without a quorum nobody is left waiting, and nobody is told what is not known.
+/// Without a quorum, every request still gets a response, and none claims an outcome that is unknown.
 #[test]
 fn every_request_is_answered_by_its_deadline() {
     let mut cluster = Cluster::started(3, &["--deadline-ms", "700"]);
@@ -294,7 +294,7 @@ fn the_openapi_document_tells_the_truth_about_routes() {
     }
 }
 
-/// Answers bear the headers that the document says, and those who ask to be sent on are.
+/// Responses have the documented headers, and clients that ask for a redirect get one.
 #[test]
 fn the_openapi_document_tells_the_truth_about_headers() {
     let cluster = Cluster::started(3, &[]);
@@ -331,7 +331,7 @@ fn the_openapi_document_tells_the_truth_about_headers() {
             let told = headers.keys().any(|known| known.eq_ignore_ascii_case(name));
             assert!(told, "{method} {target}: {name} is not in the document");
         }
-        // Whatever is read as it is here is sent nowhere.
+        // Stale reads are never redirected.
         if !query.contains("stale") {
             let (query, body) = match body {
                 "" => (format!("{query}&forward=false"), String::new()),

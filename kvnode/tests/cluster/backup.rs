@@ -1,5 +1,4 @@
-//! Backups in a folder: taken under load, restored, compared; damaged, cut, half written;
-//! made by the cluster itself.
+//! Tests of backups in a folder: under load, restored, damaged, incomplete and periodic.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -44,8 +43,8 @@ fn the_response_of_the_backup_route_can_be_restored() {
     assert!(error.contains(path) && !directory.exists(), "{error}");
 }
 
-/// Every key with its value and version, every remembered answer, the clock: a new
-/// cluster has them all, and goes on from there.
+/// A restored cluster has every key, value, version and stored response, and the clock, and continues from
+/// there.
 #[test]
 fn a_restored_cluster_has_everything_and_goes_on() {
     let folder = tempfile::tempdir().unwrap();
@@ -67,7 +66,7 @@ fn a_restored_cluster_has_everything_and_goes_on() {
             "n{node}"
         );
         for client in 0..4 {
-            // What was appended is there from the first on, without a gap.
+            // The appended numbers start at the first and have no gap.
             let found = other.get(1, &format!("/get?key=load{client}")).json();
             let found = found["value"].as_str().expect("a value");
             let wanted: String = (0..found.matches(',').count()).map(|n| format!("{n},")).collect();
@@ -82,7 +81,7 @@ fn a_restored_cluster_has_everything_and_goes_on() {
         let answer = cluster.post_named(leader, "/append", "client:1", &last);
         (answer.status == 200).then(|| answer.json())
     });
-    // While keys are to end, the clock in the state moves every few seconds.
+    // While keys have a TTL, the replicated clock advances every few seconds.
     let (quiet, state) = eventually("a backup of the state as it was before", || {
         let quiet = cluster.converged();
         let state = quiet["state_hash"].as_str().expect("a hash").to_owned();
@@ -104,7 +103,7 @@ fn a_restored_cluster_has_everything_and_goes_on() {
     let again = other.post_named(1, "/append", "client:1", &last).json();
     assert_eq!(again["version"], first["version"]);
     assert_eq!(other.get(1, "/get?key=last").json()["value"], "once");
-    // Versions go on.
+    // Versions continue from the backup.
     let set = other.get(1, "/set?key=new&value=1").json();
     assert!(set["version"].as_u64() > quiet["applied"].as_u64(), "{set}");
 
@@ -126,7 +125,7 @@ fn a_restored_cluster_has_everything_and_goes_on() {
     assert_eq!(everything(&other, 1), all);
 }
 
-/// Most nodes are lost for good, and the one that is left serves nobody: what it has makes a new cluster.
+/// A majority is permanently lost, and a new cluster is built from the surviving node's directory.
 #[test]
 fn a_store_is_read_out_of_the_directory_of_a_node_that_is_left() {
     let folder = tempfile::tempdir().unwrap();
@@ -146,7 +145,7 @@ fn a_store_is_read_out_of_the_directory_of_a_node_that_is_left() {
     assert_eq!(everything(&other, 1), before);
     assert_eq!(other.get(1, "/set?key=new&value=1").status, 200);
 
-    // Nor is all lost with the file that says whose it is; the node itself does not start.
+    // A damaged owner file stops the node from starting, but the data can still be salvaged.
     let owner = cluster.data(left).join("node.json");
     let said = text(&fs::read_if_there(&owner).unwrap().expect("a file"));
     fs::write_durably(&owner, said.replace(&format!("\"n{left}\""), "\"m1\"").as_bytes()).unwrap();
@@ -222,7 +221,7 @@ fn what_is_damaged_or_half_written_is_not_restored() {
         );
         assert!(told.contains(want), "{field}: {told}");
     }
-    // Without its manifest it is no backup, and said to be none.
+    // Without its manifest, the folder is not listed as a backup.
     fs::remove(&manifest).unwrap();
     let output = kvnode(&["backup", "list", &url], &[]);
     assert_eq!(succeeded(&output), "");
@@ -233,8 +232,8 @@ fn what_is_damaged_or_half_written_is_not_restored() {
     refused(&["no backup found (1 unfinished, 0 damaged)"]);
 }
 
-/// A clock was years ahead for a day, or the cluster was made anew under the same name: then the latest date and the
-/// most that is known are not the same backup, and a person has to choose.
+/// If a clock was wrong or the cluster was recreated under the same name, the latest date and the highest
+/// index are in different backups, and the operator must choose.
 #[test]
 fn where_the_newest_backup_is_not_certain_none_is_restored() {
     let folder = tempfile::tempdir().unwrap();
@@ -260,7 +259,7 @@ fn where_the_newest_backup_is_not_certain_none_is_restored() {
 fn a_restore_touches_nothing_that_is_there() {
     let folder = tempfile::tempdir().unwrap();
     let (mut cluster, url, _, _) = one_backup(folder.path());
-    // A directory in use, the old cluster's name, a node that is nobody.
+    // A directory in use, the old cluster's name, and a node that is not a member.
     let told = failed(&restore(&url, &cluster.data(1), cluster.spec(), &[], &[]), 254);
     assert!(told.contains("is not empty"), "{told}");
     let data = folder.path().join("new");
@@ -297,7 +296,7 @@ fn a_restore_touches_nothing_that_is_there() {
     // Without a name given, the new cluster gets one of its own.
     let told = succeeded(&kvnode(&[&common[..], &["--node", "n1"]].concat(), &[]));
     assert!(told.contains("--cluster-id ordeal-"), "{told}");
-    // A node that keeps the old name is told whose directory it is.
+    // A node started with the old cluster name reports the directory's owner.
     cluster.kill(1);
     let output = kvnode(
         &["--node", "n1", "--cluster", cluster.spec(), "--data-dir", place],
@@ -307,7 +306,7 @@ fn a_restore_touches_nothing_that_is_there() {
         failed(&output, 254).contains("belongs to node n1 of cluster 'ordeal-"),
         "{output:?}"
     );
-    // A restore that broke off.
+    // An interrupted restore.
     fs::write_durably(&data.join("restoring"), b"x").unwrap();
     let output = kvnode(
         &["--node", "n1", "--cluster", cluster.spec(), "--data-dir", place],
@@ -319,8 +318,8 @@ fn a_restore_touches_nothing_that_is_there() {
     );
 }
 
-/// The leader makes them, the next leader goes on, old ones go, others' stay; a store
-/// that fails is told and does no harm.
+/// The leader takes backups, and its successor continues. Old ones are pruned, and other clusters' are kept.
+/// A failing store is reported and does no harm.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the test breaks a folder")]
 fn the_cluster_backs_itself_up() {
@@ -328,11 +327,11 @@ fn the_cluster_backs_itself_up() {
     let place = folder.path().join("backups");
     fs::create_dir_all(&place).unwrap();
     let url = format!("file://{}", place.display());
-    // Of another cluster, in the same place.
+    // Another cluster's backup in the same location.
     let stranger = Cluster::started(1, &["--cluster-id", "stranger"]);
     let foreign = name_of(&backup(&stranger, 1, &url));
     let flags = ["--backup-to", &url, "--backup-every-s", "1", "--backup-keep", "2"];
-    // Whoever leads goes on to lead, however busy the machine is.
+    // Timeouts long enough that a busy machine causes no election.
     let timings = [
         "--heartbeat-ms",
         "200",
@@ -376,7 +375,7 @@ fn the_cluster_backs_itself_up() {
         (metric(cluster.leader(), "backups_total") >= 1 && cluster.leader() != first).then_some(())
     });
 
-    // The folder is gone, and a file stands in its place.
+    // Replace the folder with a file.
     let aside = folder.path().join("aside");
     std::fs::rename(&place, &aside).unwrap();
     fs::write_durably(&place, b"").unwrap();
@@ -404,7 +403,7 @@ fn the_cluster_backs_itself_up() {
     assert!(cluster.stderr(leader).contains("backup failed; retrying"));
 }
 
-/// A restarted node goes by what the store has; but not by a date that is still to come.
+/// A restarted node reads the newest backup from the store, ignoring any dated in the future.
 #[test]
 fn the_newest_backup_is_known_after_a_restart() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,11 +1,11 @@
-//! A cluster makes itself, once.
+//! Tests that a cluster bootstraps itself exactly once.
 
 use crate::harness::Cluster;
 
 #[test]
 fn a_bootstrap_that_is_interrupted_is_taken_up_again() {
     let mut cluster = Cluster::planned(3, &[]);
-    // The lowest cannot know yet that there is no cluster among the others.
+    // The lowest node cannot know yet that the others are in no cluster.
     cluster.start(1);
     crate::harness::eventually("the first node answers", || cluster.status(1));
     assert_eq!(cluster.status(1).unwrap()["last"], 0);
@@ -20,7 +20,7 @@ fn a_bootstrap_that_is_interrupted_is_taken_up_again() {
     cluster.converged();
 }
 
-/// Two of three could be all that is left of a cluster that the third is in.
+/// Two of three nodes must wait, since the third may belong to an existing cluster.
 #[test]
 fn a_cluster_says_for_whom_it_waits() {
     let mut cluster = Cluster::planned(3, &[]);
@@ -38,8 +38,8 @@ fn a_cluster_says_for_whom_it_waits() {
     cluster.leader();
 }
 
-/// Whoever comes back with an empty directory has lost its promises: the lowest node
-/// must not make a second cluster, and nobody may vote again.
+/// A wiped node has lost its votes and log. It must not vote again, nor bootstrap a second cluster if it is
+/// the lowest.
 #[test]
 fn a_node_whose_directory_was_wiped_takes_no_part() {
     for wiped in [1, 3] {
@@ -57,7 +57,7 @@ fn a_node_whose_directory_was_wiped_takes_no_part() {
         for node in others {
             assert_eq!(cluster.get(node, "/get?key=k").json()["value"], "v");
         }
-        // Even alone with a node that knows the cluster, it makes no quorum.
+        // It does not form a quorum with the one remaining member either.
         let left = if wiped == 1 { 2 } else { 1 };
         cluster.kill(if left == 2 { 3 } else { 2 });
         cluster.start(wiped);
@@ -66,7 +66,7 @@ fn a_node_whose_directory_was_wiped_takes_no_part() {
     }
 }
 
-/// Beside a restored cluster, which begins with one member, nobody else may begin another.
+/// A restored cluster starts with one member, and the joining nodes must not bootstrap another.
 #[test]
 fn nodes_that_are_to_join_make_no_cluster() {
     let mut cluster = Cluster::planned(3, &["--join"]);

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, date_time_ymd};
 
-/// An authority with a folder for what it makes.
+/// A certificate authority, and the folder for the files that it issues.
 pub(crate) struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     folder: PathBuf,
@@ -43,13 +43,13 @@ impl Authority {
         self.sign(name, CertificateParams::new(names).expect("legal names"))
     }
 
-    /// One for another host.
+    /// A certificate for another host.
     pub(crate) fn certificate_of_another_host(&self, name: &str) -> Files {
         let names = ["another.example".to_owned()];
         self.sign(name, CertificateParams::new(names).expect("a legal name"))
     }
 
-    /// One that was good until long ago.
+    /// A certificate that expired long ago.
     pub(crate) fn expired_certificate(&self, name: &str) -> Files {
         let names = ["127.0.0.1".to_owned(), "localhost".to_owned()];
         let mut params = CertificateParams::new(names).expect("legal names");

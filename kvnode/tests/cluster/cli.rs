@@ -1,4 +1,4 @@
-//! `kvnode client`, `admin`, `inspect`, `health`, and flags that make no sense.
+//! Tests of `kvnode client`, `admin`, `inspect` and `health`, and of invalid flags.
 
 use std::process::{Command, Output};
 
@@ -64,7 +64,7 @@ fn the_client_goes_on_when_nodes_are_down() {
     );
 }
 
-/// Any node serves any request, by a hop more if it does not lead: the client learns who does.
+/// Any node serves any request, but followers need an extra hop, so the client learns the leader.
 #[test]
 fn the_client_follows_the_leader() {
     let cluster = Cluster::started(3, &[]);
@@ -95,7 +95,7 @@ fn the_client_follows_the_leader() {
     follows(Some(next));
 }
 
-/// A node is taken in as one that only copies, then votes, leads, and goes: all by commands.
+/// Admin commands add a node as a learner, promote it, make it the leader and remove it.
 #[test]
 fn members_are_changed_by_commands() {
     let mut cluster = Cluster::started(3, &[]);
@@ -154,7 +154,7 @@ fn members_are_changed_by_commands() {
     assert!(text(&again.stdout).contains("n4 is not a member"), "{again:?}");
     cluster.kill(new);
 
-    // A learner goes as it came: without a word of voters.
+    // A learner is added and removed without affecting the voters.
     let another = cluster.plan_another();
     let member = cluster.member(another);
     let [http, raft] = ["http", "raft"].map(|field| member[field].as_str().expect("an address").to_owned());
@@ -165,7 +165,7 @@ fn members_are_changed_by_commands() {
     assert_eq!(role("n5"), None);
     cluster.kill(another);
 
-    // What would leave too few is refused, and done when the operator insists.
+    // A removal that would lose the quorum is refused unless it is forced.
     let leader = cluster.leader();
     let (down, up) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     cluster.kill(down);
@@ -293,8 +293,8 @@ fn settings_that_make_no_sense_are_one_line_and_254() {
     assert!(text(&output.stderr).contains("cannot listen on"), "{output:?}");
 }
 
-/// A flag beats its variable, which beats the file, which beats the default; what is
-/// printed says which it was, and is a file that says the same.
+/// A flag overrides its variable, which overrides the file, which overrides the default. The output names
+/// each source, and is an equivalent configuration file.
 #[test]
 fn the_effective_settings_say_where_they_come_from() {
     let folder = tempfile::tempdir().unwrap();

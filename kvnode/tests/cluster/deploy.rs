@@ -1,4 +1,4 @@
-//! The files for operators speak of settings and metrics that there are.
+//! Checks that the deployment files refer only to settings and metrics that exist.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ fn deploy(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy").join(name)
 }
 
-/// The names in a text that begin so.
+/// The names in `text` that start with `begin`.
 fn names(text: &str, begin: &str) -> BTreeSet<String> {
     let parts = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
     let begun = parts.filter(|part| part.starts_with(begin));
@@ -40,7 +40,7 @@ fn the_dashboard_shows_metrics_that_there_are() {
     }
 }
 
-/// Whoever is paged by the page for operators is paged by something.
+/// The alerts in the operations guide use only metrics that exist.
 #[test]
 fn the_alerts_ask_for_metrics_that_there_are() {
     let page = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations.md"));
@@ -74,7 +74,7 @@ fn the_manifests_set_variables_that_there_are() {
     }
 }
 
-/// The example has every name right; that its files are not here is all there is to say.
+/// The example's settings are all valid; the only errors are its missing files.
 #[test]
 fn the_example_settings_are_settings() {
     let output = std::process::Command::new(env!("CARGO_BIN_EXE_kvnode"))

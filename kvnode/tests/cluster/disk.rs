@@ -1,4 +1,4 @@
-//! A disk without room: a small one for each node, in a mount namespace of its own.
+//! Tests of full disks. Each node has a small disk in its own mount namespace.
 
 use std::io::Write;
 
@@ -21,7 +21,7 @@ fn free(cluster: &Cluster, node: usize) {
     std::fs::remove_file(cluster.within(node, "filler")).expect("the filler can be removed");
 }
 
-/// Writes until the answer is the wanted one; whatever else came must be honest.
+/// Writes until the status is `wanted`, and checks that all other responses are truthful.
 fn write_until(cluster: &Cluster, node: usize, wanted: u16, acknowledged: &mut Vec<u64>) -> Value {
     eventually("the answer to a write", || {
         let number = acknowledged.last().map_or(0, |last| last + 1);
@@ -33,7 +33,7 @@ fn write_until(cluster: &Cluster, node: usize, wanted: u16, acknowledged: &mut V
                 (&set.json()["error"], &set.json()["outcome"]),
                 (&json!("disk_full"), &json!("not_applied"))
             ),
-            // It met the end of the disk: in the log of the leader, not yet on its disk.
+            // The write hit the full disk: it is in the leader's log, but not yet on its disk.
             _ => assert_eq!((set.status, &set.json()["outcome"]), (504, &json!("unknown"))),
         }
         (set.status == wanted).then(|| set.json())
@@ -84,7 +84,7 @@ fn fill_nearly(cluster: &Cluster, node: usize) {
     }
 }
 
-/// No quorum has room, and the leader has plenty: it is told.
+/// The leader has space but the followers do not, and they report that to it.
 #[test]
 fn writes_are_refused_while_no_quorum_has_room() {
     let cluster = Cluster::started_on_disks(3, "48m", &[]);
@@ -109,7 +109,7 @@ fn writes_are_refused_while_no_quorum_has_room() {
     cluster.converged();
 }
 
-/// A follower without room holds nobody up, and catches up when it has some.
+/// A follower with a full disk does not block writes, and catches up once it has space.
 #[test]
 fn a_follower_with_a_full_disk_holds_nobody_up() {
     let cluster = Cluster::started_on_disks(3, "48m", &[]);
@@ -138,7 +138,7 @@ fn write_all(cluster: &Cluster, keys: impl Iterator<Item = u64>) {
     }
 }
 
-/// Nobody else writes to this disk, and a snapshot would not be due before it is full.
+/// The log alone fills the disk before a snapshot would normally be due.
 #[test]
 fn a_disk_that_the_log_fills_is_emptied() {
     let cluster = Cluster::started_on_disks(1, "64m", &["--snapshot-bytes", "1073741824"]);
@@ -146,7 +146,7 @@ fn a_disk_that_the_log_fills_is_emptied() {
     assert_eq!(cluster.status(1).expect("it answers")["keys"], 4);
 }
 
-/// The data itself is too much for the disk: what removes some of it must pass.
+/// The data itself fills the disk, and deletes must still succeed.
 #[test]
 fn deletes_make_room_on_a_full_disk() {
     let cluster = Cluster::started_on_disks(1, "64m", &[]);

@@ -1,4 +1,4 @@
-//! What was acknowledged is there, whatever was killed.
+//! Tests that acknowledged writes survive crashes.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -59,8 +59,7 @@ fn nothing_acknowledged_is_lost_when_all_nodes_are_killed() {
     cluster.converged();
 }
 
-/// A follower that was away for longer than the log remembers gets a snapshot, and
-/// comes to the same state.
+/// A follower that needs purged entries gets a snapshot, and reaches the same state.
 #[test]
 fn a_follower_far_behind_is_caught_up_by_a_snapshot() {
     let mut cluster = Cluster::started(3, &["--snapshot-every", "50", "--log-keep", "0"]);
@@ -89,8 +88,8 @@ fn a_follower_far_behind_is_caught_up_by_a_snapshot() {
     cluster.converged();
 }
 
-/// Disks damage snapshots of nodes that run, too. Nobody takes one, and the next, written from
-/// memory, is whole.
+/// A running node's snapshot is damaged on disk. No follower accepts it, and the next one, written from
+/// memory, is intact.
 #[test]
 fn a_damaged_snapshot_is_not_handed_on() {
     let mut cluster = Cluster::started(3, &["--snapshot-every", "50", "--log-keep", "0"]);
@@ -123,7 +122,7 @@ fn a_damaged_snapshot_is_not_handed_on() {
     assert_eq!(cluster.converged()["keys"], 200);
 }
 
-/// Damage is one clear line and exit 254, never a node that goes on.
+/// A node with a damaged directory prints one clear line and exits with 254.
 #[test]
 fn a_damaged_directory_is_refused() {
     let mut cluster = Cluster::started(1, &["--snapshot-every", "20", "--log-keep", "0"]);
@@ -161,7 +160,7 @@ fn a_damaged_directory_is_refused() {
             "{name}: {line}"
         );
     }
-    // One that is missing is no fresh start.
+    // A missing snapshot is not treated as a fresh start.
     kvnode::env::fs::remove(&snapshot).unwrap();
     cluster.start(1);
     assert_eq!(cluster.ended(1), 254);
@@ -189,7 +188,7 @@ fn a_damaged_directory_is_refused() {
         .remove(0);
     let mut bytes = kvnode::env::fs::read_if_there(&log).unwrap().unwrap();
     let middle = bytes.len() / 2;
-    // More than an empty batch, which holds nothing and is not missed.
+    // Damage more than a seal, whose loss is harmless.
     bytes[middle..middle + 40].iter_mut().for_each(|byte| *byte ^= 1);
     kvnode::env::fs::write_durably(&log, &bytes).unwrap();
     cluster.start(1);
@@ -200,7 +199,7 @@ fn a_damaged_directory_is_refused() {
         line.starts_with("kvnode: ") && line.contains("is damaged at byte"),
         "{line}"
     );
-    // Nor is a log that is gone, as where its disk was not mounted.
+    // A missing log, as with an unmounted disk, is not a fresh start either.
     cluster.kill(1);
     for file in kvnode::env::fs::list(&cluster.data(1).join("log")).unwrap() {
         kvnode::env::fs::remove(&file).unwrap();
@@ -211,7 +210,7 @@ fn a_damaged_directory_is_refused() {
     assert!(told.lines().last().unwrap().contains("holds no log"), "{told}");
 }
 
-/// What a crash tore off the end of the log is cut with a warning, and the node goes on.
+/// A torn tail is truncated with a warning, and the node continues.
 #[test]
 fn a_torn_tail_is_cut_and_the_node_goes_on() {
     let mut cluster = Cluster::started(3, &[]);

@@ -17,9 +17,8 @@ fn writes_go_on_when_the_leader_is_killed() {
             200
         );
         cluster.kill(leader);
-        // Nothing was proposed while there was no leader, so the node itself goes on
-        // trying until its deadline; but what was handed to the dead leader's
-        // connection is unknown, and the client decides.
+        // Without a leader nothing is proposed, so the node retries until its deadline. A write already sent
+        // to the dead leader has an unknown outcome, and the client decides whether to retry.
         let set = format!("/set?key=after&value={round}");
         let set = eventually("a write by the remaining nodes", || cluster.try_get(other, &set));
         assert!(set.json()["version"].is_u64());
@@ -32,8 +31,7 @@ fn writes_go_on_when_the_leader_is_killed() {
     cluster.converged();
 }
 
-/// A deadline is for a cluster that may yet answer. A node that hears nobody says so long
-/// before, and that nothing was done: another node may serve the client.
+/// A cut-off node reports `not_applied` long before the deadline, so that the client can try another node.
 #[test]
 fn a_node_that_is_cut_off_sends_its_clients_away() {
     let cluster = Cluster::started(3, &["--deadline-ms", "600000"]);

@@ -95,7 +95,7 @@ fn append_delete_and_the_kvraft_form() {
         json!({ "success": true })
     );
     assert_eq!(cluster.ask(2, "DELETE", path, b"").status, 404);
-    // Versions go on where they were, also after a delete.
+    // Versions keep increasing after a delete.
     let version = |answer: http::Answer| answer.json()["version"].as_u64().unwrap();
     let before = version(cluster.get(1, "/set?key=v&value=1"));
     cluster.get(1, "/delete?key=v");
@@ -128,7 +128,7 @@ fn reads_are_as_fresh_as_asked() {
     assert!(stale.header("x-ordeal-lag-ms").unwrap().parse::<u64>().unwrap() < 30_000);
     assert_eq!(cluster.get(1, "/get?key=k&level=fresh").status, 400);
     assert_eq!(cluster.get(1, "/get?key=k&min_index=999999999").status, 504);
-    // Alone, a node can only say what it last knew, and how old that may be.
+    // An isolated node can serve only its last known state, with a bound on its age.
     for node in cluster.numbers().filter(|&node| node != follower) {
         cluster.kill(node);
     }
@@ -218,7 +218,7 @@ fn a_key_with_a_time_to_live_ends_everywhere() {
     let cluster = Cluster::started(3, &[]);
     assert_eq!(cluster.get(1, "/set?key=brief&value=v&ttl_ms=5000").status, 200);
     assert_eq!(cluster.get(2, "/get?key=brief").status, 200);
-    // Nobody writes: the leader lets the clock tick.
+    // With no client writes, the leader's ticks advance the clock.
     eventually("the key ends", || {
         (cluster.get(3, "/get?key=brief").status == 404).then_some(())
     });
@@ -226,7 +226,7 @@ fn a_key_with_a_time_to_live_ends_everywhere() {
     assert_eq!(cluster.get(1, "/set?key=k&value=v&ttl_ms=0").status, 400);
 }
 
-/// Also when another node comes to lead meanwhile.
+/// This also holds across a leader change.
 #[test]
 fn a_key_ends_at_one_entry_on_all_nodes_and_not_too_early() {
     const TTL: Duration = Duration::from_secs(1);
@@ -248,7 +248,7 @@ fn a_key_ends_at_one_entry_on_all_nodes_and_not_too_early() {
         events.pop().expect("an event")
     });
     let end = ends.next().expect("three nodes");
-    // Time is told in whole milliseconds.
+    // The clock has millisecond resolution.
     assert!(now() - begun >= TTL - Duration::from_millis(1), "{end}");
     assert_eq!(end["changes"], json!([{ "key": "brief", "value": null }]));
     assert!(ends.all(|other| other == end));
@@ -318,7 +318,7 @@ fn a_watcher_sees_every_change_once_and_in_order() {
         json!({ "index": third, "changes": [{ "key": "w/1", "value": null }] }),
     ];
     assert_eq!(events_until(&mut watcher, third), want);
-    // Taken up again at another node, after the first event, with a new leader.
+    // Resume after the first event, at another node and under a new leader.
     cluster.kill(leader);
     let other = node % 3 + 1;
     let other = if other == leader { other % 3 + 1 } else { other };
@@ -329,10 +329,9 @@ fn a_watcher_sees_every_change_once_and_in_order() {
     assert_eq!(events_until(&mut again, fourth).len(), 1);
     let gone = cluster.get(node, "/watch?key=w/1&prefix=w");
     assert_eq!(gone.status, 400);
-    // As a browser says where it was cut off. Said so that it does not read, it is not taken
-    // for a beginning.
+    // Resume as a browser does. A malformed header is not treated as a new watch.
     let last = format!("Last-Event-ID: {second}\r\n");
-    // It comes back to the address as it was, and adds what it has heard since.
+    // A browser reuses the original URL and adds the last id that it saw.
     for address in ["/watch?key=w/1", "/watch?key=w/1&from=0"] {
         let mut resumed = watch_with(&cluster, other, address, &last);
         assert_eq!(events_until(&mut resumed, third), want[2..], "{address}");

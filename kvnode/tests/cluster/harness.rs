@@ -12,7 +12,7 @@ use crate::http::{self, Answer};
 /// How long anything that must happen may take on a loaded machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A cluster; dropped, it is killed and its directory removed.
+/// A test cluster. Dropping it kills the nodes and removes its directory.
 pub(crate) struct Cluster {
     nodes: Vec<Process>,
     directory: tempfile::TempDir,
@@ -47,12 +47,11 @@ pub(crate) fn eventually<T>(what: &str, mut found: impl FnMut() -> Option<T>) ->
     }
 }
 
-/// Ports nobody listens on now, from below the range the kernel hands out for
-/// outgoing connections.
+/// Free ports from below the kernel's ephemeral range.
 fn free_ports(count: usize) -> Vec<u16> {
     use std::sync::atomic::{AtomicU32, Ordering};
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    // Programs of tests that start together have numbers next to each other.
+    // Test programs that start together have adjacent process ids, so spread them out.
     let base = std::process::id().wrapping_mul(997) % 20_000;
     let mut ports = Vec::new();
     while ports.len() < count {
@@ -128,15 +127,15 @@ impl Cluster {
         node
     }
 
-    /// Gives a node another address for its peers, which only those are told who are started
-    /// from now on; tells the members as they were told before.
+    /// Gives a node a new Raft address, known only to nodes started from now on. Returns the previous
+    /// `--cluster`.
     pub(crate) fn move_raft(&mut self, node: usize) -> String {
         let (old, port) = (self.raft(node).port(), free_ports(1)[0]);
         let moved = self.spec.replace(&format!(":{old}"), &format!(":{port}"));
         std::mem::replace(&mut self.spec, moved)
     }
 
-    /// What those are told who are started from now on.
+    /// Sets the `--cluster` of nodes started from now on.
     pub(crate) fn set_spec(&mut self, spec: String) {
         self.spec = spec;
     }
@@ -213,7 +212,7 @@ impl Cluster {
         self.nodes[node - 1].child = Some(child);
     }
 
-    /// Tries to run a node a second time, to its end.
+    /// Runs a second process for the same node, and waits for it to exit.
     pub(crate) fn second_process(&self, node: usize) -> std::process::Output {
         self.command(node)
             .stderr(Stdio::piped())
@@ -230,7 +229,7 @@ impl Cluster {
         }
     }
 
-    /// What nodes are started with from now on.
+    /// Sets the flags of nodes started from now on.
     pub(crate) fn set_flags(&mut self, flags: Vec<String>) {
         self.flags = flags;
     }
@@ -305,7 +304,7 @@ impl Cluster {
         }
     }
 
-    /// Waits for a node to end by itself and tells its exit code.
+    /// Waits for a node to exit by itself, and returns its exit code.
     pub(crate) fn ended(&mut self, node: usize) -> i32 {
         let mut child = self.nodes[node - 1].child.take().expect("the node was started");
         let status = eventually("the node ends by itself", || {
@@ -319,7 +318,7 @@ impl Cluster {
         self.nodes[node - 1].http
     }
 
-    /// Asks a node.
+    /// Sends a request to a node.
     pub(crate) fn ask(&self, node: usize, method: &str, target: &str, body: &[u8]) -> Answer {
         http::request(self.http(node), method, target, body)
             .unwrap_or_else(|error| panic!("n{node} {method} {target}: {error}\n{}", self.stderr(node)))
@@ -330,7 +329,7 @@ impl Cluster {
         self.ask(node, "GET", target, b"")
     }
 
-    /// A POST named by an Idempotency-Key.
+    /// Sends a POST with an `Idempotency-Key`.
     pub(crate) fn post_named(&self, node: usize, target: &str, name: &str, body: &Value) -> Answer {
         let header = format!("idempotency-key: {name}\r\n");
         let body = body.to_string();
@@ -349,8 +348,7 @@ impl Cluster {
         self.try_get(node, "/status").map(|answer| answer.json())
     }
 
-    /// Waits until the running nodes agree on a leader that has a majority, and tells
-    /// which.
+    /// Waits until the running nodes agree on a leader that has a majority, and returns it.
     pub(crate) fn leader(&self) -> usize {
         eventually("a leader", || {
             self.numbers()

@@ -1,4 +1,4 @@
-//! The smallest HTTP client that can ask kvnode anything, wrong things included.
+//! A minimal HTTP client that can send any request, including malformed ones.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};

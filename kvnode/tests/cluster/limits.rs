@@ -1,4 +1,4 @@
-//! Clients that dawdle, flood, or never leave.
+//! Tests of slow, flooding and idle clients.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -9,18 +9,18 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use crate::harness::{Cluster, PATIENCE, eventually, now, read};
 use crate::http::{self, connect};
 
-/// Connections that stay and say nothing.
+/// The number of idle connections.
 const IDLE: usize = 10_000;
-/// What they may cost together, bytes.
+/// The memory that they may use in total, in bytes.
 const IDLE_BYTES: u64 = 200 << 20;
 
-/// Waits until the node hangs up; whatever it says before that is returned.
+/// Waits until the node closes the connection, and returns what it sent before.
 fn hung_up(stream: &mut TcpStream) -> Vec<u8> {
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let mut told = Vec::new();
     match stream.read_to_end(&mut told) {
         Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => panic!("the node does not hang up"),
-        // A reset is a way to hang up.
+        // A reset also counts as closing.
         _ => told,
     }
 }
@@ -43,7 +43,7 @@ fn whoever_dawdles_is_hung_up_on_and_holds_nobody_up() {
     let mut kept = begun(b"GET /health HTTP/1.1\r\nhost: x\r\n\r\n");
     let mut in_head = begun(b"GET /health HT");
     let mut in_body = begun(b"POST /set HTTP/1.1\r\nhost: x\r\ncontent-length: 100\r\n\r\n{\"key\"");
-    // Answers of 1 MiB each, none of which is ever taken.
+    // Responses of 1 MiB each, none of which is read.
     let mut deaf = begun(&b"GET /get?key=big0 HTTP/1.1\r\nhost: x\r\n\r\n".repeat(80));
     // Slow loris: a byte now and then, so that no single pause is long.
     let loris: Vec<_> = (0..50)
@@ -79,7 +79,7 @@ fn whoever_dawdles_is_hung_up_on_and_holds_nobody_up() {
         let metrics = String::from_utf8(cluster.get(1, "/metrics").body).unwrap();
         metrics.contains("\nkvnode_work_under_way 1\n").then_some(())
     });
-    // The deaf one was hung up on too: what it takes now is not all of it.
+    // The client that did not read was disconnected too, so it gets only part of the responses.
     assert!(hung_up(&mut deaf).len() < 80 << 20);
 }
 
@@ -123,7 +123,7 @@ fn heads_are_bounded() {
             assert!(matches!(answer.status, 400 | 414 | 431), "{}", answer.status);
         }
     }
-    // Whoever has said all hears why.
+    // A client that has sent its whole request receives the error.
     let heads = [
         (
             format!("GET /health HTTP/1.1\r\nhost: x\r\n{}\r\n", "x: y\r\n".repeat(70)),
@@ -141,7 +141,7 @@ fn heads_are_bounded() {
     assert_eq!(cluster.get(1, "/health").status, 200);
 }
 
-/// Some clients send a line's end behind a body, and others the beginning of their next request.
+/// Some clients send a line break after the body, or the start of their next request.
 #[test]
 fn what_stands_behind_a_request_does_not_hold_its_answer_back() {
     let cluster = Cluster::started(1, &[]);
@@ -202,7 +202,7 @@ fn ten_thousand_idle_connections_cost_little() {
 
 #[test]
 fn more_data_than_may_be_is_refused_and_deletes_pass() {
-    // Ten keys, with what leads to them.
+    // Room for ten keys, including their overhead.
     let cluster = Cluster::started(3, &["--max-data-bytes", "102560"]);
     let value = "v".repeat(9_990);
     let set = |node, key: usize| {
@@ -232,7 +232,7 @@ fn more_data_than_may_be_is_refused_and_deletes_pass() {
     assert_eq!(cluster.converged()["keys"], 10);
 }
 
-/// Nobody needs a token there, so nobody may make the node wait or hold anything.
+/// These routes need no token, so they must not make the node wait or hold memory.
 #[test]
 fn open_routes_take_no_bodies() {
     let cluster = Cluster::started(1, &["--patience-ms", "600000"]);
@@ -248,7 +248,7 @@ fn all_bodies_together_are_bounded() {
     let cluster = Cluster::started(1, &["--patience-ms", "600000"]);
     let longest = 8 << 20;
     let head = format!("POST /set HTTP/1.1\r\nhost: x\r\ncontent-length: {longest}\r\n\r\n");
-    // All but a byte each.
+    // Each client sends all but the last byte of its body.
     let begun = [head.into_bytes(), vec![b' '; longest - 1]].concat();
     let crowd: Vec<TcpStream> = (0..8)
         .map(|_| {
@@ -257,7 +257,7 @@ fn all_bodies_together_are_bounded() {
             stream
         })
         .collect();
-    // One that came before them would turn one of them away.
+    // Wait for all of them, since an earlier request could get one of them rejected.
     eventually("all of it is held", || {
         let metrics = String::from_utf8(cluster.get(1, "/metrics").body).unwrap();
         let held = metrics
@@ -283,7 +283,7 @@ fn all_bodies_together_are_bounded() {
     eventually("there is room again", || (set().status == 200).then_some(()));
 }
 
-/// What a watcher does not take stays in the feed that all share.
+/// Changes that a watcher has not read stay in the shared change log.
 #[test]
 fn watchers_that_take_nothing_hold_little() {
     let cluster = Cluster::started(1, &["--patience-ms", "600000"]);

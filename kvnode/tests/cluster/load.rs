@@ -1,4 +1,4 @@
-//! Clients that retry under one name: each request must succeed, and take effect once.
+//! Clients that retry with an idempotency key. Each request must succeed and take effect once.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ const CLIENTS: usize = 4;
 pub(crate) struct Load {
     stop: Arc<AtomicBool>,
     done: Arc<AtomicU64>,
-    /// Each tells how many requests it made.
+    /// Each returns the number of requests that it made.
     clients: Vec<JoinHandle<u64>>,
 }
 
@@ -42,7 +42,7 @@ impl Load {
         Load { stop, done, clients }
     }
 
-    /// Waits until so many more requests have succeeded.
+    /// Waits until another `requests` requests have succeeded.
     pub(crate) fn goes_on(&self, requests: u64) {
         let before = self.done.load(Ordering::Relaxed);
         eventually("requests succeed", || {
@@ -74,7 +74,7 @@ fn append(nodes: &[SocketAddr], client: usize, number: u64) {
         let node = nodes[tries % nodes.len()];
         let answer =
             http::request_with(node, "POST", "/append?deadline_ms=2000", &name, body.as_bytes()).ok()?;
-        // Anything else is no outage but a wrong answer.
+        // Any other status is a wrong response, not an outage.
         assert!(
             matches!(answer.status, 200 | 503 | 504),
             "{}: {}",

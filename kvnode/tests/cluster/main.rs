@@ -1,4 +1,4 @@
-//! Real processes, real sockets, real files, SIGKILL.
+//! End-to-end tests with real processes, sockets, files and SIGKILL.
 
 mod harness;
 mod http;
@@ -37,7 +37,7 @@ mod slow_follower;
 mod slow_store;
 mod terminal;
 
-// The record is of the default features.
+// The released API was recorded with the default features.
 #[cfg(not(feature = "planted-bugs"))]
 #[rustfmt::skip]
 #[path = "../../../ci/released/api/kvnode.rs"]

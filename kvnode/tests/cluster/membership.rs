@@ -15,7 +15,7 @@ fn roles(cluster: &Cluster, node: usize) -> Vec<(String, String)> {
         .collect()
 }
 
-/// Has a node added, whoever leads meanwhile.
+/// Adds a node, retrying across leader changes.
 pub(crate) fn added(cluster: &Cluster, asked: usize, node: usize) {
     let body = cluster.member(node).to_string();
     eventually("the node is added", || {
@@ -24,12 +24,12 @@ pub(crate) fn added(cluster: &Cluster, asked: usize, node: usize) {
     });
 }
 
-/// Has a node removed, whoever leads meanwhile.
+/// Removes a node, retrying across leader changes.
 pub(crate) fn removed(cluster: &Cluster, asked: usize, node: usize) {
     let target = format!("/cluster/members/n{node}");
     eventually("the node is removed", || {
         let answer = cluster.ask(asked, "DELETE", &target, b"");
-        // A leader that was lost in between may have done it before.
+        // A deposed leader may already have removed it.
         let gone = |(id, _): &(String, String)| *id != format!("n{node}");
         (answer.status == 200 || roles(cluster, asked).iter().all(gone)).then_some(())
     });
@@ -119,13 +119,12 @@ fn what_would_lose_the_quorum_is_refused_unless_forced() {
     cluster.converged();
 }
 
-/// A node is replaced under its own name while a member cannot be told that the old one went.
-/// That one remembers the old directory for as long as it lags, and turns the new node away;
-/// the others know better.
+/// A node is replaced under the same name while one member misses the removal. That member still expects the
+/// old directory and rejects the new node, but the others have the later membership.
 #[test]
 fn a_replacement_is_taken_in_although_a_member_lags() {
     let mut cluster = Cluster::started(4, &[]);
-    // Whoever is added is remembered with its directory; of those who begin a cluster, one may be late.
+    // Use an added node, whose directory is always recorded; an initial member may have started late.
     let replaced = cluster.plan_another();
     cluster.start(replaced);
     eventually("the node answers", || cluster.status(replaced));
@@ -141,7 +140,7 @@ fn a_replacement_is_taken_in_although_a_member_lags() {
     cluster.kill(replaced);
     cluster.wipe(replaced);
     removed(&cluster, asked, replaced);
-    // It listens where only the new node looks for it: nobody brings it up to date.
+    // Move it to an address that only the new node knows, so that the leader cannot update it.
     let known = cluster.move_raft(lags);
     cluster.start(lags);
     eventually("it answers", || cluster.status(lags));

@@ -4,8 +4,8 @@ use crate::harness::{Cluster, eventually};
 use crate::load::Load;
 use crate::membership::{added, removed};
 
-/// The leader is told to stop: it hands over first, so nobody waits for its silence and
-/// no request is refused or lost, not even one that is never retried.
+/// A stopping leader transfers leadership first, so there is no election timeout, and no request is refused
+/// or lost, even without retries.
 #[test]
 fn a_leader_that_is_told_to_stop_hands_over_first() {
     let mut cluster = Cluster::started(3, &[]);

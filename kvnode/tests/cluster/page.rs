@@ -1,4 +1,4 @@
-//! `docs/api.md`: every command in it is sent, and answered as it says.
+//! Runs every command in `docs/api.md`, and compares the response with the documented one.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::path::Path;
 use crate::harness::{Cluster, PATIENCE, eventually, read};
 use crate::http::{self, Answer};
 
-/// A `curl` as the page writes it, and the lines that answer it there.
+/// A `curl` command from the page, and its documented output.
 struct Example {
     command: String,
     answer: Vec<String>,
@@ -43,7 +43,7 @@ fn examples(page: &str) -> Vec<Example> {
     examples
 }
 
-/// Words as a shell takes them, where nothing but single quotes means anything.
+/// Splits a command into words like a shell that supports only single quotes.
 fn words(command: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     for (part, quoted) in command.split('\'').zip([false, true].into_iter().cycle()) {
@@ -85,7 +85,7 @@ fn asked(command: &str) -> Asked {
     asked
 }
 
-/// Sends it to the first node; of a stream only as many lines as are wanted.
+/// Sends the request to the first node. Reads only `lines` lines of a streamed response.
 fn answer(cluster: &Cluster, asked: &Asked, lines: usize) -> Answer {
     let usual = if asked.body.is_empty() { "GET" } else { "POST" };
     let method = asked.method.as_deref().unwrap_or(usual);
@@ -108,7 +108,7 @@ fn answer(cluster: &Cluster, asked: &Asked, lines: usize) -> Answer {
     }
 }
 
-/// The same without what differs from one run to the next.
+/// Normalizes the numbers, which differ between runs.
 fn without_numbers(text: &str) -> String {
     let digit = |letter: char| if letter.is_ascii_digit() { '0' } else { letter };
     let mut text: String = text.trim().chars().map(digit).collect();
@@ -153,7 +153,7 @@ fn every_command_of_the_page_is_answered_as_it_says() {
         routes.push(path.to_owned());
     }
 
-    // And nothing that there is is missing. The routes that need several groups have a page of their own.
+    // Every route must be documented. Those that need several groups have a page of their own.
     let shards = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/shards.md"));
     let document = cluster.get(1, "/openapi.json").json();
     for path in document["paths"].as_object().expect("paths").keys() {

@@ -1,5 +1,4 @@
-//! What the peers' port lets in: strangers, other clusters, frames that come twice, and
-//! noise.
+//! Tests of the Raft port against unknown nodes, other clusters, replayed frames and random bytes.
 
 use std::io;
 use std::net::SocketAddr;
@@ -49,7 +48,7 @@ pub(crate) async fn send(stream: &mut Stream, bytes: &[u8]) -> io::Result<()> {
     stream.flush().await
 }
 
-/// Introduces itself and tells what the node says to it; nothing if it hangs up.
+/// Sends a `Hello` and returns the node's reply; `None` if it closes the connection.
 pub(crate) async fn greet(stream: &mut Stream, hello: &Hello) -> Option<Welcome> {
     send(stream, &framed(hello)).await.ok()?;
     let told = clock::timeout(ANSWER, frame::read(stream)).await;
@@ -112,7 +111,7 @@ fn nodes_know_each_other_by_their_certificates() {
 
     let to = cluster.raft(1);
     block_on(async {
-        // In plain: what comes back is no frame.
+        // Without TLS, the reply is not a valid frame.
         assert_eq!(greet(&mut plain(to).await, &hello("ordeal", "n1")).await, None);
         let strangers = [
             None,
@@ -120,7 +119,7 @@ fn nodes_know_each_other_by_their_certificates() {
             Some(authority.expired_certificate("expired")),
         ];
         for (number, own) in strangers.iter().enumerate() {
-            // The side that connects is done first: the refusal comes with the first read.
+            // The client finishes its handshake first, so the refusal arrives with the first read.
             if let Ok(mut stream) = encrypted(to, &ca, own.as_ref()).await {
                 let told = greet(&mut stream, &hello("ordeal", "n1")).await;
                 assert_eq!(told, None, "stranger {number}");
@@ -146,8 +145,7 @@ fn nodes_know_each_other_by_their_certificates() {
     assert_eq!(cluster.get(2, "/set?key=after&value=v").status, 200);
 }
 
-/// A node with certificates of another authority is no member, until it has the right
-/// ones.
+/// A node with certificates from another CA cannot participate until it gets the right ones.
 #[test]
 fn a_member_without_the_right_certificate_takes_no_part() {
     let folder = tempfile::tempdir().unwrap();
@@ -259,7 +257,7 @@ fn whoever_is_no_member_of_this_cluster_is_refused_with_a_reason() {
     );
 }
 
-/// More connections that say nothing than peers may have: a peer is welcomed beside them.
+/// A peer is accepted even when silent connections outnumber the limit for peers.
 #[test]
 fn silent_connections_keep_no_peer_out() {
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
@@ -276,8 +274,8 @@ fn silent_connections_keep_no_peer_out() {
     });
 }
 
-/// Noise of every kind, before and after the greeting: the node hangs up, goes on, and
-/// keeps nothing of it.
+/// For garbage before or after the handshake, the node closes the connection, keeps running and retains
+/// nothing.
 #[test]
 fn noise_is_hung_up_on() {
     let seed = kvnode::env::rng::random_u64();
@@ -295,12 +293,12 @@ fn noise_is_hung_up_on() {
                 assert!(matches!(told, Some(Welcome::Ready { .. })), "{told:?}");
             }
             let noise = match round % 8 / 2 {
-                // Anything.
+                // Random bytes.
                 0 => (0..rng.random_range(1..4096)).map(|_| rng.random()).collect(),
-                // A frame of anything, its checksum right.
+                // A frame with a random body and a correct checksum.
                 1 => {
                     let body: Vec<u8> = (0..rng.random_range(0..64)).map(|_| rng.random()).collect();
-                    // A number that a request would begin with, and a kind that there is not.
+                    // A valid request number, followed by an unknown variant.
                     frame::around(&[&[9, 250, 250, 250, 250, 7][..], &body].concat())
                 }
                 // A good frame with a bit flipped.
@@ -310,7 +308,7 @@ fn noise_is_hung_up_on() {
                     bytes[bit / 8] ^= 1 << (bit % 8);
                     bytes
                 }
-                // A length that nobody sends.
+                // An impossible length.
                 _ => [u32::MAX.to_le_bytes(), [0; 4]].concat(),
             };
             let _ = send(&mut stream, &noise).await;

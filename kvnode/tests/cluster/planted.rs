@@ -1,9 +1,9 @@
-//! The build that ships holds no planted bug.
+//! Checks that the default build contains no planted bug.
 
-/// Where the bugs are listed. A default build cannot ask for them, so they are read.
+/// The source file that lists the bugs. A default build cannot call that module, so the test parses it.
 const LIST: &str = include_str!("../../src/planted/mod.rs");
 
-/// What only a planted build may contain, as text or as a symbol: every bug by its name, and what plants them.
+/// Strings and symbols that only a planted build may contain: the bugs' names and the code that plants them.
 fn marks() -> Vec<&'static str> {
     let named = |line: &'static str| line.trim().strip_prefix("(\"")?.split_once("\", Bug::");
     let bugs: Vec<&str> = LIST.lines().filter_map(named).map(|(name, _)| name).collect();
@@ -25,7 +25,7 @@ fn the_default_binary_contains_no_planted_bug() {
     assert_eq!(output.status.code(), Some(254), "the flag does not exist");
 }
 
-/// The other half: the marks are ones that a planted build does show.
+/// The positive control: a planted build does contain these marks.
 #[test]
 #[cfg(feature = "planted-bugs")]
 fn a_planted_binary_says_so() {
@@ -43,7 +43,7 @@ fn a_planted_binary_says_so() {
     assert!(String::from_utf8_lossy(&version.stdout).contains("planted-bugs"));
 }
 
-/// Every bug starts, makes a cluster, and serves: what it breaks shows under faults.
+/// With any bug, a cluster still starts and serves. The bugs show only under faults.
 #[test]
 #[cfg(feature = "planted-bugs")]
 fn every_bug_serves() {
@@ -67,7 +67,7 @@ fn every_bug_serves() {
     assert_eq!(unknown.status.code(), Some(254));
 }
 
-/// The binary as text; what is no text in it does not matter here.
+/// The binary's contents, decoded lossily.
 fn binary() -> String {
     let path = std::path::Path::new(env!("CARGO_BIN_EXE_kvnode"));
     let bytes = kvnode::env::fs::read_if_there(path).unwrap().expect("the binary");

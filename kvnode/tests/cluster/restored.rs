@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::harness::{Cluster, eventually};
 
-/// Runs `kvnode` to its end, with these variables and no others about S3.
+/// Runs `kvnode` to completion, with these variables and no inherited `AWS_*` ones.
 pub(crate) fn kvnode(arguments: &[&str], variables: &[(&str, &str)]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kvnode"));
     for (name, _) in std::env::vars_os() {
@@ -26,13 +26,13 @@ pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Its stdout; that it succeeded.
+/// Asserts success, and returns standard output.
 pub(crate) fn succeeded(output: &Output) -> String {
     assert!(output.status.success(), "{output:?}");
     text(&output.stdout)
 }
 
-/// Its one line on stderr; that it failed so.
+/// Asserts the exit code and a single line on standard error, and returns that line.
 pub(crate) fn failed(output: &Output, code: i32) -> String {
     let told = text(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "{output:?}");
@@ -53,7 +53,7 @@ pub(crate) fn done(cluster: &Cluster, node: usize, target: &str, body: &[u8]) {
     });
 }
 
-/// Keys with values, versions and, some of them, ends far away: `bytes` in each value.
+/// Writes keys with values of `bytes` bytes, some of them with a long TTL.
 pub(crate) fn fill(cluster: &Cluster, node: usize, keys: usize, bytes: usize) {
     let value = "x".repeat(bytes);
     for first in (0..keys).step_by(50) {
@@ -68,7 +68,7 @@ pub(crate) fn fill(cluster: &Cluster, node: usize, keys: usize, bytes: usize) {
     }
 }
 
-/// All entries of a store, as one of its nodes tells them.
+/// All entries, as scanned on one node.
 pub(crate) fn everything(cluster: &Cluster, node: usize) -> Vec<Value> {
     let (mut all, mut after) = (Vec::<Value>::new(), String::new());
     loop {

@@ -1,4 +1,4 @@
-//! Who is let in, and who is not.
+//! Tests of TLS, authentication and authorization.
 
 use std::path::Path;
 use std::process::Command;
@@ -21,7 +21,7 @@ fn text(path: &Path) -> &str {
     path.to_str().expect("a path in UTF-8")
 }
 
-/// Whether the node is alive to a client who believes this authority.
+/// Whether the health check passes for a client that trusts this CA.
 fn alive(cluster: &Cluster, ca: &Path, own: Option<&Files>) -> bool {
     let url = format!("https://{}", cluster.http(1));
     let mut arguments = vec!["health", "--url", &url, "--cacert", text(ca)];
@@ -78,7 +78,7 @@ fn clients_are_served_under_tls_and_certificates_are_renewed() {
     });
     assert!(!alive(&cluster, &old.ca(), None));
 
-    // What cannot be used changes nothing, and is told.
+    // An invalid file is reported and changes nothing.
     write(&own.key, "no key at all");
     cluster.signal(1, nix::sys::signal::Signal::SIGHUP);
     eventually("the node says so", || {
@@ -203,7 +203,7 @@ fn tokens_open_what_their_role_allows() {
     assert_eq!(client(&reader, &["get", "k"]), Some(0));
     assert_eq!(client(&reader, &["set", "k=x"]), Some(1));
 
-    // Another token is given out, and all others are taken back.
+    // Issue a new token and revoke all others.
     let (other, line) = fresh(Role::Read);
     write(&file, &format!("{line}\n"));
     eventually("the new token is known", || {
@@ -248,7 +248,7 @@ fn the_network_is_not_served_by_oversight() {
     eventually("it serves", || cluster.try_get(1, "/ready"));
 }
 
-/// Requests keep their names, across the hop and into the answers.
+/// A request id is kept across forwarding, and returned in the response.
 #[test]
 fn a_request_keeps_its_name() {
     let cluster = Cluster::started_with(3, &[], &[("KVNODE_LOG", "info,kvnode=debug,openraft=warn")]);
@@ -282,7 +282,7 @@ fn a_request_keeps_its_name() {
     );
 }
 
-/// For machines that read logs: one object a line, with the fields under names.
+/// JSON logs have one object per line, with named fields.
 #[test]
 fn logs_are_json_where_that_is_asked_for() {
     let variables = [("KVNODE_LOG", "info,kvnode=debug"), ("KVNODE_LOG_FORMAT", "json")];

@@ -1,4 +1,4 @@
-//! A follower behind a slow line: it answers, but takes entries more slowly than they are written.
+//! Tests of a follower on a slow link, which receives entries more slowly than they are written.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -11,19 +11,19 @@ use serde_json::json;
 use crate::harness::{Cluster, eventually};
 use crate::http;
 
-/// What passes at once, and the pause after it: 1 MB a second on each connection.
+/// The chunk size and the pause after each chunk, which give 1 MB/s per connection.
 const PIECE: usize = 20_000;
 const PAUSE: Duration = Duration::from_millis(20);
-/// What is written, far more than a log may hold, always over the same keys.
+/// The load overwrites the same keys, and far exceeds the log's size limit.
 const VALUE_BYTES: usize = 200_000;
 const WRITES: u64 = 1300;
 const WRITERS: u64 = 4;
-/// What the leader may keep of it: twice what a log may hold, and a file of it that is not full yet.
+/// The log that the leader may keep, in bytes: twice the limit, plus one partly filled file.
 const KEPT_BYTES: u64 = 120 << 20;
 
 static SLOW: AtomicBool = AtomicBool::new(true);
 
-/// Carries bytes one way until an end is closed.
+/// Copies bytes in one direction until either end closes.
 #[expect(clippy::disallowed_methods, reason = "the tests are the outside world")]
 fn carry(mut from: TcpStream, mut to: TcpStream, pause: Duration) {
     let mut piece = vec![0; PIECE];
@@ -39,7 +39,7 @@ fn carry(mut from: TcpStream, mut to: TcpStream, pause: Duration) {
     let _ = from.shutdown(std::net::Shutdown::Both);
 }
 
-/// An address behind which another one is reached slowly.
+/// Starts a throttling proxy for `to`, and returns its address.
 #[expect(clippy::disallowed_methods, reason = "the tests are the outside world")]
 fn slow_line(to: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind(("127.0.0.1", 0)).expect("a port");
@@ -58,7 +58,7 @@ fn slow_line(to: SocketAddr) -> SocketAddr {
     address
 }
 
-/// Its leader lets go of what it lacks, and sends it a snapshot instead.
+/// The leader purges the entries that the follower lacks, and sends a snapshot instead.
 #[test]
 fn a_slow_follower_does_not_make_the_log_of_its_leader_grow() {
     let mut cluster = Cluster::planned(3, &[]);
@@ -97,7 +97,7 @@ fn a_slow_follower_does_not_make_the_log_of_its_leader_grow() {
         let bytes = kvnode::env::fs::bytes_below(&log).expect("a log");
         (bytes < KEPT_BYTES).then_some(())
     });
-    // And it comes to have the data.
+    // The follower eventually catches up.
     SLOW.store(false, Ordering::Relaxed);
     cluster.converged();
 }

@@ -1,5 +1,4 @@
-//! A store behind a slow line, as far as a backup needs one: it speaks S3, and takes nothing in
-//! before the node has sent all of its state.
+//! A minimal, slow S3 mock, which accepts no upload until the node has sent its whole state.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -12,7 +11,7 @@ const BEGUN: &str = "<InitiateMultipartUploadResult><Bucket>bucket</Bucket><Key>
 const ENDED: &str = "<CompleteMultipartUploadResult><Location>l</Location><Bucket>bucket</Bucket><Key>k</Key>\
      <ETag>1</ETag></CompleteMultipartUploadResult>";
 
-/// Whether the node sends nothing to anyone but whoever asks.
+/// Whether this metrics request is the node's only request in flight.
 fn is_quiet(node: SocketAddr) -> bool {
     let metrics = crate::http::request(node, "GET", "/metrics", b"").expect("an answer");
     text(&metrics.body).contains("\nkvnode_work_under_way 1\n")
@@ -49,7 +48,7 @@ fn serve(mut stream: TcpStream, node: SocketAddr) {
     let _ = stream.write_all(answer.as_bytes());
 }
 
-/// The node hangs up on whoever does not take its answer; a store may take its time.
+/// The node disconnects slow readers, so a slow store must not slow the download.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the tests are the outside world")]
 fn a_slow_store_does_not_break_a_backup_off() {

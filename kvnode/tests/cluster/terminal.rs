@@ -1,5 +1,4 @@
-//! `kvnode client` on a terminal: a prompt, completion, history; and the forms that need
-//! none.
+//! Tests of `kvnode client`: its prompt, completion and history on a terminal, and its non-interactive forms.
 
 use std::io::{Read, Write};
 use std::os::unix::fs::PermissionsExt;
@@ -17,12 +16,12 @@ struct Terminal {
     child: Child,
     keys: Option<ChildStdin>,
     shown: Arc<Mutex<Vec<u8>>>,
-    /// Bytes of it that were looked at.
+    /// The bytes of output already examined.
     seen: usize,
 }
 
 impl Terminal {
-    /// `home` is where it keeps what was typed.
+    /// Starts a client that saves its history under `home`.
     fn open(url: &str, home: &Path) -> Terminal {
         let mut child = Command::new("script")
             .args(["--quiet", "--flush", "--return", "--command"])
@@ -63,7 +62,7 @@ impl Terminal {
             .expect("the keys are taken");
     }
 
-    /// Waits for this text in what was not looked at yet; tells what came up to its end.
+    /// Waits for `want` in the new output, and returns the output up to and including it.
     fn shows(&mut self, want: &str) -> String {
         let (shown, seen) = (self.shown.clone(), self.seen);
         let told = eventually(want, move || {
@@ -116,7 +115,7 @@ fn a_person_has_a_prompt_completion_and_history() {
     terminal.shows("\"ok\": true");
     terminal.shows("kvnode> ");
     assert_eq!(cluster.get(1, "/get?key=k").json()["value"], "a ba b");
-    // What makes no sense is told, and ends nothing; neither does Ctrl-C.
+    // Neither an invalid command nor Ctrl-C ends the session.
     terminal.press("fly k\r");
     terminal.shows("unknown command or wrong arguments for 'fly'");
     terminal.shows("kvnode> ");
@@ -148,8 +147,7 @@ fn a_person_has_a_prompt_completion_and_history() {
         terminal.child.try_wait().expect("its status")
     });
     assert!(status.success(), "{status}");
-    // Another time what was typed is still there, but for the line that began with a space, and
-    // nobody else may read it.
+    // The history persists, except for the line that began with a space, and only its owner can read it.
     let history = home.path().join("kvnode/history");
     let kept = kvnode::env::fs::read_if_there(&history).expect("it reads");
     assert!(!text(&kept.expect("a file")).contains("secret"));
@@ -201,7 +199,7 @@ fn piped_lines_are_stored_as_typed_and_a_failure_sets_the_exit_code() {
     assert_eq!((missing.status.code(), &missing.stdout[..]), (Some(1), &b""[..]));
 }
 
-/// The forms that are not tried elsewhere, each one process.
+/// The forms not tested elsewhere, each in its own process.
 #[test]
 fn one_line_needs_no_terminal() {
     let cluster = Cluster::started(1, &[]);
@@ -235,7 +233,7 @@ fn one_line_needs_no_terminal() {
         }
         text(&line)
     });
-    // It watches from when it was heard on, so that an early change may have passed.
+    // The watch starts only once the node receives it, so an early change may be missed.
     eventually("a change is told", || {
         assert_eq!(cluster.get(1, "/set?key=w&value=1").status, 200);
         told.is_finished().then_some(())
@@ -246,7 +244,7 @@ fn one_line_needs_no_terminal() {
     assert_eq!(event["changes"][0]["key"], "w", "{event}");
 }
 
-/// Whoever watches misses nothing and is told nothing twice, although his node is killed.
+/// A watcher sees every change exactly once, even though its node is killed.
 #[test]
 fn a_watch_goes_on_at_another_node() {
     let mut cluster = Cluster::started(3, &[]);
@@ -274,7 +272,7 @@ fn a_watch_goes_on_at_another_node() {
             .count()
     };
     let mut number = 0;
-    // Under a name of its own each, or one whose answer was lost would be done twice.
+    // Each write has its own idempotency key, so that a retry is not applied twice.
     let mut write = |cluster: &Cluster, key: &str| {
         number += 1;
         let (name, set) = (format!("writer:{number}"), json!({ "key": key, "value": "1" }));
@@ -282,7 +280,7 @@ fn a_watch_goes_on_at_another_node() {
             (cluster.post_named(2, "/set", &name, &set).status == 200).then_some(())
         });
     };
-    // It watches from when it was heard on, so that an early change may have passed.
+    // The watch starts only once the node receives it, so an early change may be missed.
     eventually("it watches", || {
         write(&cluster, "w-first");
         (heard("w-first") > 0).then_some(())
@@ -304,9 +302,8 @@ fn a_watch_goes_on_at_another_node() {
     let _ = watch.wait();
 }
 
-/// A command whose output nobody reads, as in `kvnode ... | head -1`, and whose complaints
-/// nobody hears: it does what it was asked, and ends in silence with the code that it would
-/// have ended with.
+/// With standard output and standard error closed, as in `kvnode ... | head -1`, a command still does its
+/// work, and exits silently with its usual code.
 #[test]
 fn nobody_need_read_what_is_said() {
     let mut cluster = Cluster::started(1, &[]);
@@ -344,7 +341,7 @@ fn nobody_need_read_what_is_said() {
     ends(&["token", "read"], 0);
     ends(&["--dev", "--check-config"], 0);
     ends(&["--help"], 0);
-    // What would go on for long does not.
+    // Long-running commands stop early.
     ends(&["bench", "--figure", "steady"], 0);
     let mut watch = unread(&["client", "--urls", &url, "watch"]);
     let status = eventually("the watch ends with the first change that nobody reads", || {
@@ -352,7 +349,7 @@ fn nobody_need_read_what_is_said() {
         watch.try_wait().expect("its status")
     });
     assert!(status.success(), "{status}");
-    // A node serves on, whatever it has to say.
+    // A node keeps serving even though its output is closed.
     let port = || kvnode::env::net::free_port(0).expect("a free port");
     let (http, data) = (port(), folder.path().join("data"));
     let data = data.to_str().expect("a path of UTF-8");

@@ -1,4 +1,4 @@
-//! The disk of this machine, but it fails.
+//! A wrapper around the real disk that injects failures.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ pub(crate) enum Failure {
 /// See [`Failure::Hang`].
 pub(crate) const HANGS: &str = "hangs";
 
-/// Counts what it is asked.
+/// A disk that counts its calls to decide which ones fail.
 #[derive(Clone)]
 pub(crate) struct FailingDisk {
     failure: Failure,
@@ -30,7 +30,7 @@ pub(crate) struct FailingDisk {
 }
 
 impl FailingDisk {
-    /// It fails so, at this number or so often, counted from 1.
+    /// `number` is the N of `failure`, counted from 1.
     pub(crate) fn new(failure: Failure, number: u64) -> FailingDisk {
         FailingDisk {
             failure,

@@ -1,9 +1,9 @@
-//! A node on a disk that fails. When its fsync fails at the Nth call it stops, says why, and
-//! whatever it acknowledged is there when it comes back on a disk that works; when the disk is
-//! full at its start it waits for room; and when a leader's disk hangs another node leads.
+//! Tests of a node on a failing disk. If the Nth fsync fails, the node stops with an error, and its
+//! acknowledged writes survive a restart on a working disk. If the disk is full at startup, the node waits
+//! for space. If the leader's disk hangs, another node takes over.
 //!
-//! Called with `node`, this program is such a node: the one that ships, on another
-//! [`Disk`](kvnode::env::fs::Disk). Called without, it is the tests.
+//! With the argument `node`, this program runs the production node on a failing
+//! [`Disk`](kvnode::env::fs::Disk). Without it, the program runs the tests.
 
 mod disk;
 
@@ -24,10 +24,9 @@ use disk::{FailingDisk, Failure, HANGS};
 
 /// How long anything that must happen may take on a loaded machine.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// The latest fsync that fails. The first few are those of a start, the others each
-/// stand under one write.
+/// The highest fsync number to fail. The first few fsyncs belong to startup, and each later one to a write.
 const LAST: u64 = 16;
-/// A snapshot every few writes, and no entry kept that it stands for.
+/// Flags for a snapshot every few writes, with no log kept behind it.
 const SNAPSHOTS: [&str; 4] = ["--snapshot-every", "5", "--log-keep", "0"];
 /// Writes before the test gives up waiting for the disk to fail.
 const WRITES: u64 = 200;
@@ -45,7 +44,7 @@ fn main() -> ExitCode {
             .expect("when, or how often");
         return node(FailingDisk::new(failure, number), arguments.collect());
     }
-    // Filters of `cargo test` name other tests unless they name one of these.
+    // A `cargo test` filter selects only the tests here whose names contain it.
     let filters: Vec<String> = arguments.filter(|argument| !argument.starts_with('-')).collect();
     let wanted =
         |name: &str| filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_str()));
@@ -152,15 +151,14 @@ impl Place {
         self.folder.path().join("log")
     }
 
-    /// What a node here has said.
+    /// The node's log output.
     fn told(&self) -> String {
         let log = fs::read_if_there(&self.log()).expect("a log");
         String::from_utf8_lossy(&log.unwrap_or_default()).into_owned()
     }
 }
 
-/// A node that is started while its disk is full comes up when there is room, and says what
-/// it waits for.
+/// A node started on a full disk logs that it is waiting, and comes up once there is space.
 fn a_start_waits_for_room_on_the_disk() {
     let place = Place::free();
     let mut node = place.start(Failure::Full, 2);
@@ -176,7 +174,8 @@ fn a_start_waits_for_room_on_the_disk() {
     );
 }
 
-/// Heartbeats of a leader go on when its disk hangs, and others commit without it: nobody would elect another.
+/// A leader with a hung disk keeps sending heartbeats and the followers commit without it, so no election
+/// would replace it.
 fn another_leads_when_a_disk_hangs() {
     let places: [Place; 3] = Place::cluster();
     let _nodes = places.each_ref().map(|place| place.start(Failure::Hang, 0));
@@ -209,13 +208,13 @@ fn failed_fsyncs_stop_the_node() {
         .filter(|&fails_at| a_failed_fsync_stops_the_node(fails_at, &[]) == 255)
         .count();
     assert!(stopped > 5, "only {stopped} nodes ran before their disk failed");
-    // Among snapshots, after each of which the log lets go of all that it stands for.
+    // Repeat with frequent snapshots, each of which purges the log.
     for fails_at in (12..=60).step_by(8) {
         a_failed_fsync_stops_the_node(fails_at, &SNAPSHOTS);
     }
 }
 
-/// One node; tells the exit code with which it stopped.
+/// Runs one node, and returns its exit code.
 fn a_failed_fsync_stops_the_node(fails_at: u64, more: &[&str]) -> i32 {
     let mut place = Place::free();
     place.flags.extend(more.iter().map(ToString::to_string));

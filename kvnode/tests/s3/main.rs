@@ -1,6 +1,6 @@
-//! Backups at a real S3-compatible server: `moto_server` of moto 5, whose path is in
-//! `MOTO_SERVER`. `ci/operations` installs it and runs this; without the variable it
-//! fails, rather than to pass without having tested anything.
+//! Tests of backups against an S3-compatible server: moto 5's `moto_server`, whose path is in `MOTO_SERVER`.
+//! `ci/operations` installs it and runs these tests. Without the variable they fail, rather than pass without
+//! testing anything.
 
 #[allow(dead_code)]
 #[path = "../cluster/certs.rs"]
@@ -33,15 +33,15 @@ use object_store::{ObjectStore, ObjectStoreExt};
 use proxy::Proxy;
 use restored::{everything, failed, fill, kvnode, name_of, restore, restored, succeeded, text};
 
-/// Actions that the server takes from anyone, before it looks at signatures: a user, its
-/// key, what it may do, a bucket.
+/// The number of unsigned requests that the server accepts before it checks signatures: enough to create a
+/// user, its key, its policy and a bucket.
 const OPEN_ACTIONS: usize = 4;
 
-/// A server of one test, with a bucket and someone who may use it.
+/// A server for one test, with a bucket and an authorized user.
 struct Moto {
     child: Child,
     address: SocketAddr,
-    /// Who vouches for it, if it speaks TLS.
+    /// Its CA certificate, if it uses TLS.
     ca: Option<PathBuf>,
     key: String,
     secret: String,
@@ -59,7 +59,7 @@ impl Moto {
         Moto::started_with(None)
     }
 
-    /// One that speaks TLS alone, with a certificate of this authority.
+    /// Starts a TLS-only server with a certificate from this CA.
     fn secured(authority: &Authority, certificate: &Files) -> Moto {
         Moto::started_with(Some((authority.ca(), certificate)))
     }
@@ -85,7 +85,7 @@ impl Moto {
         moto
     }
 
-    /// One that listens and holds nothing, not even a user.
+    /// Starts a server without any bucket or user.
     fn empty(tls: Option<(PathBuf, &Files)>) -> Moto {
         let program = std::env::var_os("MOTO_SERVER")
             .expect("MOTO_SERVER must name moto_server (pip install 'moto[server]'): see ci/operations");
@@ -268,8 +268,8 @@ fn a_service_that_refuses_is_told_in_a_line_without_secrets() {
     assert_eq!(succeeded(&list(&flags, &moto.variables())), "");
 }
 
-/// The way to the server breaks in the middle of an upload, for an operator and for the
-/// node itself; nothing half is listed, clients notice nothing, and it goes on by itself.
+/// The connection breaks during a manual and during a periodic upload. No partial backup is listed, clients
+/// are unaffected, and periodic backups resume.
 #[test]
 fn a_server_that_dies_in_the_middle_leaves_no_backup() {
     let moto = Moto::started();
@@ -277,7 +277,7 @@ fn a_server_that_dies_in_the_middle_leaves_no_backup() {
     let flags = at(proxy.address());
     let mut node_flags = vec!["--backup-to", URL, "--backup-every-s", "3600"];
     node_flags.extend(flags.iter().map(String::as_str));
-    // The proxy is cut from the first on, so that nothing is made before there is data.
+    // Cut the proxy from the start, so that no backup is taken before there is data.
     proxy.cut();
     let cluster = Cluster::started_with(3, &node_flags, &moto.variables());
     let leader = cluster.leader();
@@ -350,8 +350,7 @@ fn an_object_that_was_damaged_there_is_refused() {
     );
 }
 
-/// Over TLS with an authority of our own: what an operator asks for and what a node does by
-/// itself; and whoever is not vouched for gets nothing.
+/// Manual and periodic backups work over TLS with a private CA, and an untrusted server receives nothing.
 #[test]
 fn under_tls_only_a_server_that_is_vouched_for_gets_backups() {
     let folder = tempfile::tempdir().unwrap();

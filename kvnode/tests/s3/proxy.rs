@@ -1,4 +1,4 @@
-//! A way to a server that breaks after so many bytes, and can be mended.
+//! A TCP proxy that cuts its connections after a number of bytes, and can be healed.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -25,7 +25,7 @@ struct State {
 }
 
 impl Proxy {
-    /// One that breaks after so many bytes have gone to the server.
+    /// Starts a proxy that breaks once `after` bytes have gone to the server.
     #[expect(clippy::disallowed_methods, reason = "the tests are the outside world")]
     pub(crate) fn to(to: SocketAddr, after: u64) -> Proxy {
         let listener = TcpListener::bind(("127.0.0.1", 0)).expect("a port");
@@ -60,13 +60,13 @@ impl Proxy {
         self.state.cut.store(true, Ordering::SeqCst);
     }
 
-    /// Everything passes, until so many bytes have.
+    /// Restores traffic until the byte limit is reached again.
     pub(crate) fn heal(&self) {
         self.state.passed.store(0, Ordering::SeqCst);
         self.state.cut.store(false, Ordering::SeqCst);
     }
 
-    /// Everything passes.
+    /// Restores traffic permanently.
     pub(crate) fn heal_for_good(&self) {
         self.state.breaks.store(false, Ordering::SeqCst);
         self.state.cut.store(false, Ordering::SeqCst);

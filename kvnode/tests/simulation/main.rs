@@ -1,8 +1,8 @@
-//! Clusters in a world of their own: one thread, a network and a clock that are made up (turmoil), and one seed that decides
-//! everything. A minute there takes a second here, and what is found can be had again.
+//! Deterministic simulation of clusters: one thread, a simulated network and clock (turmoil), and one seed
+//! that determines the run. A simulated minute takes about a second, and every failure is reproducible.
 //!
-//! The nodes are those that ship, but for what `kvnode::env` hands them. Their disks are real, and keep what a killed node
-//! had written: a failure of power is for the lab (`nemesis`) and for `tests/failing_disk`.
+//! The nodes run the production code, except for `kvnode::env`. Their disks are real and keep what a killed
+//! node had written; power loss is tested by the lab (`nemesis`) and `tests/failing_disk`.
 //!
 //!     SIMULATIONS=200 SIMULATION_SEED=7 ci/simulation
 
@@ -17,7 +17,7 @@ fn setting(name: &str, otherwise: u64) -> u64 {
     told.map_or(otherwise, |told| told.parse().expect("a whole number"))
 }
 
-/// How a history is judged, in one word and a sentence.
+/// Checks a history, and returns whether it is linearizable, with an explanation.
 fn judged(told: &Told) -> (bool, String) {
     let analysis = check(&told.history, &CheckOptions::default()).expect("a history that can be judged");
     match analysis.verdict {
@@ -79,7 +79,7 @@ fn the_same_seed_gives_the_same_history() {
     }
 }
 
-/// Who finds nothing in a store that is broken says nothing of one that is not.
+/// The positive control: a clean result means nothing unless the simulation finds planted bugs.
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn what_is_wrong_is_found() {

@@ -1,4 +1,4 @@
-//! One world: one or two groups of three nodes, their clients, and the faults.
+//! One simulation: one or two groups of three nodes, their clients, and the faults.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -30,32 +30,32 @@ pub(crate) const TWO_GROUPS: Nodes = &["n1", "n2", "n3", "n4", "n5", "n6"];
 const GROUP_SIZE: usize = 3;
 const CLIENTS: u64 = 5;
 const KEYS: u64 = 3;
-/// When the first fault strikes, when none does any more, and when the clients stop.
+/// The times at which faults start, faults end, and the clients stop.
 const FIRST: Duration = Duration::from_secs(2);
 const CALM: Duration = Duration::from_secs(16);
 const END: Duration = Duration::from_secs(20);
 /// How long a client waits for an answer.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// turmoil moves each machine's clock by so much at a time, one machine after the other: within it nobody can say what came
-/// first.
+/// turmoil advances each machine's clock by this step, one machine after another, so events within a tick
+/// have no known order.
 const TICK: Duration = Duration::from_millis(1);
 
 type Nodes = &'static [&'static str];
 
-/// What came of a world.
+/// The result of a simulation.
 pub(crate) struct Told {
     pub(crate) history: History,
-    /// Operations that were done, or told what they found instead.
+    /// The number of operations that succeeded or reported a mismatch.
     pub(crate) ok: usize,
     pub(crate) faults: usize,
     /// How often the operator saw all slots arrive in the other group.
     pub(crate) moves: usize,
 }
 
-/// Everything that clients asked and were told, in no order.
+/// All invocations and completions, unordered.
 type Log = Arc<Mutex<Vec<Event>>>;
 
-/// Lets a world pass that this seed decides, with nodes that have these bugs.
+/// Runs the simulation for this seed, with these planted bugs.
 pub(crate) fn live(seed: u64, nodes: Nodes, bugs: &[&str]) -> Told {
     seeded::begin(seed);
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -142,7 +142,7 @@ fn config(node: &str, group: &[&str], data: &Path, bugs: &[&str]) -> Config {
         "--listen-host",
         "0.0.0.0",
         "--insecure",
-        // So that whoever comes back after a while is sent one.
+        // Frequent snapshots, so that a node that was down for a while is sent one.
         "--snapshot-every",
         "100",
         "--log-keep",
@@ -154,14 +154,14 @@ fn config(node: &str, group: &[&str], data: &Path, bugs: &[&str]) -> Config {
     cli.node.plan(&matches).expect("settings that fit").config
 }
 
-/// What can befall a world.
+/// A fault that the simulation can inject.
 #[derive(Clone, Copy)]
 enum Fault {
     /// A node is killed, and comes back.
     Killed(&'static str),
-    /// It reaches nobody, and nobody reaches it; clients do.
+    /// A node is partitioned from the other nodes, but not from clients.
     CutOff(&'static str),
-    /// What the first sends the second is lost.
+    /// Messages from the first node to the second are lost.
     Deaf(&'static str, &'static str),
     /// The groups cannot reach each other.
     GroupsApart,
@@ -238,7 +238,7 @@ async fn move_slots(mut rng: ChaCha12Rng, joined: &AtomicBool) -> usize {
     moves
 }
 
-/// Moves the world on until all clients have left, and counts what befell it.
+/// Steps the simulation until all clients have finished, and returns the number of faults injected.
 fn run_with_faults(sim: &mut Sim<'_>, nodes: Nodes, mut rng: ChaCha12Rng) -> usize {
     let (mut next, mut faults) = (FIRST, 0);
     let mut on: Option<Fault> = None;
@@ -261,9 +261,9 @@ fn run_with_faults(sim: &mut Sim<'_>, nodes: Nodes, mut rng: ChaCha12Rng) -> usi
     faults
 }
 
-/// Asks one thing after the other until the end.
+/// Sends requests one at a time until the end.
 async fn ask_on(client: u64, nodes: Nodes, mut rng: ChaCha12Rng, log: &Log) {
-    // Whoever does not know what came of something is never heard of again.
+    // After an indeterminate operation, the client continues as a new process.
     let mut process = client;
     let mut number = 0;
     while now() < END {
@@ -327,7 +327,7 @@ async fn ask_on(client: u64, nodes: Nodes, mut rng: ChaCha12Rng, log: &Log) {
     }
 }
 
-/// The value of a key that was told last: what a cas may find.
+/// The last value returned for a key, which a cas is likely to find.
 fn latest(log: &Log, key: &str) -> Option<Value> {
     let log = log.lock();
     let of_key =
@@ -342,9 +342,9 @@ fn latest(log: &Log, key: &str) -> Option<Value> {
 
 /// Why there is no answer.
 enum Lost {
-    /// Nobody was asked.
+    /// The request was never sent.
     Unsent,
-    /// It was lost on its way, or the question was.
+    /// The request or the response was lost.
     Unheard,
 }
 
@@ -385,7 +385,7 @@ fn now() -> Duration {
     turmoil::sim_elapsed().expect("in a world")
 }
 
-/// Notes an event at the time of its tick: what is asked at its beginning, and what is told at its end.
+/// Records an event, with invocations rounded to the start of their tick and completions to its end.
 fn note(log: &Log, mut event: Event) {
     let tick = now().as_nanos() as u64 / TICK.as_nanos() as u64 * TICK.as_nanos() as u64;
     let into = if event.kind == EventKind::Invoke {

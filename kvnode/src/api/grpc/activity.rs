@@ -45,7 +45,7 @@ impl Activity {
         Arc::new(Activity { patience, inner })
     }
 
-    /// Whether nothing has been in progress for so long.
+    /// Whether nothing has been in progress for `duration`.
     pub(super) fn is_idle_for(&self, duration: Duration) -> bool {
         let inner = self.inner.lock();
         inner.calls == 0 && inner.unsent.is_empty() && inner.since.elapsed() >= duration
@@ -58,13 +58,13 @@ impl Activity {
     }
 }
 
-/// What a call holds until its last response has been produced.
+/// The resources that a call holds until its last response has been produced.
 pub(super) struct InProgress {
     activity: Arc<Activity>,
     keeps_alive: bool,
-    /// Its place among the calls of the node.
+    /// Its permit under the node's limit on concurrent calls.
     pub(super) place: Option<OwnedSemaphorePermit>,
-    /// The memory of its response, if that is long.
+    /// The memory reserved for its response, if that is large.
     pub(super) memory: Option<Untaken>,
 }
 
@@ -80,7 +80,7 @@ impl InProgress {
         }
     }
 
-    /// The same bytes, which count as unsent until HTTP/2 drops them.
+    /// Wraps `bytes` so that they count as unsent until HTTP/2 drops them.
     fn track(&mut self, bytes: Bytes) -> Bytes {
         let deadline = read_deadline(bytes.len(), self.activity.patience);
         let mut inner = self.activity.inner.lock();

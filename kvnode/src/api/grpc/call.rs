@@ -50,8 +50,8 @@ impl<S: Service> Call<'_, S> {
         message.ok_or_else(|| Failure::bad_request("the request has no message"))
     }
 
-    /// How long the call may take, and until when. The node uses nine tenths of the client's timeout, so that its report
-    /// on an unfinished call arrives in time.
+    /// The call's timeout and deadline. The node uses nine tenths of the client's timeout, so that its own
+    /// timeout error reaches the client in time.
     pub(super) fn deadline(&self) -> Result<(Duration, Instant), Failure> {
         let Some(timeout) = self.metadata.get("grpc-timeout") else {
             let limit = self.service.node().config().deadline;
@@ -68,7 +68,7 @@ impl<S: Service> Call<'_, S> {
     }
 }
 
-/// Refuses what must not be decoded. Other faults are left for the decoder to describe.
+/// Rejects messages that must not be decoded. The decoder reports all other errors.
 fn check_encoding(body: &[u8]) -> Result<(), Failure> {
     if body.first() == Some(&1) {
         let message = "compressed messages are not supported: turn compression off";
@@ -107,7 +107,7 @@ fn parse_timeout(text: &str) -> Option<Duration> {
     Some(unit * count)
 }
 
-/// A log index from a request.
+/// Validates a log index from a request.
 pub(super) fn checked_index(name: &str, index: Option<u64>) -> Result<Option<u64>, Failure> {
     match index {
         Some(index) if index > MAX_NUMBER => Err(Failure::bad_request(format!(
@@ -132,12 +132,12 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    /// One message.
+    /// A response with a single message.
     pub(super) fn unary<M: Message + 'static>(message: M) -> Answer {
         Answer::encoded(message.encoded_len(), stream::iter([Ok(message)]))
     }
 
-    /// Messages up to the first error.
+    /// A streamed response, which ends at the first error.
     pub(super) fn stream<M: Message + 'static>(
         messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
     ) -> Answer {

@@ -20,7 +20,7 @@ use crate::node::service::Service;
 const MAX_STREAMS: u32 = 1024;
 /// Bytes of one stream that may wait for the client before the next message is produced.
 const SEND_BUFFER_BYTES: usize = 64 << 10;
-/// How long a stopping node waits for calls that were sent before the client knew.
+/// How long a stopping node waits for calls sent before the client learned of the shutdown.
 const LINGER: Duration = Duration::from_millis(100);
 
 /// Serves calls until the connection or the node ends.

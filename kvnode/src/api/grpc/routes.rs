@@ -60,11 +60,11 @@ fn resolve(path: &str) -> (Rpc, &'static str) {
 /// What all gRPC connections of a node share.
 pub(crate) struct Router<S> {
     service: Arc<S>,
-    /// Over HTTP/1, `max_connections` also limits the requests in flight. These do that here.
+    /// Limits the calls in flight. Over HTTP/1, `max_connections` does that implicitly.
     calls: Arc<Semaphore>,
-    /// Streams that need no token have their own limit, so that they cannot keep the others out.
+    /// Streams that need no token have their own limit, so that they cannot starve other calls.
     open_streams: Arc<Semaphore>,
-    /// So have health checks: a node that fails them may be restarted.
+    /// Health checks also have their own limit, because a node that fails them may be restarted.
     health_checks: Arc<Semaphore>,
 }
 
@@ -157,7 +157,7 @@ impl<S: Service> Router<S> {
         let answer = dispatch(rpc, &call).await?;
         if answer.bytes > SHORT_BYTES {
             progress.memory = Intake::answer(node, answer.bytes);
-            // The response to a write is sent whatever room there is.
+            // The response to a write is sent even if the memory budget is exhausted.
             if progress.memory.is_none() && !role::writes(route) {
                 return Err(busy());
             }

@@ -15,7 +15,8 @@ use crate::api::http::reply::{Failure, Fate};
 /// Longest message, bytes. Escaping can triple it, and libraries accept only 8 KiB of trailers.
 const MAX_MESSAGE_BYTES: usize = 1 << 10;
 
-/// The status for an error. Its trailers have the `error`, the `outcome` and the numbers of the HTTP error's body.
+/// Converts an error to a status. The trailers carry the `error`, `outcome` and numeric fields of the HTTP
+/// error body.
 pub(super) fn of(failure: Failure, is_write: bool) -> Status {
     let code = code(&failure, is_write);
     let outcome = match failure.fate {

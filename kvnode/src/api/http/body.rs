@@ -8,12 +8,12 @@ use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 use tokio::sync::mpsc;
 
-/// The body of an answer.
+/// A response body.
 #[derive(Debug)]
 pub enum Body {
-    /// All of it; none once it was sent.
+    /// A complete body; `None` once it has been sent.
     Whole(Option<Bytes>),
-    /// Pieces, until the sender is dropped.
+    /// A stream of chunks, which ends when the sender is dropped.
     Pieces(mpsc::Receiver<Bytes>),
 }
 

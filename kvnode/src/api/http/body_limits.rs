@@ -1,7 +1,7 @@
 //! Size limits on request bodies, per request and for all requests together.
 //!
-//! Clients may be many, and each may send as much as the longest legal request has. What they
-//! have sent counts, not what they announce: whoever announces much and sends little holds little.
+//! Many clients may each send a maximum-size request at once. The limits count the bytes received, not the
+//! declared length, so a client cannot reserve memory just by declaring a large body.
 
 use std::sync::atomic::Ordering;
 
@@ -15,15 +15,15 @@ use super::request::MAX_BODY_BYTES;
 use super::role;
 use crate::node::body_budget::{Intake, MAX_HELD_BYTES};
 
-/// What a short body is, or a short answer.
+/// The size in bytes up to which a request or response body counts as small.
 pub const SHORT_BYTES: usize = 4 << 10;
 
-/// A body, which counts until it is dropped.
+/// A request body, which counts against the budget until it is dropped.
 #[derive(Debug)]
 pub struct Held<'a> {
     intake: &'a Intake,
     counted: usize,
-    /// What was sent.
+    /// The bytes received.
     pub bytes: Bytes,
 }
 
@@ -55,10 +55,10 @@ impl Held<'_> {
 }
 
 impl Intake {
-    /// Reads the body of a request that has one; of others, nothing.
+    /// Reads the whole body of a POST. Other methods, and routes that need no token, get an empty body.
     ///
     /// # Errors
-    /// 413 when it is too long, 503 when all together are, 400 when it breaks off.
+    /// 413 if the body is too large, 503 if all bodies together exceed the budget, 400 if it is truncated.
     pub async fn whole(&self, method: &Method, path: &str, mut body: Incoming) -> Result<Held<'_>, Failure> {
         let mut held = Held {
             intake: self,

@@ -23,7 +23,7 @@ use crate::rpc::message::{Admin, AdminError};
 
 /// How long an operator's request may take: a new node copies all data first.
 const LIMIT: Duration = Duration::from_secs(60);
-/// How often a snapshot's end is looked for.
+/// How often to poll for a snapshot's completion.
 const LOOK: Duration = Duration::from_millis(10);
 
 /// `/status`
@@ -75,7 +75,7 @@ fn nodes(node: &Arc<Node>) -> Vec<Value> {
                 "id": id.as_str(), "http": peer.http, "raft": peer.raft,
                 "role": if voters.contains(id) { "voter" } else { "learner" },
             });
-            // Only the leader knows how far the others are.
+            // Only the leader knows the other nodes' replication progress.
             if let Some(matched) = metrics.replication.as_ref().and_then(|all| all.get(id)) {
                 member["matched"] = json!(matched.as_ref().map_or(0, |id| id.index));
                 let silent = silence
@@ -137,7 +137,7 @@ pub async fn transfer<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     carried_out(ask, Admin::Transfer { to }).await
 }
 
-/// `/cluster/snapshot`: of this node.
+/// `/cluster/snapshot`: writes a snapshot on this node.
 pub async fn snapshot<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     ask.only(&[Method::POST], "POST")?;
     let node = ask.service.node();
@@ -157,7 +157,7 @@ pub async fn snapshot<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
         if clock::now() > deadline {
             return Err(failed(format!("no snapshot of index {wanted} within {LIMIT:?}")));
         }
-        // One that was being written already may stand for less, and whoever asks meanwhile is not heard.
+        // A snapshot already in progress may cover a lower index, and triggers are ignored while it runs.
         trigger().await?;
         clock::sleep(LOOK).await;
     }

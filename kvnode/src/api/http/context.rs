@@ -18,13 +18,13 @@ pub(crate) const MAX_DEADLINE_MS: u64 = 60_000;
 /// Longest client name in an `Idempotency-Key`, bytes.
 const MAX_CLIENT_BYTES: usize = 128;
 
-/// A request, whole.
+/// A fully received request.
 pub struct Ask<'a, S> {
-    /// Who serves it.
+    /// The service that handles it.
     pub service: &'a Arc<S>,
-    /// Its head.
+    /// The method, URI and headers.
     pub parts: &'a Parts,
-    /// Its body.
+    /// The request body.
     pub body: &'a Bytes,
 }
 
@@ -32,7 +32,7 @@ impl<S: Service> Ask<'_, S> {
     /// Refuses methods other than these (HEAD counts as GET).
     ///
     /// # Errors
-    /// 405 with what is allowed.
+    /// 405, listing the allowed methods.
     pub fn only(&self, methods: &[Method], allow: &'static str) -> Result<(), Failure> {
         let method = if self.parts.method == Method::HEAD {
             &Method::GET
@@ -46,10 +46,10 @@ impl<S: Service> Ask<'_, S> {
         }
     }
 
-    /// The named fields. Only a POST has a body.
+    /// Parses the request's fields, allowing only `names`. The body is read only for a POST.
     ///
     /// # Errors
-    /// 400, saying which part does not read.
+    /// 400, naming the part that is invalid.
     pub fn fields(&self, names: &[&str]) -> Result<Fields, Failure> {
         let body = if self.parts.method == Method::POST {
             &self.body[..]
@@ -64,10 +64,10 @@ impl<S: Service> Ask<'_, S> {
         Fields::parse(self.parts.uri.query(), body, names)
     }
 
-    /// How long the request may take, and until when.
+    /// The request's timeout and deadline.
     ///
     /// # Errors
-    /// 400 for a deadline that is none.
+    /// 400 if `deadline_ms` is invalid.
     pub fn deadline(&self, fields: &mut Fields) -> Result<(Duration, Instant), Failure> {
         let limit = match fields.number("deadline_ms")? {
             None => self.service.node().config().deadline,
@@ -77,10 +77,10 @@ impl<S: Service> Ask<'_, S> {
         Ok((limit, clock::now() + limit))
     }
 
-    /// 307 to the leader when the client wants to go there itself.
+    /// Redirects to the leader if the client has turned forwarding off and this node is not the leader.
     ///
     /// # Errors
-    /// That answer, or that no leader is known.
+    /// 307 with the leader's address, or 503 if no leader is known.
     pub fn redirect(&self, fields: &mut Fields) -> Result<(), Failure> {
         let node = self.service.node();
         if fields.flag("forward", true)? || node.is_leader() {
@@ -107,10 +107,10 @@ impl<S: Service> Ask<'_, S> {
         Err(failure)
     }
 
-    /// The request's name, if the client gave it one: `Idempotency-Key: client:number`.
+    /// The request's id from `Idempotency-Key: client:number`, if the client sent that header.
     ///
     /// # Errors
-    /// 400 when it does not read.
+    /// 400 if the header is malformed.
     pub fn request_id(&self) -> Result<Option<RequestId>, Failure> {
         idempotency_key(&self.parts.headers)
     }

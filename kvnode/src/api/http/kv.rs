@@ -17,12 +17,11 @@ use crate::node::Node;
 use crate::node::service::{Level, Service};
 use crate::state::command::{Applied, Command, Expected, Operation, Outcome, Txn, Versioned};
 
-/// Bytes of keys and values from which on the answer is written off the worker: several at once would hold
-/// up heartbeats, and a leader that sends none is deposed.
+/// Responses with at least this many bytes of keys and values are encoded off the worker thread. Several at
+/// once would otherwise delay heartbeats, which can cost the leader its leadership.
 pub(super) const LONG_BYTES: usize = 64 << 10;
 
-/// A route that writes: its fields besides the common ones, and the operation that
-/// they make.
+/// A write route: the fields that it accepts, and the function that builds its operation from them.
 pub struct WriteRoute {
     fields: &'static [&'static str],
     operation: fn(&mut Fields) -> Result<Operation, Failure>,
@@ -61,9 +60,9 @@ pub const TXN: WriteRoute = WriteRoute {
     operation: txn,
 };
 
-/// A request that writes.
+/// Handles a write request.
 pub async fn write<S: Service>(ask: &Ask<'_, S>, route: WriteRoute) -> Result<Reply, Failure> {
-    // HEAD asks what GET would answer, and nobody who asks that means to write.
+    // HEAD is normally treated as GET, but a client that sends HEAD does not intend to write.
     if ask.parts.method == Method::HEAD {
         return Err(Failure::method("GET, POST"));
     }
@@ -83,7 +82,7 @@ pub async fn write<S: Service>(ask: &Ask<'_, S>, route: WriteRoute) -> Result<Re
     if applied.outcome.weight() < LONG_BYTES {
         return Ok(located(answer(&applied), &applied));
     }
-    // It is done, so the answer takes its turn however long that is.
+    // The write has been applied, so wait for a permit regardless of the deadline.
     let turn = ask.service.node().long_answers().acquire().await;
     let written = aside(move || located(answer(&applied), &applied)).await;
     drop(turn);
@@ -181,7 +180,7 @@ fn located(reply: Reply, applied: &Applied) -> Reply {
     reply
 }
 
-/// What to tell of an applied command.
+/// The response body or error for an applied command.
 fn told(applied: &Applied) -> Result<Value, Failure> {
     let index = applied.index;
     match &applied.outcome {
@@ -245,8 +244,8 @@ pub async fn get<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     Ok(dated(reply, &read))
 }
 
-/// Writes an answer, a long one off the worker, when it is its turn: the worker also answers the leader's heartbeats, or
-/// sends them.
+/// Encodes a response. A large one waits for a permit and is encoded off the worker thread, which also sends
+/// and answers heartbeats.
 async fn in_turn(
     node: &Node,
     length: usize,
@@ -324,7 +323,7 @@ pub async fn scan<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     Ok(lagging(at(reply, read.term, read.index), read.lag_ms))
 }
 
-/// What a scan answers.
+/// The response to a scan.
 #[derive(Serialize)]
 struct Page {
     #[serde(serialize_with = "listed")]

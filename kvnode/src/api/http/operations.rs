@@ -23,7 +23,7 @@ const MAX_SCAN: u64 = 1000;
 /// Longest time to live: 100 years, ms.
 const MAX_TTL_MS: u64 = 100 * 365 * 24 * 60 * 60 * 1000;
 
-/// A time to live within bounds.
+/// Validates a time to live.
 pub(crate) fn checked_ttl(ttl_ms: Option<u64>) -> Result<Option<u64>, Failure> {
     if ttl_ms.is_some_and(|ttl| ttl == 0 || ttl > MAX_TTL_MS) {
         return Err(Failure::bad_request(format!(
@@ -56,7 +56,7 @@ pub(crate) fn check_txn_length(count: usize) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A transaction within its size limit.
+/// Checks a transaction against its size limit.
 pub(crate) fn checked_txn(txn: Txn) -> Result<Operation, Failure> {
     let operation = Operation::Txn(Arc::new(txn));
     if operation.weight() > MAX_TXN_BYTES {
@@ -67,7 +67,7 @@ pub(crate) fn checked_txn(txn: Txn) -> Result<Operation, Failure> {
     Ok(operation)
 }
 
-/// Has a command applied. The caller passes an outcome that it does not expect to [`refusal`].
+/// Submits a command and waits until it is applied. Callers pass unexpected outcomes to [`refusal`].
 pub(crate) async fn write<S: Service>(
     service: &Arc<S>,
     command: Command,
@@ -129,7 +129,7 @@ pub(crate) struct ReadOptions {
     pub(crate) level: ReadLevel,
     /// An index that this node must have applied first.
     pub(crate) min_index: Option<u64>,
-    /// How long the request may take, and until when.
+    /// The request's timeout and deadline.
     pub(crate) until: (Duration, Instant),
 }
 
@@ -163,7 +163,7 @@ async fn get_through_log<S: Service>(
 ) -> Result<Read<Option<Versioned>>, Failure> {
     let command = Command::new(Operation::Get { key: key.clone() });
     let applied = route::write(service, command, deadline).await.map_err(|error| {
-        // Whatever became of the entry, it changes nothing.
+        // A read entry changes nothing, whether or not it was committed.
         Failure {
             fate: Fate::NotApplied,
             ..Failure::from(error)
@@ -205,7 +205,7 @@ pub(crate) async fn scan<S: Service>(
             "a scan does not support level 'log': use linearizable, lease or stale",
         ));
     };
-    // Boxed, or every request would carry the room that the merge of several groups needs.
+    // Boxed, so that the state for merging several groups does not enlarge every request's future.
     Ok(Box::pin(route::scan(
         service,
         scan,

@@ -13,10 +13,10 @@ use crate::node::error::RouteError;
 use crate::node::service::{ReadError, WriteError};
 use crate::state::control::Rejection;
 
-/// An answer ready to be sent.
+/// A response ready to be sent.
 pub type Reply = Response<Body>;
 
-/// What became of a request that failed.
+/// Whether a failed request took effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Fate {
@@ -31,17 +31,17 @@ pub enum Fate {
 pub struct Failure {
     /// The HTTP status.
     pub status: StatusCode,
-    /// What kind of failure, one word that programs test.
+    /// A machine-readable error code.
     pub code: &'static str,
-    /// What was wrong and what would mend it, for people.
+    /// A human-readable description of the problem and how to fix it.
     pub message: String,
-    /// What became of the request.
+    /// Whether the request took effect.
     pub fate: Fate,
     /// Further fields of the body.
     pub details: Vec<(&'static str, Value)>,
-    /// Methods that the path does have, when the one used is not among them.
+    /// The methods that the path allows, for a 405 response.
     pub allow: Option<&'static str>,
-    /// Where to go instead.
+    /// The target of a redirect.
     pub location: Option<String>,
 }
 
@@ -59,12 +59,12 @@ impl Failure {
         }
     }
 
-    /// 400: the request makes no sense.
+    /// 400: the request is invalid.
     pub fn bad_request(message: impl Into<String>) -> Failure {
         Failure::new(StatusCode::BAD_REQUEST, "bad_request", message)
     }
 
-    /// 413: something is longer than it may be.
+    /// 413: a size limit was exceeded.
     pub fn too_large(message: impl Into<String>) -> Failure {
         Failure::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message)
     }
@@ -94,7 +94,7 @@ impl Failure {
         failure
     }
 
-    /// 504: the deadline came first.
+    /// 504: the deadline passed.
     pub fn deadline(after: Duration, fate: Fate) -> Failure {
         let message = format!("timed out after {} ms", after.as_millis());
         Failure {
@@ -103,7 +103,7 @@ impl Failure {
         }
     }
 
-    /// The same failure with another field in its body.
+    /// Adds a field to the error's body.
     #[must_use]
     pub fn with(mut self, name: &'static str, value: Value) -> Failure {
         self.details.push((name, value));
@@ -182,20 +182,20 @@ impl From<Failure> for Reply {
     }
 }
 
-/// Adds where in the log an answer comes from.
+/// Adds headers with the term and log index that the response reflects.
 pub fn at(mut reply: Reply, term: u64, index: u64) -> Reply {
     reply.headers_mut().insert("x-ordeal-term", term.into());
     reply.headers_mut().insert("x-ordeal-index", index.into());
     reply
 }
 
-/// A JSON answer.
+/// Builds a JSON response.
 pub fn json_reply(status: StatusCode, body: &impl Serialize) -> Reply {
     let bytes = serde_json::to_vec(body).expect("answers encode");
     typed(status, "application/json", bytes)
 }
 
-/// An answer of this type.
+/// Builds a response with the given content type.
 pub fn typed(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Reply {
     let mut reply = Response::new(Body::Whole(Some(body.into())));
     *reply.status_mut() = status;

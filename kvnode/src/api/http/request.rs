@@ -1,7 +1,7 @@
 //! Parses and validates a request's fields, from its query string and its JSON or form body.
 //!
-//! Everything is checked here, before anything is done: names known, none twice,
-//! UTF-8 whole, lengths within bounds.
+//! All validation happens here, before the request has any effect: field names must be known and unique,
+//! strings must be valid UTF-8, and lengths must be within limits.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -13,16 +13,16 @@ use serde_json::Value;
 use super::reply::Failure;
 use crate::state::command::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 
-/// The largest number that means anything: an index that nobody lives to see. Beyond it
-/// `serde_json` no longer reads a number with a fraction of nothing (`5.0`) exactly.
+/// The largest number accepted, far above any realistic log index. Beyond it, `serde_json` no longer parses
+/// numbers such as `5.0` exactly.
 pub const MAX_NUMBER: u64 = 900_000_000_000_000;
 
-/// Longest body. A value of 1 MiB may be six times as long when every character is
-/// escaped; nothing longer can hold a legal request.
+/// Maximum body size in bytes. A 1 MiB value can grow sixfold when every character is escaped, so no valid
+/// request is larger.
 pub const MAX_BODY_BYTES: usize = 8 << 20;
 
-/// Most values in a body, nested ones too, of which legal ones have far fewer: each costs the worker some time, and
-/// eight megabytes may be millions.
+/// Maximum number of JSON values in a body, including nested ones. Valid requests have far fewer, but an 8
+/// MiB body could hold millions, and each takes time on the worker thread.
 const MAX_VALUES: usize = 8192;
 
 /// The named fields of a request, from its query and its body.
@@ -32,11 +32,11 @@ pub struct Fields {
 }
 
 impl Fields {
-    /// Reads `a=b&c=d` and, if there is a body, a JSON object. `names` are all fields
-    /// that the route knows.
+    /// Parses the query string and, if there is a body, a JSON object. `names` lists the fields that the
+    /// route accepts.
     ///
     /// # Errors
-    /// 400, saying which part does not read.
+    /// 400, naming the part that is invalid.
     pub fn parse(query: Option<&str>, body: &[u8], names: &[&str]) -> Result<Fields, Failure> {
         let mut fields = Fields::default();
         for (name, value) in pairs(query.unwrap_or("")) {
@@ -77,10 +77,10 @@ impl Fields {
         Ok(fields)
     }
 
-    /// The objects in a list, each with these fields; an absent list is empty.
+    /// Takes a list of objects, each of which may have the fields `names`. A missing list counts as empty.
     ///
     /// # Errors
-    /// 400 when it is no list of objects.
+    /// 400 if the field is not a list of objects.
     pub fn objects(&mut self, name: &str, names: &[&str]) -> Result<Vec<Fields>, Failure> {
         let wrong = || Failure::bad_request(format!("the field '{name}' must be a list of objects"));
         let list = match self.fields.remove(name) {
@@ -115,7 +115,7 @@ impl Fields {
         Ok(())
     }
 
-    /// The name of a field that nobody has taken, if there is one.
+    /// The name of a field that has not been taken yet, if any.
     pub fn rest(&self) -> Option<&str> {
         self.fields.keys().next().map(String::as_str)
     }
@@ -130,10 +130,10 @@ impl Fields {
         self.fields.get(name) == Some(&Value::Null)
     }
 
-    /// A text field, if it was given.
+    /// Takes a string field, if present.
     ///
     /// # Errors
-    /// 400 when it is no text.
+    /// 400 if it is not a string.
     pub fn text(&mut self, name: &str) -> Result<Option<String>, Failure> {
         match self.fields.remove(name) {
             None => Ok(None),
@@ -144,10 +144,10 @@ impl Fields {
         }
     }
 
-    /// A whole number, if it was given.
+    /// Takes an integer field, if present.
     ///
     /// # Errors
-    /// 400 when it is none.
+    /// 400 if it is not an integer from 0 to [`MAX_NUMBER`].
     pub fn number(&mut self, name: &str) -> Result<Option<u64>, Failure> {
         let Some(value) = self.fields.remove(name) else {
             return Ok(None);
@@ -164,10 +164,11 @@ impl Fields {
         }
     }
 
-    /// Yes or no (`1`, `0`, `true`, `false`, empty for yes), no if it was not given.
+    /// Takes a boolean field (`1`, `0`, `true`, `false`, or empty for true). Returns `otherwise` if it is
+    /// missing.
     ///
     /// # Errors
-    /// 400 when it is neither.
+    /// 400 if it is not a boolean.
     pub fn flag(&mut self, name: &str, otherwise: bool) -> Result<bool, Failure> {
         match self.fields.remove(name) {
             None => Ok(otherwise),
@@ -178,10 +179,10 @@ impl Fields {
         }
     }
 
-    /// The key.
+    /// Takes the `key` field.
     ///
     /// # Errors
-    /// 400 when there is none, 413 when it is too long.
+    /// 400 if it is missing, 413 if it is too long.
     pub fn key(&mut self) -> Result<Arc<str>, Failure> {
         let key = self
             .text("key")?
@@ -189,10 +190,10 @@ impl Fields {
         checked_key(&key)
     }
 
-    /// The value.
+    /// Takes the `value` field.
     ///
     /// # Errors
-    /// 400 when there is none, 413 when it is too long.
+    /// 400 if it is missing, 413 if it is too long.
     pub fn value(&mut self) -> Result<Arc<str>, Failure> {
         let value = self
             .text("value")?
@@ -207,7 +208,7 @@ fn pairs(text: &str) -> impl Iterator<Item = (&str, &str)> {
     pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
 }
 
-/// A key within bounds.
+/// Validates a key's length.
 ///
 /// # Errors
 /// 400 when it is empty, 413 when it is too long.
@@ -221,7 +222,7 @@ pub fn checked_key(key: &str) -> Result<Arc<str>, Failure> {
     }
 }
 
-/// A value within bounds.
+/// Validates a value's length.
 ///
 /// # Errors
 /// 413 when it is too long.
@@ -234,8 +235,8 @@ pub fn checked_value(value: &str) -> Result<Arc<str>, Failure> {
     }
 }
 
-/// A JSON number without a fraction, however it is written: 5 and 5.0 are the same to
-/// JSON, as long as it is read exactly.
+/// Converts a JSON number to an integer. JSON treats 5 and 5.0 as equal, so both are accepted as long as they
+/// parse exactly.
 fn whole(value: &Value) -> Option<u64> {
     let float = || {
         let float = value.as_f64()?;
@@ -245,7 +246,7 @@ fn whole(value: &Value) -> Option<u64> {
     value.as_u64().or_else(float)
 }
 
-/// Undoes percent-encoding in a query, with `+` for a space as forms write it.
+/// Percent-decodes part of a query string, treating `+` as a space as forms do.
 ///
 /// # Errors
 /// As [`percent_decoded`].
@@ -260,8 +261,7 @@ pub fn query_decoded(text: &str) -> Result<String, Failure> {
 /// Undoes percent-encoding.
 ///
 /// # Errors
-/// 400 for a broken escape or bytes that are no UTF-8: repaired text would be
-/// another key.
+/// 400 for an invalid escape or invalid UTF-8. Lossy decoding would produce a different key.
 pub fn percent_decoded(text: &str) -> Result<String, Failure> {
     if !text.contains('%') {
         return Ok(text.to_owned());
@@ -286,8 +286,8 @@ pub fn percent_decoded(text: &str) -> Result<String, Failure> {
     String::from_utf8(bytes).map_err(|_| Failure::bad_request("the URL does not decode to valid UTF-8"))
 }
 
-/// A JSON object in which no name stands twice (serde_json would keep the last).
-/// It may have so many values.
+/// Parses a JSON object and keeps repeated names, so that they can be rejected (serde_json would keep only
+/// the last). The cell holds the number of values still allowed.
 struct Unrepeated<'c>(&'c Cell<usize>);
 
 impl<'de> Visitor<'de> for Unrepeated<'_> {
@@ -306,7 +306,7 @@ impl<'de> Visitor<'de> for Unrepeated<'_> {
     }
 }
 
-/// A value in a request, in whose objects no name stands twice either.
+/// Parses a JSON value, rejecting repeated names in nested objects.
 struct Strict<'c>(&'c Cell<usize>);
 
 impl<'de> DeserializeSeed<'de> for Strict<'_> {

@@ -7,12 +7,12 @@ use super::reply::Failure;
 use crate::secure::keyring::Keyring;
 use crate::secure::tokens::Role;
 
-/// Whether everyone may ask there: it tells nothing about the data.
+/// Whether a path needs no token. Such paths reveal nothing about the data.
 pub fn is_open(path: &str) -> bool {
     matches!(path, "/health" | "/ready" | "/openapi.json")
 }
 
-/// Whether a GET changes something there.
+/// Whether a GET on this path writes.
 pub fn writes(path: &str) -> bool {
     needed(&Method::GET, path) == Some(Role::Write)
 }
@@ -22,7 +22,7 @@ fn needed(method: &Method, path: &str) -> Option<Role> {
     let reads = matches!(*method, Method::GET | Method::HEAD);
     match path {
         _ if is_open(path) => None,
-        // GET is one way to write here: the path decides.
+        // These routes also write on GET, so the path alone decides.
         "/set" | "/cas" | "/append" | "/delete" | "/txn" => Some(Role::Write),
         _ if path.starts_with("/kvraft/") && !reads => Some(Role::Write),
         "/cluster/members" | "/cluster/shards" if reads => Some(Role::Read),
@@ -31,10 +31,10 @@ fn needed(method: &Method, path: &str) -> Option<Role> {
     }
 }
 
-/// Lets a request pass, or not.
+/// Authorizes a request.
 ///
 /// # Errors
-/// 401 without a token that is known, 403 when its role does not suffice.
+/// 401 if the token is missing or unknown, 403 if its role is insufficient.
 pub fn admit(keyring: &Keyring, method: &Method, path: &str, headers: &HeaderMap) -> Result<(), Failure> {
     let Some(needed) = needed(method, path) else {
         return Ok(());
@@ -47,7 +47,7 @@ pub fn admit(keyring: &Keyring, method: &Method, path: &str, headers: &HeaderMap
         .map(|(_, token)| token.trim());
     let judged = keyring.judge(|tokens| token.and_then(|token| tokens.role(token)));
     match judged {
-        // Where no tokens are asked for, a page that somebody looks at could do what he may.
+        // Without tokens, any web page could use its visitor's browser to access the node (CSRF).
         None if is_of_foreign_page(method, path, headers) => Err(Failure::new(
             StatusCode::FORBIDDEN,
             "forbidden",
@@ -72,10 +72,10 @@ pub fn admit(keyring: &Keyring, method: &Method, path: &str, headers: &HeaderMap
     }
 }
 
-/// Whether a browser asks for a page that came from elsewhere. Others say nothing of the kind.
+/// Whether this is a browser's cross-site request. Other clients do not send the headers checked here.
 ///
-/// Over plain HTTP to another machine browsers do not say whose a picture is, so there they may not write by GET at all.
-/// Whoever follows a link to a node only looks.
+/// Over plain HTTP to another machine, browsers do not report which site embeds an image, so they may not
+/// write with GET there at all. Following a link to a node is allowed, as long as it only reads.
 fn is_of_foreign_page(method: &Method, path: &str, headers: &HeaderMap) -> bool {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let named = |name| text(HeaderName::from_static(name));

@@ -15,9 +15,9 @@ use crate::api::metrics;
 use crate::env::clock;
 use crate::node::service::Service;
 
-/// How long `/ready` looks for a quorum.
+/// How long `/ready` waits for a quorum.
 const READY: Duration = Duration::from_millis(500);
-/// The API, for tools.
+/// The OpenAPI description of the API.
 const OPENAPI: &str = include_str!("openapi.json");
 
 /// Answers one request.
@@ -61,7 +61,7 @@ async fn dispatch<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
             Ok(typed(StatusCode::OK, "application/json", OPENAPI))
         }
         "/ready" => ready(ask).await,
-        // Boxed, or every request would carry the room that these rare ones need.
+        // Boxed, so that these rare handlers do not enlarge every request's future.
         "/cluster/members" => Box::pin(cluster::members(ask)).await,
         "/cluster/transfer" => Box::pin(cluster::transfer(ask)).await,
         "/cluster/backup" => Box::pin(cluster::backup(ask)).await,
@@ -94,8 +94,7 @@ async fn ready<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     Ok(json_reply(StatusCode::OK, &json!({ "ready": true })))
 }
 
-/// Ready: a leader is known and confirmed, and this node has applied all that was
-/// acknowledged.
+/// Checks readiness: a leader is known and confirmed, and this node has applied every acknowledged write.
 pub(crate) async fn readiness<S: Service>(service: &Arc<S>) -> Result<(), Failure> {
     let confirmed = service.barrier(clock::now() + READY).await;
     confirmed.map_err(|error| Failure::unavailable("not_ready", error.to_string()))

@@ -23,15 +23,14 @@ use crate::node::body_budget::Intake;
 use crate::node::service::Service;
 use crate::rpc::request_id;
 
-/// Longest head of a request, bytes: the longest address that hyper takes (64 KiB),
-/// and as much again for headers.
+/// Maximum size of a request head in bytes: hyper's longest URI (64 KiB), plus as much again for headers.
 const MAX_HEAD_BYTES: usize = 128 << 10;
-/// Most headers in it.
+/// Maximum number of headers in a request.
 const MAX_HEADERS: usize = 64;
-/// How long a connection beyond the limit may take to take its refusal.
+/// How long a connection over the limit gets to read its rejection.
 const REFUSAL: Duration = Duration::from_millis(200);
 
-/// What a connection too many is told, without a look at what it asks.
+/// The response to a connection over the limit, sent without parsing its request.
 const TOO_MANY: &str = "HTTP/1.1 503 Service Unavailable\r\ncontent-type: application/json\r\nconnection: close\r\n\
 content-length: 106\r\n\r\n{\"error\":\"too_many_connections\",\"message\":\"this node is at its connection limit\",\"outcome\":\"not_applied\"}\n";
 
@@ -44,7 +43,7 @@ pub(crate) async fn refuse(mut stream: net::TcpStream) {
     let refusal = async {
         let _ = stream.write_all(TOO_MANY.as_bytes()).await;
         let _ = stream.shutdown().await;
-        // Closing with the request unread would take the refusal back.
+        // Closing with unread data would reset the connection and discard the response.
         let _ = tokio::io::copy(&mut stream, &mut tokio::io::sink()).await;
     };
     let _ = clock::timeout(REFUSAL, refusal).await;
@@ -62,7 +61,8 @@ pub(crate) async fn connection<S: Service>(service: Arc<S>, stream: impl AsyncRe
         let stage = stage.clone();
         move |request| {
             let (service, stage) = (service.clone(), stage.clone());
-            // hyper keeps room for this between requests too; boxed, it is small.
+            // hyper reserves space for this future even between requests, so boxing keeps idle connections
+            // small.
             Box::pin(async move {
                 stage.serve();
                 let changes = request.method() != Method::GET || role::writes(request.uri().path());
@@ -72,7 +72,7 @@ pub(crate) async fn connection<S: Service>(service: Arc<S>, stream: impl AsyncRe
                     let node = service.node();
                     match Intake::answer(node, bytes) {
                         Some(untaken) => stage.answers(untaken, bytes, node.config().patience),
-                        // What was done must be told, whatever room there is.
+                        // The result of a write is sent even if the memory budget is exhausted.
                         None if changes => {}
                         None => reply = busy().into(),
                     }
@@ -87,14 +87,14 @@ pub(crate) async fn connection<S: Service>(service: Arc<S>, stream: impl AsyncRe
         .header_read_timeout(None)
         .max_buf_size(MAX_HEAD_BYTES)
         .max_headers(MAX_HEADERS)
-        // Not pipeline_flush, which holds an answer back while anything stands behind the request.
+        // `pipeline_flush` is not used: it delays a response while any bytes follow the request.
         .writev(false)
         .serve_connection(TokioIo::new(Paced::new(stream, stage, patience)), handler);
     tokio::pin!(served);
     let ended = tokio::select! {
         ended = &mut served => ended,
         () = node.work().ending() => {
-            // What is being answered is answered; an idle connection closes at once.
+            // A request in progress is completed; an idle connection closes at once.
             served.as_mut().graceful_shutdown();
             served.await
         }
@@ -104,7 +104,7 @@ pub(crate) async fn connection<S: Service>(service: Arc<S>, stream: impl AsyncRe
     }
 }
 
-/// The error for a long response that there is no room for.
+/// The error for a large response that exceeds the memory budget.
 pub(crate) fn busy() -> Failure {
     let message = "too many large responses are waiting for slow clients: retry later";
     Failure::unavailable("busy", message)
@@ -125,7 +125,7 @@ async fn handle<S: Service>(service: &Arc<S>, request: Request<Incoming>) -> Rep
         .unwrap_or_else(Reply::from);
     let status = reply.status();
     let headers = reply.headers_mut();
-    // A proxy that kept what a GET was told would answer a write that nobody carries out.
+    // A caching proxy could otherwise answer a GET that writes without the write being executed.
     headers
         .entry(CACHE_CONTROL)
         .or_insert(HeaderValue::from_static("no-store"));
@@ -173,7 +173,7 @@ impl Exchange {
     ) {
         let (tag, status, took) = (self.tag, status.as_u16(), self.begun.elapsed());
         node.requests().count(path, status, took);
-        // A key is data, and does not belong into logs.
+        // Keys are user data and must not be logged.
         let path = match path {
             path if path.starts_with("/kvraft/") => "/kvraft/",
             path => path,

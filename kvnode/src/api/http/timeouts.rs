@@ -17,35 +17,36 @@ use crate::node::body_budget::Untaken;
 
 /// No request has begun.
 const IDLE: u8 = 0;
-/// The head of a request is on its way.
+/// A request head is being received.
 const HEAD: u8 = 1;
 /// A request is being served; its body has a limit of its own.
 const SERVING: u8 = 2;
 
-/// How fast a long answer must be taken, bytes a second: whoever takes a byte now and then would hold it for hours.
+/// The minimum rate at which a client must read a large response, in bytes per second. Without it, a client
+/// reading an occasional byte could hold the response in memory for hours.
 const SLOWEST: u32 = 32 << 10;
 
-/// When a client must have read a response of so many bytes that is ready now.
+/// The deadline for a client to read a response of `bytes` bytes that is ready now.
 pub(crate) fn read_deadline(bytes: usize, patience: Duration) -> Instant {
     clock::now() + patience + Duration::from_secs(1) * u32::try_from(bytes).unwrap_or(u32::MAX) / SLOWEST
 }
 
-/// Where the connection stands, shared with whoever serves its requests.
+/// The state of a connection, shared with its request handler.
 #[derive(Clone, Default)]
 pub struct Stage(Arc<AtomicU8>, Arc<Mutex<Option<(Instant, Untaken)>>>);
 
 impl Stage {
-    /// A request's head has been read.
+    /// Records that a request head has been read.
     pub fn serve(&self) {
         self.0.store(SERVING, Ordering::Relaxed);
     }
 
-    /// Its answer is ready.
+    /// Records that the response is ready.
     pub fn rest(&self) {
         self.0.store(IDLE, Ordering::Relaxed);
     }
 
-    /// A long answer of so many bytes is on its way, to be taken within `patience` and what its length needs.
+    /// Records a large response, which the client must read within `patience` plus an allowance for its size.
     pub fn answers(&self, untaken: Untaken, bytes: usize, patience: Duration) {
         *self.1.lock() = Some((read_deadline(bytes, patience), untaken));
     }
@@ -62,27 +63,27 @@ impl Stage {
     }
 }
 
-/// How patient the node is.
+/// The timeouts of a client connection.
 #[derive(Debug, Clone, Copy)]
 pub struct Patience {
-    /// Between requests.
+    /// The maximum time between requests.
     pub idle: Duration,
-    /// For a head to arrive whole, and for a piece of an answer to be taken.
+    /// The maximum time for a whole request head to arrive, or for a write of the response to make progress.
     pub busy: Duration,
 }
 
-/// A stream that fails when its client dawdles.
+/// A stream that fails when its client is too slow.
 pub struct Paced<S> {
     stream: S,
     stage: Stage,
     patience: Patience,
-    /// Since when the client is waited for, as a stage and its end.
+    /// The read timer, and the stage in which it was started.
     reading: Option<(u8, Timer)>,
     writing: Option<Timer>,
 }
 
 impl<S> Paced<S> {
-    /// Watches the pace of `stream`.
+    /// Applies the timeouts to `stream`.
     pub fn new(stream: S, stage: Stage, patience: Patience) -> Paced<S> {
         Paced {
             stream,
@@ -106,7 +107,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Paced<S> {
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         if let Poll::Ready(read) = Pin::new(&mut this.stream).poll_read(context, into) {
-            // The head's time runs from its first byte on, however many follow it.
+            // The timeout for a head starts at its first byte; later bytes do not extend it.
             if this.stage.now() == IDLE {
                 this.stage.0.store(HEAD, Ordering::Relaxed);
             }
@@ -136,8 +137,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for Paced<S> {
 }
 
 impl<S: AsyncWrite + Unpin> Paced<S> {
-    /// Whoever takes an answer, a watch's perhaps, is not idle. The timer is rearmed, not
-    /// dropped: nobody need read again before it is due.
+    /// Restarts the idle timer, since a client that is reading a response (such as a watch) is not idle. The
+    /// timer is rearmed rather than dropped, because the stream may not be read again before it expires.
     fn note_taken(&mut self, wrote: &Poll<io::Result<usize>>) {
         if let (Poll::Ready(Ok(1..)), Some((IDLE, timer))) = (wrote, &mut self.reading) {
             clock::rearm(timer, self.patience.idle);

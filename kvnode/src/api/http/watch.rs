@@ -22,7 +22,7 @@ use crate::node::service::Service;
 use crate::node::watch::{Batch, Keys, Update, WatchError};
 use crate::shard::watch::Watch;
 
-/// Pieces that may wait for a slow client. The shared change log keeps the rest for it.
+/// The number of chunks queued for a slow client. The shared change log holds the rest.
 const QUEUE: usize = 1;
 
 impl From<WatchError> for Failure {
@@ -46,7 +46,7 @@ pub async fn watch<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
         (None, None) => Keys::Prefix(String::new()),
         (Some(_), Some(_)) => return Err(Failure::bad_request("give 'key' or 'prefix', not both")),
     };
-    // A browser that comes back sends both: the address as it was, and what it has heard since.
+    // A reconnecting browser sends both its original `from` and the newer `Last-Event-ID`.
     let from = fields.number("from")?;
     let from = last_event(&ask.parts.headers)?.or(from);
     let watch = Watch::start(ask.service.clone(), keys, from).await?;
@@ -59,8 +59,8 @@ pub async fn watch<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     Ok(reply)
 }
 
-/// Where a client says that it was cut off. One that says it in other words must not be
-/// taken for one that begins: it would miss what came since.
+/// The index in `Last-Event-ID`. A malformed header is an error, because treating it as a new watch would
+/// make the client miss changes.
 fn last_event(headers: &HeaderMap) -> Result<Option<u64>, Failure> {
     let Some(id) = headers.get("last-event-id").filter(|id| !id.is_empty()) else {
         return Ok(None);

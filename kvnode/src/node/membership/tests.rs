@@ -1,4 +1,4 @@
-//! Nodes of one process, on loopback ports of their own.
+//! Tests of membership changes, with in-process nodes on loopback ports.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -19,23 +19,23 @@ use crate::rpc::message::{Proof, Refusal};
 use crate::secure::keyring::{Keyring, SecureFiles};
 use crate::state::command::{Applied, Command, Operation};
 
-/// Longer than any test takes: what passes it has hung.
+/// A timeout that only a hung test exceeds.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Nodes that run, the first of them members.
+/// Running nodes, of which the first few are members.
 struct Company {
     nodes: Vec<Arc<Node>>,
     members: BTreeMap<NodeId, Peer>,
-    /// Opened, it lets the nodes that are none take entries.
+    /// When set, non-members may accept entries.
     gate: watch::Sender<bool>,
-    /// How often one of those was sent some, or a heartbeat.
+    /// The number of append requests, including heartbeats, sent to non-members.
     sent: Arc<AtomicUsize>,
-    /// Set, it keeps all nodes from the second half of the change that gives n4 a vote.
+    /// When set, all nodes block the second step of the change that promotes n4.
     half_way: Arc<AtomicBool>,
     _folder: tempfile::TempDir,
 }
 
-/// A node that takes entries only when it may.
+/// A node whose appends the test can hold back.
 struct Held {
     node: Arc<Node>,
     gate: watch::Receiver<bool>,
@@ -43,7 +43,7 @@ struct Held {
     half_way: Arc<AtomicBool>,
 }
 
-/// Whether the request brings the second half of a change that gives n4 a vote: from then on it has one whatever was.
+/// Whether the request carries the second, final step of a change that promotes n4.
 fn ends_the_change(request: &AppendEntriesRequest<TypeConfig>) -> bool {
     request.entries.iter().any(|entry| match &entry.payload {
         EntryPayload::Membership(members) => {
@@ -100,7 +100,7 @@ async fn eventually<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
 }
 
 impl Company {
-    /// So many members, and others that are none yet; n1 was told to begin.
+    /// Starts `members` members and `others` non-members, and initializes the cluster on n1.
     async fn begun(members: usize, others: usize) -> Company {
         let folder = tempfile::tempdir().expect("a folder");
         let (mut listeners, mut spec) = (Vec::new(), Vec::new());
@@ -141,7 +141,7 @@ impl Company {
         }
     }
 
-    /// The member that leads, once it has committed that, and a quorum says so.
+    /// The leader, once its membership is committed and a quorum has confirmed it.
     async fn leader(&self) -> Arc<Node> {
         let leads = |node: &&Arc<Node>| {
             let metrics = node.metrics();
@@ -177,7 +177,7 @@ async fn started(id: &NodeId, cluster: &str, data: &std::path::Path) -> Arc<Node
         cluster,
         "--data-dir",
         data,
-        // So long that no busy machine has another leader elected.
+        // Long enough that a busy machine causes no election.
         "--heartbeat-ms",
         "200",
         "--election-min-ms",
@@ -229,12 +229,12 @@ async fn a_change_is_made_only_to_the_members_it_was_decided_on() {
     let now = Basis::now(&leader).unwrap();
     assert_eq!(now.peer(&name(5)), None);
     assert_eq!(now.voters().len(), 4);
-    // What is decided on them as they are is done.
+    // A change based on the current membership succeeds.
     assert_eq!(carry_out(&leader, removal(&name(4))).await, Ok(()));
     assert_eq!(Basis::now(&leader).unwrap().peer(&name(4)), None);
 }
 
-/// openraft asserts that nobody does, where assertions are built in; its core would end.
+/// In builds with assertions, such a change would make openraft's core panic.
 #[tokio::test]
 async fn a_leader_that_has_removed_itself_changes_nothing_more() {
     let company = Company::begun(3, 1).await;
@@ -242,7 +242,7 @@ async fn a_leader_that_has_removed_itself_changes_nothing_more() {
     let leader = company.leader().await;
     let before = Basis::now(&leader).unwrap();
     assert_eq!(carry_out(&leader, removal(leader.id())).await, Ok(()));
-    // Looked before, asked after.
+    // Checked before the removal, but requested after it.
     let late = before.change(&leader, a_learner(5), Departing::Stay).await;
     assert!(
         matches!(late, Err(AdminError::Refused(_) | AdminError::NotLeader(_))),
@@ -259,7 +259,7 @@ async fn a_leader_that_has_removed_itself_changes_nothing_more() {
     assert_eq!(leader.metrics().running_state, Ok(()));
 }
 
-/// What was not needed for a while was silent for as long, and is not broken for that.
+/// An idle link is silent, and that must not count as a failure.
 #[tokio::test]
 async fn an_idle_link_bears_a_long_request() {
     let company = Company::begun(3, 1).await;
@@ -278,13 +278,13 @@ async fn an_idle_link_bears_a_long_request() {
         (company.sent.load(Ordering::SeqCst) > 0).then_some(())
     })
     .await;
-    // Longer than until such a link is looked at.
+    // Longer than the link's check interval.
     clock::sleep(Duration::from_millis(600)).await;
     company.gate.send_replace(true);
     assert_eq!(adding.await.expect("an answer"), Ok(()));
 }
 
-/// Whoever leads no more when the new node has caught up has made it a learner all the same.
+/// A leader that is deposed before the new node catches up has still added it as a learner.
 #[tokio::test]
 async fn nobody_is_told_that_nothing_was_done_when_a_learner_was_added() {
     let company = Company::begun(3, 1).await;
@@ -301,7 +301,7 @@ async fn nobody_is_told_that_nothing_was_done_when_a_learner_was_added() {
     assert!(begun, "{told:?}");
 }
 
-/// One voter and a second that has nothing yet: as long as it votes not, writes go on.
+/// With one voter, writes continue while an empty second node is still a learner.
 #[tokio::test]
 async fn a_new_node_votes_when_it_has_caught_up_and_holds_nobody_up_before() {
     let company = Company::begun(1, 1).await;
@@ -336,8 +336,8 @@ async fn a_new_node_votes_when_it_has_caught_up_and_holds_nobody_up_before() {
     set().await;
 }
 
-/// A leader dies between the two steps of a change. Whoever asks for the change again, of its successor, has it ended:
-/// a node that votes only in the newer half is not taken for added.
+/// A leader dies between the two steps of a change, and repeating the request at its successor completes it.
+/// A node that votes in only the new half does not count as added.
 #[tokio::test]
 async fn a_change_that_was_left_half_way_is_ended_by_asking_again() {
     let company = Company::begun(3, 1).await;
@@ -362,7 +362,7 @@ async fn a_change_that_was_left_half_way_is_ended_by_asking_again() {
     let lost = asked.await.expect("an answer");
     assert!(matches!(lost, Err(AdminError::Unknown(_))), "{lost:?}");
 
-    // It is asked when it knows that it leads: before that it says that it does not.
+    // Wait until the successor knows that it leads; before that it refuses the request.
     let leads = || rest.iter().find(|node| node.is_leader()).copied().cloned();
     let successor = loop {
         let found = eventually("another leads", leads).await;

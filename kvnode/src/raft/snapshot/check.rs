@@ -4,7 +4,7 @@ use std::io;
 
 use super::{Header, MAGIC, MAX_BLOCK_BYTES};
 
-/// What a snapshot says of itself.
+/// The summary in a snapshot's header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct About {
     /// Term of the last entry applied.
@@ -17,13 +17,13 @@ pub struct About {
     pub digest: u128,
 }
 
-/// Follows the blocks of a snapshot: their lengths and checksums, and the last one.
-/// That its entries add up to its digest only a reader of the whole can tell.
+/// Verifies the lengths and checksums of a snapshot's blocks, and its end marker. Checking the entries
+/// against the digest requires a full read.
 #[derive(Debug, Default)]
 pub struct Check {
-    /// Bytes that were followed.
+    /// The number of bytes consumed.
     offset: u64,
-    /// The magic bytes, or a block's head, as far as it has come.
+    /// The bytes received so far of the magic number or a block header.
     head: Vec<u8>,
     begun: bool,
     block: Option<Block>,
@@ -37,7 +37,7 @@ struct Block {
     left: u32,
     sum: u32,
     hasher: crc32fast::Hasher,
-    /// The bytes, of the header alone.
+    /// The block's bytes, kept only for the snapshot's header.
     kept: Option<Vec<u8>>,
 }
 
@@ -78,7 +78,7 @@ impl Check {
         Ok(())
     }
 
-    /// Ends: what the snapshot says of itself, if all of it has passed.
+    /// Finishes the check, and returns the header's summary.
     ///
     /// # Errors
     /// `InvalidData` when the end is missing.
@@ -89,7 +89,7 @@ impl Check {
         }
     }
 
-    /// The eight bytes before a block, or before all of them.
+    /// Handles eight buffered bytes: the magic number, or a block header.
     fn open(&mut self) -> io::Result<()> {
         let begins = self.offset - 8;
         let head = std::mem::take(&mut self.head);

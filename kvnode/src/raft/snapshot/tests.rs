@@ -30,7 +30,7 @@ fn state(index: u64) -> (SnapshotMeta, State) {
     (meta, state)
 }
 
-/// Takes snapshots until one fails; tells the last that was taken, and the last begun.
+/// Takes snapshots until one fails. Returns the last that completed and the last that was started.
 fn run(disk: &MemDisk) -> (u64, u64) {
     let Ok(directory) = SnapshotDir::open(Arc::new(disk.clone()), Path::new("snapshots")) else {
         return (0, 0);
@@ -53,8 +53,8 @@ fn run(disk: &MemDisk) -> (u64, u64) {
     (taken, taken)
 }
 
-/// Every call to the disk fails once, in every way, then power goes: the newest snapshot is
-/// whole, and it is the last that was taken or the one under way.
+/// Injects each kind of failure at each disk call, then cuts the power. The newest snapshot must be intact,
+/// and be either the last completed or the one in progress.
 #[test]
 fn whatever_fails_the_last_snapshot_is_whole() {
     let quiet = MemDisk::default();
@@ -95,7 +95,7 @@ fn whatever_fails_the_last_snapshot_is_whole() {
     }
 }
 
-/// A snapshot came in from the leader while an older one was being written: the log has gone on from the newer.
+/// The leader's snapshot arrives while an older one is being written, and the log continues from the newer.
 #[test]
 fn a_late_snapshot_leaves_a_newer_one_alone() {
     let disk = MemDisk::default();

@@ -3,22 +3,22 @@
 use super::Record;
 use crate::env::rng::random_u64;
 
-/// What a file begins with: then come its salt, and a checksum of both.
+/// The magic bytes at the start of a file, followed by the salt and a checksum of both.
 const MAGIC: &[u8; 8] = b"KVWAL2\n\0";
-/// What files begin with that have no salt, and nothing else before their batches.
+/// The magic bytes of the older, unsalted format, in which the batches follow immediately.
 const UNSALTED: &[u8; 8] = b"KVWAL1\n\0";
 /// Bytes before the first batch.
 const BEGINNING: usize = 20;
 /// Length, checksum and number of a batch.
 pub const HEAD: usize = 16;
 
-/// What the checksums of a file begin with. Without it a client could write a value that reads like batches, and what a
-/// crash tore before them would pass for damage.
+/// A per-file salt for the checksums. Without it, a client could write a value that looks like a batch, and a
+/// torn write before it would be mistaken for damage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Salt(Option<[u8; 8]>);
 
 impl Salt {
-    /// One that nobody can know.
+    /// A random salt.
     pub fn fresh() -> Salt {
         Salt(Some(random_u64().to_le_bytes()))
     }
@@ -31,7 +31,7 @@ impl Salt {
         sum.finalize()
     }
 
-    /// How a file with this salt begins.
+    /// The header of a file with this salt.
     pub fn beginning(self) -> Vec<u8> {
         let Some(salt) = self.0 else {
             return UNSALTED.to_vec();
@@ -41,7 +41,7 @@ impl Salt {
         bytes
     }
 
-    /// The salt of a file, and where its first batch stands; none where its beginning does not read.
+    /// A file's salt and the offset of its first batch; `None` if its header is unreadable.
     pub fn of(file: &[u8]) -> Option<(Salt, usize)> {
         if file.starts_with(UNSALTED) {
             return Some((Salt(None), UNSALTED.len()));
@@ -50,8 +50,9 @@ impl Salt {
         file.starts_with(&salt.beginning()).then_some((salt, BEGINNING))
     }
 
-    /// Whether a file of which the beginning does not read never held more than that and one batch, with which it is
-    /// written at once: then a crash has cut it short, and nothing was lost. `next` is the number of that batch.
+    /// Whether a file with an unreadable header holds no more than that header and the first batch, which are
+    /// written together. If so, a crash interrupted its creation and nothing was lost. `next` is that batch's
+    /// number.
     pub fn was_just_begun(file: &[u8], next: u64) -> bool {
         let used = file
             .iter()
@@ -65,7 +66,7 @@ impl Salt {
     }
 }
 
-/// A batch as it stands in the file.
+/// Encodes a batch.
 pub fn encode(number: u64, records: &[Record], salt: Salt) -> Vec<u8> {
     let mut bytes = vec![0; HEAD];
     bytes[8..].copy_from_slice(&number.to_le_bytes());
@@ -89,11 +90,11 @@ pub fn read(bytes: &[u8], offset: usize, salt: Salt) -> Option<(u64, &[u8])> {
     (salt.sum(body) == sum).then_some((number, &body[8..]))
 }
 
-/// Where, from `offset` on, a whole batch with a number beyond `torn` stands: the
-/// proof that what came before it had been synced.
+/// Finds the first intact batch from `offset` on with a number above `torn`. Such a batch proves that the
+/// earlier ones were synced.
 pub fn find(bytes: &[u8], offset: usize, torn: u64, salt: Salt) -> Option<usize> {
-    // Numbers grow by one, so only a few can follow; anything else is no batch, and
-    // needs no checksum.
+    // Batch numbers are consecutive, so offsets with an implausible number are skipped without computing a
+    // checksum.
     let plausible = |at: &usize| {
         let number = bytes
             .get(at + 8..at + 16)

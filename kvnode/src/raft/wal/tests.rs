@@ -25,7 +25,7 @@ fn entry(index: u64, value: &str) -> Entry {
     Entry::new(log_id(1, index), EntryPayload::Normal(Command::new(operation)))
 }
 
-/// What the log must hold, kept in the simplest way.
+/// A simple model of the log's contents.
 #[derive(Debug, Default, Clone, PartialEq)]
 struct Model {
     vote: Option<Vote>,
@@ -62,7 +62,7 @@ impl Model {
         }
     }
 
-    /// A batch that makes sense now.
+    /// A random batch that is valid in the current state.
     fn some_batch(&self, rng: &mut ChaCha8Rng) -> Vec<Record> {
         let mut after = self.clone();
         let mut records = Vec::new();
@@ -88,8 +88,8 @@ fn open(disk: &MemDisk) -> Result<(Wal, Kept), WalError> {
     Ok((wal, kept))
 }
 
-/// The models before each batch of a run of one seed, ended by the first failure; the
-/// last but one is what was acknowledged.
+/// Runs one seed until the first failure, and returns the successive models. The second to last is the
+/// acknowledged state.
 fn run(disk: &MemDisk, seed: u64, batches: usize) -> Vec<Model> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut models = vec![Model::default()];
@@ -120,8 +120,8 @@ fn run(disk: &MemDisk, seed: u64, batches: usize) -> Vec<Model> {
     models
 }
 
-/// Every call to the disk fails once, in every way, then power goes: what was
-/// acknowledged is there, and of the batch under way all or nothing.
+/// Injects each kind of failure at each disk call, then cuts the power. Acknowledged batches must survive,
+/// and the batch in progress must be atomic.
 #[test]
 fn whatever_fails_nothing_acknowledged_is_lost() {
     for seed in 0..12 {
@@ -146,15 +146,15 @@ fn whatever_fails_nothing_acknowledged_is_lost() {
                     found == *acknowledged || found == *last,
                     "{name}: found {found:#?}"
                 );
-                // And it opens again, to the same.
+                // A second recovery gives the same result.
                 assert_eq!(Model::of(&open(&disk).expect("a second time").1), found, "{name}");
             }
         }
     }
 }
 
-/// A process ends at any call and the machine goes on, so the next one reads all that was
-/// written, synced or not. It believes that, so it must be there when power goes later.
+/// A process stops at any call without power loss, so the next one reads even unsynced writes. It trusts
+/// them, so they must survive a later power loss.
 #[test]
 fn what_a_start_finds_outlasts_the_power() {
     for seed in 0..12 {
@@ -176,7 +176,7 @@ fn what_a_start_finds_outlasts_the_power() {
     }
 }
 
-/// A log of several files, closed in order, its end sealed.
+/// A cleanly closed and sealed log of several files.
 fn closed_log() -> (MemDisk, Model) {
     let disk = MemDisk::default();
     let (mut wal, _) = open(&disk).expect("a fresh log");
@@ -191,8 +191,7 @@ fn closed_log() -> (MemDisk, Model) {
     (disk, model)
 }
 
-/// Any damaged byte of what was synced stops the node and is named; only the seal
-/// itself may be cut off.
+/// Damage to any synced byte is reported and stops the node. Only the seal itself may be truncated.
 #[test]
 fn damage_is_never_taken_for_a_torn_tail() {
     let (disk, model) = closed_log();
@@ -228,7 +227,7 @@ fn damage_is_never_taken_for_a_torn_tail() {
     }
 }
 
-/// A value may hold what reads like batches: without the salt these sixteen letters are one.
+/// A value can look like a batch: without the salt, this string is a valid one.
 #[test]
 fn a_value_is_no_proof_that_a_batch_was_synced() {
     let letters = "\0\0\0\0P:?9E\0\0\u{1}\0\0\0\0";
@@ -250,7 +249,7 @@ fn a_value_is_no_proof_that_a_batch_was_synced() {
     }
 }
 
-/// Files from before there was a salt are read, and go on in new ones.
+/// Unsalted files are still read, and the log continues in new files.
 #[test]
 fn files_without_a_salt_are_read() {
     let disk = MemDisk::default();
@@ -268,7 +267,7 @@ fn files_without_a_salt_are_read() {
     }
 }
 
-/// A file that ends early ends between two batches afterwards, whatever was cut.
+/// Wherever a file is cut, recovery truncates it at a batch boundary.
 #[test]
 fn a_torn_tail_is_cut() {
     let (disk, model) = closed_log();
@@ -299,7 +298,7 @@ fn a_torn_tail_is_cut() {
     );
 }
 
-/// Room that was taken and not used is no torn tail, and does not stay.
+/// Unused preallocated space is removed, and is not reported as a torn tail.
 #[test]
 fn unused_room_is_cut_off() {
     let (disk, model) = closed_log();
@@ -318,7 +317,7 @@ fn unused_room_is_cut_off() {
     assert!(with_room.starts_with(&without));
 }
 
-/// Room is for small batches; a large one takes what it needs and leaves nothing behind it.
+/// Only small batches preallocate; a large one leaves no space after it.
 #[test]
 fn a_large_batch_takes_no_room_ahead() {
     let disk = MemDisk::default();
@@ -338,7 +337,7 @@ fn a_large_batch_takes_no_room_ahead() {
     // A record may end in a few zeros of its own.
     assert!(commit(&large) < 16);
     assert!(commit(&small) > LARGE_BYTES);
-    // What there is of room is used, and the rest grows with the batch.
+    // Large batches use up the preallocated space, and then grow the file.
     let left = (0..).map(|_| commit(&large)).find(|left| *left < LARGE_BYTES);
     assert!(left.is_some());
     assert!(commit(&large) < 16);
@@ -363,7 +362,7 @@ fn files_that_hold_only_what_was_purged_go() {
     }
     let left = disk.paths().len();
     assert!((2..8).contains(&left), "{left} files are left");
-    // The last of them do not wait until another is begun.
+    // The remaining files are removed without waiting for a rotation.
     commit(&mut wal, &[Record::Purge(log_id(1, 1989))]).expect("a batch");
     assert!(disk.paths().len() < left);
     let (_, kept) = open(&disk).expect("it opens");

@@ -1,4 +1,4 @@
-//! A peer that answers when it is told to.
+//! Tests of `Line` against a mock peer that replies on demand.
 
 use std::sync::atomic::AtomicUsize;
 
@@ -15,11 +15,10 @@ use crate::rpc::frame;
 use crate::rpc::message::{Hello, Welcome};
 use crate::secure::keyring::{Keyring, SecureFiles};
 
-/// Longer than any test takes: what passes it has hung.
+/// A timeout that only a hung test exceeds.
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// A peer that welcomes everyone, keeps what it is asked and answers with what the test
-/// says, in order.
+/// A peer that accepts every handshake, records the requests, and sends the test's replies in order.
 struct Slow {
     peer: Peer,
     connections: Arc<AtomicUsize>,
@@ -61,7 +60,7 @@ impl Slow {
         Line::new(caller(), to, self.peer.clone())
     }
 
-    /// The next question that arrives, in short.
+    /// A short description of the next request.
     async fn asked(&mut self) -> String {
         match self.asked.recv().await.expect("it listens") {
             Request::PreVote(ballot) => format!("pre-vote {}", ballot.vote.leader_id.term),
@@ -70,7 +69,7 @@ impl Slow {
         }
     }
 
-    /// Closes all connections, as a process does that is killed; the next comes back.
+    /// Closes all connections, as a killed and restarted process would.
     async fn restarts(&self) {
         let open = std::mem::take(&mut *self.open.lock());
         for served in open {
@@ -139,7 +138,7 @@ fn heartbeat() -> Request {
     })
 }
 
-/// Asks until the peer has the question, and gives up; what the peer was asked.
+/// Starts a call and abandons it once the peer has the request. Returns the request's description.
 async fn given_up(line: &mut Line, slow: &mut Slow, request: Request, late: Late) -> String {
     tokio::select! {
         reply = line.ask(request, LIMIT, late) => panic!("nobody answered: {reply:?}"),
@@ -170,14 +169,14 @@ async fn a_heartbeat_that_is_given_up_leaves_its_connection_and_no_answer() {
         "the answer to the first proves nothing of the second"
     );
     assert_eq!(slow.asked().await, "heartbeat");
-    // What may not be given up goes on there too.
+    // `call` reuses the same connection.
     slow.answers(3);
     assert_eq!(term(line.call(&heartbeat(), LIMIT).await), 3);
     assert_eq!(slow.connections.load(Ordering::SeqCst), 1);
 }
 
-/// However often openraft gives a round up, the question is asked once, and its answer is
-/// the round's in which it comes.
+/// However many rounds openraft abandons, the request is sent once, and its reply serves the round in which
+/// it arrives.
 #[tokio::test]
 async fn a_late_answer_is_the_next_rounds() {
     let mut slow = Slow::listening().await;
@@ -209,7 +208,7 @@ async fn a_late_answer_is_not_that_of_another_question() {
     assert_eq!(slow.connections.load(Ordering::SeqCst), 1);
 }
 
-/// The limit is where patience ends: beyond it another connection is tried.
+/// After the timeout, the next call uses a new connection.
 #[tokio::test]
 async fn a_connection_that_outlives_the_limit_is_not_used_again() {
     let mut slow = Slow::listening().await;
@@ -223,7 +222,7 @@ async fn a_connection_that_outlives_the_limit_is_not_used_again() {
         silent.expect_err("nobody answers").kind(),
         io::ErrorKind::TimedOut
     );
-    // The first goes to the connection on which nobody listens.
+    // The first reply goes to the abandoned connection.
     slow.answers(2);
     slow.answers(3);
     assert_eq!(term(line.ask(pre_vote(6), LIMIT, Late::Serves).await), 3);
@@ -232,7 +231,7 @@ async fn a_connection_that_outlives_the_limit_is_not_used_again() {
     assert_eq!(asked, ["pre-vote 5", "pre-vote 6", "pre-vote 6"]);
 }
 
-/// A connection that the peer closed meanwhile costs another one, and no ballot.
+/// If the peer has closed the connection, the vote request is resent on a new one.
 #[tokio::test]
 async fn a_peer_that_was_restarted_is_asked_on_a_new_connection() {
     let slow = Slow::listening().await;
@@ -248,7 +247,7 @@ async fn a_peer_that_was_restarted_is_asked_on_a_new_connection() {
     assert_eq!(slow.connections.load(Ordering::SeqCst), 3);
 }
 
-/// A follower whose disk stands still hears from its leader all the same.
+/// A follower with a stalled disk still receives heartbeats.
 #[tokio::test]
 async fn a_heartbeat_overtakes_those_that_are_not_answered() {
     let mut slow = Slow::listening().await;
@@ -262,12 +261,12 @@ async fn a_heartbeat_overtakes_those_that_are_not_answered() {
     while !line.overtaken.iter().all(|asked| asked.answer.is_finished()) {
         tokio::task::yield_now().await;
     }
-    // Whether answers come, though late, is known when the next is asked.
+    // Late replies are noticed at the next call.
     let asked = given_up(&mut line, &mut slow, heartbeat(), Late::Overtaken).await;
     assert_eq!(asked, "heartbeat");
     assert!(line.late >= 3, "the last may not have come yet");
     slow.answers(5);
-    // Their connections serve again, and no more are opened.
+    // Their connections are reused, and no more are opened.
     for term in 6..10 {
         slow.answers(term);
         assert!(line.ask(heartbeat(), LIMIT, Late::Overtaken).await.is_ok());
@@ -278,10 +277,10 @@ async fn a_heartbeat_overtakes_those_that_are_not_answered() {
     assert_eq!(slow.connections.load(Ordering::SeqCst), 4);
 }
 
-/// One that opens no connection is asked one thing at a time.
+/// A peer that completes no handshake gets one call at a time.
 #[tokio::test]
 async fn a_peer_that_is_not_there_is_not_overwhelmed() {
-    // Nobody accepts; the system alone answers.
+    // The listener never accepts, so only the kernel responds.
     let listener = net::listen("127.0.0.1:0").await.expect("a port");
     let raft = listener.local_addr().expect("an address").to_string();
     let peer = Peer {
