@@ -148,11 +148,11 @@ async fn opened(
     disk: Arc<dyn fs::Disk>,
     keeping: Arc<dyn LogHooks>,
 ) -> Result<DataDir, DataDirError> {
-    let mut told = false;
+    let mut warned = false;
     loop {
         match DataDir::open(config, disk.clone(), keeping.clone()) {
             Err(error) if error.is_full_disk() => {
-                if !std::mem::replace(&mut told, true) {
+                if !std::mem::replace(&mut warned, true) {
                     warn!(%error, "the disk is full: waiting for free space before starting");
                 }
                 clock::sleep(DISK_CHECK).await;

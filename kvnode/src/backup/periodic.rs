@@ -20,7 +20,7 @@ use crate::node::backup_status::Stored;
 use crate::node::service::Service;
 
 /// How often to check whether a backup is due.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL: Duration = Duration::from_millis(500);
 /// Pause after the first failure; it doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// Longest pause.
@@ -36,7 +36,7 @@ pub async fn make_backups<S: Service>(service: Arc<S>, schedule: Schedule, store
     // node became responsible.
     let mut newest: Option<Option<u64>> = None;
     loop {
-        clock::sleep(LOOK).await;
+        clock::sleep(POLL).await;
         let ours = match &schedule.node {
             Some(chosen) => chosen == node.id(),
             None => node.is_leader(),

@@ -338,7 +338,7 @@ fn told(error: &object_store::Error) -> String {
         Some(rest.split_once(&format!("</{tag}>"))?.0.to_owned())
     };
     if let Some(code) = between("Code") {
-        let mend = match code.as_str() {
+        let hint = match code.as_str() {
             "NoSuchBucket" => ": create the bucket first",
             "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "InvalidToken" | "ExpiredToken" => {
                 ": check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
@@ -346,7 +346,7 @@ fn told(error: &object_store::Error) -> String {
             "AccessDenied" => ": these credentials lack permission for this operation",
             _ => "",
         };
-        return format!("{code} ({}){mend}", between("Message").unwrap_or_default());
+        return format!("{code} ({}){hint}", between("Message").unwrap_or_default());
     }
     let line = text
         .split("<?xml")

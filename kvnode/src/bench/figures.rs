@@ -61,7 +61,7 @@ const STILL: Duration = Duration::from_secs(5);
 /// How long the maximum throughput is measured.
 const MOST: Duration = Duration::from_secs(5);
 /// The pause between two samples of follower lag.
-const LOOK_AT_LAG: Duration = Duration::from_millis(5);
+const LAG_POLL: Duration = Duration::from_millis(5);
 /// How often disk use is sampled.
 const SAMPLE: Duration = Duration::from_millis(500);
 /// Keys that are overwritten again and again.
@@ -313,7 +313,7 @@ async fn lags(leader: &str, followers: &[String; 2], load: Duration) -> anyhow::
         let (one, other) = tokio::join!(one.get(target.clone()), other.get(target));
         one.and(other).context("cannot read from a follower")?;
         lags.push(acknowledged.elapsed());
-        clock::sleep(LOOK_AT_LAG).await;
+        clock::sleep(LAG_POLL).await;
     }
     Ok(lags)
 }

@@ -18,9 +18,9 @@ use crate::env::{clock, fs, net};
 /// How long a cluster may take to have a leader.
 const READY: Duration = Duration::from_secs(15);
 /// How often to poll for a leader.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL: Duration = Duration::from_millis(50);
 /// How often to poll for readiness, which is being timed.
-const LOOK_CLOSELY: Duration = Duration::from_millis(2);
+const FAST_POLL: Duration = Duration::from_millis(2);
 /// Clock ticks per second in the CPU times that Linux reports.
 const TICKS: u64 = 100;
 
@@ -145,7 +145,7 @@ impl Servers {
             if clock::now() >= deadline {
                 bail!("n{} was not ready within {READY:?}", node + 1);
             }
-            clock::sleep(LOOK_CLOSELY).await;
+            clock::sleep(FAST_POLL).await;
         }
         Ok(())
     }
@@ -278,7 +278,7 @@ async fn leader<F: Future<Output = Option<bool>>>(
                 return Ok(node);
             }
         }
-        clock::sleep(LOOK).await;
+        clock::sleep(POLL).await;
     }
     bail!("no leader within {READY:?}")
 }

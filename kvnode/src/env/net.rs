@@ -24,10 +24,10 @@ pub async fn listen(address: &str) -> io::Result<TcpListener> {
 
 /// The idle time before the first TCP keepalive probe, and the interval between probes.
 #[cfg(not(feature = "simulation"))]
-const QUIET: Duration = Duration::from_secs(15);
+const KEEPALIVE: Duration = Duration::from_secs(15);
 /// The number of unanswered probes after which the connection is closed.
 #[cfg(not(feature = "simulation"))]
-const QUESTIONS: u32 = 4;
+const PROBES: u32 = 4;
 
 /// Enables `TCP_NODELAY` and keepalive. The connection then closes about a minute after the remote machine
 /// disappears, which TCP would otherwise never notice on an idle connection.
@@ -39,9 +39,9 @@ pub fn set_up(stream: &TcpStream) -> io::Result<()> {
     #[cfg(not(feature = "simulation"))]
     SockRef::from(stream).set_tcp_keepalive(
         &TcpKeepalive::new()
-            .with_time(QUIET)
-            .with_interval(QUIET)
-            .with_retries(QUESTIONS),
+            .with_time(KEEPALIVE)
+            .with_interval(KEEPALIVE)
+            .with_retries(PROBES),
     )?;
     Ok(())
 }

@@ -33,11 +33,11 @@ const RETRY: Duration = Duration::from_millis(50);
 const ANSWER: Duration = Duration::from_millis(500);
 
 /// How often to log the members that bootstrap is waiting for.
-const TELL: Duration = Duration::from_secs(10);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How long a rejection must persist before this node accepts it. At first, only a lagging member may have
 /// been reached.
-const HEARSAY: Duration = Duration::from_secs(3);
+const GRACE: Duration = Duration::from_secs(3);
 
 /// Why a node must not take part.
 #[derive(Debug, thiserror::Error)]
@@ -67,9 +67,9 @@ pub async fn bootstrap(node: Arc<Node>) -> Result<(), BootstrapError> {
     let lowest = members.keys().next() == Some(node.id());
     let caller = node.caller();
     let mut standings: BTreeMap<NodeId, Standing> = BTreeMap::new();
-    let mut hearsay = Hearsay::default();
-    let (mut told, mut warned) = (false, false);
-    let mut tell_at = clock::now() + TELL;
+    let mut rejections = Rejections::default();
+    let (mut logged, mut warned) = (false, false);
+    let mut log_at = clock::now() + LOG_INTERVAL;
     while node.is_pristine() {
         for (id, peer) in members.iter().filter(|(id, _)| *id != node.id()) {
             if let Some(standing) = probe(caller, id, peer).await {
@@ -80,7 +80,7 @@ pub async fn bootstrap(node: Arc<Node>) -> Result<(), BootstrapError> {
                 standings.insert(id.clone(), standing);
             }
         }
-        if let Some(peer) = hearsay.believed(&standings, node.incarnation(), clock::now()) {
+        if let Some(peer) = rejections.believed(&standings, node.incarnation(), clock::now()) {
             let (peer, node) = (peer.clone(), node.id().clone());
             return Err(BootstrapError::Wiped { peer, node });
         }
@@ -88,12 +88,12 @@ pub async fn bootstrap(node: Arc<Node>) -> Result<(), BootstrapError> {
             if !node.config().join {
                 return initialize(&node, &members, &standings).await;
             }
-            if !std::mem::replace(&mut told, true) {
+            if !std::mem::replace(&mut logged, true) {
                 info!("no member is in a cluster yet; waiting to be added, because --join is set");
             }
         }
-        if clock::now() >= tell_at && !node.config().join {
-            tell_at = clock::now() + TELL;
+        if clock::now() >= log_at && !node.config().join {
+            log_at = clock::now() + LOG_INTERVAL;
             let silent = silent(node.id(), &members, &standings).join(", ");
             if !silent.is_empty() {
                 warn!(
@@ -122,13 +122,13 @@ fn silent<'m>(
 
 /// Tracks how long other members have been rejecting this node's data directory.
 #[derive(Debug, Default)]
-struct Hearsay {
+struct Rejections {
     since: Option<Instant>,
 }
 
-impl Hearsay {
+impl Rejections {
     /// The member with the latest membership, if it expects another data directory for this node and that has
-    /// been so for [`HEARSAY`]. A member's last report still counts after it becomes unreachable.
+    /// been so for [`GRACE`]. A member's last report still counts after it becomes unreachable.
     fn believed<'s>(
         &mut self,
         standings: &'s BTreeMap<NodeId, Standing>,
@@ -144,7 +144,7 @@ impl Hearsay {
             return None;
         };
         let since = *self.since.get_or_insert(now);
-        (now.duration_since(since) >= HEARSAY).then_some(peer)
+        (now.duration_since(since) >= GRACE).then_some(peer)
     }
 }
 
@@ -218,12 +218,12 @@ mod tests {
     /// time.
     fn believed(said: &[(u64, &[Standing])]) -> Vec<bool> {
         const OWN: u64 = 7;
-        let (begun, mut hearsay, mut standings) = (clock::now(), Hearsay::default(), BTreeMap::new());
+        let (begun, mut rejections, mut standings) = (clock::now(), Rejections::default(), BTreeMap::new());
         let look = |(after_ms, said): &(u64, &[Standing])| {
             let names = (2..).map(|n| format!("n{n}").parse().unwrap());
             standings.extend(names.zip(said.iter().cloned()));
             let now = begun + Duration::from_millis(*after_ms);
-            hearsay.believed(&standings, OWN, now).is_some()
+            rejections.believed(&standings, OWN, now).is_some()
         };
         said.iter().map(look).collect()
     }

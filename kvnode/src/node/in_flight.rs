@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use crate::env::clock::{self, Instant};
 
 /// How often the count is polled during shutdown.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL: Duration = Duration::from_millis(10);
 
 /// Counts the requests in flight, and signals shutdown.
 pub struct Work {
@@ -82,7 +82,7 @@ impl Work {
                     return;
                 }
             }
-            clock::sleep(LOOK).await;
+            clock::sleep(POLL).await;
         }
     }
 }

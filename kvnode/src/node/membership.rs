@@ -32,7 +32,7 @@ const TRANSFER: Duration = Duration::from_secs(3);
 /// shorter.
 const CATCH_UP: Duration = Duration::from_secs(600);
 /// The polling interval while waiting for a transfer or a catch-up.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL: Duration = Duration::from_millis(10);
 
 /// Executes an administrative request on the leader. If there is no leader, waits for one up to the default
 /// request deadline.
@@ -47,14 +47,14 @@ pub async fn request(node: &Arc<Node>, admin: Admin) -> Result<(), AdminError> {
         match answer {
             Err(AdminError::HalfWay(why)) => half_way = Some(why),
             // Nothing was done, so a retry is safe.
-            Err(AdminError::NotLeader(_)) if clock::now() + LOOK < until => {}
+            Err(AdminError::NotLeader(_)) if clock::now() + POLL < until => {}
             Err(AdminError::NotLeader(_) | AdminError::Refused(_)) if half_way.is_some() => {}
             answer => return answer,
         }
-        if let Some(why) = half_way.take_if(|_| clock::now() + LOOK >= until) {
+        if let Some(why) = half_way.take_if(|_| clock::now() + POLL >= until) {
             return Err(AdminError::Unknown(why));
         }
-        clock::sleep(LOOK).await;
+        clock::sleep(POLL).await;
     }
 }
 
@@ -278,7 +278,7 @@ async fn catch_up(node: &Arc<Node>, id: &NodeId, member_since: Option<LogId>) ->
                     "{id} was added as a learner, but has not caught up after {CATCH_UP:?}: retry"
                 )));
             }
-            clock::sleep(LOOK).await;
+            clock::sleep(POLL).await;
         }
         if begun.elapsed() <= soon {
             return Ok(());
@@ -360,7 +360,7 @@ async fn transfer(node: &Arc<Node>, to: Option<NodeId>) -> Result<(), AdminError
                 "{to} did not become leader within {TRANSFER:?}"
             )));
         }
-        clock::sleep(LOOK).await;
+        clock::sleep(POLL).await;
     }
     Ok(())
 }

@@ -62,14 +62,14 @@ const MAX_BEHIND_MS: u64 = 2_000;
 /// The maximum per-key overhead that one transaction can add, in bytes.
 const MOST_GROWTH: u64 = MAX_TXN_STEPS as u64 * KEY_BYTES;
 /// How long another node's disk report stays valid. Reports are sent every half second.
-const TOLD: Duration = Duration::from_secs(3);
+const REPORT_TTL: Duration = Duration::from_secs(3);
 
 /// The silence after which a node considers itself cut off. An election takes a fraction of it.
 const CUT_OFF: Duration = Duration::from_secs(1);
 /// The same limit in maximum election timeouts, used if that is longer.
 const CUT_OFF_ELECTIONS: u32 = 4;
 /// How long a cut-off node still holds a request, since a client that is refused at once retries at once.
-const HOPE: Duration = Duration::from_millis(500);
+const MIN_WAIT: Duration = Duration::from_millis(500);
 
 /// The unit in which commands in flight are counted, in bytes.
 const UNIT: usize = 256;
@@ -433,7 +433,7 @@ impl Node {
     /// heartbeats, and therefore reads. A node that has not responded recently counts as full.
     fn room_of_majority(&self) -> Room {
         let mut rooms = self.rooms.lock();
-        rooms.retain(|_, (room, told)| *room != Room::Plenty && told.elapsed() < TOLD);
+        rooms.retain(|_, (room, told)| *room != Room::Plenty && told.elapsed() < REPORT_TTL);
         if rooms.is_empty() {
             return Room::Plenty;
         }
@@ -444,7 +444,7 @@ impl Node {
         };
         let is_silent = |id: &NodeId| {
             let heard = heard.get(id).and_then(Option::as_ref);
-            *id != self.id && heard.is_none_or(|at| at.elapsed() > TOLD)
+            *id != self.id && heard.is_none_or(|at| at.elapsed() > REPORT_TTL)
         };
         let voters = metrics.membership_config.membership().voter_ids();
         let mut of_voters: Vec<Room> = voters
@@ -510,7 +510,7 @@ impl Node {
     /// Whether to stop waiting for a leader on behalf of a request that started at `begun`. A cut-off node
     /// gives up before the deadline, so that the client can try another node.
     pub fn gives_up(&self, begun: Instant, deadline: Instant) -> bool {
-        clock::now() + RETRY >= deadline || (begun.elapsed() >= HOPE && self.is_cut_off())
+        clock::now() + RETRY >= deadline || (begun.elapsed() >= MIN_WAIT && self.is_cut_off())
     }
 
     fn is_cut_off(&self) -> bool {

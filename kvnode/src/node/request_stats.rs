@@ -26,7 +26,7 @@ pub struct Requests {
 }
 
 /// The maximum number of failed requests logged per second. The metrics count them all.
-const TOLD_PER_SECOND: u32 = 10;
+const LOGS_PER_SECOND: u32 = 10;
 
 impl Requests {
     /// The generator of request ids.
@@ -48,7 +48,7 @@ impl Requests {
             *told = (now, 0);
         }
         told.1 += 1;
-        told.1 <= TOLD_PER_SECOND
+        told.1 <= LOGS_PER_SECOND
     }
 
     /// Counts an answered request.

@@ -4,7 +4,7 @@
 //! entries wait for its reply. With closed-loop clients, that adds a round of messages between any two rounds
 //! of entries. It carries only the new commit index, which the next entries carry too.
 //!
-//! A commit-only request therefore waits for `COMPANY`, and is dropped if another request follows in that
+//! A commit-only request therefore waits for `DELAY`, and is dropped if another request follows in that
 //! time. This acknowledges nothing extra: openraft applies a reply to all earlier requests by log id, and
 //! counts the lease from when each was created, which is conservative. The cost is that a follower learns of
 //! the last commit before a pause that much later.
@@ -19,7 +19,7 @@ use crate::raft::TypeConfig;
 
 /// How long a commit-only request waits: longer than a client takes to send its next request, but too short
 /// to notice.
-const COMPANY: Duration = Duration::from_millis(1);
+const DELAY: Duration = Duration::from_millis(1);
 
 /// Filters a stream of requests, dropping commit-only ones that the next request supersedes. The first is
 /// sent at once, since it may be a heartbeat or a probe of the follower's log.
@@ -36,7 +36,7 @@ where
         if first {
             return Some((request, (Some(requests), false)));
         }
-        let until = clock::now() + COMPANY;
+        let until = clock::now() + DELAY;
         while request.entries.is_empty() {
             match clock::until(until, requests.next()).await {
                 Ok(Some(next)) => request = next,

@@ -15,7 +15,7 @@ use super::tokens::Tokens;
 use crate::env::{clock, fs};
 
 /// How often the files are checked for changes.
-const LOOK: Duration = Duration::from_secs(2);
+const POLL: Duration = Duration::from_secs(2);
 /// The protocols of the client port (ALPN), preferred first. HTTP/2 carries only gRPC, whose clients offer nothing else;
 /// curl and browsers offer both, and must get HTTP/1.
 const CLIENT_PROTOCOLS: [&str; 3] = ["http/1.1", "http/1.0", "h2"];
@@ -95,7 +95,7 @@ impl Keyring {
     pub async fn follow(self: Arc<Self>, mut asked: mpsc::Receiver<()>) {
         let mut seen = self.files.marks();
         loop {
-            let by_signal = clock::timeout(LOOK, asked.recv()).await.is_ok();
+            let by_signal = clock::timeout(POLL, asked.recv()).await.is_ok();
             let now = self.files.marks();
             if !by_signal && now == seen {
                 continue;

@@ -24,7 +24,7 @@ use crate::rpc::message::{Admin, AdminError};
 /// How long an operator's request may take: a new node copies all data first.
 const LIMIT: Duration = Duration::from_secs(60);
 /// How often to poll for a snapshot's completion.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL: Duration = Duration::from_millis(10);
 
 /// `/status`
 pub fn status(node: &Arc<Node>) -> Reply {
@@ -159,7 +159,7 @@ pub async fn snapshot<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
         }
         // A snapshot already in progress may cover a lower index, and triggers are ignored while it runs.
         trigger().await?;
-        clock::sleep(LOOK).await;
+        clock::sleep(POLL).await;
     }
 }
 

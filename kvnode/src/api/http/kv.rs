@@ -77,8 +77,9 @@ pub async fn write<S: Service>(ask: &Ask<'_, S>, route: WriteRoute) -> Result<Re
         ..Command::new(operation)
     };
     let applied = operations::write(ask.service, command, deadline).await?;
-    let answer =
-        |applied: &Applied| told(applied).map_or_else(Reply::from, |body| json_reply(StatusCode::OK, &body));
+    let answer = |applied: &Applied| {
+        result_of(applied).map_or_else(Reply::from, |body| json_reply(StatusCode::OK, &body))
+    };
     if applied.outcome.weight() < LONG_BYTES {
         return Ok(located(answer(&applied), &applied));
     }
@@ -181,13 +182,13 @@ fn located(reply: Reply, applied: &Applied) -> Reply {
 }
 
 /// The response body or error for an applied command.
-fn told(applied: &Applied) -> Result<Value, Failure> {
+fn result_of(applied: &Applied) -> Result<Value, Failure> {
     let index = applied.index;
     match &applied.outcome {
         Outcome::Written => Ok(json!({ "ok": true, "version": index, "index": index })),
         Outcome::Deleted(existed) => Ok(json!({ "ok": true, "deleted": existed, "index": index })),
         Outcome::Txn { succeeded, steps } => {
-            let steps: Vec<Value> = steps.iter().map(|step| told_step(step, index)).collect();
+            let steps: Vec<Value> = steps.iter().map(|step| step_json(step, index)).collect();
             Ok(json!({ "ok": true, "succeeded": succeeded, "results": steps, "index": index }))
         }
         Outcome::Mismatch { current } => {
@@ -203,7 +204,7 @@ fn told(applied: &Applied) -> Result<Value, Failure> {
     }
 }
 
-fn told_step(step: &Outcome, index: u64) -> Value {
+fn step_json(step: &Outcome, index: u64) -> Value {
     match step {
         Outcome::Written => json!({ "version": index }),
         Outcome::Deleted(existed) => json!({ "deleted": existed }),
@@ -381,7 +382,7 @@ pub async fn kvraft<S: Service>(ask: &Ask<'_, S>, key: &str) -> Result<Reply, Fa
         ..Command::new(operation)
     };
     let applied = operations::write(ask.service, command, deadline).await?;
-    let reply = match (&applied.outcome, told(&applied)) {
+    let reply = match (&applied.outcome, result_of(&applied)) {
         (Outcome::Deleted(false), _) => Failure::no_key(&key).into(),
         (_, Ok(_)) => json_reply(StatusCode::OK, &json!({ "success": true })),
         (_, Err(failure)) => failure.into(),

@@ -95,7 +95,7 @@ impl<S> Paced<S> {
     }
 }
 
-fn dawdled(what: &str) -> io::Error {
+fn timeout_error(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, what)
 }
 
@@ -128,9 +128,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for Paced<S> {
         let (_, timer) = this.reading.as_mut().expect("it was just set");
         match timer.as_mut().poll(context) {
             Poll::Ready(()) if stage == HEAD => {
-                Poll::Ready(Err(dawdled("timed out reading the request headers")))
+                Poll::Ready(Err(timeout_error("timed out reading the request headers")))
             }
-            Poll::Ready(()) => Poll::Ready(Err(dawdled("idle timeout"))),
+            Poll::Ready(()) => Poll::Ready(Err(timeout_error("idle timeout"))),
             Poll::Pending => Poll::Pending,
         }
     }
@@ -152,12 +152,12 @@ impl<S: AsyncWrite + Unpin> Paced<S> {
             return wrote;
         }
         if self.stage.is_late() {
-            return Poll::Ready(Err(dawdled("the client read the response too slowly")));
+            return Poll::Ready(Err(timeout_error("the client read the response too slowly")));
         }
         let limit = self.patience.busy;
         let timer = self.writing.get_or_insert_with(|| clock::timer(limit));
         match timer.as_mut().poll(context) {
-            Poll::Ready(()) => Poll::Ready(Err(dawdled("timed out writing the response"))),
+            Poll::Ready(()) => Poll::Ready(Err(timeout_error("timed out writing the response"))),
             Poll::Pending => Poll::Pending,
         }
     }

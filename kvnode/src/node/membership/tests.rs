@@ -23,7 +23,7 @@ use crate::state::command::{Applied, Command, Operation};
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Running nodes, of which the first few are members.
-struct Company {
+struct Cluster {
     nodes: Vec<Arc<Node>>,
     members: BTreeMap<NodeId, Peer>,
     /// When set, non-members may accept entries.
@@ -92,16 +92,16 @@ async fn eventually<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
             if let Some(found) = found() {
                 return found;
             }
-            clock::sleep(LOOK).await;
+            clock::sleep(POLL).await;
         }
     };
     let looked = clock::timeout(LIMIT, look).await;
     looked.unwrap_or_else(|_| panic!("{what}: not within {LIMIT:?}"))
 }
 
-impl Company {
+impl Cluster {
     /// Starts `members` members and `others` non-members, and initializes the cluster on n1.
-    async fn begun(members: usize, others: usize) -> Company {
+    async fn begun(members: usize, others: usize) -> Cluster {
         let folder = tempfile::tempdir().expect("a folder");
         let (mut listeners, mut spec) = (Vec::new(), Vec::new());
         for number in 1..=members + others {
@@ -131,7 +131,7 @@ impl Company {
         let all = nodes[0].config().cluster.members().clone();
         let first = all.clone().into_iter().take(members).collect::<BTreeMap<_, _>>();
         nodes[0].raft().initialize(first).await.expect("a cluster");
-        Company {
+        Cluster {
             nodes,
             members: all,
             gate,
@@ -214,7 +214,7 @@ fn in_background(leader: &Arc<Node>, admin: Admin) -> tokio::task::JoinHandle<Re
 
 #[tokio::test]
 async fn a_change_is_made_only_to_the_members_it_was_decided_on() {
-    let company = Company::begun(3, 1).await;
+    let company = Cluster::begun(3, 1).await;
     company.gate.send_replace(true);
     let leader = company.leader().await;
     let before = Basis::now(&leader).unwrap();
@@ -237,7 +237,7 @@ async fn a_change_is_made_only_to_the_members_it_was_decided_on() {
 /// In builds with assertions, such a change would make openraft's core panic.
 #[tokio::test]
 async fn a_leader_that_has_removed_itself_changes_nothing_more() {
-    let company = Company::begun(3, 1).await;
+    let company = Cluster::begun(3, 1).await;
     company.gate.send_replace(true);
     let leader = company.leader().await;
     let before = Basis::now(&leader).unwrap();
@@ -262,7 +262,7 @@ async fn a_leader_that_has_removed_itself_changes_nothing_more() {
 /// An idle link is silent, and that must not count as a failure.
 #[tokio::test]
 async fn an_idle_link_bears_a_long_request() {
-    let company = Company::begun(3, 1).await;
+    let company = Cluster::begun(3, 1).await;
     let leader = company.leader().await;
     let follower = company.nodes.iter().find(|node| node.id() != leader.id());
     let follower = follower.expect("another member").clone();
@@ -287,7 +287,7 @@ async fn an_idle_link_bears_a_long_request() {
 /// A leader that is deposed before the new node catches up has still added it as a learner.
 #[tokio::test]
 async fn nobody_is_told_that_nothing_was_done_when_a_learner_was_added() {
-    let company = Company::begun(3, 1).await;
+    let company = Cluster::begun(3, 1).await;
     let leader = company.leader().await;
     let adding = in_background(&leader, company.add(4));
     eventually("it is a learner", || {
@@ -304,7 +304,7 @@ async fn nobody_is_told_that_nothing_was_done_when_a_learner_was_added() {
 /// With one voter, writes continue while an empty second node is still a learner.
 #[tokio::test]
 async fn a_new_node_votes_when_it_has_caught_up_and_holds_nobody_up_before() {
-    let company = Company::begun(1, 1).await;
+    let company = Cluster::begun(1, 1).await;
     let leader = company.leader().await;
     let set = || async {
         let operation = Operation::Set {
@@ -340,7 +340,7 @@ async fn a_new_node_votes_when_it_has_caught_up_and_holds_nobody_up_before() {
 /// A node that votes in only the new half does not count as added.
 #[tokio::test]
 async fn a_change_that_was_left_half_way_is_ended_by_asking_again() {
-    let company = Company::begun(3, 1).await;
+    let company = Cluster::begun(3, 1).await;
     company.gate.send_replace(true);
     let first = company.leader().await;
     company.half_way.store(true, Ordering::SeqCst);
