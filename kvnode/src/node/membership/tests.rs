@@ -214,11 +214,11 @@ fn in_background(leader: &Arc<Node>, admin: Admin) -> tokio::task::JoinHandle<Re
 
 #[tokio::test]
 async fn a_change_is_made_only_to_the_members_it_was_decided_on() {
-    let company = Cluster::begun(3, 1).await;
-    company.gate.send_replace(true);
-    let leader = company.leader().await;
+    let cluster = Cluster::begun(3, 1).await;
+    cluster.gate.send_replace(true);
+    let leader = cluster.leader().await;
     let before = Basis::now(&leader).unwrap();
-    assert_eq!(carry_out(&leader, company.add(4)).await, Ok(()));
+    assert_eq!(carry_out(&leader, cluster.add(4)).await, Ok(()));
     assert!(voters(&leader).contains(&name(4)));
 
     let late = before.change(&leader, a_learner(5), Departing::Stay).await;
@@ -237,9 +237,9 @@ async fn a_change_is_made_only_to_the_members_it_was_decided_on() {
 /// In builds with assertions, such a change would make openraft's core panic.
 #[tokio::test]
 async fn a_leader_that_has_removed_itself_changes_nothing_more() {
-    let company = Cluster::begun(3, 1).await;
-    company.gate.send_replace(true);
-    let leader = company.leader().await;
+    let cluster = Cluster::begun(3, 1).await;
+    cluster.gate.send_replace(true);
+    let leader = cluster.leader().await;
     let before = Basis::now(&leader).unwrap();
     assert_eq!(carry_out(&leader, removal(leader.id())).await, Ok(()));
     // Checked before the removal, but requested after it.
@@ -248,13 +248,13 @@ async fn a_leader_that_has_removed_itself_changes_nothing_more() {
         matches!(late, Err(AdminError::Refused(_) | AdminError::NotLeader(_))),
         "{late:?}"
     );
-    let asked = carry_out(&leader, company.add(4)).await;
+    let asked = carry_out(&leader, cluster.add(4)).await;
     assert!(matches!(asked, Err(AdminError::NotLeader(_))), "{asked:?}");
     assert_eq!(leader.metrics().running_state, Ok(()));
 
-    let successor = company.leader().await;
+    let successor = cluster.leader().await;
     assert_ne!(successor.id(), leader.id());
-    assert_eq!(carry_out(&successor, company.add(4)).await, Ok(()));
+    assert_eq!(carry_out(&successor, cluster.add(4)).await, Ok(()));
     assert!(voters(&successor).contains(&name(4)));
     assert_eq!(leader.metrics().running_state, Ok(()));
 }
@@ -262,40 +262,40 @@ async fn a_leader_that_has_removed_itself_changes_nothing_more() {
 /// An idle link is silent, and that must not count as a failure.
 #[tokio::test]
 async fn an_idle_link_bears_a_long_request() {
-    let company = Cluster::begun(3, 1).await;
-    let leader = company.leader().await;
-    let follower = company.nodes.iter().find(|node| node.id() != leader.id());
+    let cluster = Cluster::begun(3, 1).await;
+    let leader = cluster.leader().await;
+    let follower = cluster.nodes.iter().find(|node| node.id() != leader.id());
     let follower = follower.expect("another member").clone();
     let asked = follower.ask(leader.id(), Request::ReadIndex(Proof::Quorum)).await;
     assert!(matches!(asked, Ok(Reply::ReadIndex(Ok(_)))), "{asked:?}");
     // Longer than a link with unanswered requests may be silent.
     clock::sleep(Duration::from_millis(1500)).await;
     let adding = tokio::spawn({
-        let add = company.add(4);
+        let add = cluster.add(4);
         async move { request(&follower, add).await }
     });
     eventually("it is a learner", || {
-        (company.sent.load(Ordering::SeqCst) > 0).then_some(())
+        (cluster.sent.load(Ordering::SeqCst) > 0).then_some(())
     })
     .await;
     // Longer than the link's check interval.
     clock::sleep(Duration::from_millis(600)).await;
-    company.gate.send_replace(true);
+    cluster.gate.send_replace(true);
     assert_eq!(adding.await.expect("an answer"), Ok(()));
 }
 
 /// A leader that is deposed before the new node catches up has still added it as a learner.
 #[tokio::test]
 async fn nobody_is_told_that_nothing_was_done_when_a_learner_was_added() {
-    let company = Cluster::begun(3, 1).await;
-    let leader = company.leader().await;
-    let adding = in_background(&leader, company.add(4));
+    let cluster = Cluster::begun(3, 1).await;
+    let leader = cluster.leader().await;
+    let adding = in_background(&leader, cluster.add(4));
     eventually("it is a learner", || {
-        (company.sent.load(Ordering::SeqCst) > 0).then_some(())
+        (cluster.sent.load(Ordering::SeqCst) > 0).then_some(())
     })
     .await;
     assert_eq!(carry_out(&leader, removal(leader.id())).await, Ok(()));
-    company.gate.send_replace(true);
+    cluster.gate.send_replace(true);
     let told = adding.await.expect("an answer");
     let begun = matches!(told, Err(AdminError::Unknown(_) | AdminError::HalfWay(_)));
     assert!(begun, "{told:?}");
@@ -304,8 +304,8 @@ async fn nobody_is_told_that_nothing_was_done_when_a_learner_was_added() {
 /// With one voter, writes continue while an empty second node is still a learner.
 #[tokio::test]
 async fn a_new_node_votes_when_it_has_caught_up_and_holds_nobody_up_before() {
-    let company = Cluster::begun(1, 1).await;
-    let leader = company.leader().await;
+    let cluster = Cluster::begun(1, 1).await;
+    let leader = cluster.leader().await;
     let set = || async {
         let operation = Operation::Set {
             key: "k".into(),
@@ -319,19 +319,19 @@ async fn a_new_node_votes_when_it_has_caught_up_and_holds_nobody_up_before() {
         );
     };
     set().await;
-    let adding = in_background(&leader, company.add(2));
+    let adding = in_background(&leader, cluster.add(2));
     eventually("it is a learner, and is sent entries", || {
-        (company.sent.load(Ordering::SeqCst) > 2).then_some(())
+        (cluster.sent.load(Ordering::SeqCst) > 2).then_some(())
     })
     .await;
     set().await;
     assert!(!voters(&leader).contains(&name(2)), "it has nothing yet");
     assert!(!adding.is_finished());
 
-    company.gate.send_replace(true);
+    cluster.gate.send_replace(true);
     assert_eq!(adding.await.unwrap(), Ok(()));
     assert!(voters(&leader).contains(&name(2)));
-    let learner = &company.nodes[1];
+    let learner = &cluster.nodes[1];
     assert!(learner.machine().look(|state| state.get("k").is_some()));
     set().await;
 }
@@ -340,16 +340,16 @@ async fn a_new_node_votes_when_it_has_caught_up_and_holds_nobody_up_before() {
 /// A node that votes in only the new half does not count as added.
 #[tokio::test]
 async fn a_change_that_was_left_half_way_is_ended_by_asking_again() {
-    let company = Cluster::begun(3, 1).await;
-    company.gate.send_replace(true);
-    let first = company.leader().await;
-    company.half_way.store(true, Ordering::SeqCst);
-    let asked = in_background(&first, company.add(4));
+    let cluster = Cluster::begun(3, 1).await;
+    cluster.gate.send_replace(true);
+    let first = cluster.leader().await;
+    cluster.half_way.store(true, Ordering::SeqCst);
+    let asked = in_background(&first, cluster.add(4));
     let joint = |node: &Arc<Node>| {
         let metrics = node.metrics();
         metrics.committed_membership_config.get_joint_config().len() == 2
     };
-    let rest: Vec<_> = company
+    let rest: Vec<_> = cluster
         .nodes
         .iter()
         .filter(|node| node.id() != first.id())
@@ -372,8 +372,8 @@ async fn a_change_that_was_left_half_way_is_ended_by_asking_again() {
     };
     assert!(joint(&successor));
     assert!(voters(&successor).contains(&name(4)));
-    company.half_way.store(false, Ordering::SeqCst);
-    assert_eq!(carry_out(&successor, company.add(4)).await, Ok(()));
+    cluster.half_way.store(false, Ordering::SeqCst);
+    assert_eq!(carry_out(&successor, cluster.add(4)).await, Ok(()));
     let config = successor.metrics().membership_config;
     let wanted = BTreeSet::from([1, 2, 3, 4].map(name));
     assert_eq!(*config.get_joint_config(), [wanted]);
