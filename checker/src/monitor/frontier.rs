@@ -2,7 +2,7 @@
 //!
 //! Holds the configurations that just-in-time linearization (Lowe 2017) can reach after the completions seen
 //! so far, except those that another one covers. This is the breadth-first search driven by events, with the
-//! same reductions (see `engine::search`): observations are linearized as soon as possible; an overwrite
+//! same reductions (see `search::dfs`): observations are linearized as soon as possible; an overwrite
 //! hides concurrent writes; an operation that need not be linearized yet is tried only if it enables another;
 //! indeterminate operations are kept until every configuration has used them.
 //!

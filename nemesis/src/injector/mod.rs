@@ -1315,7 +1315,9 @@ impl Nemesis {
             None => false,
         };
         let may_have_panicked = matches!(status, Some(EndStatus::Exited(2 | 255)));
-        if self.stalled.contains(node) && (self.has_failing_disk(node) || self.repaired_disks.contains_key(node)) {
+        if self.stalled.contains(node)
+            && (self.has_failing_disk(node) || self.repaired_disks.contains_key(node))
+        {
             // Some systems exit by design when their disk stalls.
             Some(("its fsyncs were held", false))
         } else if self.has_failing_disk(node) {

@@ -217,7 +217,7 @@ async fn serve(cluster: &Cluster, system: &System) -> Result<()> {
     let client = cluster.client(system, REQUEST_TIMEOUT)?;
     cluster.wait_ready(system, &client).await?;
     cluster.set_up(system, &client).await?;
-    cluster.council(system, &client);
+    cluster.leader_prober(system, &client);
     let mut out = std::io::stdout();
     for member in &cluster.members {
         let host = member.host.context("a node has no port on the host")?;

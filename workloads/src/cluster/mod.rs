@@ -213,7 +213,7 @@ impl Cluster {
     }
 
     /// Creates a leader prober, which the nemesis also uses from now on; `None` if the system has no leader request.
-    pub(crate) fn council(&self, system: &System, client: &Client) -> Option<LeaderProber> {
+    pub(crate) fn leader_prober(&self, system: &System, client: &Client) -> Option<LeaderProber> {
         let prober = LeaderProber::of(system, client, &self.members)?;
         self.prober_slot.install(prober.clone());
         Some(prober)

@@ -115,7 +115,7 @@ impl Events {
             members: cluster.members.clone(),
             ready_probes: cluster.serving().iter().map(ready_probe).collect(),
             client: client.clone(),
-            leaders: cluster.council(system, client),
+            leaders: cluster.leader_prober(system, client),
             nemesis: cluster.nemesis.clone(),
             observer,
             recorder,

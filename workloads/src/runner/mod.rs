@@ -313,7 +313,9 @@ impl Run<'_> {
         let pulse = Pulse::start(&recording.recorder, live, &workers.tally, recording.stop.clone())?;
         let mut driver = self.fault_driver(&workers, &recording, startup);
 
-        let load = self.load_under_faults(&mut workers, &mut driver, &recording).await?;
+        let load = self
+            .load_under_faults(&mut workers, &mut driver, &recording)
+            .await?;
         self.end_load(&*load, &mut driver, &recording, signals);
 
         let violated = recording.violation.borrow().is_some();
@@ -423,7 +425,7 @@ impl Run<'_> {
 
     /// Starts recording each node's role, if the system file says how to find the leader.
     fn watch_leaders(&self, client: &Client, recording: &Recording) -> Option<tokio::task::JoinHandle<()>> {
-        let prober = self.cluster.council(&self.config.system, client)?;
+        let prober = self.cluster.leader_prober(&self.config.system, client)?;
         Some(leader_probe::watch(
             prober,
             recording.recorder.clone(),

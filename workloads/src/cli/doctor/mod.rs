@@ -297,7 +297,7 @@ fn no_load(system: &SystemSpec) -> Option<Finding> {
 
 /// Exactly one leader must be reported, or faults cannot target it.
 async fn check_leader(system: &System, client: &Client, cluster: &Cluster) -> Option<Finding> {
-    let prober = cluster.council(system, client)?;
+    let prober = cluster.leader_prober(system, client)?;
     let begun = Instant::now();
     let (mut leaders, mut stranger) = (BTreeSet::new(), None);
     while leaders.len() != 1 && begun.elapsed() < ELECTED {

@@ -250,7 +250,8 @@ impl Bench<'_> {
         self.runtime.block_on(async {
             match rate {
                 Some(rate) => drop(
-                    workers.work(TimeLimit::new(Paced::new(load, Pace::Open, rate), end), stopped)
+                    workers
+                        .work(TimeLimit::new(Paced::new(load, Pace::Open, rate), end), stopped)
                         .await?,
                 ),
                 None => drop(workers.work(TimeLimit::new(load, end), stopped).await?),
