@@ -35,7 +35,7 @@ ENV RUSTFLAGS="-C target-feature=+crt-static"
 COPY Cargo.toml Cargo.lock ./
 COPY checker/Cargo.toml checker/
 COPY checker/browser/Cargo.toml checker/browser/
-COPY ci/features ci/features
+COPY shared-features shared-features
 COPY kvnode/Cargo.toml kvnode/
 COPY nemesis/Cargo.toml nemesis/
 COPY workloads/Cargo.toml workloads/

@@ -67,7 +67,7 @@ runs:
       run: |
         root=$(cd "$ACTION/../.." && pwd)
         echo "root=$root" >>"$GITHUB_OUTPUT"
-        hash=$(cd "$root" && find Cargo.lock Cargo.toml checker ci/features kvnode nemesis workloads systems -type f -print0 | sort -z | xargs -0 sha256sum | sha256sum | cut -c1-32)
+        hash=$(cd "$root" && find Cargo.lock Cargo.toml checker shared-features kvnode nemesis workloads systems -type f -print0 | sort -z | xargs -0 sha256sum | sha256sum | cut -c1-32)
         echo "key=ordeal-$RUNNER_OS-$RUNNER_ARCH-$hash" >>"$GITHUB_OUTPUT"
         echo "target=$RUNNER_TEMP/ordeal-target" >>"$GITHUB_OUTPUT"
     - name: Restore Ordeal from the cache

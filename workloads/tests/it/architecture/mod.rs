@@ -196,7 +196,7 @@ fn the_first_run_compiles_each_dependency_once() {
         let twice: Vec<_> = alone.difference(&together).collect();
         assert!(
             twice.is_empty(),
-            "{program} alone has other features than with the rest; add what they lack to ci/features/Cargo.toml: {twice:#?}"
+            "{program} alone has other features than with the rest; add what they lack to shared-features/Cargo.toml: {twice:#?}"
         );
     }
 }
