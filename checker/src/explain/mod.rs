@@ -103,7 +103,7 @@ fn tell<D: Compile>(
 }
 
 /// A counterexample that names only the key, for when no explanation is built.
-fn untold<D: Domain>(history: &History, domain: &D, moments: &Moments<'_>) -> Counterexample {
+fn unexplained<D: Domain>(history: &History, domain: &D, moments: &Moments<'_>) -> Counterexample {
     let completed = moments.iter().filter(|&(_, completes)| completes);
     let last = completed.last().map(|(op, _)| history.operation(op));
     let last = last.expect("without a completion everything is legal");
