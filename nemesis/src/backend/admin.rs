@@ -142,6 +142,28 @@ pub struct AdminClient {
     endpoints: BTreeMap<NodeId, Endpoint>,
     http: reqwest::blocking::Client,
     other: Option<AskOtherwise>,
+    member_requests: Option<Box<dyn MemberRequests>>,
+}
+
+/// Reads and changes the membership by other means than the HTTP [`Requests`].
+pub trait MemberRequests: Send + Sync {
+    /// Whether it can make this change. A replacement is never requested.
+    fn knows(&self, change: MembershipChange) -> bool;
+
+    /// Asks the node `asked` for a change of the node `member`.
+    ///
+    /// # Errors
+    /// Why the request failed.
+    fn change(&self, change: MembershipChange, asked: &NodeId, member: &NodeId) -> Result<(), String>;
+
+    /// Whether it can list the members.
+    fn knows_members(&self) -> bool;
+
+    /// The members according to the node `asked`.
+    ///
+    /// # Errors
+    /// Why the request failed.
+    fn members(&self, asked: &NodeId) -> Result<Vec<NodeId>, String>;
 }
 
 /// Queries all nodes for the leader by other means than HTTP, within a timeout. Each result is a term (0 if
@@ -174,6 +196,7 @@ impl AdminClient {
             endpoints,
             http,
             other: None,
+            member_requests: None,
         })
     }
 
@@ -182,6 +205,13 @@ impl AdminClient {
     #[must_use]
     pub fn asking(mut self, ask: AskOtherwise) -> AdminClient {
         self.other = Some(ask);
+        self
+    }
+
+    /// Prefers `requests` for the membership requests that it knows.
+    #[must_use]
+    pub fn with_member_requests(mut self, requests: Box<dyn MemberRequests>) -> AdminClient {
+        self.member_requests = Some(requests);
         self
     }
 
@@ -248,6 +278,10 @@ impl AdminClient {
     /// Whether a members query is configured.
     pub fn knows_members(&self) -> bool {
         self.requests.members.is_some()
+            || self
+                .member_requests
+                .as_ref()
+                .is_some_and(|other| other.knows_members())
     }
 
     /// Returns the cluster's members according to the leader or, failing that, the first other node that
@@ -256,6 +290,13 @@ impl AdminClient {
     /// # Errors
     /// The error from the last node that was tried.
     pub fn members(&self, patience: Duration) -> Result<Vec<NodeId>, String> {
+        if let Some(other) = self
+            .member_requests
+            .as_ref()
+            .filter(|other| other.knows_members())
+        {
+            return self.ask_in_turn(None, patience, |asked| other.members(asked));
+        }
         let query = self
             .requests
             .members
@@ -272,7 +313,13 @@ impl AdminClient {
             MembershipChange::Replace => {
                 self.knows(MembershipChange::Remove) && self.knows(MembershipChange::Add)
             }
-            change => self.request(change).is_some(),
+            change => {
+                self.request(change).is_some()
+                    || self
+                        .member_requests
+                        .as_ref()
+                        .is_some_and(|other| other.knows(change))
+            }
         }
     }
 
@@ -297,6 +344,12 @@ impl AdminClient {
         node: &NodeId,
         patience: Duration,
     ) -> Result<String, String> {
+        if let Some(other) = self.member_requests.as_ref().filter(|other| other.knows(change)) {
+            return self.ask_in_turn(Some(node), patience, |asked| {
+                other.change(change, asked, node)?;
+                Ok(format!("{asked} accepted the request"))
+            });
+        }
         let request = self
             .request(change)
             .ok_or_else(|| format!("the system file has no request for the membership change {change:?}"))?;

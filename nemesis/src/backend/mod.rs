@@ -6,6 +6,7 @@ pub mod doctor;
 pub mod kubernetes;
 pub mod lab;
 pub(crate) mod linux;
+pub(crate) mod proxy;
 pub mod ssh;
 
 use std::collections::BTreeMap;
@@ -82,6 +83,22 @@ pub trait Backend: Send {
     /// # Errors
     /// If they could not be resumed.
     fn resume(&mut self, node: &NodeId) -> Result<(), BackendError>;
+
+    /// The index of the node's version, and the number of its versions. `None` if the backend does not implement
+    /// [`Backend::terminate`].
+    fn version(&self, node: &NodeId) -> Option<(usize, usize)> {
+        let _ = node;
+        None
+    }
+
+    /// Stops a node gracefully, and describes how it exited. Its next start uses `version`, if that is given.
+    ///
+    /// # Errors
+    /// If it could not be stopped.
+    fn terminate(&mut self, node: &NodeId, version: Option<usize>) -> Result<String, BackendError> {
+        let _ = version;
+        Err(BackendError::unsupported(self.name(), Ability::Kill, node))
+    }
 
     /// Kills a node and discards the data that it had not synced to disk.
     ///

@@ -155,6 +155,38 @@ pub(super) enum Verb {
         /// Pod names (etcd-0,etcd-2), or one, minority, majority, all
         target: Target,
     },
+    /// Stop nodes gracefully, with SIGTERM
+    #[command(after_help = "Example: nemesis stop leader --for 5s")]
+    Stop {
+        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
+        target: Target,
+        #[command(flatten)]
+        lasting: Lasting,
+    },
+    /// Stop nodes gracefully; they start again with their next version
+    #[command(after_help = "Example: nemesis upgrade one --for 1s")]
+    Upgrade {
+        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
+        target: Target,
+        #[command(flatten)]
+        lasting: Lasting,
+    },
+    /// Stop nodes gracefully; they start again with their previous version
+    #[command(after_help = "Example: nemesis downgrade one --for 1s")]
+    Downgrade {
+        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
+        target: Target,
+        #[command(flatten)]
+        lasting: Lasting,
+    },
+    /// Kill nodes and empty their disks, without removing them from the cluster
+    #[command(after_help = "Example: nemesis wipe n1 --for 1s")]
+    Wipe {
+        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
+        target: Target,
+        #[command(flatten)]
+        lasting: Lasting,
+    },
     /// Pause nodes with SIGSTOP; they keep their memory and sockets but stop responding
     #[command(after_help = "Example: nemesis pause leader --for 5s")]
     Pause {

@@ -71,6 +71,10 @@ impl Verb {
                 (FaultKind::Links { from, to, link, both }, lasting)
             }
             Verb::Kill { target, lasting } => (FaultKind::Kill { target }, lasting),
+            Verb::Stop { target, lasting } => (FaultKind::Stop { target }, lasting),
+            Verb::Upgrade { target, lasting } => (FaultKind::Upgrade { target }, lasting),
+            Verb::Downgrade { target, lasting } => (FaultKind::Downgrade { target }, lasting),
+            Verb::Wipe { target, lasting } => (FaultKind::Wipe { target }, lasting),
             Verb::KillElection { lasting } => (FaultKind::KillElection, lasting),
             Verb::DeletePod { target } => {
                 let name = DELETE_POD.to_owned();

@@ -263,6 +263,7 @@ fn print_plan(args: &PlanArgs) -> anyhow::Result<bool> {
     for name in &args.faults {
         let known = [
             crate::plan::FAULT_NAMES.join(", "),
+            crate::plan::LATER_FAULT_NAMES.join(", "),
             crate::plan::triggered_names().join(", "),
         ]
         .join(", ");

@@ -161,7 +161,11 @@ impl Effect {
                     join(&to)
                 )
             }
-            FaultKind::Kill { target } => processes(target, ProcessChange::Kill, rng)?,
+            FaultKind::Kill { target }
+            | FaultKind::Stop { target }
+            | FaultKind::Upgrade { target }
+            | FaultKind::Downgrade { target }
+            | FaultKind::Wipe { target } => processes(target, ProcessChange::Kill, rng)?,
             // The second target is known only after the leader is dead.
             FaultKind::KillElection => processes(&Target::Leader, ProcessChange::Kill, rng)?,
             FaultKind::Pause { target } => processes(target, ProcessChange::Pause, rng)?,
@@ -191,7 +195,9 @@ impl Effect {
                 effect.disks = hit.iter().map(|node| (node.clone(), HELD_FSYNC)).collect();
                 join(&hit)
             }
-            FaultKind::Action { target, .. } => join(&target.resolve(nodes, leader, rng)?),
+            FaultKind::Action { target, .. } | FaultKind::Clients { target, .. } => {
+                join(&target.resolve(nodes, leader, rng)?)
+            }
             FaultKind::Damage { target, damage, .. } => {
                 let hit = target.resolve(nodes, leader, rng)?;
                 effect.processes = hit

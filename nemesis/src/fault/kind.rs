@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 use super::duration::Span;
 use super::grudge::{Direction, Shape};
 use super::link::{Link, Probability};
+use super::node::NodeId;
 use super::pattern::FilePattern;
 use super::target::Target;
-use super::{Ability, ClockFault, Damage, DiskFault, MembershipChange};
+use super::{Ability, ClientFault, ClockFault, Damage, DiskFault, MembershipChange};
 
 /// What a fault does, and to which nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -132,6 +133,33 @@ pub enum FaultKind {
         /// The nodes to perform it on.
         target: Target,
     },
+    /// Disturbs some of the requests that clients send through [`Nemesis::proxy_clients`](crate::Nemesis::proxy_clients).
+    Clients {
+        /// The nodes whose clients are affected.
+        target: Target,
+        /// What happens to a request.
+        clients: ClientFault,
+    },
+    /// Sends SIGTERM and waits for the exit. The nodes start again when it is undone.
+    Stop {
+        /// The nodes to stop.
+        target: Target,
+    },
+    /// Like [`Self::Stop`], but the nodes start again with their next version.
+    Upgrade {
+        /// The nodes to upgrade. `one` is a node with the oldest version.
+        target: Target,
+    },
+    /// Like [`Self::Stop`], but the nodes start again with their previous version.
+    Downgrade {
+        /// The nodes to downgrade. `one` is a node with the newest version.
+        target: Target,
+    },
+    /// Kills nodes and empties their disks. They stay members, and start again when it is undone.
+    Wipe {
+        /// The nodes that lose their disks.
+        target: Target,
+    },
 }
 
 /// The `target` of a kind, as a shared or mutable reference to match `$kind`.
@@ -148,6 +176,11 @@ macro_rules! target_of {
             | Self::Damage { target, .. }
             | Self::Clock { target, .. }
             | Self::Membership { target, .. }
+            | Self::Clients { target, .. }
+            | Self::Stop { target }
+            | Self::Upgrade { target }
+            | Self::Downgrade { target }
+            | Self::Wipe { target }
             | Self::Action { target, .. } => Some(target),
             Self::Partition { .. } | Self::Flap { .. } | Self::Links { .. } | Self::KillElection => None,
         }
@@ -183,6 +216,11 @@ impl FaultKind {
             Self::Clock { .. } => "clock",
             Self::Membership { .. } => "membership",
             Self::Action { .. } => "action",
+            Self::Clients { .. } => "clients",
+            Self::Stop { .. } => "stop",
+            Self::Upgrade { .. } => "upgrade",
+            Self::Downgrade { .. } => "downgrade",
+            Self::Wipe { .. } => "wipe",
         }
     }
 
@@ -192,6 +230,7 @@ impl FaultKind {
             Self::Links { link, .. } => link.family(),
             Self::PowerFailure { torn: true, .. } => "torn-write",
             Self::HoldFsync { .. } => "hold-fsync",
+            Self::Clients { clients, .. } => clients.name(),
             Self::Disk { disk, .. } => match disk {
                 DiskFault::Full => "disk-full",
                 DiskFault::Errors { .. } => "disk-error",
@@ -209,6 +248,10 @@ impl FaultKind {
             | Self::Damage { .. }
             | Self::Clock { .. }
             | Self::Membership { .. }
+            | Self::Stop { .. }
+            | Self::Upgrade { .. }
+            | Self::Downgrade { .. }
+            | Self::Wipe { .. }
             | Self::Action { .. } => self.name(),
         }
     }
@@ -233,10 +276,11 @@ impl FaultKind {
             Self::Pause { .. } => Ability::Pause,
             Self::PowerFailure { .. } => Ability::PowerFailure,
             Self::Disk { .. } | Self::HoldFsync { .. } => Ability::Disk,
-            Self::Damage { .. } => Ability::Damage,
+            Self::Stop { .. } | Self::Upgrade { .. } | Self::Downgrade { .. } => Ability::Kill,
+            Self::Damage { .. } | Self::Wipe { .. } => Ability::Damage,
             Self::Clock { .. } => Ability::Clock,
-            // The system under test performs both of these, not the backend.
-            Self::Membership { .. } | Self::Action { .. } => Ability::Membership,
+            // The backend has no part in these.
+            Self::Membership { .. } | Self::Action { .. } | Self::Clients { .. } => Ability::Membership,
         }
     }
 
@@ -248,6 +292,17 @@ impl FaultKind {
     /// See [`Self::target`].
     pub fn target_mut(&mut self) -> Option<&mut Target> {
         target_of!(self)
+    }
+
+    /// Whether it refers to `node` by name.
+    pub fn names(&self, node: &NodeId) -> bool {
+        let names = |target: &Target| matches!(target, Target::Named(nodes) if nodes.contains(node));
+        if let Self::Partition { shape, .. } | Self::Flap { shape, .. } = self {
+            return *shape == Shape::One(Some(node.clone()))
+                || matches!(shape, Shape::Groups(groups) if groups.concat().contains(node));
+        }
+        matches!(self, Self::Links { from, to, .. } if names(from) || names(to))
+            || self.target().is_some_and(names)
     }
 
     /// Whether the leader must be known before it can be applied.
@@ -266,6 +321,11 @@ impl FaultKind {
             | Self::Damage { target, .. }
             | Self::Clock { target, .. }
             | Self::Membership { target, .. }
+            | Self::Clients { target, .. }
+            | Self::Stop { target }
+            | Self::Upgrade { target }
+            | Self::Downgrade { target }
+            | Self::Wipe { target }
             | Self::Action { target, .. } => target.needs_leader(),
         }
     }
@@ -286,6 +346,10 @@ impl FaultKind {
             | Self::Kill { .. }
             | Self::KillElection
             | Self::Pause { .. }
+            | Self::Stop { .. }
+            | Self::Upgrade { .. }
+            | Self::Downgrade { .. }
+            | Self::Wipe { .. }
             | Self::PowerFailure { .. } => Lasting::Isolating,
             Self::Flap { .. }
             | Self::Links { .. }
@@ -294,6 +358,7 @@ impl FaultKind {
             | Self::HoldFsync { .. }
             | Self::Damage { .. }
             | Self::Clock { .. }
+            | Self::Clients { .. }
             | Self::Membership { .. } => Lasting::Degrading,
         }
     }
@@ -344,6 +409,11 @@ impl FaultKind {
             | Self::PowerFailure { .. }
             | Self::HoldFsync { .. }
             | Self::Membership { .. }
+            | Self::Clients { .. }
+            | Self::Stop { .. }
+            | Self::Upgrade { .. }
+            | Self::Downgrade { .. }
+            | Self::Wipe { .. }
             | Self::Action { .. } => return None,
         };
         is_nothing.then_some(why)
@@ -407,6 +477,13 @@ impl fmt::Display for FaultKind {
                 write!(f, "{verb} {target}")
             }
             Self::Action { name, target } => write!(f, "{name} {target}"),
+            Self::Clients { target, clients } => write!(f, "clients of {target}: {clients}"),
+            Self::Stop { target }
+            | Self::Upgrade { target }
+            | Self::Downgrade { target }
+            | Self::Wipe { target } => {
+                write!(f, "{} {target}", self.name())
+            }
         }
     }
 }

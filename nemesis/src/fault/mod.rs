@@ -1,6 +1,7 @@
 //! Faults as plain values, with no I/O. [`FaultKind`] lists every kind.
 
 mod ability;
+mod client;
 pub mod duration;
 pub mod effect;
 pub mod grudge;
@@ -17,6 +18,7 @@ pub mod target;
 mod trigger;
 
 pub use ability::Ability;
+pub use client::ClientFault;
 pub use kind::FaultKind;
 pub use loss::{Loss, LostFile};
 pub use pattern::FilePattern;

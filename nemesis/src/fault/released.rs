@@ -186,6 +186,11 @@ macro_rules! convert {
                     FaultKind::Damage { damage, .. } => Self::Damage { target: pack(spec), damage },
                     FaultKind::HoldFsync { .. } => Self::Disk { target: pack(spec), disk: HELD_FSYNC },
                     FaultKind::Action { .. } => Self::Restart { target: pack(spec), rolling: None },
+                    FaultKind::Clients { .. }
+                    | FaultKind::Stop { .. }
+                    | FaultKind::Upgrade { .. }
+                    | FaultKind::Downgrade { .. }
+                    | FaultKind::Wipe { .. } => Self::Kill { target: pack(spec) },
                 }
             }
         }

@@ -1,12 +1,15 @@
 //! The fault injector, [`Nemesis`]: journals, applies, verifies and undoes faults.
 
 mod action;
+mod clients;
+mod dependencies;
 mod election;
 pub(crate) mod journal;
 mod losses;
 mod membership;
 mod released;
 pub(crate) mod ticker;
+mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -18,6 +21,7 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
 use crate::backend::admin::AdminClient;
+use crate::backend::proxy::Proxy;
 use crate::backend::{Backend, BackendError, DiskTrap, OnDiskCall, Unsupported};
 use crate::fault::effect::{Effect, ProcessChange};
 use crate::fault::grudge::ShapeError;
@@ -126,6 +130,9 @@ pub struct Nemesis {
     observers: Vec<Observer>,
     loss_observers: Vec<losses::LossObserver>,
     actions: BTreeMap<String, action::Action>,
+    /// The proxies through which clients reach the nodes.
+    proxies: BTreeMap<NodeId, Proxy>,
+    dependencies: dependencies::Dependencies,
     /// Whether its cluster is being taken down.
     over: Arc<AtomicBool>,
 }
@@ -191,7 +198,12 @@ impl Active {
             rhythm: self.entry.effect.rhythm,
             ..Effect::default()
         };
-        self.entry.effect == nothing
+        self.entry.effect == nothing && !self.is_of_clients()
+    }
+
+    /// Whether it is a fault of the clients' connections, which has no [`Effect`].
+    fn is_of_clients(&self) -> bool {
+        matches!(self.kind, FaultKind::Clients { .. })
     }
 }
 
@@ -227,6 +239,8 @@ impl Nemesis {
             observers: Vec::new(),
             loss_observers: Vec::new(),
             actions: BTreeMap::new(),
+            proxies: BTreeMap::new(),
+            dependencies: dependencies::Dependencies::default(),
             over: Arc::default(),
         };
         for begun in found {
@@ -372,6 +386,9 @@ impl Nemesis {
                 ))
             }
             FaultKind::Membership { change, .. } => self.can_change_member(*change),
+            FaultKind::Clients { .. } => self.can_reach_clients(),
+            FaultKind::Stop { .. } => self.can_stop(1),
+            FaultKind::Upgrade { .. } | FaultKind::Downgrade { .. } => self.can_stop(2),
             kind => self.can(kind.needs()),
         }
     }
@@ -388,7 +405,12 @@ impl Nemesis {
             let why = match self.supports(&step.fault) {
                 Err(why) => why.to_string(),
                 Ok(()) => {
-                    match Effect::resolve(&step.fault.kind, self.backend.nodes(), leader, &mut self.rng()) {
+                    match Effect::resolve(
+                        &step.fault.kind,
+                        &self.nodes_for(&step.fault.kind),
+                        leader,
+                        &mut self.rng(),
+                    ) {
                         Err(error) => error.to_string(),
                         Ok(_) => continue,
                     }
@@ -413,7 +435,11 @@ impl Nemesis {
     /// If it names unknown nodes, or needs a leader and none is known.
     pub fn select(&self, target: &Target) -> Result<Vec<NodeId>, NemesisError> {
         let leader = target.needs_leader().then(|| self.leader()).flatten();
-        Ok(target.resolve(self.backend.nodes(), leader.as_ref(), &mut self.rng())?)
+        let nodes = match target {
+            Target::Named(_) => self.backend.nodes().to_vec(),
+            _ => self.members(),
+        };
+        Ok(target.resolve(&nodes, leader.as_ref(), &mut self.rng())?)
     }
 
     /// See [`Backend::trap_disk_call`]. A trap is not a fault, and is not journalled.
@@ -431,13 +457,34 @@ impl Nemesis {
 
     /// What `fault` would do if it were applied now.
     fn resolve(&self, fault: &FaultSpec) -> Result<(Effect, String), NemesisError> {
+        self.effect_for(&self.narrow(fault)?)
+    }
+
+    /// Checks that `fault` is supported, and names its nodes if only some of the cluster's qualify.
+    fn narrow(&self, fault: &FaultSpec) -> Result<FaultKind, NemesisError> {
         let ability = fault.kind.needs();
         self.supports(fault)
             .map_err(|why| NemesisError::Unsupported { ability, why })?;
-        let leader = if fault.needs_leader() { self.leader() } else { None };
+        let mut kind = fault.kind.clone();
+        match &mut kind {
+            FaultKind::Upgrade { target } | FaultKind::Downgrade { target } => {
+                *target = Target::Named(self.select_movable(&fault.kind, target)?);
+            }
+            FaultKind::Clients { target, .. } => {
+                let proxied: Vec<NodeId> = self.proxies.keys().cloned().collect();
+                let leader = target.needs_leader().then(|| self.leader()).flatten();
+                *target = Target::Named(target.resolve(&proxied, leader.as_ref(), &mut self.rng())?);
+            }
+            _ => {}
+        }
+        Ok(kind)
+    }
+
+    fn effect_for(&self, kind: &FaultKind) -> Result<(Effect, String), NemesisError> {
+        let leader = kind.needs_leader().then(|| self.leader()).flatten();
         Ok(Effect::resolve(
-            &fault.kind,
-            self.backend.nodes(),
+            kind,
+            &self.nodes_for(kind),
             leader.as_ref(),
             &mut self.rng(),
         )?)
@@ -522,7 +569,9 @@ impl Nemesis {
         if let (FaultKind::Action { name, target }, None) = (&fault.kind, &fault.trigger) {
             return self.act(fault, name, target);
         }
-        let (effect, description) = self.resolve(fault)?;
+        self.require_running(&fault.kind)?;
+        let kind = self.narrow(fault)?;
+        let (effect, description) = self.effect_for(&kind)?;
         self.choices += 1;
         let until = lasting.map(|lasting| Instant::now() + lasting);
         let until_ms = lasting.map(|lasting| since_1970_ms().saturating_add(millis(lasting)));
@@ -539,7 +588,7 @@ impl Nemesis {
         }
         let begun = Instant::now();
         self.active.push(Active {
-            kind: fault.kind.clone(),
+            kind: kind.clone(),
             entry,
             instances,
             withdrawn: false,
@@ -548,7 +597,7 @@ impl Nemesis {
             restarts: Vec::new(),
             later: Vec::new(),
         });
-        let seen = self.apply_effect(id, &fault.kind, &effect).and_then(|mut seen| {
+        let seen = self.apply_effect(id, &kind, &effect).and_then(|mut seen| {
             let mut effect = self.effect_of(id);
             effect.processes.retain(|_, change| !is_to_come(change));
             seen.extend(self.look(&effect)?);
@@ -568,7 +617,8 @@ impl Nemesis {
                 return Err(error);
             }
         };
-        let idle = !effect.can_touch(&states, &links);
+        let needs_process = !matches!(kind, FaultKind::Clients { .. } | FaultKind::Wipe { .. });
+        let idle = needs_process && !effect.can_touch(&states, &links);
         let bit = !idle && !seen.is_empty() && seen.iter().all(Probe::as_wanted);
         let (effect, description) = self.find(id).map_or((effect, description), |active| {
             (active.entry.effect.clone(), active.entry.sentence.clone())
@@ -647,6 +697,20 @@ impl Nemesis {
                 seen.push(self.backend.set_disk(node, &[*fault])?);
             }
         }
+        match fault {
+            FaultKind::Stop { .. } | FaultKind::Upgrade { .. } | FaultKind::Downgrade { .. } => {
+                for node in effect.processes.keys() {
+                    seen.push(self.stop_node(fault, node)?);
+                }
+            }
+            FaultKind::Clients {
+                target: Target::Named(nodes),
+                ..
+            } if !nodes.is_empty() => {
+                seen.push(self.await_affected_request(nodes));
+            }
+            _ => {}
+        }
         let old_term = (*fault == FaultKind::KillElection).then(|| self.newest_term());
         seen.extend(self.enforce()?);
         for (node, damage) in &effect.damaged {
@@ -658,6 +722,15 @@ impl Nemesis {
                 } => self.backend.damage_files(node, *damage, files, seed)?,
                 _ => self.backend.damage(node, *damage, seed)?,
             });
+        }
+        for node in effect
+            .processes
+            .keys()
+            .filter(|_| matches!(fault, FaultKind::Wipe { .. }))
+        {
+            self.damaged.insert(node.clone());
+            self.backend.wipe(node)?;
+            seen.push(Probe::trial(node, "its data was deleted", true));
         }
         if let Some(term) = old_term {
             seen.push(self.kill_candidate(id, term)?);
@@ -730,7 +803,7 @@ impl Nemesis {
         let spent: Vec<Entry> = self
             .active
             .iter()
-            .filter(|active| active.entry.effect == Effect::default())
+            .filter(|active| active.entry.effect == Effect::default() && !active.is_of_clients())
             .map(|active| active.entry.clone())
             .collect();
         for entry in &spent {
@@ -805,6 +878,7 @@ impl Nemesis {
         self.active[at].withdrawn = true;
         self.active[at].restarts.clear();
         let effect = self.active[at].entry.effect.clone();
+        self.dependencies.note_undo(&effect);
         // Enforce first, because a node must be running to rejoin. If the links' state is unknown, as after a crash,
         // this reapplies all of them.
         let mut seen = self.enforce()?;
@@ -880,6 +954,9 @@ impl Nemesis {
         enforced?;
         let mut seen = self.probe_all()?;
         for node in self.backend.nodes().to_vec() {
+            if self.has_finished(&node) {
+                continue;
+            }
             // Recover nodes that no fault accounts for: those left paused, perhaps by a nemesis that crashed, and those
             // whose kill completed only after it had timed out.
             if self.desired_state(&node).is_none() {
@@ -934,6 +1011,7 @@ impl Nemesis {
     /// The first error.
     fn enforce(&mut self) -> Result<Vec<Probe>, NemesisError> {
         let (mut seen, mut failed) = (Vec::new(), None);
+        self.enforce_clients();
         let links = self.desired_links();
         if self.laid.as_ref() != Some(&links) {
             self.laid = None;
@@ -1153,8 +1231,10 @@ impl Nemesis {
         if self.backend.forgot_links() {
             self.laid = None;
         }
-        let differs =
-            self.laid.as_ref() != Some(&self.desired_links()) || self.has_rhythm() || self.is_owed_a_start();
+        let differs = self.laid.as_ref() != Some(&self.desired_links())
+            || self.has_rhythm()
+            || self.is_owed_a_start()
+            || self.is_caller_due_to_start();
         if differs && self.again.is_none_or(|again| again <= now) {
             self.again = None;
             if let Err(error) = self.enforce() {
@@ -1261,7 +1341,7 @@ impl Nemesis {
         let NodeState::Dead { asked: false, status } = state else {
             return;
         };
-        if self.crashed.contains_key(node) || self.is_outside(node) {
+        if self.crashed.contains_key(node) || self.is_outside(node) || self.dependencies.is_outside(node) {
             return;
         }
         let node = node.clone();
@@ -1271,6 +1351,8 @@ impl Nemesis {
             if !self.ended.insert(node.clone()) {
                 return;
             }
+            let lacks_dependency = self.lacks_dependency(&node);
+            self.dependencies.note_exit(&node, lacks_dependency);
             let reason = reason.to_owned();
             self.notify(&Record::Ended {
                 node,
@@ -1326,6 +1408,8 @@ impl Nemesis {
             Some(("a disk fault had just ended", true))
         } else if self.is_removed(node) && !broke {
             Some(("it was removed from the cluster", !may_have_panicked))
+        } else if self.lacks_dependency(node) && !broke {
+            Some(("a dependency was unavailable", !may_have_panicked))
         } else if self.damaged.contains(node) {
             Some(("its files were damaged", false))
         } else {

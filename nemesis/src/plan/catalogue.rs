@@ -4,8 +4,9 @@ use super::triggered;
 use crate::fault::duration::Span;
 use crate::fault::grudge::{Direction, Shape};
 use crate::fault::link::{Delay, Distribution, Link, Probability};
+use crate::fault::node::NodeId;
 use crate::fault::target::Target;
-use crate::fault::{ClockFault, Damage, DiskFault, FaultKind, FaultSpec, MembershipChange};
+use crate::fault::{ClientFault, ClockFault, Damage, DiskFault, FaultKind, FaultSpec, MembershipChange};
 
 /// A named set of faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,6 +149,18 @@ pub const FAULT_NAMES: [&str; 42] = [
     "remove-minority",
 ];
 
+/// Further names that [`specs_named`] accepts. A fault of the same name in a system file takes precedence.
+pub const LATER_FAULT_NAMES: &[&str] = &[
+    "lost-reply",
+    "hang-up",
+    "connection-reset",
+    "late-request",
+    "stop",
+    "upgrade",
+    "downgrade",
+    "wipe",
+];
+
 impl Preset {
     /// Every preset.
     pub fn all() -> impl Iterator<Item = &'static Preset> {
@@ -208,6 +221,12 @@ pub fn specs_named(name: &str) -> Option<Vec<FaultSpec>> {
             jitter: Span::from_millis(jitter),
             distribution,
         })
+    };
+    let clients = |clients: ClientFault| {
+        vec![FaultKind::Clients {
+            target: Target::All,
+            clients,
+        }]
     };
     let both = Direction::Both;
     let kinds = match name {
@@ -350,6 +369,22 @@ pub fn specs_named(name: &str) -> Option<Vec<FaultSpec>> {
         "hold-fsync" => [Target::All, Target::Majority]
             .map(|target| FaultKind::HoldFsync { target })
             .into(),
+        "lost-reply" => clients(ClientFault::LostReply),
+        "hang-up" => clients(ClientFault::HangUp),
+        "connection-reset" => clients(ClientFault::ConnectionReset),
+        // Longer than the clients' default timeout.
+        "late-request" => clients(ClientFault::LateRequest {
+            delay: Span::from_secs(3),
+        }),
+        "stop" => [Target::One, Target::Leader]
+            .map(|target| FaultKind::Stop { target })
+            .into(),
+        "upgrade" => vec![FaultKind::Upgrade { target: Target::One }],
+        "downgrade" => vec![FaultKind::Downgrade { target: Target::One }],
+        // Always the same node: wiping one after another could destroy every copy.
+        "wipe" => vec![FaultKind::Wipe {
+            target: Target::Named(vec![NodeId::numbered(1)]),
+        }],
         _ => return triggered::named(name),
     };
     Some(kinds.into_iter().map(FaultSpec::from).collect())
@@ -363,6 +398,7 @@ mod tests {
     fn every_name_stands_for_something() {
         let names = [
             FAULT_NAMES.map(str::to_owned).into(),
+            LATER_FAULT_NAMES.iter().map(ToString::to_string).collect(),
             triggered::triggered_names(),
         ]
         .concat();

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use crate::fault::duration::Span;
 use crate::fault::{FaultKind, FaultSpec, Trigger};
 
-pub use catalogue::{FAULT_NAMES, PRESETS, Preset, specs_named};
+pub use catalogue::{FAULT_NAMES, LATER_FAULT_NAMES, PRESETS, Preset, specs_named};
 pub use released::{Plan, PlanOptions, Step, faults_named};
 pub use triggered::triggered_names;
 

@@ -4,7 +4,7 @@ use checker::history::{History, Nanos, Operation, Outcome, Value};
 use serde::Serialize;
 
 use super::events::{Entry, Isolation, Measurements, Note};
-use super::faults::FaultLog;
+use super::faults::{FaultLog, Interval};
 use super::numbers::{count, percent, seconds};
 use super::restarts::{pod_failovers, restarts};
 use super::{LOAD, Plan};
@@ -12,6 +12,8 @@ use crate::system::{is_elsewhere, is_read};
 
 /// The prefix of a header note about a fault that the run skips.
 pub(crate) const SKIPPED: &str = "skipped, not passed: ";
+/// The field of a history's header that maps each dependency to its nodes.
+pub(crate) const DEPENDENCIES: &str = "dependencies";
 /// The fewest operations of a kind that a run needs, however slow the system is.
 pub(crate) const FEWEST_OPERATIONS: u64 = 5;
 /// The time that a run needs in addition to one full-length fault, in seconds.
@@ -23,6 +25,8 @@ pub(crate) struct Coverage {
     faults_applied: u64,
     faults_skipped: u64,
     skipped: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) never_faulted: Vec<String>,
     failovers: Option<u64>,
     never_failed_over: bool,
     restarts: u64,
@@ -60,6 +64,48 @@ pub(crate) fn is_mutation(f: &str, input: &Value) -> bool {
         "txn" => !input.as_list().unwrap_or_default().iter().all(reads),
         f => !is_read(f),
     }
+}
+
+/// The dependencies that no fault killed, paused or cut off.
+fn never_faulted(history: &History, faults: &[Interval]) -> Vec<String> {
+    let effects = faults
+        .iter()
+        .filter(|fault| fault.record.bit)
+        .map(|fault| &fault.effect);
+    let faulted: Vec<&str> = effects
+        .flat_map(|effect| {
+            // A partition of a dependency cuts it from every other node, so it is the most frequent end of a cut link.
+            let cuts = || effect.links.iter().filter(|change| change.link.cut);
+            let count = move |node| cuts().filter(|change| change.to == *node).count();
+            let most = cuts().map(|change| count(&change.to)).max();
+            let isolated = cuts()
+                .map(|change| &change.to)
+                .filter(move |node| Some(count(node)) == most);
+            effect
+                .processes
+                .keys()
+                .chain(isolated)
+                .map(nemesis::NodeId::as_str)
+        })
+        .collect();
+    let is_spared = |nodes: &serde_json::Value| {
+        let mut nodes = nodes
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(serde_json::Value::as_str);
+        !nodes.any(|node| faulted.contains(&node))
+    };
+    let dependencies = history
+        .header()
+        .other
+        .get(DEPENDENCIES)
+        .and_then(serde_json::Value::as_object);
+    let spared = dependencies
+        .into_iter()
+        .flatten()
+        .filter(|(_, nodes)| is_spared(nodes));
+    spared.map(|(name, _)| name.clone()).collect()
 }
 
 impl Coverage {
@@ -129,6 +175,7 @@ impl Coverage {
             restarts(history, log.intervals(), &ready, &standings);
         self.pod_failovers_ms = pod_failovers(log.intervals(), &standings);
         self.has_leader = !standings.is_empty();
+        self.never_faulted = never_faulted(history, log.intervals());
         let mut faulty: Vec<(Nanos, Nanos)> = Vec::new();
         for fault in log.intervals() {
             let record = &fault.record;
@@ -223,6 +270,9 @@ impl Coverage {
                 ", and {} more of nodes that were still starting",
                 self.restarts_while_starting
             );
+        }
+        if !self.never_faulted.is_empty() {
+            faults += &format!("; never faulted: {}", self.never_faulted.join(", "));
         }
         vec![
             faults,

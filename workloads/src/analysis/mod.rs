@@ -32,7 +32,7 @@ mod versions;
 
 pub use crate::record::results::{Cause, Finding};
 pub use availability::{Availability, Reach};
-pub(crate) use coverage::{Coverage, FEWEST_OPERATIONS, SKIPPED, is_mutation};
+pub(crate) use coverage::{Coverage, DEPENDENCIES, FEWEST_OPERATIONS, SKIPPED, is_mutation};
 pub use diagnosis::cause;
 pub(crate) use diagnosis::{Diagnosis, anomaly_name, diagnose};
 pub(crate) use disk_loss::DiskLoss;

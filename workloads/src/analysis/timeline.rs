@@ -76,7 +76,12 @@ impl<'a> Timeline<'a> {
             hit.extend(fault.action.iter().flat_map(|action| &action.nodes).cloned());
             Injection {
                 record: fault.record.clone(),
-                harm: if fault.deletes_pods() { Harm::Restart } else { harm },
+                harm: match &*fault.record.kind {
+                    _ if fault.deletes_pods() => Harm::Restart,
+                    "wipe" => Harm::Damage,
+                    "clients" => Harm::Slowness,
+                    _ => harm,
+                },
                 nodes: hit,
                 steady_from: fault.effect.rhythm.is_none().then_some(fault.confirmed),
             }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use nemesis::plan::{FAULT_NAMES, Preset, triggered_names};
+use nemesis::plan::{FAULT_NAMES, LATER_FAULT_NAMES, Preset, triggered_names};
 
 use crate::config::DEFAULT_FAULTS;
 use crate::system::System;
@@ -38,7 +38,7 @@ pub fn text() -> String {
     }
     line(format!(
         "\nfaults, for --nemesis:\n  {}",
-        FAULT_NAMES.join("\n  ")
+        [&FAULT_NAMES[..], LATER_FAULT_NAMES].concat().join("\n  ")
     ));
     line("\nfaults for --cluster kubernetes only:\n  delete-pod\n  delete-pod-leader".into());
     line(format!(

@@ -8,7 +8,7 @@ use nemesis::{Nemesis, NodeId};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
-use super::shell::{self, Script};
+use super::shell::Script;
 use crate::client::Client;
 use crate::system::{Bindings, CustomKind, Member, SystemSpec};
 
@@ -42,6 +42,10 @@ impl Operator {
         *self.0.lock() = Some((Handle::current(), client.clone()));
     }
 
+    pub(super) fn connection(&self) -> Result<(Handle, Client), String> {
+        Ok(self.0.lock().clone().ok_or("the cluster is not ready yet")?)
+    }
+
     fn act(
         &self,
         system: &SystemSpec,
@@ -49,27 +53,28 @@ impl Operator {
         member: &Member,
         folder: &Path,
     ) -> Result<(), String> {
-        let (runtime, client) = self.0.lock().clone().ok_or("the cluster is not ready yet")?;
-        let here = system.here.as_deref().unwrap_or(Path::new("."));
-        let bound = Bindings::new().text("port", member.client.port().to_string());
-        let bound = (system.params.iter()).fold(bound, |bound, (name, text)| bound.text(name, text));
-        let bound = bound
-            .text("node", member.id.as_str())
-            .text("address", client.address_of(member))
-            .text("here", here.to_string_lossy());
+        let (runtime, client) = self.connection()?;
+        let bound = bindings(system, &client, member);
         match kind {
-            CustomKind::Request(request) => {
-                runtime.block_on(client.act(system, request, member.client, bound))
-            }
+            CustomKind::Request(request) => runtime
+                .block_on(client.act(system, request, member.client, bound))
+                .map(drop),
             CustomKind::Shell(template) => {
-                let script = Script {
-                    text: template.fill_shell(&bound),
-                    dir: folder.to_owned(),
-                    log: folder.join(shell::LOG),
-                };
-                runtime.block_on(script.run(SHELL_LIMIT))
+                let script = Script::in_folder(template.fill_shell(&bound), folder);
+                runtime.block_on(script.run(SHELL_LIMIT)).map(drop)
             }
             CustomKind::Damage(..) => unreachable!("damage is no action"),
         }
     }
+}
+
+/// The placeholders of a request or command for `member`.
+pub(super) fn bindings<'a>(system: &'a SystemSpec, client: &Client, member: &Member) -> Bindings<'a> {
+    let here = system.here.as_deref().unwrap_or(Path::new("."));
+    let bound = Bindings::new().text("port", member.client.port().to_string());
+    let bound = (system.params.iter()).fold(bound, |bound, (name, text)| bound.text(name, text));
+    bound
+        .text("node", member.id.as_str())
+        .text("address", client.address_of(member))
+        .text("here", here.to_string_lossy())
 }

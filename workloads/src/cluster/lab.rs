@@ -31,6 +31,8 @@ pub fn enter() -> Result<Seat> {
 /// Starts local processes, as `[node]` says.
 pub(super) struct LabProvisioner {
     binary: Binary,
+    /// The path and SHA-256 of each later version.
+    upgrades: Vec<(PathBuf, String)>,
     package: Option<String>,
     bug: Option<String>,
     net: lab::Net,
@@ -39,8 +41,10 @@ pub(super) struct LabProvisioner {
 
 impl LabProvisioner {
     pub(super) fn new(system: &SystemSpec, bug: Option<&str>, net: lab::Net) -> Result<Self> {
+        let hashed = |path: PathBuf| anyhow::Ok((path.clone(), binary::sha256(&path)?));
         Ok(Self {
             binary: Binary::of(system, bug)?,
+            upgrades: upgrades(system)?.into_iter().map(hashed).collect::<Result<_>>()?,
             package: binary::installed_package(system),
             bug: bug.map(str::to_owned),
             net,
@@ -55,13 +59,21 @@ impl Provisioner for LabProvisioner {
             "" => self.binary.path.display().to_string(),
             version => version.to_owned(),
         };
-        let mut versions = vec![("node program", program), ("its SHA-256", self.fingerprint())];
+        let mut versions = vec![
+            ("node program", program),
+            ("its SHA-256", self.binary.sha256.clone()),
+        ];
+        let upgrades: Vec<String> = (self.upgrades.iter())
+            .map(|(path, hash)| format!("{} (SHA-256 {hash})", path.display()))
+            .collect();
+        versions.extend((!upgrades.is_empty()).then(|| ("upgrades", upgrades.join(", "))));
         versions.extend(self.package.clone().map(|package| ("installed package", package)));
         versions
     }
 
     fn fingerprint(&self) -> String {
-        self.binary.sha256.clone()
+        let upgrades = self.upgrades.iter().map(|(_, hash)| hash);
+        upgrades.fold(self.binary.sha256.clone(), |all, hash| all + " " + hash)
     }
 
     /// The caller's process stays outside the lab, and exits with the code of the one inside.
@@ -172,16 +184,28 @@ impl Cluster {
         };
         let mut cluster = Self::assemble(parts, plan.start.system, plan.start.dir)?;
         cluster.roles = roles(plan, deployment)?;
-        Ok(cluster)
+        Ok(cluster.with_dependencies(deployment.dependencies(plan.start.nodes)))
     }
 }
 
-/// What the node at `place` runs.
-fn spec(plan: &LabSpec<'_>, deployment: &Deployment, place: usize) -> Result<(NodeSpec, NodeExtras)> {
-    let (dir, bound) = create_node_dir(plan, deployment, place)?;
+/// The programs of the later versions.
+fn upgrades(system: &SystemSpec) -> Result<Vec<PathBuf>> {
+    let find = |word| binary::find(&system.fill_program(word), system.here.as_deref());
+    let programs: Result<_> = system.deployment.upgrades.iter().map(find).collect();
+    programs.context("`upgrades` of [node]")
+}
+
+/// The processes and the initialisation commands of the node at `place`, for the version whose `{program}` is bound.
+fn processes(
+    plan: &LabSpec<'_>,
+    deployment: &Deployment,
+    place: usize,
+    dir: &Path,
+    bound: &Bindings<'_>,
+) -> Result<NodeExtras> {
     let mut extras = NodeExtras::default();
     extras.prepare_within = plan.start.system.ready_within();
-    for part in parts(plan, deployment, place, &bound) {
+    for part in parts(plan, deployment, place, bound) {
         let fill = |(name, value): (&String, &Template)| (name.into(), value.fill(&part.bound).into());
         let mut env: Vec<(OsString, OsString)> = plan
             .start
@@ -204,7 +228,7 @@ fn spec(plan: &LabSpec<'_>, deployment: &Deployment, place: usize) -> Result<(No
             .map(|word| OsString::from(word.fill(&part.bound)));
         if let Some(program) = words.next() {
             let program = binary::find(Path::new(&program), plan.start.system.here.as_deref())?;
-            assertion_output::request(&mut env, &dir, extras.processes.len() + 1);
+            assertion_output::request(&mut env, dir, extras.processes.len() + 1);
             extras.processes.push(Launch::new(program, words.collect(), env));
         }
     }
@@ -212,6 +236,19 @@ fn spec(plan: &LabSpec<'_>, deployment: &Deployment, place: usize) -> Result<(No
         !extras.processes.is_empty(),
         "[node] has no `command`, so the nodes cannot be started"
     );
+    Ok(extras)
+}
+
+/// What the node at `place` runs.
+fn spec(plan: &LabSpec<'_>, deployment: &Deployment, place: usize) -> Result<(NodeSpec, NodeExtras)> {
+    let (dir, bound) = create_node_dir(plan, deployment, place)?;
+    let mut extras = processes(plan, deployment, place, &dir, &bound)?;
+    for program in upgrades(plan.start.system)? {
+        let bound = bound.clone().text("program", program.to_string_lossy());
+        extras
+            .upgrades
+            .push(processes(plan, deployment, place, &dir, &bound)?.processes);
+    }
     let mut main = extras.processes.remove(0);
     if let Some(bug) = plan.bug {
         main.args.extend(["--bug".into(), bug.into()]);

@@ -14,9 +14,11 @@ pub(crate) mod kubernetes;
 mod lab;
 mod leader;
 mod maelstrom;
+mod membership;
 mod preparation;
 mod programs;
 mod provisioner;
+mod proxies;
 mod released;
 mod replicas;
 mod roles;
@@ -25,6 +27,7 @@ mod spec;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
@@ -54,7 +57,7 @@ use crate::client::grpc::Grpc;
 use crate::client::program::Programs;
 use crate::client::{Client, ClientError};
 use crate::record::folder::RunDir;
-use crate::system::{Clients, DriverKind, System, SystemSpec, is_elsewhere};
+use crate::system::{Clients, Dependency, DriverKind, System, SystemSpec, is_elsewhere};
 
 /// How often a node is asked whether it is ready.
 const READY_EVERY: Duration = Duration::from_millis(20);
@@ -87,6 +90,9 @@ pub struct Cluster {
     grpc: Option<Grpc>,
     roles: roles::Roles,
     operator: actions::Operator,
+    /// The proxy in front of each node, if faults of the clients' connections are planned.
+    proxies: BTreeMap<NodeId, SocketAddr>,
+    pub(crate) dependencies: Vec<Dependency>,
     file: PathBuf,
 }
 
@@ -139,8 +145,18 @@ impl Cluster {
             identity: system.login.identity.clone(),
         };
         let prober_slot = ProberSlot::default();
-        nemesis.set_asker(prober_slot.admin_client(&file, system)?);
         let operator = actions::Operator::of(system, &members, dir.path(), &mut nemesis);
+        let membership = membership::Membership {
+            operator: operator.clone(),
+            system: system.clone(),
+            members: members.clone(),
+            folder: dir.path().to_owned(),
+        };
+        nemesis.set_asker(
+            prober_slot
+                .admin_client(&file, system)?
+                .with_member_requests(Box::new(membership)),
+        );
         let path = file.write(dir.path())?;
         let nemesis = Arc::new(Mutex::new(nemesis));
         let keeper = Keeper::start(nemesis.clone()).context("cannot start the nemesis' thread")?;
@@ -158,8 +174,20 @@ impl Cluster {
             grpc,
             roles: roles::Roles::default(),
             operator,
+            proxies: BTreeMap::new(),
+            dependencies: Vec::new(),
             file: path,
         })
+    }
+
+    /// Records what the nodes depend on, and tells the nemesis.
+    fn with_dependencies(mut self, dependencies: Vec<Dependency>) -> Self {
+        for node in dependencies.iter().flat_map(|dependency| &dependency.nodes) {
+            let is_member = self.members.iter().any(|member| member.id == *node);
+            self.nemesis.lock().add_dependency(node, is_member);
+        }
+        self.dependencies = dependencies;
+        self
     }
 
     /// Starts a cluster of local processes, in the lab's network or as Maelstrom nodes, depending on the driver.

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
@@ -37,15 +37,27 @@ impl Drop for Running {
 }
 
 impl Script {
-    /// Runs it for at most `limit`. A failure says how it ended, with the last line of its output.
-    pub(super) async fn run(&self, limit: Duration) -> Result<(), String> {
-        let how = match self.status(limit).await {
-            Ok(Some(status)) if status.success() => return Ok(()),
-            Ok(Some(status)) => status.to_string(),
-            Ok(None) => format!("killed after {limit:?}"),
-            Err(error) => return Err(format!("cannot run {SH}: {error}")),
-        };
+    /// A command that runs in a run's folder.
+    pub(super) fn in_folder(text: String, folder: &Path) -> Self {
+        Self {
+            text,
+            dir: folder.to_owned(),
+            log: folder.join(LOG),
+        }
+    }
+
+    /// Runs it for at most `limit`, and returns its output. A failure says how it ended, with the last line of its output.
+    pub(super) async fn run(&self, limit: Duration) -> Result<String, String> {
+        let (status, start) =
+            (self.status(limit).await).map_err(|error| format!("cannot run {SH}: {error}"))?;
         let log = fs::read(&self.log).unwrap_or_default();
+        let how = match status {
+            Some(status) if status.success() => {
+                return Ok(String::from_utf8_lossy(log.get(start..).unwrap_or_default()).into_owned());
+            }
+            Some(status) => status.to_string(),
+            None => format!("killed after {limit:?}"),
+        };
         let log = String::from_utf8_lossy(&log);
         let last = log.lines().rfind(|line| !line.trim().is_empty());
         Err(format!(
@@ -54,9 +66,11 @@ impl Script {
         ))
     }
 
-    async fn status(&self, limit: Duration) -> io::Result<Option<ExitStatus>> {
+    /// Returns its exit status, and the offset in the log at which its output starts.
+    async fn status(&self, limit: Duration) -> io::Result<(Option<ExitStatus>, usize)> {
         let mut log = File::options().create(true).append(true).open(&self.log)?;
         writeln!(log, "$ {}", self.text.trim())?;
+        let start = log.metadata()?.len() as usize;
         let mut command = Command::new(SH);
         command.args(["-ec", &self.text]).current_dir(&self.dir);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
@@ -65,7 +79,7 @@ impl Script {
         loop {
             let status = running.0.try_wait()?;
             if status.is_some() || Instant::now() > deadline {
-                return Ok(status);
+                return Ok((status, start));
             }
             tokio::time::sleep(POLL).await;
         }

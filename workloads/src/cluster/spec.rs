@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use nemesis::backend::kubernetes::DELETE_POD;
-use nemesis::{FaultSpec, NodeId};
+use nemesis::{FaultKind, FaultSpec, NodeId};
 
 use super::binary::client_program;
 use super::compose::{ComposeProvisioner, Project};
@@ -10,7 +10,7 @@ use super::external::External;
 use super::kubernetes::Kubernetes;
 use super::lab::LabProvisioner;
 use super::provisioner::Provisioner;
-use crate::system::SystemSpec;
+use crate::system::{Dependency, SystemSpec};
 
 /// Where the nodes of a run come from.
 pub(crate) enum ClusterSpec {
@@ -37,9 +37,26 @@ impl ClusterSpec {
         }
     }
 
+    /// What the nodes depend on, in a cluster of `nodes` nodes.
+    pub(crate) fn dependencies(&self, system: &SystemSpec, nodes: usize) -> Vec<Dependency> {
+        match self {
+            Self::Lab(_) => system.deployment.dependencies(nodes),
+            Self::Compose(project) => project.dependencies(),
+            Self::BuiltInCompose | Self::External(_) | Self::Kubernetes(_) => Vec::new(),
+        }
+    }
+
     /// Why a fault is impossible, as far as that is known before the cluster starts.
     pub(crate) fn cannot(&self, fault: &FaultSpec) -> Option<String> {
+        let is_of_clients = matches!(fault.kind, FaultKind::Clients { .. });
+        let stops = matches!(
+            fault.kind,
+            FaultKind::Stop { .. } | FaultKind::Upgrade { .. } | FaultKind::Downgrade { .. }
+        );
         match self {
+            Self::Kubernetes(_) if is_of_clients => Some("the clients of pods have no proxy".to_owned()),
+            _ if is_of_clients => None,
+            _ if stops && !matches!(self, Self::Lab(_)) => Some("it needs the lab".to_owned()),
             Self::Kubernetes(pods) => pods.cannot(fault),
             _ if fault.kind.action() == Some(DELETE_POD) => Some("it needs --cluster kubernetes".to_owned()),
             Self::External(external) => external.cannot(fault),

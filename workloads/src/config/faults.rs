@@ -10,7 +10,7 @@ use nemesis::doctor::find_faketime;
 use nemesis::fault::Trigger;
 use nemesis::grudge::{Direction, Shape};
 use nemesis::lab::{MAX_NODES, can_be_fooled};
-use nemesis::plan::{FAULT_NAMES, FaultPlan, Preset, specs_named, triggered_names};
+use nemesis::plan::{FAULT_NAMES, FaultPlan, LATER_FAULT_NAMES, Preset, specs_named, triggered_names};
 use nemesis::target::Target;
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId};
 
@@ -19,7 +19,7 @@ use super::{ClusterKind, RunArgs};
 use crate::analysis::SKIPPED;
 use crate::cluster::ClusterSpec;
 use crate::cluster::kubernetes::pod_deletion;
-use crate::system::{Bindings, Deployment, DriverKind, System, SystemSpec, nearest};
+use crate::system::{Bindings, Dependency, Deployment, DriverKind, System, SystemSpec, nearest};
 
 /// The default faults. A run uses those that its cluster supports, together with those of the system file. In
 /// measurements, these catch the most planted bugs in the least time (docs/validation.md). They target leaders, and are
@@ -110,7 +110,7 @@ pub(super) fn usual(args: &RunArgs, system: &SystemSpec, spec: &ClusterSpec) -> 
     let leaderless = !can_find_leader(system);
     let at_leaders =
         |name: &str| specs_named(name).is_some_and(|faults| faults.iter().all(FaultSpec::needs_leader));
-    let names = match args.workload.faults {
+    let mut names = match args.workload.faults {
         Some(names) => names.to_vec(),
         None if !matches!(spec, ClusterSpec::Lab(_)) => DEFAULT_FAULTS.to_vec(),
         None => {
@@ -119,6 +119,20 @@ pub(super) fn usual(args: &RunArgs, system: &SystemSpec, spec: &ClusterSpec) -> 
             DEFAULT_FAULTS.iter().copied().chain(more).collect()
         }
     };
+    let dependencies = spec.dependencies(system, nodes);
+    let mut added = Vec::new();
+    for dependency in dependencies.iter().filter(|dependency| dependency.is_default) {
+        let kinds = ["kill", "pause", "partition"].into_iter();
+        let kinds = kinds.filter(|kind| !is_outside_scope(system, &format!("{kind}-one")));
+        added.extend(kinds.map(|kind| format!("{kind}-{}", dependency.name)));
+    }
+    let has_upgrades = matches!(spec, ClusterSpec::Lab(_)) && !system.deployment.upgrades.is_empty();
+    added.extend(has_upgrades.then(|| "upgrade".to_owned()));
+    for name in &added {
+        if !names.contains(&name.as_str()) {
+            names.push(name);
+        }
+    }
     let piped = system.driver == DriverKind::StdinJson;
     let why_not = |name: &str| match name {
         "power-failure" | "torn-write" => no_power_failure(system, cluster),
@@ -130,10 +144,10 @@ pub(super) fn usual(args: &RunArgs, system: &SystemSpec, spec: &ClusterSpec) -> 
         name if leaderless && at_leaders(name) => {
             Some(format!("the file of system {} has no [leader]", system.name))
         }
+        name if specs_named(name).is_none() => None,
         name if name.starts_with("partition") && nodes < PARTED => {
             Some(format!("needs {PARTED} nodes, and the cluster has {nodes}"))
         }
-        name if specs_named(name).is_none() => None,
         // A static build of `workloads` comes with a static kvnode. Other systems are examined below.
         name if name.starts_with("clock")
             && cfg!(target_feature = "crt-static")
@@ -196,9 +210,10 @@ pub(crate) fn simulates_disk(system: &SystemSpec) -> bool {
 /// Whether `except` of `[scope]` rules out a fault that has this name.
 fn is_outside_scope(system: &SystemSpec, name: &str) -> bool {
     let excluded = all_named(system, &system.scope.except);
-    all_named(system, &[name])
-        .iter()
-        .any(|fault| is_excluded(fault, &excluded))
+    system.scope.except.iter().any(|excepted| excepted == name)
+        || all_named(system, &[name])
+            .iter()
+            .any(|fault| is_excluded(fault, &excluded))
 }
 
 /// Whether the system promises to serve again by itself after `fault`.
@@ -207,7 +222,7 @@ pub(crate) fn promises_recovery(system: &SystemSpec, fault: &FaultSpec) -> bool 
 }
 
 fn all_named(system: &SystemSpec, names: &[impl AsRef<str>]) -> Vec<FaultSpec> {
-    let named = |name: &str| specs_named(name).or_else(|| system.deployment.faults_named(name, MAX_NODES));
+    let named = |name: &str| of_the_system(name, &system.deployment, MAX_NODES).or_else(|| specs_named(name));
     names
         .iter()
         .filter_map(|name| named(name.as_ref()))
@@ -304,6 +319,19 @@ fn of_the_system(name: &str, deployment: &Deployment, nodes: usize) -> Option<Ve
     })
 }
 
+/// The faults that `kill-SERVICE` and the like stand for.
+pub(crate) fn of_a_dependency(name: &str, dependencies: &[Dependency]) -> Option<Vec<FaultSpec>> {
+    let (kind, service) = name.split_once('-')?;
+    let dependency = dependencies
+        .iter()
+        .find(|it| it.name == service && !it.nodes.is_empty())?;
+    dependency
+        .nodes
+        .iter()
+        .map(|node| aimed(kind, node.clone()))
+        .collect()
+}
+
 /// Whether the file of `system` makes `name` a fault.
 pub(crate) fn is_fault_of(system: &SystemSpec, name: &str) -> bool {
     of_the_system(name, &system.deployment, MAX_NODES).is_some()
@@ -331,6 +359,7 @@ pub(super) fn families(
     typed: &[String],
     system: &SystemSpec,
     nodes: usize,
+    dependencies: &[Dependency],
 ) -> Result<(Vec<Vec<FaultSpec>>, usize, Vec<LeftOut>)> {
     let deployment = &system.deployment;
     if typed == ["none"] {
@@ -351,7 +380,9 @@ pub(super) fn families(
         {
             bail!("fault `{name}` targets {unknown}, but the cluster has only the nodes n1 to n{nodes}");
         }
-        let found = specs_named(name).or_else(|| of_the_system(name, deployment, nodes));
+        let found = of_the_system(name, deployment, nodes)
+            .or_else(|| specs_named(name))
+            .or_else(|| of_a_dependency(name, dependencies));
         if let Some(found) = found.or_else(|| pod_deletion(name)) {
             if !can_find_leader && found.iter().all(FaultSpec::needs_leader) {
                 bail!(
@@ -373,7 +404,7 @@ pub(super) fn families(
             let triggered = triggered_names();
             let meant = nearest(
                 name,
-                FAULT_NAMES.into_iter().chain(
+                FAULT_NAMES.iter().chain(LATER_FAULT_NAMES).copied().chain(
                     triggered
                         .iter()
                         .chain(deployment.faults.keys())

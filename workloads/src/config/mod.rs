@@ -30,7 +30,9 @@ use schedule::Schedule;
 pub use args::{ClusterKind, RunArgs};
 pub(crate) use args::{duration, latest, positive, workload};
 pub use faults::{DEFAULT_FAULTS, is_fault};
-pub(crate) use faults::{LeftOut, is_excluded, is_fault_of, killed, promises_recovery, simulates_disk};
+pub(crate) use faults::{
+    LeftOut, is_excluded, is_fault_of, killed, of_a_dependency, promises_recovery, simulates_disk,
+};
 use faults::{families, planned, usual};
 pub(crate) use jobs::{JobOptions, Privilege, require_lab};
 pub use options::RunOptions;
@@ -159,7 +161,12 @@ impl Settings {
                 1,
                 Vec::new(),
             ),
-            None => families(&typed, &system, args.nodes.into())?,
+            None => families(
+                &typed,
+                &system,
+                args.nodes.into(),
+                &spec.dependencies(&system, args.nodes.into()),
+            )?,
         };
         left_out.extend(leaderless);
         left_out.extend((picks_nodes && is_alone).then_some(LeftOut::OtherNodes));
@@ -420,9 +427,9 @@ pub(crate) fn unsupported_by(workload: &Workload, system: &SystemSpec) -> Option
             workload.name, system.name
         ));
     }
-    if workload.is_about_members() && (system.requests.add.is_none() || system.requests.remove.is_none()) {
+    if workload.is_about_members() && !system.can_change_members() {
         return Some(format!(
-            "the {} workload needs [requests.add] and [requests.remove] in the file of system {}",
+            "the {} workload needs [requests.add] and [requests.remove] in the file of system {}, or the same in [membership]",
             workload.name, system.name
         ));
     }

@@ -156,6 +156,9 @@ pub(super) fn rename_targets(families: &mut [Vec<FaultSpec>], names: &[NodeId]) 
             FaultKind::Kill {
                 target: Target::Named(nodes),
             }
+            | FaultKind::Wipe {
+                target: Target::Named(nodes),
+            }
             | FaultKind::Pause {
                 target: Target::Named(nodes),
             } => nodes.as_mut_slice(),

@@ -85,7 +85,14 @@ impl Schedule {
             at_once: config.at_once,
             ..Self::replaying(&FaultPlan::make(seed, &drawn)?, limit)
         };
+        let rolling = schedule.roll_versions(config);
         schedule.prioritise(config, within_load);
+        for turn in (schedule.turns.iter_mut().take(within_load))
+            .filter(|turn| changes_version(&turn.fault))
+            .take(rolling)
+        {
+            turn.owed = true;
+        }
         Ok(schedule)
     }
 
@@ -107,6 +114,27 @@ impl Schedule {
             limit,
             at_once: usize::MAX,
         }
+    }
+
+    /// Orders the upgrades and downgrades so that all nodes reach the newest version, and then the oldest again. Without
+    /// downgrades, the later turns only stop a node. Returns the number of turns in one such round.
+    fn roll_versions(&mut self, config: &Settings) -> usize {
+        let steps = config.nodes * config.system.deployment.upgrades.len();
+        let mut faults = config.families.iter().flatten();
+        let returns = faults.any(|fault| matches!(fault.kind, FaultKind::Downgrade { .. }));
+        let turns = self
+            .turns
+            .iter_mut()
+            .filter(|turn| steps > 0 && changes_version(&turn.fault));
+        for (number, turn) in turns.enumerate() {
+            let target = Target::One;
+            turn.fault.kind = match (number / steps, returns) {
+                (1.., false) => FaultKind::Stop { target },
+                (round, _) if round % 2 == 0 => FaultKind::Upgrade { target },
+                _ => FaultKind::Downgrade { target },
+            };
+        }
+        steps * (1 + usize::from(returns))
     }
 
     /// Moves a fault that removes the leader to the front, since it measures the failover time. Then marks which of the
@@ -186,6 +214,14 @@ impl Schedule {
     }
 }
 
+/// Whether a fault is an upgrade or a downgrade.
+pub(crate) fn changes_version(fault: &FaultSpec) -> bool {
+    matches!(
+        fault.kind,
+        FaultKind::Upgrade { .. } | FaultKind::Downgrade { .. }
+    )
+}
+
 /// A fault without the outcome that its trigger recorded in an earlier run.
 fn without_outcome(fault: &FaultSpec) -> FaultSpec {
     let mut fault = fault.clone();
@@ -200,9 +236,10 @@ pub(crate) fn removes_leader(fault: &FaultSpec) -> bool {
     match &fault.kind {
         _ if fault.trigger.is_some() => false,
         FaultKind::Partition { shape, direction } => *shape == Shape::Leader && *direction == Direction::Both,
-        FaultKind::Kill { target } | FaultKind::Pause { target } | FaultKind::PowerFailure { target, .. } => {
-            *target == Target::Leader
-        }
+        FaultKind::Kill { target }
+        | FaultKind::Stop { target }
+        | FaultKind::Pause { target }
+        | FaultKind::PowerFailure { target, .. } => *target == Target::Leader,
         FaultKind::KillElection => true,
         _ => false,
     }

@@ -196,7 +196,12 @@ impl Brief {
                 true => "under faults",
                 false => "without faults",
             };
-            self.model = Some(format!("{}, {faults}", promise(analysis)));
+            let mut model = format!("{}, {faults}", promise(analysis));
+            let spared = Coverage::of(input.history).never_faulted;
+            if !spared.is_empty() && input.run.faults.iter().any(|fault| fault.bit) {
+                model += &format!("; never faulted: {}", spared.join(", "));
+            }
+            self.model = Some(model);
             let took = duration(analysis.elapsed.as_nanos() as u64);
             self.add(EXPLANATION, [format!("{} Checked in {took}.", kept(analysis))]);
         }

@@ -44,7 +44,9 @@ use tokio::sync::watch;
 
 pub use analyze::{analyze, last_line};
 
-use crate::analysis::{FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, Plan, Violated, revision_order};
+use crate::analysis::{
+    DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, Plan, Violated, revision_order,
+};
 use crate::client::Client;
 use crate::cluster::kubernetes::Link;
 use crate::cluster::{Cluster, Member, Provisioner, StartPlan};
@@ -146,7 +148,10 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
         faults: &config.families.concat(),
         owner,
     };
-    let cluster = provisioner.start(&plan, &runtime);
+    let cluster = provisioner.start(&plan, &runtime).and_then(|mut cluster| {
+        cluster.proxy_clients(plan.faults, plan.system, &dir)?;
+        Ok(cluster)
+    });
     let live = Arc::new(Live::new(config.time_limit));
     let signals = Signals::install(&runtime, &live)?;
     let outcome = cluster.and_then(|cluster| {
@@ -351,7 +356,10 @@ impl Run<'_> {
             if let Some(request) = self.config.workload.preparation(system) {
                 self.cluster.prepare(system, client, &request).await?;
             }
-            let nodes: Vec<_> = self.served().map(|member| member.client).collect();
+            let nodes: Vec<_> = self
+                .served()
+                .map(|member| self.cluster.workload_address(member))
+                .collect();
             client.start_workers(self.config.concurrency, &nodes).await;
             anyhow::Ok(startup)
         };
@@ -409,7 +417,10 @@ impl Run<'_> {
     fn workers(&self, client: &Client, recording: &Recording, signals: &Signals) -> Workers {
         Workers {
             system: Arc::new(System::clone(&self.config.system)),
-            nodes: self.served().map(|it| (it.id.to_string(), it.client)).collect(),
+            nodes: self
+                .served()
+                .map(|it| (it.id.to_string(), self.cluster.workload_address(it)))
+                .collect(),
             client: client.clone(),
             workload: self.config.workload,
             recorder: recording.recorder.clone(),
@@ -457,6 +468,10 @@ impl Run<'_> {
                 .map(|member| member.id.clone())
                 .collect(),
             clients: workers.nodes.len(),
+            irreplaceable: (self.cluster.dependencies.iter())
+                .filter(|dependency| dependency.nodes.len() == 1)
+                .flat_map(|dependency| dependency.nodes.clone())
+                .collect(),
             startup,
         };
         let pacing = Pacing::new(
@@ -617,6 +632,11 @@ impl Run<'_> {
             header
                 .other
                 .insert(revision_order::HEADER_FIELD.to_owned(), scope);
+        }
+        if !self.cluster.dependencies.is_empty() {
+            let dependencies = self.cluster.dependencies.iter();
+            let nodes = dependencies.map(|it| (it.name.clone(), serde_json::json!(it.nodes)));
+            header.other.insert(DEPENDENCIES.to_owned(), nodes.collect());
         }
         let mut versions = vec![("ordeal", env!("CARGO_PKG_VERSION").to_owned())];
         versions.extend(self.provisioner.versions());

@@ -5,15 +5,28 @@ use std::collections::BTreeMap;
 use nemesis::{FaultSpec, NodeId, Target};
 
 use super::custom_fault::CustomFault;
+use super::membership::{MemberCall, MemberRequest};
 use super::node::Node;
 use super::role::Role;
 use super::template::Template;
 
-/// `before_start` and `after_start` of `[node]`, `[role.*]` and `[fault.*]`.
+/// Something without clients that the nodes depend on: a role in the lab, or a service of a compose project.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Dependency {
+    pub(crate) name: String,
+    /// What its faults target; empty if it cannot be faulted.
+    pub(crate) nodes: Vec<NodeId>,
+    /// Whether the default faults include it.
+    pub(crate) is_default: bool,
+}
+
+/// `before_start`, `after_start` and `upgrades` of `[node]`, `[role.*]`, `[fault.*]` and `[membership.*]`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Deployment {
     pub(crate) before_start: Option<Template>,
     pub(crate) after_start: Option<Template>,
+    pub(crate) upgrades: Vec<Template>,
+    pub(crate) membership: BTreeMap<MemberCall, MemberRequest>,
     pub(crate) roles: BTreeMap<String, Role>,
     pub(crate) faults: BTreeMap<String, CustomFault>,
 }
@@ -33,6 +46,18 @@ impl Deployment {
     pub(crate) fn members(&self, role: &str, nodes: usize) -> Option<Vec<NodeId>> {
         let places = self.roles.get(role)?.nodes.places(nodes);
         Some(places.map(|place| NodeId::numbered(place + 1)).collect())
+    }
+
+    /// The roles whose nodes all have no clients, in a cluster of `nodes` nodes.
+    pub(crate) fn dependencies(&self, nodes: usize) -> Vec<Dependency> {
+        let is_internal = |role: &Role| role.nodes.places(nodes).all(|place| !self.serves_clients(place));
+        let internal = self.roles.iter().filter(|(_, role)| is_internal(role));
+        let dependency = |(name, _): (&String, &Role)| Dependency {
+            name: name.clone(),
+            nodes: self.members(name, nodes).unwrap_or_default(),
+            is_default: true,
+        };
+        internal.map(dependency).collect()
     }
 
     /// Whether a role or a shell command is given the node's disk.

@@ -21,6 +21,7 @@ mod external;
 mod grpc;
 mod login;
 mod member;
+mod membership;
 mod node;
 mod operation;
 mod parts;
@@ -40,12 +41,13 @@ mod stream;
 mod template;
 
 pub(crate) use custom_fault::CustomKind;
-pub(crate) use deployment::Deployment;
+pub(crate) use deployment::{Dependency, Deployment};
 pub(crate) use error_code::{ErrorCode, is_elsewhere, is_lost, is_reply, reply_status};
 pub(crate) use external::{CommandTemplate, ExternalFaults, FaultCommands};
 pub(crate) use grpc::marks_rpc;
 pub use login::{Login, Secret};
 pub use member::Member;
+pub(crate) use membership::{MemberCall, MemberRequest};
 pub use node::{Node, Ready, StateProbe};
 pub use operation::{Body, BodyTemplate, Call, CallTemplate, LeaderProbe, Method, Operation, Step};
 pub use parts::Parts;
@@ -331,12 +333,16 @@ impl System {
     /// The program that starts a node: `program`, or else the first word of the command.
     #[must_use]
     pub fn program(&self) -> PathBuf {
+        let word = self.node.program.as_ref().or(self.node.command.first());
+        word.map(|word| self.fill_program(word)).unwrap_or_default()
+    }
+
+    /// The name or path of a program, with `{here}` and the params filled in.
+    pub(crate) fn fill_program(&self, word: &Template) -> PathBuf {
         let here = self.here.as_deref().unwrap_or(Path::new("."));
         let params = self.params.iter();
         let bound = params.fold(Bindings::new(), |bound, (name, text)| bound.text(name, text));
-        let word = self.node.program.as_ref().or(self.node.command.first());
-        let bound = bound.text("here", here.to_string_lossy());
-        word.map(|word| word.fill(&bound)).unwrap_or_default().into()
+        word.fill(&bound.text("here", here.to_string_lossy())).into()
     }
 
     /// How long a node may take to be ready.

@@ -58,6 +58,9 @@ pub(super) struct RawNode {
     pub(super) before_start: Option<Template>,
     /// A shell command that runs for the node, on the clients' side, once all nodes are started.
     pub(super) after_start: Option<Template>,
+    /// The values of `{program}` after each upgrade, oldest first.
+    #[serde(default)]
+    pub(super) upgrades: Vec<Template>,
 }
 
 impl RawNode {

@@ -26,6 +26,10 @@ const OPERATIONS: &[&str] = &[
     "setup",
     "leader",
     "replica",
+    "members",
+    "add-member",
+    "remove-member",
+    "transfer-leader",
 ];
 /// The placeholders of `command` and `env`, besides the params.
 const PLACEHOLDERS: &[&str] = &["here", "address", "host", "port", "addresses", "node", "nodes"];
@@ -128,6 +132,11 @@ impl ClientProgram {
         Err(Problem::new("client", format!("\"{unknown}\""), message))
     }
 
+    /// Whether `operations` has this name.
+    pub(super) fn lists(&self, name: &str) -> bool {
+        self.operations.iter().any(|listed| listed == name)
+    }
+
     /// Gives `system` the tables from which workloads learn what it can do. Their requests are never sent.
     pub(super) fn describe(&self, system: &mut System) {
         const VALID: &str = "a constant, which the tests parse";
@@ -149,7 +158,7 @@ impl ClientProgram {
         let operation: Operation = toml::from_str(&table).expect(VALID);
         for name in &self.operations {
             match name.as_str() {
-                "ready" => {}
+                "ready" | "members" | "add-member" | "remove-member" | "transfer-leader" => {}
                 "setup" => system.setup = Some(operation.clone()),
                 "leader" => system.leader = Some(toml::from_str::<LeaderProbe>(&table).expect(VALID)),
                 _ => drop(system.operation.insert(name.clone(), operation.clone())),

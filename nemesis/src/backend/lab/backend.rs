@@ -156,6 +156,14 @@ impl Backend for LabBackend {
         self.lab.machine(node)?.resume()
     }
 
+    fn version(&self, node: &NodeId) -> Option<(usize, usize)> {
+        Some(self.lab.machine(node).ok()?.version())
+    }
+
+    fn terminate(&mut self, node: &NodeId, version: Option<usize>) -> Result<String, BackendError> {
+        self.lab.machine(node)?.terminate(version)
+    }
+
     fn power_off(&mut self, node: &NodeId, torn: bool) -> Result<Probe, BackendError> {
         let machine = self.lab.machine(node)?;
         let unused = machine.with_disk(Disk::is_empty) == Some(true);

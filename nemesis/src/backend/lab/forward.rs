@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use crate::backend::proxy::reset_on_close;
+
 /// How long a node may take to accept a connection.
 const CONNECT: Duration = Duration::from_secs(5);
 /// The stack size of a forwarding thread in bytes: enough to copy between two sockets.
@@ -86,7 +88,7 @@ fn accept(listener: &TcpListener, node: SocketAddr, stop: &AtomicBool) {
 
 fn serve(client: &TcpStream, node: SocketAddr) {
     let Ok(server) = TcpStream::connect_timeout(&node, CONNECT) else {
-        reset(client);
+        reset_on_close(client);
         return;
     };
     let _ = client.set_nodelay(true);
@@ -112,13 +114,4 @@ fn pump(mut from: &TcpStream, mut to: &TcpStream) {
             let _ = to.shutdown(Shutdown::Both);
         }
     }
-}
-
-/// Makes the connection close with a reset instead of a FIN, as a dead node would refuse it.
-fn reset(client: &TcpStream) {
-    let now = nix::libc::linger {
-        l_onoff: 1,
-        l_linger: 0,
-    };
-    let _ = nix::sys::socket::setsockopt(client, nix::sys::socket::sockopt::Linger, &now);
 }

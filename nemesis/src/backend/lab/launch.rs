@@ -44,6 +44,8 @@ pub struct NodeExtras {
     pub prepare: Vec<Launch>,
     /// How long each of `prepare` may take.
     pub prepare_within: Duration,
+    /// For each later version of the node, all of its processes. The first one replaces the node's program.
+    pub upgrades: Vec<Vec<Launch>>,
 }
 
 impl Default for NodeExtras {
@@ -51,6 +53,7 @@ impl Default for NodeExtras {
         NodeExtras {
             processes: Vec::new(),
             prepare: Vec::new(),
+            upgrades: Vec::new(),
             prepare_within: Duration::from_secs(30),
         }
     }

@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -77,8 +77,10 @@ enum Process {
 #[derive(Debug)]
 pub(crate) struct Machine {
     pub(crate) spec: NodeSpec,
-    /// The program of `spec`, which leads the process group, and the node's other processes.
-    pub(crate) launches: Vec<Launch>,
+    /// For each version, the program that leads the process group, and the node's other processes.
+    pub(crate) versions: Vec<Vec<Launch>>,
+    /// The index of the current version. It changes only while the node is dead.
+    version: AtomicUsize,
     /// See [`NodeExtras`].
     prepare: Vec<Launch>,
     prepare_within: Duration,
@@ -130,9 +132,11 @@ impl Machine {
         clock: Option<Clock>,
     ) -> Arc<Machine> {
         let main = Launch::new(spec.program.clone(), spec.args.clone(), spec.env.clone());
+        let first = std::iter::once(main).chain(extras.processes).collect();
         Arc::new(Machine {
             spec,
-            launches: std::iter::once(main).chain(extras.processes).collect(),
+            versions: std::iter::once(first).chain(extras.upgrades).collect(),
+            version: AtomicUsize::new(0),
             prepare: extras.prepare,
             prepare_within: extras.prepare_within,
             prepared: AtomicBool::new(false),
@@ -160,9 +164,9 @@ impl Machine {
         self.initialise(spawner)?;
         *self.asked.lock() = false;
         self.same_program()
-            .map_err(|error| self.not_started(&self.launches[0], &error))?;
+            .map_err(|error| self.not_started(&self.launches()[0], &error))?;
         let mut children: Vec<Child> = Vec::new();
-        for launch in &self.launches {
+        for launch in self.launches() {
             let leader = children.first().map(pid_of);
             match self.spawn(spawner, launch, leader) {
                 Ok(child) => children.push(child),
@@ -290,7 +294,7 @@ impl Machine {
             first.get_or_init(|| self.first_exit(leader, launch, status));
         };
         std::thread::scope(|scope| {
-            let mut all = self.launches.iter().zip(children);
+            let mut all = self.launches().iter().zip(children);
             let own = all.next();
             for other in all {
                 scope.spawn(move || wait(other));
@@ -304,7 +308,7 @@ impl Machine {
     /// If a process exited by itself, kills the node's other processes and logs which one exited.
     fn first_exit(&self, leader: Pid, launch: &Launch, status: Option<EndStatus>) -> Process {
         let asked = *self.asked.lock();
-        if !asked && self.launches.len() > 1 {
+        if !asked && self.launches().len() > 1 {
             let killed = self.kill_tree(Some(leader));
             let gone = killed.and_then(|_| self.until("the exit of the processes", || self.kill_tree(None)));
             if let Err(error) = gone {
@@ -334,6 +338,41 @@ impl Machine {
             Process::Alive(pid) if self.tree.is_paused(pid.as_raw()) => Ok(NodeState::Paused),
             Process::Alive(_) => Ok(NodeState::Running),
         }
+    }
+
+    /// The index of the current version, and the number of versions.
+    pub(crate) fn version(&self) -> (usize, usize) {
+        (self.version.load(Ordering::Relaxed), self.versions.len())
+    }
+
+    fn launches(&self) -> &[Launch] {
+        &self.versions[self.version().0]
+    }
+
+    /// Sends SIGTERM to the node's process group, kills what is left after [`PATIENCE`], and selects the `version` for
+    /// the next start. Describes how the node exited.
+    pub(crate) fn terminate(&self, version: Option<usize>) -> Result<String, BackendError> {
+        let leader = match *self.process.lock() {
+            Process::Alive(pid) => Some(pid),
+            Process::Dead { .. } => None,
+        };
+        let mut is_graceful = true;
+        if let Some(pid) = leader {
+            *self.asked.lock() = !has_ended(pid);
+            // Both fail only if the node has just exited.
+            let _ = (killpg(pid, Signal::SIGTERM), self.tree.resume(pid.as_raw()));
+            let is_gone = || Ok(killpg(pid, None) == Err(Errno::ESRCH) && !self.state()?.is_alive());
+            is_graceful = self.until("the exit", is_gone).is_ok();
+        }
+        self.kill()?;
+        if let Some(version) = version {
+            self.version.store(version, Ordering::Relaxed);
+        }
+        Ok(match self.state()?.end_status() {
+            _ if !is_graceful => format!("it was killed {PATIENCE:?} after SIGTERM"),
+            Some(status) => format!("it exited with {status}"),
+            None => "it exited".to_owned(),
+        })
     }
 
     /// Sends SIGKILL to the process and all its descendants.

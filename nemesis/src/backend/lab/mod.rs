@@ -409,7 +409,7 @@ impl Lab {
                     "start one with them: nemesis lab --clocks, or workloads run --nemesis clock",
                 ));
             }
-            (machine.launches.iter()).try_for_each(|launch| can_be_fooled(&launch.program))?;
+            (machine.versions.iter().flatten()).try_for_each(|launch| can_be_fooled(&launch.program))?;
         }
         Ok(())
     }

@@ -51,6 +51,10 @@ pub(super) enum Scenario {
     Absence,
     /// Faults at the moment of an election, a rejoin, a snapshot or a disk call.
     Triggered,
+    /// Replies are lost, and clients hang up: retries, and requests that are abandoned half-way.
+    Clients,
+    /// A rolling upgrade, and perhaps a downgrade, among other faults.
+    Upgrade,
     /// Any faults, overlapping.
     Mixed,
 }

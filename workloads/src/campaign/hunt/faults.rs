@@ -24,6 +24,9 @@ const RELATIVES: [(&str, &[&str]); 4] = [
 /// The faults that the lab's network adds to partitions.
 const LINKS: [&str; 5] = ["delay", "slow-leader", "loss", "duplicate", "reorder"];
 
+/// The faults of the clients' connections, which every system on a network must withstand.
+const OF_CLIENTS: [&str; 4] = ["lost-reply", "hang-up", "connection-reset", "late-request"];
+
 /// The faults for one cluster size.
 #[derive(Debug, Clone)]
 pub(super) struct FaultSet {
@@ -87,6 +90,7 @@ impl FaultSet {
             let fault = match target(&fault) {
                 // Damage is permanent, so damage to random nodes would soon reach a majority.
                 Some(Target::One | Target::Minority) if is_damage(&fault) => at_node(&fault, &set.names[0]),
+                Some(Target::Named(_)) if !fault.kind.names(&set.names[0]) => fault,
                 Some(_) if config.nodes == 1 => aimed(&fault, Target::All),
                 _ => fault,
             };
@@ -163,6 +167,9 @@ fn further(config: &Settings, spec: &ClusterSpec, nodes: &[NodeId], usual: &[Fau
         let piped = config.system.driver == DriverKind::StdinJson;
         names.extend(LINKS.iter().filter(|name| !piped || **name != "reorder"));
     }
+    if config.system.driver != DriverKind::StdinJson {
+        names.extend(OF_CLIENTS);
+    }
     if config.nodes >= 3 && has("kill-leader") && requests.leader.is_some() {
         names.push("kill-election");
     }
@@ -178,8 +185,8 @@ fn further(config: &Settings, spec: &ClusterSpec, nodes: &[NodeId], usual: &[Fau
         FaultKind::Membership {
             change: MembershipChange::Transfer,
             ..
-        } => requests.transfer.is_some(),
-        _ => requests.add.is_some() && requests.remove.is_some(),
+        } => config.system.can_transfer(),
+        _ => config.system.can_change_members(),
     };
     if config.nodes >= 3 {
         faults.extend(named("membership").into_iter().filter(can_change));
@@ -238,6 +245,7 @@ pub(super) fn is_damage(fault: &FaultSpec) -> bool {
     matches!(
         fault.kind,
         FaultKind::Damage { .. }
+            | FaultKind::Wipe { .. }
             | FaultKind::Disk {
                 disk: DiskFault::BitFlip { .. },
                 ..

@@ -12,6 +12,7 @@ use super::faults::{FaultSet, aimed, at_node, is_damage, killed, named};
 use super::pace::{Failover, Pace};
 use super::timeline::{Timeline, whole_millis};
 use super::triggered;
+use crate::config::schedule::changes_version;
 use crate::config::triggers::holds_fsyncs;
 
 /// The faults that make the leader unavailable.
@@ -43,6 +44,8 @@ pub(super) fn draw(
     match scenario {
         Scenario::Quiet => return Some((Faults::Planned(Vec::new()), length)),
         Scenario::Failover => return failover(faults, pace, length, round),
+        Scenario::Upgrade => return upgrade(faults, pace, length),
+        Scenario::Clients => clients(plan),
         Scenario::Outage => outage(plan),
         Scenario::Tears => tears(plan),
         Scenario::Crashes => crashes(plan),
@@ -85,6 +88,29 @@ fn failover(faults: &FaultSet, pace: &Pace, length: Duration, round: usize) -> O
     };
     let least = pace.least_fault + pace.least_rest + Duration::from_secs(3);
     Some((Faults::Paced(name.to_owned()), whole_millis(length.max(least))))
+}
+
+/// The run orders these faults itself, so that they roll through the cluster.
+fn upgrade(faults: &FaultSet, pace: &Pace, length: Duration) -> Option<(Faults, Duration)> {
+    let names = ["upgrade", "downgrade", "kill-one"].into_iter();
+    let names: Vec<&str> = names.filter(|name| !faults.named(&[name]).is_empty()).collect();
+    let each = pace.takeover() + pace.restart;
+    let length = length.max(each * u32::from(faults.nodes) * names.len() as u32 + AROUND_A_FAULT);
+    (faults.all().iter().any(changes_version)).then(|| (Faults::Paced(names.join(",")), whole_millis(length)))
+}
+
+fn clients(plan: &mut Timeline<'_>) -> Option<()> {
+    let faults = plan.matching(|fault| matches!(fault.kind, FaultKind::Clients { .. }))?;
+    // Each kind has a turn, however short the run.
+    let (count, mut deck) = (faults.len(), plan.deck(faults));
+    for turn in 0.. {
+        if turn >= count && !plan.has_time() {
+            break;
+        }
+        let lasting = plan.millis(500..1000);
+        plan.inject_for(deck.next()?, lasting);
+    }
+    Some(())
 }
 
 fn outage(plan: &mut Timeline<'_>) -> Option<()> {
@@ -398,12 +424,15 @@ fn mixed(plan: &mut Timeline<'_>) -> Option<()> {
         is_damage(fault)
             || matches!(
                 fault.kind,
-                FaultKind::Membership { .. } | FaultKind::Disk { .. } | FaultKind::HoldFsync { .. }
+                FaultKind::Membership { .. }
+                    | FaultKind::Disk { .. }
+                    | FaultKind::HoldFsync { .. }
+                    | FaultKind::Clients { .. }
             )
     };
     let faults = plan
-        .matching(|fault| !is_delicate(fault))
-        .or_else(|| plan.matching(|_| true))?;
+        .matching(|fault| !is_delicate(fault) && !changes_version(fault))
+        .or_else(|| plan.matching(|fault| !changes_version(fault)))?;
     overlap(plan, faults)
 }
 

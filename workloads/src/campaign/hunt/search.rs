@@ -18,7 +18,7 @@ use super::timeline::whole_millis;
 use super::{load, scenarios};
 
 /// The scenarios in the order of the sweep, each with its share of the time after it.
-const SCENARIOS: [(Scenario, f64); 17] = [
+const SCENARIOS: [(Scenario, f64); 19] = [
     (Scenario::Quiet, 2.0),
     (Scenario::Failover, 2.0),
     (Scenario::Outage, 3.0),
@@ -32,6 +32,8 @@ const SCENARIOS: [(Scenario, f64); 17] = [
     (Scenario::Triggered, 2.5),
     (Scenario::Crashes, 1.5),
     (Scenario::Tears, 2.0),
+    (Scenario::Upgrade, 1.0),
+    (Scenario::Clients, 1.0),
     (Scenario::Network, 1.0),
     (Scenario::Mixed, 1.0),
     (Scenario::Absence, 1.0),

@@ -10,7 +10,7 @@ use nemesis::{Ability, FaultSpec};
 
 use super::args::{Flags, HuntArgs, configure};
 use super::faults::FaultSet;
-use crate::config::{LeftOut, Settings, duration};
+use crate::config::{LeftOut, Settings, duration, of_a_dependency};
 use crate::system::{SystemSpec, nearest};
 use crate::workload::{self, LoadOptions, Workload};
 
@@ -64,7 +64,6 @@ impl Space {
         let mut system = SystemSpec::find(typed.get("system").map_or("kvnode", String::as_str))?;
         // The hunt applies these itself, to more faults than a run has.
         let except = [args.except.clone(), std::mem::take(&mut system.scope.except)].concat();
-        let excluded = excluded_faults(&except, &system)?;
         // `--time-limit` applies only to the search's runs: a short probe run could not fit the standard faults.
         let mut probe = typed.clone();
         probe.remove("time-limit");
@@ -81,6 +80,7 @@ impl Space {
         let Some((probe, config)) = usable.first().cloned() else {
             return Err(refusal.expect("some size was tried"));
         };
+        let excluded = excluded_faults(&except, &config)?;
         let chosen = typed.contains_key("nemesis");
         let sets = (usable.iter())
             .map(|(_, config)| FaultSet::of(config, chosen, !args.no_triggers, excluded.clone()));
@@ -125,11 +125,18 @@ impl Space {
 }
 
 /// The faults that the names stand for; names of workloads stand for none.
-fn excluded_faults(names: &[String], system: &SystemSpec) -> Result<Vec<FaultSpec>> {
-    let deployment = &system.deployment;
+fn excluded_faults(names: &[String], config: &Settings) -> Result<Vec<FaultSpec>> {
+    let (system, deployment) = (&config.system, &config.system.deployment);
+    let dependencies = config
+        .placement
+        .spec(config.cluster, config.net, system)?
+        .dependencies(system, MAX_NODES);
     let mut excluded = Vec::new();
     for name in names.iter().filter(|name| Workload::named(name).is_none()) {
-        let Some(faults) = specs_named(name).or_else(|| deployment.faults_named(name, MAX_NODES)) else {
+        let found = deployment
+            .faults_named(name, MAX_NODES)
+            .or_else(|| specs_named(name));
+        let Some(faults) = found.or_else(|| of_a_dependency(name, &dependencies)) else {
             let known = FAULT_NAMES.into_iter().chain(workload::all().map(|it| it.name));
             let meant = nearest(name, known.chain(deployment.faults.keys().map(String::as_str)));
             bail!(

@@ -4,6 +4,7 @@
 //! A janitor saves the logs and removes the copy, even after SIGKILL.
 
 mod copier;
+mod dependencies;
 mod model;
 mod mounts;
 mod project;
@@ -17,9 +18,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use nemesis::NodeId;
 use nemesis::cluster_file::BackendKind;
 use nemesis::docker::DockerBackend;
+use nemesis::{FaultSpec, NodeId};
 use rand::RngExt;
 use rand::rngs::ChaCha12Rng;
 use tokio::runtime::Runtime;
@@ -63,7 +64,7 @@ impl Cluster {
     /// # Errors
     /// If Docker or Compose is missing or fails.
     pub fn start_docker(system: &System, dir: &RunDir, seed: u64) -> Result<Self> {
-        ComposeProvisioner::built_in()?.up(&SystemSpec::from_released(system)?, dir, seed)
+        ComposeProvisioner::built_in()?.up(&SystemSpec::from_released(system)?, dir, seed, &[])
     }
 }
 
@@ -92,7 +93,7 @@ impl ComposeProvisioner {
         Self::new(Project::from_text(COMPOSE_FILE, ("ORDEAL_SUBNET", &subnet))?)
     }
 
-    fn up(&self, system: &SystemSpec, dir: &RunDir, seed: u64) -> Result<Cluster> {
+    fn up(&self, system: &SystemSpec, dir: &RunDir, seed: u64, faults: &[FaultSpec]) -> Result<Cluster> {
         let (project, nodes) = (&self.project, self.project.nodes());
         let file = match &project.file {
             Some(file) => file.clone(),
@@ -106,7 +107,10 @@ impl ComposeProvisioner {
         let published = publish(nodes, &[project.port, ready_port.unwrap_or(project.port)])?;
         let deployment = Containers::up(project, &file, published, dir.path())?;
         let mut backend = DockerBackend::find(Some(&deployment.name))?;
-        backend.keep(nodes)?;
+        let dependencies = project.dependencies();
+        let services = dependencies.iter().flat_map(|dependency| &dependency.nodes);
+        let targets = services.filter(|service| faults.iter().any(|fault| fault.kind.names(service)));
+        backend.keep(&nodes.iter().chain(targets).cloned().collect::<Vec<_>>())?;
         let member = |id: &NodeId| {
             let client = SocketAddr::from((Ipv4Addr::LOCALHOST, deployment.mapped_port(id, project.port)));
             Ok(Member {
@@ -129,7 +133,7 @@ impl ComposeProvisioner {
             seed,
             owner: std::process::id(),
         };
-        Cluster::assemble(parts, system, dir)
+        Ok(Cluster::assemble(parts, system, dir)?.with_dependencies(dependencies))
     }
 }
 
@@ -148,7 +152,7 @@ impl Provisioner for ComposeProvisioner {
     }
 
     fn start(&mut self, plan: &StartPlan<'_>, _: &Runtime) -> Result<Cluster> {
-        self.up(plan.system, plan.dir, plan.seed)
+        self.up(plan.system, plan.dir, plan.seed, plan.faults)
     }
 }
 

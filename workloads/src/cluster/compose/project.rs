@@ -10,8 +10,8 @@ use serde_json::{Map, Value as Json, json};
 
 use super::model::{remove, section, section_mut, strings};
 use super::sharing::NAMESPACES;
-use super::tool;
-use crate::system::System;
+use super::{dependencies, tool};
+use crate::system::{Dependency, System};
 
 /// The project name under which files are resolved. Nothing is created under it.
 const RESOLVING: &str = "ordeal";
@@ -84,6 +84,11 @@ impl Project {
     /// The nodes, named after their services.
     pub(crate) fn nodes(&self) -> &[NodeId] {
         &self.nodes
+    }
+
+    /// The other services.
+    pub(crate) fn dependencies(&self) -> Vec<Dependency> {
+        dependencies::of(&self.model, &self.nodes)
     }
 
     /// The id of every image that the file names. Nothing is pulled, so a missing image is an error.

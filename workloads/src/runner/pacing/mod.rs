@@ -50,6 +50,8 @@ pub(super) struct Topology {
     pub(super) nodes: Vec<NodeId>,
     /// The number of nodes that clients use, counted from the first.
     pub(super) clients: usize,
+    /// The dependencies that have no replica to take over.
+    pub(super) irreplaceable: Vec<NodeId>,
     /// How long the cluster took to start.
     pub(super) startup: Duration,
 }
@@ -364,8 +366,16 @@ impl<'a> Pacing<'a> {
             Purpose::Step(step)
         };
         let aimed = removes_leader(fault);
-        let takeover = Takeover::of(&applied, &cluster.nodes, cluster.clients, aimed, before, now)
-            .filter(|_| fault.kind.isolates());
+        let takeover =
+            Takeover::of(&applied, &cluster.nodes, cluster.clients, aimed, before, now).filter(|takeover| {
+                let is_left =
+                    |node: &NodeId| takeover.others.iter().any(|place| cluster.nodes[*place] == *node);
+                let mut needed = cluster
+                    .irreplaceable
+                    .iter()
+                    .filter(|node| cluster.nodes.contains(node));
+                fault.kind.isolates() && needed.all(is_left)
+            });
         let futile =
             |earlier: &FaultSpec| earlier == fault || !aimed && earlier.kind.name() == fault.kind.name();
         let holds = turn.may_hold

@@ -27,6 +27,7 @@ struct Simulation<'a> {
 impl<'a> Simulation<'a> {
     fn new(config: &'a Settings) -> Self {
         let cluster = Topology {
+            irreplaceable: Vec::new(),
             nodes: (1..=3).map(NodeId::numbered).collect(),
             clients: 3,
             startup: ms(500),

@@ -1,7 +1,7 @@
 //! Validation of roles, shell commands, a file's own faults, and pointers to headers.
 
 use nemesis::Target;
-use nemesis::plan::{Preset, faults_named};
+use nemesis::plan::{LATER_FAULT_NAMES, Preset, faults_named};
 
 use super::{MEMBER_PLACEHOLDERS, NODE_PLACEHOLDERS, check_operation, known};
 use crate::system::custom_fault::{CustomFault, CustomKind};
@@ -11,7 +11,7 @@ use crate::system::problem::Problem;
 use crate::system::role::Role;
 use crate::system::rules::Rule;
 use crate::system::template::Template;
-use crate::system::{DriverKind, System};
+use crate::system::{DriverKind, MemberRequest, Operation, System};
 
 /// Names of the placeholders in an action. They describe the node that it targets.
 const ACTION_PLACEHOLDERS: &[&str] = &["node", "address", "port", "here"];
@@ -60,6 +60,14 @@ pub(super) fn check(
     for (name, fault) in &deployment.faults {
         check_fault(system, deployment, name, fault, params)?;
     }
+    let of_members = [ACTION_PLACEHOLDERS, &["member", "member_address"], params].concat();
+    for (call, how) in &deployment.membership {
+        match how {
+            MemberRequest::Request(request) => check_request(system, &call.section(), request, &of_members)?,
+            MemberRequest::Shell(script) => known(&call.section(), script, &[&of_members])?,
+        }
+    }
+    check_upgrades(system, deployment, params)?;
     check_headers(system)
 }
 
@@ -117,7 +125,9 @@ fn check_role(system: &System, section: &str, name: &str, role: &Role) -> Result
 }
 
 fn is_built_in(name: &str) -> bool {
-    name == "none" || faults_named(name).is_some() || Preset::named(name).is_some()
+    name == "none"
+        || faults_named(name).is_some() && !LATER_FAULT_NAMES.contains(&name)
+        || Preset::named(name).is_some()
 }
 
 fn check_fault(
@@ -146,28 +156,61 @@ fn check_fault(
     }
     match &fault.kind {
         CustomKind::Request(request) => {
-            let allowed = [ACTION_PLACEHOLDERS, params].concat();
-            // Its placeholders are checked first, because an operation's {key} and {value} mean nothing here.
-            let mut captured = Vec::new();
-            for (number, step) in request.steps.iter().enumerate() {
-                for template in step.call.templates() {
-                    known(&section, template, &[&allowed, &captured]).map_err(|it| it.in_step(number))?;
-                }
-                captured.extend(
-                    step.rules
-                        .iter()
-                        .flat_map(|rule| rule.capture.keys().map(String::as_str)),
-                );
-            }
-            check_operation(system.driver, &section, "fault", request, &allowed)?;
-            match request.can_succeed() {
-                true => Ok(()),
-                false => refuse("request", "the last request needs a rule with outcome \"ok\""),
-            }
+            check_request(system, &section, request, &[ACTION_PLACEHOLDERS, params].concat())
         }
         CustomKind::Shell(script) => known(&section, script, &[ACTION_PLACEHOLDERS, params]),
         CustomKind::Damage(..) => Ok(()),
     }
+}
+
+/// Checks the request of an action or a membership change.
+fn check_request(
+    system: &System,
+    section: &str,
+    request: &Operation,
+    allowed: &[&str],
+) -> Result<(), Problem> {
+    // Its placeholders are checked first, because an operation's {key} and {value} mean nothing here.
+    let mut captured = Vec::new();
+    for (number, step) in request.steps.iter().enumerate() {
+        for template in step.call.templates() {
+            known(section, template, &[allowed, &captured]).map_err(|it| it.in_step(number))?;
+        }
+        captured.extend(
+            step.rules
+                .iter()
+                .flat_map(|rule| rule.capture.keys().map(String::as_str)),
+        );
+    }
+    check_operation(system.driver, section, "fault", request, allowed)?;
+    if request.can_succeed() {
+        return Ok(());
+    }
+    Err(Problem::new(
+        section,
+        "request",
+        "the last request needs a rule with outcome \"ok\"",
+    ))
+}
+
+/// An upgrade changes `{program}`, so a node that does not use it would only seem to be upgraded.
+fn check_upgrades(system: &System, deployment: &Deployment, params: &[&str]) -> Result<(), Problem> {
+    let of_roles = deployment
+        .roles
+        .values()
+        .flat_map(|role| role.command.iter().chain(role.env.values()));
+    let mut templates = (system.node.command.iter().chain(system.node.env.values())).chain(of_roles);
+    let message = if deployment.upgrades.is_empty() {
+        return Ok(());
+    } else if system.driver == DriverKind::StdinJson {
+        "stdin-json nodes cannot be upgraded"
+    } else if !templates.any(|template| template.names("program")) {
+        "`upgrades` are later values of {program}: use {program} in `command`"
+    } else {
+        return (deployment.upgrades.iter())
+            .try_for_each(|program| known("node", program, &[&["here"], params]));
+    };
+    Err(Problem::new("node", "upgrades", message))
 }
 
 /// A pointer to a header locates nothing in a native response, a streamed change or a part of a transaction.

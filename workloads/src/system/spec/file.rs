@@ -9,6 +9,7 @@ use crate::system::custom_fault::CustomFault;
 use crate::system::deployment::Deployment;
 use crate::system::external::ExternalFaults;
 use crate::system::grpc::{self, Protos};
+use crate::system::membership::{MemberCall, MemberRequest};
 use crate::system::node::RawNode;
 use crate::system::program::ClientProgram;
 use crate::system::role::Role;
@@ -107,6 +108,8 @@ pub(in crate::system) struct RawSystem {
     role: BTreeMap<String, Role>,
     #[serde(default)]
     fault: BTreeMap<String, CustomFault>,
+    #[serde(default)]
+    membership: BTreeMap<MemberCall, MemberRequest>,
     ready: Option<Ready>,
     setup: Option<Operation>,
     #[serde(default, deserialize_with = "requests::read")]
@@ -181,6 +184,8 @@ impl From<RawSystem> for SystemSpec {
             deployment: Deployment {
                 before_start: raw.node.before_start.clone(),
                 after_start: raw.node.after_start.clone(),
+                upgrades: raw.node.upgrades.clone(),
+                membership: raw.membership,
                 roles: raw.role,
                 faults: raw.fault,
             },

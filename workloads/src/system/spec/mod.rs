@@ -11,6 +11,7 @@ use super::custom_fault::CustomKind;
 use super::deployment::Deployment;
 use super::external::ExternalFaults;
 use super::grpc::{self, Protos};
+use super::membership::{MemberCall, MemberRequest};
 use super::problem::{self, Problem};
 use super::program::{self, ClientProgram};
 use super::scope::Scope;
@@ -110,6 +111,15 @@ impl SystemSpec {
             let message = "a client program cannot send this request: use `shell` instead";
             return Err(Problem::new(format!("fault.{name}"), "", message));
         }
+        let mut calls = self.deployment.membership.iter();
+        if is_program && let Some((call, _)) = calls.find(|(_, how)| matches!(how, MemberRequest::Request(_)))
+        {
+            let message = format!(
+                "a client program cannot send this request: use `shell`, or list `{}` in [client]",
+                call.function()
+            );
+            return Err(Problem::new(call.section(), "", message));
+        }
         check::check(system, &self.deployment, is_program)?;
         if let Some(replica) = &self.replica {
             check::check_replica(system, replica, is_program)?;
@@ -165,6 +175,26 @@ impl SystemSpec {
             is_piped: false,
             variant_settings: BTreeMap::new(),
         }
+    }
+
+    /// Whether `[membership]` or the client program has this request.
+    pub(crate) fn has_member_call(&self, call: MemberCall) -> bool {
+        self.deployment.membership.contains_key(&call)
+            || self
+                .client
+                .as_ref()
+                .is_some_and(|client| client.lists(call.function()))
+    }
+
+    /// Whether the file has a way to add and to remove members.
+    pub(crate) fn can_change_members(&self) -> bool {
+        (self.requests.add.is_some() || self.has_member_call(MemberCall::Add))
+            && (self.requests.remove.is_some() || self.has_member_call(MemberCall::Remove))
+    }
+
+    /// Whether the file has a way to transfer the leadership.
+    pub(crate) fn can_transfer(&self) -> bool {
+        self.requests.transfer.is_some() || self.has_member_call(MemberCall::Transfer)
     }
 
     /// Whether any process of a node is given the node's disk.

@@ -38,6 +38,7 @@ impl SystemSpec {
             || !deployment.roles.is_empty()
             || self.driver == DriverKind::StdinJson
             || self.requests.add.is_some()
+            || self.can_change_members()
             || self.requests.leader.is_some()
             || self.leader.is_some()
     }

@@ -1,0 +1,321 @@
+//! A TCP proxy between clients and one node, which injects [`ClientFault`]s.
+//!
+//! It knows no protocol: bytes from the client count as a request, and bytes from the node as a response. A fault
+//! affects one of them at intervals, so that retries can succeed and few operations become indeterminate.
+
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use nix::poll::{PollFd, PollFlags, poll};
+use nix::sys::socket::{setsockopt, sockopt};
+use parking_lot::Mutex;
+
+use crate::fault::ClientFault;
+
+/// The shortest time between two affected requests.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// A late request blocks its client until the timeout, so these are rarer.
+const LATE_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a node may work on a late request before it sees that the client has gone.
+const LATE_GRACE: Duration = Duration::from_millis(200);
+/// How long a node may take to accept a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often the listener checks whether it must close or open, in milliseconds.
+const POLL_MS: u8 = 10;
+/// The stack size of a connection's threads, in bytes.
+const STACK: usize = 128 * 1024;
+
+/// A running proxy on the loopback address. Dropping it closes its port.
+#[derive(Debug)]
+pub(crate) struct Proxy {
+    address: SocketAddr,
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    node: SocketAddr,
+    /// The active fault, and the earliest time at which it affects the next request.
+    fault: Mutex<Option<(ClientFault, Instant)>>,
+    affected: AtomicU64,
+    /// Whether the node has refused a connection, and accepted none since.
+    is_down: AtomicBool,
+    is_stopped: AtomicBool,
+}
+
+impl Proxy {
+    pub(crate) fn start(node: SocketAddr) -> io::Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let address = listener.local_addr()?;
+        let shared = Arc::new(Shared {
+            node,
+            fault: Mutex::default(),
+            affected: AtomicU64::new(0),
+            is_down: AtomicBool::new(false),
+            is_stopped: AtomicBool::new(false),
+        });
+        let listening = shared.clone();
+        proxy_thread().spawn(move || listening.listen(listener, address))?;
+        Ok(Self { address, shared })
+    }
+
+    /// Where clients connect.
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    pub(crate) fn set(&self, fault: Option<ClientFault>) {
+        let mut active = self.shared.fault.lock();
+        if active.map(|(active, _)| active) != fault {
+            *active = fault.map(|fault| (fault, Instant::now()));
+        }
+    }
+
+    /// How many requests faults have affected so far.
+    pub(crate) fn affected(&self) -> u64 {
+        self.shared.affected.load(Ordering::Acquire)
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        self.shared.is_stopped.store(true, Ordering::Release);
+    }
+}
+
+fn proxy_thread() -> thread::Builder {
+    thread::Builder::new()
+        .name("client-proxy".into())
+        .stack_size(STACK)
+}
+
+impl Shared {
+    /// Accepts connections. The port is closed while the node refuses connections: a client must be able to tell that
+    /// its request was never sent, or every write to a dead node would be indeterminate.
+    fn listen(self: Arc<Self>, listener: TcpListener, address: SocketAddr) {
+        let mut listener = Some(listener);
+        while !self.is_stopped.load(Ordering::Acquire) {
+            if self.is_down.load(Ordering::Acquire) {
+                listener = None;
+            }
+            let Some(open) = &listener else {
+                thread::sleep(Duration::from_millis(POLL_MS.into()));
+                if self.connect().is_ok() {
+                    listener = TcpListener::bind(address).ok();
+                }
+                continue;
+            };
+            if poll(&mut [PollFd::new(open.as_fd(), PollFlags::POLLIN)], POLL_MS) != Ok(1) {
+                continue;
+            }
+            let shared = self.clone();
+            let served =
+                (open.accept()).and_then(|(client, _)| proxy_thread().spawn(move || shared.serve(client)));
+            if let Err(error) = served {
+                tracing::warn!(%error, "could not serve a client's connection");
+                thread::sleep(Duration::from_millis(POLL_MS.into()));
+            }
+        }
+    }
+
+    fn connect(&self) -> io::Result<TcpStream> {
+        let node = TcpStream::connect_timeout(&self.node, CONNECT_TIMEOUT);
+        let is_down = matches!(&node, Err(error) if error.kind() == io::ErrorKind::ConnectionRefused);
+        self.is_down.store(is_down, Ordering::Release);
+        node
+    }
+
+    fn serve(&self, client: TcpStream) {
+        let Ok(node) = self.connect() else {
+            return reset_on_close(&client);
+        };
+        let _ = (client.set_nodelay(true), node.set_nodelay(true));
+        let connection = Connection {
+            client,
+            node,
+            is_reset: AtomicBool::new(false),
+        };
+        thread::scope(|scope| {
+            if (proxy_thread().spawn_scoped(scope, || connection.copy(self, Way::Request))).is_ok() {
+                connection.copy(self, Way::Response);
+            }
+        });
+    }
+
+    /// The fault for the bytes that are passing this way, if one is due, and how many requests were affected before.
+    fn take_fault(&self, way: Way) -> Option<(ClientFault, u64)> {
+        let mut active = self.fault.lock();
+        let (fault, due) = active.as_mut().filter(|(_, due)| *due <= Instant::now())?;
+        let earlier = self.affected.load(Ordering::Acquire);
+        let (affects, interval) = match fault {
+            ClientFault::LostReply => (Way::Response, INTERVAL),
+            ClientFault::ConnectionReset if earlier % 2 == 1 => (Way::Response, INTERVAL),
+            ClientFault::HangUp | ClientFault::ConnectionReset => (Way::Request, INTERVAL),
+            ClientFault::LateRequest { .. } => (Way::Request, LATE_INTERVAL),
+        };
+        (affects == way).then(|| {
+            *due = Instant::now() + interval;
+            (*fault, self.affected.fetch_add(1, Ordering::AcqRel))
+        })
+    }
+}
+
+/// The direction of some bytes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Way {
+    Request,
+    Response,
+}
+
+struct Connection {
+    client: TcpStream,
+    node: TcpStream,
+    is_reset: AtomicBool,
+}
+
+impl Connection {
+    /// Copies one direction until it ends.
+    fn copy(&self, shared: &Shared, way: Way) {
+        let (mut from, mut to) = match way {
+            Way::Request => (&self.client, &self.node),
+            Way::Response => (&self.node, &self.client),
+        };
+        let mut buffer = vec![0; 16 * 1024];
+        loop {
+            let bytes = match from.read(&mut buffer) {
+                _ if self.is_reset.load(Ordering::Acquire) => return,
+                Ok(0) => return drop(to.shutdown(Shutdown::Write)),
+                Ok(length) => &buffer[..length],
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(_) => return self.reset(),
+            };
+            let sent = match shared.take_fault(way) {
+                None => to.write_all(bytes),
+                Some((ClientFault::LostReply, _)) => return self.close(),
+                Some((ClientFault::ConnectionReset, _)) => return self.reset(),
+                Some((ClientFault::HangUp, earlier)) => {
+                    // Without its last byte, a request has complete headers and most of its body.
+                    let length =
+                        [bytes.len(), bytes.len() - 1, bytes.len(), bytes.len() / 2][earlier as usize % 4];
+                    let _ = self.client.shutdown(Shutdown::Both);
+                    let _ = to.write_all(&bytes[..length]);
+                    return self.close();
+                }
+                Some((ClientFault::LateRequest { delay }, _)) => {
+                    thread::sleep(delay.0);
+                    to.write_all(bytes).map(|()| thread::sleep(LATE_GRACE))
+                }
+            };
+            if sent.is_err() {
+                return self.reset();
+            }
+        }
+    }
+
+    fn close(&self) {
+        let _ = (
+            self.client.shutdown(Shutdown::Both),
+            self.node.shutdown(Shutdown::Both),
+        );
+    }
+
+    /// Wakes both directions without sending a FIN, so that dropping the sockets resets them.
+    fn reset(&self) {
+        self.is_reset.store(true, Ordering::Release);
+        for socket in [&self.client, &self.node] {
+            reset_on_close(socket);
+            let _ = socket.shutdown(Shutdown::Read);
+        }
+    }
+}
+
+/// Makes a connection close with a reset instead of a FIN.
+pub(super) fn reset_on_close(socket: &TcpStream) {
+    let now = nix::libc::linger {
+        l_onoff: 1,
+        l_linger: 0,
+    };
+    let _ = setsockopt(socket, sockopt::Linger, &now);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Span;
+
+    /// A proxy with this fault, a client of it that has sent `ping`, and the node's end of that connection.
+    fn request_under(fault: Option<ClientFault>) -> (Proxy, TcpStream, TcpStream) {
+        let node = TcpListener::bind("127.0.0.1:0").unwrap();
+        let proxy = Proxy::start(node.local_addr().unwrap()).unwrap();
+        proxy.set(fault);
+        let mut client = TcpStream::connect(proxy.address()).unwrap();
+        client.write_all(b"ping").unwrap();
+        (proxy, client, node.accept().unwrap().0)
+    }
+
+    fn rest(mut socket: &TcpStream) -> Result<String, io::ErrorKind> {
+        io::read_to_string(&mut socket).map_err(|error| error.kind())
+    }
+
+    fn respond(mut node: TcpStream) {
+        let mut request = [0; 4];
+        node.read_exact(&mut request).unwrap();
+        assert_eq!(&request, b"ping");
+        node.write_all(b"pong").unwrap();
+    }
+
+    #[test]
+    fn a_reply_is_lost_after_the_node_has_received_the_request() {
+        for (fault, received) in [(None, "pong"), (Some(ClientFault::LostReply), "")] {
+            let (proxy, client, node) = request_under(fault);
+            respond(node);
+            assert_eq!(rest(&client).as_deref(), Ok(received));
+            assert_eq!(proxy.affected(), u64::from(fault.is_some()));
+        }
+    }
+
+    #[test]
+    fn a_client_hangs_up_before_the_response() {
+        let (_proxy, client, node) = request_under(Some(ClientFault::HangUp));
+        assert_eq!(rest(&node).as_deref(), Ok("ping"));
+        assert_eq!(rest(&client).as_deref(), Ok(""));
+    }
+
+    #[test]
+    fn a_reset_reaches_both_sides() {
+        let (_proxy, client, node) = request_under(Some(ClientFault::ConnectionReset));
+        assert_eq!(rest(&node), Err(io::ErrorKind::ConnectionReset));
+        assert_eq!(rest(&client), Err(io::ErrorKind::ConnectionReset));
+    }
+
+    #[test]
+    fn a_late_request_arrives_after_its_client_has_gone() {
+        let (delay, started) = (Span::from_millis(200), Instant::now());
+        let (_proxy, client, node) = request_under(Some(ClientFault::LateRequest { delay }));
+        drop(client);
+        assert_eq!(rest(&node).as_deref(), Ok("ping"));
+        assert!(started.elapsed() >= delay.0);
+    }
+
+    #[test]
+    fn a_dead_node_refuses_connections_until_it_is_back() {
+        // An address of its own, so that no other test takes the port meanwhile.
+        let address = TcpListener::bind("127.0.77.1:0").unwrap().local_addr().unwrap();
+        let proxy = Proxy::start(address).unwrap();
+        let await_port = |is_open: bool| {
+            let deadline = Instant::now() + Duration::from_secs(20);
+            while TcpStream::connect(proxy.address()).is_ok() != is_open {
+                assert!(Instant::now() < deadline, "the port should be open: {is_open}");
+                thread::sleep(Duration::from_millis(5));
+            }
+        };
+        await_port(false);
+        let _node = TcpListener::bind(address).unwrap();
+        await_port(true);
+    }
+}

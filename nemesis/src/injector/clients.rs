@@ -1,0 +1,76 @@
+//! Faults between clients and nodes. They live in proxies of this process, so a crash of it leaves nothing to undo.
+
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use super::{Nemesis, NemesisError};
+use crate::backend::proxy::Proxy;
+use crate::backend::{BackendError, Unsupported};
+use crate::fault::FaultKind;
+use crate::fault::node::NodeId;
+use crate::fault::probe::Probe;
+use crate::fault::target::Target;
+
+/// How long a new fault waits for a request to affect.
+const FIRST_REQUEST: Duration = Duration::from_secs(3);
+
+impl Nemesis {
+    /// Starts a proxy for the clients of `node`, which listens at `address`. Returns the address to which clients must
+    /// connect for [`FaultKind::Clients`] to reach them.
+    ///
+    /// # Errors
+    /// If no port can be opened.
+    pub fn proxy_clients(&mut self, node: &NodeId, address: SocketAddr) -> Result<SocketAddr, NemesisError> {
+        let proxy =
+            Proxy::start(address).map_err(BackendError::system(format!("starting a proxy for {node}")))?;
+        let address = proxy.address();
+        self.proxies.insert(node.clone(), proxy);
+        Ok(address)
+    }
+
+    pub(super) fn can_reach_clients(&self) -> Result<(), Unsupported> {
+        if !self.proxies.is_empty() {
+            return Ok(());
+        }
+        Err(Unsupported::new(
+            "the clients of this cluster do not connect through the nemesis",
+            "name the fault in --nemesis or --plan of `workloads run`",
+        ))
+    }
+
+    /// Gives each proxy the newest active fault that targets its node.
+    pub(super) fn enforce_clients(&self) {
+        for (node, proxy) in &self.proxies {
+            let faults = self.desired().filter_map(|active| match &active.kind {
+                FaultKind::Clients {
+                    target: Target::Named(nodes),
+                    clients,
+                } if nodes.contains(node) => Some(*clients),
+                _ => None,
+            });
+            proxy.set(faults.last());
+        }
+    }
+
+    /// Activates a new fault of the clients of `nodes`, and waits until it has affected a request.
+    pub(super) fn await_affected_request(&self, nodes: &[NodeId]) -> Probe {
+        let counts = || {
+            nodes
+                .iter()
+                .map(|node| self.proxies.get(node).map(Proxy::affected))
+        };
+        let before: Vec<_> = counts().collect();
+        self.enforce_clients();
+        let deadline = Instant::now() + FIRST_REQUEST;
+        loop {
+            if let Some(place) = counts().zip(&before).position(|(now, before)| now != *before) {
+                return Probe::trial(&nodes[place], "a request was affected", true);
+            }
+            if !self.may_wait(deadline) {
+                let seen = "no request came; a client program must connect to {address} or {addresses}";
+                return Probe::trial(&nodes[0], seen, false);
+            }
+            std::thread::sleep(Duration::from_millis(2));
+        }
+    }
+}

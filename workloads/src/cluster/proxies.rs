@@ -1,0 +1,51 @@
+//! Routes the workload's clients through the nemesis, for faults of their connections.
+
+use std::net::SocketAddr;
+
+use anyhow::Result;
+use nemesis::{FaultKind, FaultSpec};
+
+use super::{Cluster, Member, programs};
+use crate::record::folder::RunDir;
+use crate::system::SystemSpec;
+
+impl Cluster {
+    /// Starts a proxy in front of each node that serves clients, if one of `faults` needs that.
+    pub(crate) fn proxy_clients(
+        &mut self,
+        faults: &[FaultSpec],
+        system: &SystemSpec,
+        dir: &RunDir,
+    ) -> Result<()> {
+        if !faults
+            .iter()
+            .any(|fault| matches!(fault.kind, FaultKind::Clients { .. }))
+        {
+            return Ok(());
+        }
+        for member in self.serving().to_vec() {
+            let proxy = self.nemesis.lock().proxy_clients(&member.id, member.client)?;
+            self.proxies.insert(member.id, proxy);
+        }
+        let Some(programs) = &self.programs else {
+            return Ok(());
+        };
+        let proxied = |member: &Member| Member {
+            client: self.workload_address(member),
+            ..member.clone()
+        };
+        let mut launches = std::collections::HashMap::new();
+        // The runner's own requests still go straight to the nodes.
+        for members in [self.members.iter().map(proxied).collect(), self.members.clone()] {
+            let addresses = members.iter().map(|member| member.client);
+            launches.extend(addresses.zip(programs::launches(system, &members, dir)?));
+        }
+        programs.relaunch(launches, &[]);
+        Ok(())
+    }
+
+    /// Where the workload's clients send their requests for `member`.
+    pub(crate) fn workload_address(&self, member: &Member) -> SocketAddr {
+        self.proxies.get(&member.id).copied().unwrap_or(member.client)
+    }
+}
