@@ -1,11 +1,14 @@
 //! The consistency model that a run is checked against.
 
 use anyhow::{Context, Result, anyhow, bail};
+use checker::broker::QueuePromise;
 use checker::history::{Header, History};
 use checker::transactions::{AnomalyKind, ConsistencyModel};
 use checker::{Analysis, CheckOptions, ModelName};
 
 use super::Conduct;
+use crate::system::ProgramCommand;
+use crate::workload::is_checked_at_the_end;
 
 /// The field of a history's header that names the model. Without it, the model is the default.
 pub(crate) const HEADER_FIELD: &str = "consistency";
@@ -21,6 +24,8 @@ pub(crate) enum Consistency {
     Durable,
     /// One of Elle's models for transactions.
     Transactions(ConsistencyModel),
+    /// How a broker's queue delivers its messages.
+    Queue(QueuePromise),
 }
 
 impl Consistency {
@@ -30,6 +35,7 @@ impl Consistency {
             None | Some("linearizable") => Self::Linearizable,
             Some("sequential") => Self::Sequential,
             Some("durable") => Self::Durable,
+            Some(name) if name.contains("-once") => Self::Queue(name.parse().map_err(anyhow::Error::msg)?),
             Some(name) => Self::Transactions(name.parse().map_err(|_| {
                 let names: Vec<&str> = ConsistencyModel::ALL.iter().map(|model| model.as_str()).collect();
                 anyhow!(
@@ -54,6 +60,16 @@ impl Consistency {
     pub(crate) fn require_fit(self, name: &str, model: &str) -> Result<()> {
         let transactional = model.parse().is_ok_and(ModelName::is_transactional);
         match self {
+            Self::Queue(promise) if !model.parse().is_ok_and(ModelName::is_broker) => {
+                bail!(
+                    "{promise} is the promise of a queue, and the {name} workload has none; use --workload broker"
+                )
+            }
+            Self::Sequential if is_checked_at_the_end(model) => {
+                bail!(
+                    "the {name} workload has rules of its own, and cannot be checked for sequential consistency"
+                )
+            }
             Self::Sequential if transactional => bail!(
                 "the {name} workload runs transactions, which cannot be checked for sequential consistency; use \
                  --consistency strong-session-serializable"
@@ -91,8 +107,18 @@ impl Consistency {
     }
 }
 
-/// Checks a run's history against the model in its header.
-pub(crate) fn check(history: &History, options: &CheckOptions) -> Result<Analysis> {
+/// Checks a run's history against the model in its header, or with the `program` of a user's own workload.
+pub(crate) fn check(
+    history: &History,
+    options: &CheckOptions,
+    program: Option<&ProgramCommand>,
+) -> Result<Analysis> {
+    if let Some(command) = program {
+        let analysis = command
+            .start()
+            .and_then(|mut program| program.check(history, options));
+        return analysis.context("no verdict");
+    }
     let consistency = Consistency::of(history.header())?;
     let options = consistency.options(options.clone());
     Ok(match consistency {
@@ -102,7 +128,7 @@ pub(crate) fn check(history: &History, options: &CheckOptions) -> Result<Analysi
                 .require_fit("recorded", history.header().model.as_deref().unwrap_or_default())?;
             checker::durable(history, &options)?
         }
-        Consistency::Linearizable | Consistency::Transactions(_) => {
+        Consistency::Linearizable | Consistency::Transactions(_) | Consistency::Queue(_) => {
             // Prefer a counterexample on the key that the online checker reported.
             let reported = Conduct::of(history).violated.and_then(|violated| violated.key());
             checker::check_key_first(history, &options, reported.as_ref())?

@@ -8,6 +8,7 @@ use super::faults::{FaultLog, Interval};
 use super::numbers::{count, percent, seconds};
 use super::restarts::{pod_failovers, restarts};
 use super::{LOAD, Plan};
+use crate::record::notation::IS_WRITE;
 use crate::system::{is_elsewhere, is_read};
 
 /// The prefix of a header note about a fault that the run skips.
@@ -62,8 +63,15 @@ pub(crate) fn is_mutation(f: &str, input: &Value) -> bool {
     let reads = |step: &Value| step.as_list().and_then(<[Value]>::first).and_then(Value::as_str) == Some("r");
     match f {
         "txn" => !input.as_list().unwrap_or_default().iter().all(reads),
+        "receive" | "ack" | "drain" => false,
         f => !is_read(f),
     }
+}
+
+/// Like [`is_mutation`], for a recorded operation, which may be one of a user's own workload.
+pub(super) fn mutates(operation: Operation<'_>) -> bool {
+    let marked = operation.said(IS_WRITE).and_then(serde_json::Value::as_bool);
+    marked.unwrap_or_else(|| is_mutation(operation.f(), &operation.input()))
 }
 
 /// The dependencies that no fault killed, paused or cut off.
@@ -208,7 +216,7 @@ impl Coverage {
             self.operations += 1;
             self.succeeded += u64::from(succeeded);
             self.indeterminate += u64::from(info);
-            if is_mutation(operation.f(), &operation.input()) {
+            if mutates(operation) {
                 self.writes += 1;
                 self.writes_acknowledged += u64::from(ok);
                 self.writes_during_faults += u64::from(ok && during_a_fault(operation));

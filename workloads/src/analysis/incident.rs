@@ -2,7 +2,7 @@
 
 use checker::history::{History, Nanos, Operation, Outcome};
 
-use super::coverage::is_mutation;
+use super::coverage::mutates;
 use crate::record::results::Finding;
 
 /// A finding, with the details that the report shows.
@@ -26,7 +26,7 @@ impl Incident {
 }
 
 pub(super) fn is_write(operation: Operation<'_>) -> bool {
-    is_mutation(operation.f(), &operation.input())
+    mutates(operation)
 }
 
 /// The last write that was acknowledged before `until`, as a fact.

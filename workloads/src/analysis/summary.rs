@@ -10,11 +10,12 @@ use nemesis::{FaultKind, FaultSpec, LinkMatrix, NodeId, Record};
 use serde::Serialize;
 
 use super::availability::{Availability, Reach};
-use super::coverage::is_mutation;
+use super::coverage::mutates;
 use super::events::{Entry, Note, Role, Standing, Violated};
 use super::faults::{FaultLog, FaultRecord};
 use super::{FINAL, LOAD};
 use crate::cluster::ReplicaState;
+use crate::record::notation::IS_WRITE;
 use crate::record::recorder::REQUEST;
 use crate::system::is_write;
 use crate::workload::{READ_TOGETHER, READING_TXN, REPEATED_APPEND, WRITING_TXN};
@@ -125,7 +126,7 @@ fn is_kill(how: &str) -> bool {
 
 /// Whether an operation writes a value.
 fn is_change(operation: Operation<'_>) -> bool {
-    is_write(operation.f()) && is_mutation(operation.f(), &operation.input())
+    (operation.said(IS_WRITE).is_some() || is_write(operation.f())) && mutates(operation)
 }
 
 /// The kind of an operation, if several kinds share its name.

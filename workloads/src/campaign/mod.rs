@@ -43,6 +43,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::binary::sha256;
 use crate::config::{RunConfig, RunOptions, Settings};
+use crate::record::program_copy::with_its_kind;
 use crate::system::{Bindings, SystemSpec};
 
 /// The settings and programs that all runs of one journal share.
@@ -86,9 +87,6 @@ impl Edition {
         Ok(Self { settings, programs })
     }
 }
-
-/// File extensions of scripts, which may import other files.
-const SCRIPTS: [&str; 6] = ["js", "lua", "pl", "py", "rb", "sh"];
 
 /// The other files that determine how a user's system behaves: its system file, the files and directories that its
 /// commands name, and the scripts next to a named script. If a command starts with `python3` or `java`, these files are
@@ -146,21 +144,6 @@ fn within(folder: &Path) -> Vec<PathBuf> {
         }
     }
     files.truncate(MOST_FILES);
-    files
-}
-
-/// A file and, if it is a script, the sibling scripts with the same extension, which it may import.
-fn with_its_kind(path: &Path) -> Vec<PathBuf> {
-    let mut files = vec![path.to_owned()];
-    let ending = path.extension().and_then(|ending| ending.to_str());
-    if let (Some(folder), Some(ending)) = (path.parent(), ending.filter(|ending| SCRIPTS.contains(ending))) {
-        let beside = std::fs::read_dir(folder).into_iter().flatten().flatten();
-        let alike = beside
-            .map(|entry| entry.path())
-            .filter(|file| file.extension().is_some_and(|other| other == ending));
-        // Skip unreadable files: the system under test cannot read them either.
-        files.extend(alike.filter(|file| file.is_file() && std::fs::File::open(file).is_ok()));
-    }
     files
 }
 

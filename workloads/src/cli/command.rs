@@ -72,7 +72,13 @@ Examples:
     /// Show the nodes and active faults of the running cluster
     Status(StoreArgs),
     /// Check a recorded run again and rewrite its report
-    Analyze(AnalyzeArgs),
+    Analyze {
+        #[command(flatten)]
+        args: AnalyzeArgs,
+        /// Run the workload program that is stored in the run's directory. Use this only for runs that you trust
+        #[arg(long)]
+        run_program: bool,
+    },
     /// Run every planted bug with several seeds and report how often each is caught
     #[command(after_help = "\
 Examples:
@@ -150,7 +156,8 @@ Examples:
     #[command(after_help = "\
 Examples:
   workloads init
-  workloads init program my-store")]
+  workloads init program my-store
+  workloads init model my-service")]
     Init(InitArgs),
     /// Print a completion script for a shell
     Completion {

@@ -102,7 +102,9 @@ fn execute(command: Command) -> Result<u8, Failure> {
             .reduce(&args)
             .map_err(Harness),
         Command::Serve(args) => serve::run(&args).map_err(Input),
-        Command::Analyze(args) => runner::analyze(&args.path, args.check_limit).map_err(Input),
+        Command::Analyze { args, run_program } => {
+            runner::analyze_with(&args.path, args.check_limit, run_program).map_err(Input)
+        }
         Command::Export(args) => export::run(&args).map_err(Input),
         Command::Annotate(args) => ci::annotate(&args).map(success).map_err(Input),
         Command::Bundle(args) => ci::bundle(&args).map(success).map_err(Input),

@@ -30,6 +30,8 @@ enum Template {
     Program,
     /// The sample store in a Docker Compose project
     Compose,
+    /// A booking service with a database, and a rule of its own in Python
+    Model,
 }
 
 impl Template {
@@ -45,6 +47,11 @@ impl Template {
                 system_file!("program", "lab.toml", "program.toml"),
                 ("client.py", include_str!("../../templates/client.py")),
                 SAMPLE_STORE,
+            ],
+            Self::Model => &[
+                (SYSTEM_FILE, include_str!("../../templates/model/system.toml")),
+                ("booking.py", include_str!("../../../clients/python/booking.py")),
+                ("service.py", include_str!("../../templates/model/service.py")),
             ],
             Self::Compose => &[
                 system_file!("http", "compose.toml", "http.toml"),

@@ -35,7 +35,7 @@ use tokio::time::Instant;
 use crate::generator::Invocation;
 use crate::system::{
     Answer, Bindings, Call, DriverKind, LeaderProbe, Login, Member, Operation, Outcome, Ruling, Step, Stream,
-    System, classify, is_read, unmatched,
+    System, VERBATIM, classify, is_read, unmatched,
 };
 use grpc::Grpc;
 use http::WatchResult;
@@ -121,6 +121,19 @@ pub struct Client {
     keys: Option<KeySpace>,
     /// The nodes' current addresses, if they can change.
     moves: Option<Moves>,
+    sending: Sending,
+}
+
+/// How a client treats the operations of a workload.
+#[derive(Debug, Clone, Default)]
+enum Sending {
+    /// As operations on the values of keys, which `[values]` encodes.
+    #[default]
+    Encoded,
+    /// With values and results unchanged.
+    Verbatim,
+    /// Likewise, as a user's own operations, of which these are read-only.
+    Own(Arc<[&'static str]>),
 }
 
 /// The transport of a store.
@@ -182,12 +195,38 @@ impl Client {
         if self.is_program() {
             return Ok(self.clone());
         }
-        match &*self.wire {
-            Wire::StdinJson(inside) => Self::inside(inside.0.clone(), self.patience),
-            _ => Ok(Self::speaking(self.driver, self.login.clone(), self.patience)?
+        let client = match &*self.wire {
+            Wire::StdinJson(inside) => Self::inside(inside.0.clone(), self.patience)?,
+            _ => Self::speaking(self.driver, self.login.clone(), self.patience)?
                 .with_grpc(self.grpc.as_deref())
                 .following(self.moves.clone())
-                .within(self.keys.clone())),
+                .within(self.keys.clone()),
+        };
+        Ok(Self {
+            sending: self.sending.clone(),
+            ..client
+        })
+    }
+
+    /// The same client, sending values and returning results unchanged. `own_reads` are the read-only functions of a
+    /// user's own workload.
+    pub(crate) fn verbatim(self, own_reads: Option<Arc<[&'static str]>>) -> Self {
+        let sending = own_reads.map_or(Sending::Verbatim, Sending::Own);
+        Self { sending, ..self }
+    }
+
+    /// Whether `f` is a write, if it is a function of a user's own workload.
+    pub(crate) fn is_own_write(&self, f: &str) -> Option<bool> {
+        match &self.sending {
+            Sending::Own(reads) => Some(!reads.contains(&f)),
+            Sending::Encoded | Sending::Verbatim => None,
+        }
+    }
+
+    /// Ends the workers' client programs, which closes their connections. Their next operations start them again.
+    pub(crate) fn restart_workers(&self) {
+        if let Some(session) = &self.program {
+            session.programs.end_clients();
         }
     }
 
@@ -267,11 +306,15 @@ impl Client {
             patience,
             keys: None,
             moves: None,
+            sending: Sending::default(),
         })
     }
 
     /// Sends `invocation` to the node at `address`.
     pub async fn invoke(&self, system: &System, address: SocketAddr, invocation: &Invocation) -> Outcome {
+        if !matches!(self.sending, Sending::Encoded) {
+            return self.send_verbatim(system, address, invocation.clone()).await;
+        }
         let Some(keys) = &self.keys else {
             return self.send(system, address, invocation).await;
         };
@@ -300,6 +343,45 @@ impl Client {
             if let Outcome::Ok { rev: Some(rev), .. } = self.invoke(system, node, &marker).await {
                 return keys.start_at(rev);
             }
+        }
+    }
+
+    /// An `ok` outcome always has a value, which is null if the system returned none.
+    async fn send_verbatim(
+        &self,
+        system: &System,
+        address: SocketAddr,
+        mut invocation: Invocation,
+    ) -> Outcome {
+        let f = invocation.f;
+        if let Some(keys) = self.keys.as_ref().filter(|_| !invocation.key.is_empty()) {
+            invocation.key.insert_str(0, keys.prefix());
+        }
+        let reads_only = self.is_own_write(f).map_or(is_read(f), |is_write| !is_write);
+        let outcome = match (&self.program, system.operation.get(f)) {
+            (Some(session), _) => session.invoke_verbatim(address, &invocation, reads_only).await,
+            (None, Some(operation)) => {
+                let value = invocation.value.to_json();
+                let fields = value.as_object().into_iter().flatten();
+                let bindings = fields
+                    .fold(bind_params(system), |bound, (name, field)| {
+                        bound.named(format!("value.{name}"), field.clone())
+                    })
+                    .text("key", invocation.key.as_str())
+                    .json("value", value.clone())
+                    .json(VERBATIM, Json::Null);
+                let semantics = Semantics {
+                    reads_only,
+                    named: false,
+                };
+                self.perform(system, address, operation, semantics, bindings)
+                    .await
+            }
+            (None, None) => Outcome::fail(format!("system `{}` has no operation `{f}`", system.name)),
+        };
+        match outcome {
+            Outcome::Ok { value, .. } => Outcome::told(value.unwrap_or_default()),
+            outcome => outcome,
         }
     }
 

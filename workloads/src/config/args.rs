@@ -8,8 +8,8 @@ use clap::{Args, ValueEnum};
 use nemesis::Span;
 
 use crate::generator::{Arrivals, KeyChoice};
-use crate::system::WEEK;
 use crate::system::planted_bugs::Bug;
+use crate::system::{WEEK, is_workload_name};
 use crate::workload::{Phase, Reserved, Weighed, Workload};
 
 // The headings of `--help`. They are printed in the order of their first flags, after the common flags, which have none.
@@ -46,7 +46,7 @@ pub struct RunArgs {
     /// System under test: a built-in name (see `list`) or the path of a system file
     #[arg(long, default_value = "kvnode", value_name = "NAME|FILE")]
     pub system: String,
-    /// Operations that the clients perform (see `list`)
+    /// Operations that the clients perform: a built-in workload (see `list`), or one of the system file
     #[arg(long, default_value = "mix", value_parser = workload, value_name = "NAME")]
     pub workload: &'static Workload,
     /// Comma-separated faults, or `none`. Default: the standard set (see `list`)
@@ -134,11 +134,10 @@ pub(crate) fn latest() -> PathBuf {
     PathBuf::from(store).join("latest")
 }
 
+/// A built-in workload, or one that the system file must define.
 pub(crate) fn workload(name: &str) -> Result<&'static Workload, String> {
-    Workload::named(name).ok_or_else(|| {
-        let names: Vec<&str> = crate::workload::all().map(|workload| workload.name).collect();
-        format!("unknown workload; choose from {}", names.join(", "))
-    })
+    let own = || is_workload_name(name).then(|| Workload::own(name));
+    (Workload::named(name).or_else(own)).ok_or_else(|| "unknown workload; see `workloads list`".to_owned())
 }
 
 /// A [`Span`] above zero and of at most a week.

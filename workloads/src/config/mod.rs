@@ -11,6 +11,7 @@ pub(crate) mod schedule;
 pub(crate) mod triggers;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
@@ -23,7 +24,7 @@ use crate::cluster::{ClusterSpec, DOCKER_NODES, Provisioner};
 use crate::generator::{Arrivals, KeyChoice, Pace};
 use crate::system::{CONSISTENCY_MODEL, DurationRange, SystemSpec, is_write};
 use crate::workload::{
-    DEFAULT, Load, LoadOptions, Phase, Reserved, Timing, Weighed, Workload, reserve, weigh,
+    DEFAULT, Load, LoadOptions, OwnWorkload, Phase, Reserved, Timing, Weighed, Workload, reserve, weigh,
 };
 use schedule::Schedule;
 
@@ -53,6 +54,8 @@ pub(crate) struct Settings {
     pub(crate) system_name: String,
     pub(crate) system: SystemSpec,
     pub(crate) workload: &'static Workload,
+    /// The program of the workload, if the system file defines it.
+    pub(crate) own: Option<Arc<OwnWorkload>>,
     /// The consistency model to check, if the flag or the file names one.
     pub(crate) consistency: Option<String>,
     /// The planted bug.
@@ -240,7 +243,8 @@ impl Settings {
         let seed = args
             .seed
             .or(recorded_seed.filter(|seed| u32::try_from(*seed).is_ok()));
-        let config = Self {
+        let mut config = Self {
+            own: None,
             consistency,
             fault_duration: options.fault_duration.or(system.defaults.fault_duration),
             recovery: options.recovery.or(system.defaults.recovery),
@@ -281,6 +285,7 @@ impl Settings {
             check_limit: args.check_limit,
             store: args.store.clone(),
         };
+        config.own = OwnWorkload::examine(config.workload, &config.system, config.seed)?;
         if let Err(why) = config.load() {
             bail!(why);
         }
@@ -325,7 +330,10 @@ impl Settings {
             ..LoadOptions::for_system(&self.system, self.seed, self.keys, self.operations_per_key)
         };
         let flawed = |flag: &'static str, typed: String| move |why: String| format!("{flag} {typed}: {why}");
-        let load = self.workload.load_for(&self.system, &options);
+        let load = match &self.own {
+            Some(own) => own.load(self.seed),
+            None => self.workload.load_for(&self.system, &options),
+        };
         let load = weigh(load, &self.weights, self.seed ^ WEIGHTS_STREAM)
             .map_err(flawed("--weights", joined(&self.weights)))?;
         let load = reserve(load, &self.reserve, self.concurrency)
@@ -334,7 +342,7 @@ impl Settings {
             .timing()
             .of(load)
             .map_err(flawed("--phases", joined(&self.phases)))?;
-        if !load.shares().iter().any(|(f, _)| is_write(f)) {
+        if self.own.is_none() && !load.shares().iter().any(|(f, _)| is_write(f)) {
             return Err(
                 "the clients would only read or remove data, which tests nothing: include a write operation"
                     .to_owned(),
@@ -385,13 +393,31 @@ fn fitting_workload(
 ) -> Result<&'static Workload> {
     let consistency = Consistency::named(consistency)?;
     let named = |name| Workload::named(name).expect("a built-in workload");
+    if let Some(name) = system
+        .workloads
+        .keys()
+        .find(|name| Workload::named(name).is_some())
+    {
+        bail!(
+            "[workload.{name}] of system {} has the name of a built-in workload: rename it",
+            system.name
+        );
+    }
+    let is_usable =
+        |workload: &&Workload| workload.is_verbatim(system) && unsupported_by(workload, system).is_none();
+    let own_first = crate::workload::of(system)
+        .filter(is_usable)
+        .min_by_key(|workload| !workload.is_own());
     let workload = match named("list-append") {
         _ if given != DEFAULT => given,
+        _ if matches!(consistency, Consistency::Queue(_)) => named("broker"),
         // The default workload overwrites its values, so it cannot show that every write has survived.
         _ if consistency == Consistency::Durable => named("set"),
         // The client program has only transactions.
         lists if lists.is_interactive(system) && !system.operation.contains_key("get") => lists,
-        _ => given,
+        _ => own_first
+            .filter(|_| unsupported_by(given, system).is_some())
+            .unwrap_or(given),
     };
     consistency.require_fit(workload.name, workload.model)?;
     Ok(workload)
@@ -399,7 +425,19 @@ fn fitting_workload(
 
 /// Why `system` cannot run `workload`, if it cannot.
 pub(crate) fn unsupported_by(workload: &Workload, system: &SystemSpec) -> Option<String> {
-    if workload.is_interactive(system) {
+    if workload.is_own() {
+        return (!system.workloads.contains_key(workload.name)).then(|| {
+            let names: Vec<&str> = crate::workload::of(system)
+                .map(|workload| workload.name)
+                .collect();
+            format!(
+                "unknown workload `{}`; choose from {}",
+                workload.name,
+                names.join(", ")
+            )
+        });
+    }
+    if workload.is_interactive(system) || workload.is_native(system) {
         return None;
     }
     let is_program = || system.client.is_some();
@@ -418,9 +456,18 @@ pub(crate) fn unsupported_by(workload: &Workload, system: &SystemSpec) -> Option
             ("cas", name) if name != "register" => "; `--workload register` needs no cas",
             _ => "",
         };
-        let what = match is_program() {
-            true => format!("`{f}` in `operations` of [client]"),
-            false => format!("[operation.{f}]"),
+        let what = system.place_of_operation(f);
+        let native: Vec<&str> = workload
+            .native_operations()
+            .iter()
+            .map(|(_, name)| *name)
+            .collect();
+        let without = match native.is_empty() {
+            true => without.to_owned(),
+            false => format!(
+                "{without}; the system's own operations also do: {}",
+                native.join(", ")
+            ),
         };
         return Some(format!(
             "the {} workload needs {what}{or} in the file of system {}{without}",

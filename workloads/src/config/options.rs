@@ -15,7 +15,7 @@ use crate::system::DurationRange;
 #[non_exhaustive]
 pub struct RunOptions {
     /// Consistency model to check: linearizable, sequential, durable, or for transactions one of Elle's models, such as
-    /// snapshot-isolation. Default: the system file's, or linearizable
+    /// snapshot-isolation, or for a broker its promise, such as at-least-once,ordered. Default: the system file's, or linearizable
     #[arg(long, value_name = "NAME", help_heading = CHECKING)]
     pub consistency: Option<String>,
     /// Duration of each fault, such as 20s. With a range such as 1s..60s, a fault lasts at least 1s and waits up to 60s

@@ -9,7 +9,7 @@ use nemesis::{Fault, Plan};
 use super::{ClusterKind, LeftOut, RunArgs, RunOptions, Settings, unsupported_by};
 use crate::generator::{Arrivals, KeyChoice, Pace};
 use crate::system::{System, SystemSpec};
-use crate::workload::{Load, Phase, Reserved, Timing, Weighed, Workload};
+use crate::workload::{Load, OwnWorkload, Phase, Reserved, Timing, Weighed, Workload};
 
 /// All settings of a run. Written to `test.toml`.
 #[derive(Debug, Clone)]
@@ -127,11 +127,11 @@ impl From<&Settings> for RunConfig {
 impl Settings {
     /// The settings that were passed to a released function. Reads the system file for the sections that `config` lacks.
     pub(crate) fn from_released(config: &RunConfig, options: &RunOptions) -> Result<Self> {
-        Ok(Self::assemble(
-            SystemSpec::from_released(&config.system)?,
-            config,
-            options,
-        ))
+        let system = SystemSpec::from_released(&config.system)?;
+        Ok(Self {
+            own: OwnWorkload::examine(config.workload, &system, config.seed)?,
+            ..Self::assemble(system, config, options)
+        })
     }
 
     /// The settings of `config` alone; enough to describe it, but not to run it.
@@ -152,6 +152,7 @@ impl Settings {
             open_ended: options.open_ended,
             extend_to: options.extend_to,
             discard_data: options.discard_data,
+            own: None,
             system,
         })
     }

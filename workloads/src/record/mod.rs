@@ -1,5 +1,7 @@
 //! What a run stores: its folder, its history and its results.
 
 pub(crate) mod folder;
+pub(crate) mod notation;
+pub(crate) mod program_copy;
 pub(crate) mod recorder;
 pub(crate) mod results;

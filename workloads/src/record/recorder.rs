@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use checker::history::{Event, EventKind, Header, Nanos, Process, ProcessId, Value, Writer};
 use parking_lot::Mutex;
 
+use super::notation::Notation;
 use crate::generator::Invocation;
 use crate::system::Outcome;
 
@@ -26,6 +27,7 @@ const MOST_WAITING: usize = 64 << 20;
 #[derive(Debug)]
 pub struct Recorder {
     start: Instant,
+    notation: Notation,
     inner: Mutex<Inner>,
     /// Locked before `inner` when flushing, so that lines stay in order.
     disk: Mutex<Disk>,
@@ -69,6 +71,7 @@ impl Recorder {
         };
         Ok(Self {
             start: Instant::now(),
+            notation: Notation::of(header),
             inner: Mutex::new(inner),
             disk: Mutex::new(Disk {
                 file,
@@ -104,6 +107,7 @@ impl Recorder {
                 .other
                 .insert(REQUEST.to_owned(), repeat.name.as_str().into());
         }
+        self.notation.apply(&mut event, invocation);
         self.record(event)
     }
 
@@ -142,7 +146,13 @@ impl Recorder {
                 event.error = Some(error.clone());
             }
         }
+        self.notation.apply(&mut event, invocation);
         self.record(event)
+    }
+
+    /// Marks all later operations as final ones, if the model distinguishes them.
+    pub(crate) fn start_final_phase(&self) {
+        self.notation.start_final_phase();
     }
 
     /// Records something that the nemesis is about to do or has seen.

@@ -3,6 +3,7 @@
 //! The page, the summary, `junit.xml` and the terminal all show one [`Brief`]. A headline names only what was
 //! observed; guesses at why belong to the likely cause.
 
+use checker::broker::BrokerAnomaly;
 use checker::history::Nanos;
 use checker::transactions::{AnomalyKind, Evidence, Shape};
 use checker::{Analysis, Anomaly, Asked, Counterexample, Limit, Verdict};
@@ -99,7 +100,12 @@ impl Brief {
             .key
             .as_ref()
             .map(|key| format!(" on key {}", shortened(&key.to_string(), 40)));
-        self.headline = title(found.anomaly) + &on_key.unwrap_or_default();
+        let title = match input.analysis.map(|analysis| &*analysis.model) {
+            Some("program") => "A rule of the workload was broken".to_owned(),
+            Some("unique-ids") => "Duplicate id".to_owned(),
+            _ => title(found.anomaly),
+        };
+        self.headline = title + &on_key.unwrap_or_default();
         self.model = input.analysis.and_then(violated_model);
         let operations = operations(found);
         self.facts = facts(&operations, matches!(found.anomaly, Anomaly::Isolation(_)));
@@ -295,6 +301,7 @@ pub(super) const NOT_CHECKED: &str = "The history could not be checked";
 fn title(anomaly: Anomaly) -> String {
     let title = match anomaly {
         Anomaly::Isolation(kind) => return transaction_title(kind),
+        Anomaly::Broker(kind) => return broker_title(kind),
         Anomaly::StaleRead => "Stale read",
         Anomaly::ReadsGoBackwards => "Reads went backwards",
         Anomaly::PhantomValue => "Read of an unwritten value",
@@ -309,6 +316,22 @@ fn title(anomaly: Anomaly) -> String {
         Anomaly::WrongCas => "Compare-and-set wrongly succeeded",
         Anomaly::WrongMismatch => "Compare-and-set wrongly failed",
         _ => "No valid order of operations",
+    };
+    title.to_owned()
+}
+
+fn broker_title(kind: BrokerAnomaly) -> String {
+    let title = match kind {
+        BrokerAnomaly::Lost | BrokerAnomaly::LostWrite => "Lost message",
+        BrokerAnomaly::Unseen => "Acknowledged message was never polled",
+        BrokerAnomaly::InconsistentOffsets => "Two messages at one offset",
+        BrokerAnomaly::Duplicate | BrokerAnomaly::Duplicated => "Duplicated message",
+        BrokerAnomaly::Unexpected => "Unexpected message",
+        BrokerAnomaly::RedeliveredAfterAck => "Redelivery after an acknowledgement",
+        BrokerAnomaly::Redelivered => "Redelivered message",
+        BrokerAnomaly::OutOfOrder => "Messages out of order",
+        BrokerAnomaly::G1a => "Failed send was polled (G1a)",
+        _ => return capital(&kind.as_str().replace('-', " ")),
     };
     title.to_owned()
 }
@@ -340,7 +363,7 @@ fn transaction_title(kind: AnomalyKind) -> String {
 fn violated_model(analysis: &Analysis) -> Option<String> {
     let named =
         analysis.question != Asked::Transactions || matches!(&*analysis.model, "list-append" | "rw-register");
-    named.then(|| format!("not {}", promise(analysis)))
+    (named && analysis.model != "program").then(|| format!("not {}", promise(analysis)))
 }
 
 /// The operations of a counterexample. The checker's explanation calls transactions `T7`.

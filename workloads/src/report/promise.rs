@@ -5,6 +5,10 @@ use checker::{Analysis, Asked};
 /// The property that was checked, such as `linearizable`.
 pub(super) fn promise(analysis: &Analysis) -> String {
     match (analysis.question, &*analysis.model) {
+        (_, "program") => "the workload's rules hold".to_owned(),
+        (_, "broker-queue") => "delivered as promised".to_owned(),
+        (_, "kafka-log") => "a consistent log".to_owned(),
+        (_, "unique-ids") => "all ids are unique".to_owned(),
         (Asked::Transactions, "bank") => "all accounts add up".to_owned(),
         (Asked::Transactions, "long-fork") => "no long fork".to_owned(),
         (Asked::Transactions, "watch") => "watched without a gap".to_owned(),
@@ -23,6 +27,13 @@ pub(super) fn promise(analysis: &Analysis) -> String {
 /// What a valid run demonstrates, and which anomalies it could not have detected.
 pub(super) fn kept(analysis: &Analysis) -> &'static str {
     match (analysis.question, &*analysis.model) {
+        (Asked::Transactions, "program") => "the workload's invariants hold for the whole history.",
+        (_, "program") => "the operations fit one order that respects real time and the workload's model.",
+        (_, "broker-queue") => "every queue was drained, and no message broke the broker's promise.",
+        (_, "kafka-log") => {
+            "every acknowledged message was polled, at one offset, and no poll skipped or went back."
+        }
+        (_, "unique-ids") => "no id was returned twice.",
         (Asked::Transactions, "bank") => {
             "every read of all accounts had the same total, and every balance is one that the transfers could produce."
         }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use checker::history::{Header, History, Nanos};
-use checker::{Analysis, CheckOptions, Explain, Limit, Verdict};
+use checker::{Analysis, CheckOptions, Explain, Limit, ModelName, Verdict};
 use nemesis::out::one_line;
 use serde::{Deserialize, Serialize};
 
@@ -24,11 +24,12 @@ use super::suspicion;
 use crate::analysis::consistency;
 use crate::analysis::{Conduct, Coverage, Diagnosis, Finding, Plan, Role, diagnose, doubts, incidents};
 use crate::record::folder::write_whole;
-use crate::record::results;
 use crate::record::results::{Validity, Violation};
+use crate::record::{program_copy, results};
 use crate::report::{
     self, Brief, Details, FaultSpan, LogExcerpt, NodeReport, NodeState, ReportInput, RunInfo, RunOutcome,
 };
+use crate::system::ProgramCommand;
 
 /// How long the check may continue after a signal.
 const MOMENT: Duration = Duration::from_millis(700);
@@ -116,9 +117,20 @@ struct Assessment {
 ///
 /// # Errors
 /// When the history cannot be read, or the files cannot be written. An invalid run stays invalid without its files.
-pub(super) fn conclude(dir: &Path, check_limit: Duration, signals: Option<&Signals>) -> Result<u8> {
+pub(super) fn conclude(
+    dir: &Path,
+    check_limit: Duration,
+    program: Option<&ProgramCommand>,
+    signals: Option<&Signals>,
+) -> Result<u8> {
     let history = Arc::new(History::open(dir.join("history.jsonl"), &Default::default())?);
-    let assessment = assess(dir, &history, check_limit, signals)?;
+    if program.is_none() && history.header().model.as_deref() == Some(ModelName::Program.as_str()) {
+        bail!(
+            "this run is checked by a program in its folder, `{}`. If you trust it, add --run-program",
+            program_copy::open(dir)?.words.join(" ")
+        );
+    }
+    let assessment = assess(dir, &history, check_limit, program, signals)?;
     let run = run_info(dir, &history, &assessment);
     let input = ReportInput {
         history: &history,
@@ -144,13 +156,14 @@ fn assess(
     dir: &Path,
     history: &Arc<History>,
     check_limit: Duration,
+    program: Option<&ProgramCommand>,
     signals: Option<&Signals>,
 ) -> Result<Assessment> {
     let options = |limit| CheckOptions {
         time_limit: Some(limit),
         ..CheckOptions::default()
     };
-    let (analysis, interrupted) = checked(history, options(check_limit), signals)?;
+    let (analysis, interrupted) = checked(history, options(check_limit), program, signals)?;
     let (metadata, unread) = RunMetadata::of(history.header());
     let conduct = Conduct::of(history);
     let coverage = Coverage::of(history);
@@ -189,7 +202,7 @@ fn assess(
             Some(_) => (GLANCE, None),
             None => (check_limit, signals),
         };
-        let check = |part| Some(checked(&Arc::new(part), options(limit), signals).ok()?.0);
+        let check = |part| Some(checked(&Arc::new(part), options(limit), program, signals).ok()?.0);
         match suspicion::proved(history, &analysis, violated, check) {
             Some(sentence) => anomalies.push(Finding {
                 kind: "violation".into(),
@@ -315,14 +328,15 @@ fn write(
 fn checked(
     history: &Arc<History>,
     options: CheckOptions,
+    program: Option<&ProgramCommand>,
     signals: Option<&Signals>,
 ) -> Result<(Analysis, Option<String>)> {
     let Some(signals) = signals else {
-        return Ok((consistency::check(history, &options)?, None));
+        return Ok((consistency::check(history, &options, program)?, None));
     };
     let (sender, found) = mpsc::channel();
-    let (theirs, wanted) = (history.clone(), options.clone());
-    let work = move || drop(sender.send(consistency::check(&theirs, &wanted)));
+    let (theirs, wanted, command) = (history.clone(), options.clone(), program.cloned());
+    let work = move || drop(sender.send(consistency::check(&theirs, &wanted, command.as_ref())));
     thread::Builder::new()
         .name("check".into())
         .spawn(work)
@@ -344,7 +358,7 @@ fn checked(
                 explain: Explain::Prefix,
                 ..options
             };
-            let mut analysis = consistency::check(history, &options)?;
+            let mut analysis = consistency::check(history, &options, program)?;
             if let Verdict::Unknown(limit @ Limit::Time { .. }) = &mut analysis.verdict {
                 *limit = Limit::Stopped;
             }
@@ -368,6 +382,11 @@ pub fn last_line(code: u8) -> &'static str {
 /// # Errors
 /// When there is no history there, it cannot be read, or the files cannot be written.
 pub fn analyze(path: &Path, check_limit: Duration) -> Result<u8> {
+    analyze_with(path, check_limit, false)
+}
+
+/// Like [`analyze`]. With `runs_program`, a user's own workload is checked by the program in the run's folder.
+pub(crate) fn analyze_with(path: &Path, check_limit: Duration, runs_program: bool) -> Result<u8> {
     let dir = if path.is_dir() {
         path
     } else {
@@ -379,7 +398,8 @@ pub fn analyze(path: &Path, check_limit: Duration) -> Result<u8> {
             path.display()
         );
     }
-    let code = conclude(dir, check_limit, None)?;
+    let program = runs_program.then(|| program_copy::open(dir)).transpose()?;
+    let code = conclude(dir, check_limit, program.as_ref(), None)?;
     report_is_in(dir);
     nemesis::say!("{}", last_line(code));
     Ok(code)
@@ -582,8 +602,8 @@ mod tests {
         fs::create_dir(dir.path().join("results.part")).expect("a folder");
         fs::write(&history, suspicion::judged(&suspicion::STALE)).expect("written");
         let limit = Duration::from_secs(60);
-        assert_eq!(conclude(dir.path(), limit, None).expect("a verdict"), 1);
+        assert_eq!(conclude(dir.path(), limit, None, None).expect("a verdict"), 1);
         fs::write(&history, suspicion::judged(&suspicion::STALE[..2])).expect("written");
-        assert!(conclude(dir.path(), limit, None).is_err());
+        assert!(conclude(dir.path(), limit, None, None).is_err());
     }
 }

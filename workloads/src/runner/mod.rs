@@ -39,11 +39,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use checker::broker::QueuePromise;
 use checker::history::{Header, Nanos};
 use tokio::sync::watch;
 
+pub(crate) use analyze::analyze_with;
 pub use analyze::{analyze, last_line};
 
+use crate::analysis::consistency::Consistency;
 use crate::analysis::{
     DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, Plan, Violated, revision_order,
 };
@@ -55,8 +58,9 @@ use crate::config::{RunConfig, RunOptions, Settings};
 use crate::generator::{FinalReads, Invocation};
 use crate::record::folder::{RunDir, write_whole};
 use crate::record::recorder::Recorder;
+use crate::record::{notation, program_copy};
 use crate::system::{Clients, Revisions, System};
-use crate::workload::Load;
+use crate::workload::{BROKER, Drain, Load};
 use analyze::{RunMetadata, conclude, report_is_in};
 use assertions::Assertions;
 use driver::Driver;
@@ -123,6 +127,10 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
     file_limit::reserve(config.concurrency)?;
     let dir = RunDir::create(&config.store, &config.test_name(), jiff::Timestamp::now())?;
     write_whole(&dir.join("test.toml"), config.to_toml().as_bytes())?;
+    let program = config.own.as_ref().map(|own| &own.command);
+    program
+        .map(|command| program_copy::keep(command, dir.path()))
+        .transpose()?;
     nemesis::say!(
         "{}: seed {}, {}",
         config.test_name(),
@@ -167,6 +175,7 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
             runtime.block_on(run.go(&signals, &live))
         });
         cluster.stop();
+        config.own.as_ref().map(|own| own.require_success()).transpose()?;
         outcome
     });
     let latest = dir.finish();
@@ -176,7 +185,7 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
         return outcome.map(|()| 0);
     }
     outcome.with_context(|| format!("no verdict; the run's files are in {}", dir.path().display()))?;
-    let code = conclude(dir.path(), config.check_limit, Some(&signals))?;
+    let code = conclude(dir.path(), config.check_limit, program, Some(&signals))?;
     // On a full disk the links cannot be updated, but the verdict must still be reported.
     let folder = latest.unwrap_or_else(|error| {
         nemesis::complain!("cannot update the links in the results directory: {error}");
@@ -421,7 +430,12 @@ impl Run<'_> {
                 .served()
                 .map(|it| (it.id.to_string(), self.cluster.workload_address(it)))
                 .collect(),
-            client: client.clone(),
+            client: match self.config.workload.is_verbatim(&self.config.system) {
+                true => client
+                    .clone()
+                    .verbatim(self.config.own.as_ref().map(|own| own.reads.clone())),
+                false => client.clone(),
+            },
             workload: self.config.workload,
             recorder: recording.recorder.clone(),
             tally: Arc::new(Tally::default()),
@@ -500,7 +514,8 @@ impl Run<'_> {
         // If the user specified the operations or their number, add no rereads.
         let config = self.config;
         let is_shaped = config.ops.is_some() || !config.weights.is_empty() || !config.reserve.is_empty();
-        let load = Rereads::new(self.load(config.longest_load()), driver.returned(), !is_shaped);
+        let rereads = !is_shaped && config.own.is_none();
+        let load = Rereads::new(self.load(config.longest_load()), driver.returned(), rereads);
         let load = async {
             let load = workers.work(load, stop.subscribe()).await;
             // The load has the time limit; faults end with it.
@@ -561,6 +576,14 @@ impl Run<'_> {
         let load_lasted = Duration::from_nanos(recorder.now().0).min(self.config.longest_load());
         // The final reads have their own deadline, and need no stop signal.
         let (_running, never) = watch::channel(false);
+        recorder.start_final_phase();
+        if *self.config.workload == BROKER && !hopeless {
+            // A broker keeps a message from other consumers for as long as the one that received it is connected.
+            workers.client.restart_workers();
+            workers
+                .work(Drain::new(last(0), recorder.now()), never.clone())
+                .await?;
+        }
         let reading = |patience: Duration| {
             let now = recorder.now();
             let in_all = patience.max(self.config.time_limit).max(load_lasted);
@@ -626,6 +649,14 @@ impl Run<'_> {
                 crate::analysis::consistency::HEADER_FIELD.to_owned(),
                 name.as_str().into(),
             );
+        }
+        if let Ok(Consistency::Queue(promise)) = Consistency::named(config.consistency.as_deref()) {
+            (header.other).insert(QueuePromise::HEADER_FIELD.to_owned(), promise.to_string().into());
+        }
+        if let Some(own) = &config.own {
+            header
+                .other
+                .insert(notation::READS.to_owned(), own.reads.to_vec().into());
         }
         if config.system.revisions != Revisions::default() {
             let scope = serde_json::to_value(config.system.revisions).expect("a name");

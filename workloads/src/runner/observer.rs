@@ -80,13 +80,17 @@ impl Observer {
 
     pub(super) fn invoked(&self, worker: usize, node: usize, invocation: &Invocation, at: Nanos) {
         if is_mutation(invocation.f, &invocation.value) {
-            let delayed = invocation
-                .repeat
-                .as_ref()
-                .is_some_and(|repeat| repeat.lost.is_some());
-            let open = (node, (!delayed).then_some(Duration::from_nanos(at.0)));
-            self.state.lock().open.insert(worker, open);
+            self.write_invoked(worker, node, invocation, at);
         }
+    }
+
+    pub(super) fn write_invoked(&self, worker: usize, node: usize, invocation: &Invocation, at: Nanos) {
+        let delayed = invocation
+            .repeat
+            .as_ref()
+            .is_some_and(|repeat| repeat.lost.is_some());
+        let open = (node, (!delayed).then_some(Duration::from_nanos(at.0)));
+        self.state.lock().open.insert(worker, open);
     }
 
     /// Records a completion. `node` is the one that responded, which after retries may not be the first one tried.

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use super::progress::{Live, nothing_found};
 use crate::analysis::Violated;
 use crate::analysis::consistency::Consistency;
+use crate::workload::is_checked_at_the_end;
 
 /// How long events are batched. Waking the checker for each one would cost the clients more than the checking does.
 const GATHER: Duration = Duration::from_millis(5);
@@ -38,7 +39,7 @@ pub(super) fn judge(header: &Header, stop: Option<watch::Sender<bool>>, live: &A
     let (events, heard) = channel::<Event>();
     let (found, violated) = watch::channel(None);
     let consistency = Consistency::of(header)?;
-    if !consistency.is_checked_online() {
+    if !consistency.is_checked_online() || header.model.as_deref().is_some_and(is_checked_at_the_end) {
         live.judged("checked at the end".to_owned());
         return Ok(Judge { events, violated });
     }
@@ -179,7 +180,7 @@ mod tests {
                 });
             }
         });
-        for workload in crate::workload::all() {
+        for workload in crate::workload::all().filter(|workload| !workload.is_checked_at_the_end()) {
             assert!(
                 WRONG.iter().any(|(model, ..)| *model == workload.model),
                 "{}",

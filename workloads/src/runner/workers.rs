@@ -198,7 +198,11 @@ impl Workers {
             let invoked = self
                 .recorder
                 .invoke(ProcessId(process), name, &invocation, intended);
-            self.observer.invoked(worker, node, &invocation, invoked);
+            match self.client.is_own_write(invocation.f) {
+                None => self.observer.invoked(worker, node, &invocation, invoked),
+                Some(true) => self.observer.write_invoked(worker, node, &invocation, invoked),
+                Some(false) => {}
+            }
             let (outcome, answered) = tokio::select! {
                 biased;
                 said = self.perform(node, &invocation) => said,

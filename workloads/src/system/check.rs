@@ -36,6 +36,33 @@ const OPERATIONS: &[&str] = &[
     "get", "set", "cas", "create", "delete", "append", "txn", "watch", "grant", "lock", "revoke",
 ];
 
+/// The operations of sets, counters, queues, locks, id generators, brokers and logs.
+pub(super) const NATIVE_OPERATIONS: &[&str] = &[
+    "set-add",
+    "set-read",
+    "counter-add",
+    "counter-read",
+    "enqueue",
+    "dequeue",
+    "acquire",
+    "release",
+    "lock-read",
+    "generate",
+    "publish",
+    "receive",
+    "ack",
+    "depth",
+    "send",
+    "poll",
+];
+
+/// Whether Ordeal defines the meaning of this request.
+pub(super) fn is_built_in(name: &str) -> bool {
+    [OPERATIONS, NATIVE_OPERATIONS, &["setup", "replica"]]
+        .iter()
+        .any(|names| names.contains(&name))
+}
+
 /// Checks `[replica]`.
 pub(super) fn check_replica(system: &System, replica: &Operation, is_program: bool) -> Result<(), Problem> {
     let rules = replica.steps.iter().flat_map(|step| &step.rules);
@@ -56,8 +83,13 @@ pub(super) fn check_replica(system: &System, replica: &Operation, is_program: bo
     Err(Problem::new("replica", "", message))
 }
 
-/// Checks the whole system.
-pub(super) fn check(system: &System, deployment: &Deployment, is_program: bool) -> Result<(), Problem> {
+/// Checks the whole system. If it `has_workloads` of its own, its operations may have any name.
+pub(super) fn check(
+    system: &System,
+    deployment: &Deployment,
+    is_program: bool,
+    has_workloads: bool,
+) -> Result<(), Problem> {
     let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
     if system.name.is_empty() || !system.name.chars().all(plain) {
         return Err(Problem::new(
@@ -100,7 +132,7 @@ pub(super) fn check(system: &System, deployment: &Deployment, is_program: bool) 
     }
     check_requests(&system.requests)?;
     for (name, operation) in &system.operation {
-        check_name(&format!("operation.{name}"), name)?;
+        check_name(&format!("operation.{name}"), name, has_workloads)?;
         check_operation(
             system.driver,
             &format!("operation.{name}"),
@@ -138,7 +170,7 @@ pub(super) fn check(system: &System, deployment: &Deployment, is_program: bool) 
         }
         for (name, operation) in &change.operation {
             let section = format!("{section}.operation.{name}");
-            check_name(&section, name)?;
+            check_name(&section, name, has_workloads)?;
             check_operation(system.driver, &section, name, operation, &params)?;
         }
     }
@@ -146,20 +178,21 @@ pub(super) fn check(system: &System, deployment: &Deployment, is_program: bool) 
 }
 
 /// Rejects an operation that no workload uses. It is probably a typo, which would otherwise be silently ignored.
-fn check_name(section: &str, name: &str) -> Result<(), Problem> {
-    if OPERATIONS.contains(&name) {
+fn check_name(section: &str, name: &str, has_workloads: bool) -> Result<(), Problem> {
+    let known = [OPERATIONS, NATIVE_OPERATIONS].concat();
+    if has_workloads || known.contains(&name) {
         return Ok(());
     }
     let meant = match name {
         "read" => Some("get"),
         "write" | "put" => Some("set"),
-        _ => nearest(name, OPERATIONS.iter().copied()),
+        _ => nearest(name, known.iter().copied()),
     };
     let message = match meant {
         Some(meant) => format!("unknown operation `{name}`; did you mean `{meant}`?"),
         None => format!(
-            "unknown operation `{name}`; choose from {}",
-            OPERATIONS.join(", ")
+            "unknown operation `{name}`; choose from {}, or define it in a [workload.NAME]",
+            known.join(", ")
         ),
     };
     Err(Problem::new(section, "", message))
@@ -288,7 +321,17 @@ fn check_operation(
             "txn" => TXN_PLACEHOLDERS,
             _ => &[],
         };
-        let allowed = [&captured[..], OPERATION_PLACEHOLDERS, special].concat();
+        let templates = step
+            .call
+            .templates()
+            .into_iter()
+            .chain(step.rules.iter().flat_map(Rule::templates));
+        let is_field = |placeholder: &&str| placeholder.starts_with("value.") && !is_built_in(name);
+        let fields: Vec<&str> = templates
+            .flat_map(Template::placeholders)
+            .filter(is_field)
+            .collect();
+        let allowed = [&captured[..], OPERATION_PLACEHOLDERS, special, &fields].concat();
         match (&step.stream, driver) {
             (Some(_), DriverKind::Http | DriverKind::Https) if name == "watch" => {}
             (Some(_), DriverKind::Http | DriverKind::Https) => {

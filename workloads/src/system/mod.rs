@@ -39,6 +39,7 @@ mod shipped;
 mod spec;
 mod stream;
 mod template;
+mod workloads;
 
 pub(crate) use custom_fault::CustomKind;
 pub(crate) use deployment::{Dependency, Deployment};
@@ -58,7 +59,7 @@ pub(crate) use program::ClientProgram;
 pub use range::DurationRange;
 pub(crate) use range::WEEK;
 pub use rules::{Answer, Outcome, OutcomeKind, Rule, StatusPattern};
-pub(crate) use rules::{Ruling, classify};
+pub(crate) use rules::{Ruling, VERBATIM, classify};
 pub(crate) use shell::quoted;
 pub(crate) use shipped::client_files;
 pub(crate) use spec::{CONSISTENCY_MODEL, Revisions, SystemSpec};
@@ -66,6 +67,7 @@ use spec::{RawSystem, RawVariant};
 pub(crate) use stream::Change;
 pub use stream::{Stream, StreamForm};
 pub use template::{Bindings, JsonTemplate, Template, TemplateError};
+pub(crate) use workloads::{ProgramCommand, is_workload_name};
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -238,12 +240,15 @@ const MAELSTROM_READY: Duration = Duration::from_secs(10);
 
 /// Whether the operation `f` is read-only, so that a lost response is a definite failure.
 pub(crate) fn is_read(f: &str) -> bool {
-    matches!(f, "get" | "read" | "scan" | "watch")
+    matches!(
+        f,
+        "get" | "read" | "scan" | "watch" | "set-read" | "counter-read" | "lock-read" | "poll" | "depth"
+    )
 }
 
 /// Whether the operation `f` writes a value. Without any such operation, no read can be wrong.
 pub(crate) fn is_write(f: &str) -> bool {
-    !is_read(f) && !matches!(f, "delete" | "dequeue" | "release")
+    !is_read(f) && !matches!(f, "delete" | "dequeue" | "release" | "receive" | "ack" | "drain")
 }
 
 impl System {

@@ -58,6 +58,7 @@ pub(super) fn check(
     system: &System,
     is_program: bool,
     client: Option<&ClientProgram>,
+    has_workloads: bool,
 ) -> Result<(), Problem> {
     match (is_program, client) {
         (false, None) => Ok(()),
@@ -71,7 +72,9 @@ pub(super) fn check(
             "driver",
             "`driver = \"program\"` needs a [client] table with `command` and `operations`",
         )),
-        (true, Some(client)) => client.check(system).and_then(|()| check_replaced(system)),
+        (true, Some(client)) => client
+            .check(system, has_workloads)
+            .and_then(|()| check_replaced(system)),
     }
 }
 
@@ -105,7 +108,7 @@ fn check_replaced(system: &System) -> Result<(), Problem> {
 }
 
 impl ClientProgram {
-    fn check(&self, system: &System) -> Result<(), Problem> {
+    fn check(&self, system: &System, has_workloads: bool) -> Result<(), Problem> {
         if self.command.is_empty() {
             return Err(Problem::new("client", "command", "`command` must name a program"));
         }
@@ -114,7 +117,8 @@ impl ClientProgram {
         for template in self.command.iter().chain(self.env.values()) {
             super::check::known("client", template, &[PLACEHOLDERS, &params])?;
         }
-        let is_unknown = |name: &&String| !OPERATIONS.contains(&name.as_str());
+        let known = [OPERATIONS, super::check::NATIVE_OPERATIONS].concat();
+        let is_unknown = |name: &&String| !has_workloads && !known.contains(&name.as_str());
         let Some(unknown) = self.operations.iter().find(is_unknown) else {
             return Ok(());
         };
@@ -122,10 +126,15 @@ impl ClientProgram {
             "read" => Some("get"),
             "write" | "put" => Some("set"),
             "create" => Some("cas"),
-            typed => nearest(typed, OPERATIONS.iter().copied()),
+            typed => nearest(typed, known.iter().copied()),
         };
         let advice = meant.map_or_else(
-            || format!("choose from {}", OPERATIONS.join(", ")),
+            || {
+                format!(
+                    "choose from {}, or define it in a [workload.NAME]",
+                    known.join(", ")
+                )
+            },
             |meant| format!("did you mean `{meant}`?"),
         );
         let message = format!("unknown operation `{unknown}`; {advice}");

@@ -44,6 +44,9 @@ pub enum Outcome {
     },
 }
 
+/// A binding whose presence makes rules return values undecoded. No param of a system file can have this name.
+pub(crate) const VERBATIM: &str = "{verbatim}";
+
 const STRAY_CURRENT: &str = "`current` is allowed only with outcome \"mismatch\"";
 
 impl Outcome {
@@ -341,9 +344,9 @@ impl Rule {
             OutcomeKind::Ok if is_read(operation) && !reads => {
                 return Err("an ok rule of a read needs `value` or `missing`".to_owned());
             }
-            OutcomeKind::Mismatch if !matches!(operation, "cas" | "create" | "txn" | "lock" | "revoke") => {
+            OutcomeKind::Mismatch if !can_mismatch(operation) => {
                 return Err(
-                    "outcome \"mismatch\" is allowed only in cas, create, txn, lock and revoke".to_owned(),
+                    "outcome \"mismatch\" is allowed only in cas, create, txn, lock, revoke, acquire, release and your own operations".to_owned(),
                 );
             }
             OutcomeKind::Mismatch if place.step > 0 => {
@@ -410,7 +413,9 @@ impl Rule {
             OutcomeKind::Ok => Outcome::Ok {
                 value: match &self.value {
                     // A transaction returns a list of results, which must not be decoded as the pieces of a string.
-                    Some(pointer) if bindings.get("then").is_some() => Some(Value::from(at(pointer)?)),
+                    Some(pointer) if bindings.get("then").or(bindings.get(VERBATIM)).is_some() => {
+                        Some(Value::from(at(pointer)?))
+                    }
                     Some(pointer) => Some(encoding.decode(&at(pointer)?)),
                     None => self.missing.then_some(Value::Nil),
                 },
@@ -456,6 +461,13 @@ impl Rule {
         };
         Some(Ruling::Done(outcome))
     }
+}
+
+fn can_mismatch(operation: &str) -> bool {
+    matches!(
+        operation,
+        "cas" | "create" | "txn" | "lock" | "revoke" | "acquire" | "release"
+    ) || !super::check::is_built_in(operation)
 }
 
 /// Whether two values match. A number that was written as a string may be returned as a number, and vice versa.

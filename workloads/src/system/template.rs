@@ -67,10 +67,10 @@ impl<'a> Bindings<'a> {
         self
     }
 
-    /// Like [`Self::text`], for a name that is built at run time.
+    /// Like [`Self::json`], for a name that is built at run time.
     #[must_use]
-    pub(crate) fn named(mut self, name: String, text: String) -> Self {
-        self.0.push((name.into(), Json::String(text)));
+    pub(crate) fn named(mut self, name: String, value: impl Into<Json>) -> Self {
+        self.0.push((name.into(), value.into()));
         self
     }
 

@@ -77,7 +77,7 @@ fn numbered(step: &Value) -> Option<Value> {
 }
 
 /// A system that stores strings may return `"17"` for 17.
-fn scalar(value: &Value) -> Value {
+pub(super) fn scalar(value: &Value) -> Value {
     match value.as_str() {
         Some(text) => Encoding::String.decode(&Json::from(text)),
         None => value.clone(),

@@ -7,6 +7,7 @@
 
 mod append;
 mod bank;
+mod broker;
 mod collection;
 mod counter;
 mod create;
@@ -14,11 +15,14 @@ mod interactive;
 mod lease;
 mod list_append;
 mod lock;
+mod log;
 mod long_fork;
 mod long_watch;
 mod mix;
 mod monotonic;
+mod native;
 mod optimistic;
+mod own;
 mod queue;
 mod random_steps;
 mod registers;
@@ -27,6 +31,7 @@ mod set;
 mod shape;
 mod texts;
 pub(crate) mod transactions;
+mod unique_ids;
 mod watch;
 mod watch_delete;
 
@@ -34,6 +39,8 @@ use std::fmt;
 
 use checker::history::Value;
 
+pub(crate) use broker::{BROKER, Drain};
+pub(crate) use own::OwnWorkload;
 pub use shape::reserve::{Reserved, reserve};
 pub use shape::timing::{Phase, Timing};
 pub use shape::weigh::{Weighed, weigh};
@@ -41,7 +48,7 @@ pub use shape::weigh::{Weighed, weigh};
 use optimistic::Means;
 
 use crate::generator::{Arrivals, Generator, Invocation, KeyChoice};
-use crate::system::{Operation, Outcome, System};
+use crate::system::{Operation, Outcome, System, SystemSpec};
 
 /// A transaction that writes.
 pub(crate) const WRITING_TXN: &str = "txn that writes";
@@ -78,6 +85,9 @@ static ALL: &[&Workload] = &[
     &lease::LEASE,
     &watch_delete::WATCH_DELETE,
     &long_watch::LONG_WATCH,
+    &BROKER,
+    &log::LOG,
+    &unique_ids::UNIQUE_IDS,
 ];
 
 /// The 16 workloads of the first release, the default first. [`Workload::named`] also finds the later ones.
@@ -86,6 +96,11 @@ pub static WORKLOADS: [&Workload; 16] = *ALL.first_chunk().expect("no workload i
 /// Every workload, the default first.
 pub(crate) fn all() -> impl Iterator<Item = &'static Workload> {
     ALL.iter().copied()
+}
+
+/// Every workload, and then those that the file of `system` defines.
+pub(crate) fn of(system: &SystemSpec) -> impl Iterator<Item = &'static Workload> {
+    all().chain(system.workloads.keys().map(|name| Workload::own(name)))
 }
 
 /// The operations that clients perform, and the model that checks them.
@@ -208,6 +223,9 @@ impl Workload {
         if self.is_interactive(system) {
             return interactive::speak(self, invocation, answers);
         }
+        if self.is_native(system) {
+            return native::speak(self, invocation, answers);
+        }
         let means = match system.operation.get("txn") {
             None if self.is_over_cas(system) => Means::Cas,
             Some(txn) if !txn.can_append() => Means::CompareAndSet,
@@ -224,11 +242,22 @@ impl Workload {
         }
     }
 
+    /// Whether its model needs the whole history, so that nothing is checked during the load.
+    pub(crate) fn is_checked_at_the_end(&self) -> bool {
+        is_checked_at_the_end(self.model)
+    }
+
     /// Whether it tests membership changes.
     #[must_use]
     pub fn is_about_members(&self) -> bool {
         self.faults.is_some_and(|faults| faults.contains(&"membership"))
     }
+}
+
+/// Whether the model of this name needs the whole history. These models are not about the values of keys.
+pub(crate) fn is_checked_at_the_end(model: &str) -> bool {
+    use checker::ModelName::{BrokerQueue, KafkaLog, Program, UniqueIds};
+    matches!(model.parse(), Ok(BrokerQueue | KafkaLog | Program | UniqueIds))
 }
 
 impl fmt::Debug for Workload {

@@ -12,7 +12,7 @@ use crate::analysis::FINAL;
 use crate::analysis::balances::Discrepancy;
 use crate::analysis::blame::{self, AFTERMATH_NS, Blame, Disappearance};
 use crate::analysis::cause::CauseKind;
-use crate::analysis::coverage::is_mutation;
+use crate::analysis::coverage::mutates;
 use crate::analysis::events::{Entry, Note};
 use crate::analysis::fates::Fate;
 use crate::analysis::lost_file::Clues;
@@ -64,11 +64,17 @@ fn symptom(anomaly: Anomaly) -> Symptom {
 }
 
 fn is_acknowledged_write(operation: &Operation<'_>) -> bool {
-    operation.outcome() == Outcome::Ok && is_mutation(operation.f(), &operation.input())
+    operation.outcome() == Outcome::Ok && mutates(*operation)
 }
 
 impl<'a> Evidence<'a> {
     pub(super) fn decide(&self) -> Blame {
+        if !self.is_about_values() {
+            return match self.counterexample {
+                Some(found) => self.cause_from_faults(found.anomaly),
+                None => self.node_failure(),
+            };
+        }
         let symptom = match self.counterexample.map(|found| found.anomaly) {
             Some(_) if self.is_workload("lease") => Some(Symptom::Suggests(CauseKind::BrokenLease)),
             anomaly => anomaly.map(symptom),
@@ -317,7 +323,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// Whether no fault was active between two moments, or shortly before.
-    fn is_quiet(&self, from: Nanos, to: Nanos) -> bool {
+    pub(super) fn is_quiet(&self, from: Nanos, to: Nanos) -> bool {
         let from = Nanos(from.0.saturating_sub(AFTERMATH_NS));
         !self.timeline.faults.iter().any(|fault| fault.overlaps(from, to))
     }

@@ -4,6 +4,7 @@
 //! followed, shows only in the rest of the history. Where that does not decide, the cause is `cannot-tell`.
 
 mod decide;
+mod messages;
 #[cfg(test)]
 mod tests;
 
@@ -18,7 +19,7 @@ use super::balances::{Discrepancy, WrongBalance, wrong_balance};
 use super::blame::Blame;
 use super::cause::CauseKind;
 use super::consistency::Consistency;
-use super::coverage::is_mutation;
+use super::coverage::mutates;
 use super::fates::{Fate, MissedWrite, missed_writes};
 use super::lost_file::DecisiveFile;
 use super::numbers::count;
@@ -137,7 +138,10 @@ pub(crate) fn diagnose(
         timeline,
     };
     // In a history that the checker accepts, no read misses a write that it must show.
-    if !matches!(analysis.verdict, Verdict::Linearizable(_)) && !evidence.is_workload("lease") {
+    if !matches!(analysis.verdict, Verdict::Linearizable(_))
+        && !evidence.is_workload("lease")
+        && evidence.is_about_values()
+    {
         evidence.missed = missed_writes(history, &evidence.timeline, Nanos(conduct.load_end_ns), real_time);
     }
     Some(evidence.diagnosis(evidence.decide()))
@@ -184,6 +188,11 @@ impl<'a> Evidence<'a> {
         settings.any(|setting| setting[0] == "workload" && setting[1] == name)
     }
 
+    /// Whether the operations read and write the values of keys.
+    fn is_about_values(&self) -> bool {
+        !(self.history.header().model.as_deref()).is_some_and(crate::workload::is_checked_at_the_end)
+    }
+
     /// What the workload calls one write.
     fn noun(&self) -> &'static str {
         match self.history.header().model.as_deref() {
@@ -197,7 +206,7 @@ impl<'a> Evidence<'a> {
 
     fn diagnosis(&self, blame: Blame) -> Diagnosis {
         use CauseKind as Kind;
-        let is_write = |operation: &Operation<'_>| is_mutation(operation.f(), &operation.input());
+        let is_write = |operation: &Operation<'_>| mutates(*operation);
         let writes = self.history.operations().filter(is_write);
         let acknowledged = writes.filter(|write| write.outcome() == Outcome::Ok).count() as u64;
         // With these bugs, writes can look missing although they were applied.
@@ -260,6 +269,7 @@ impl<'a> Evidence<'a> {
             .as_ref()
             .is_some_and(|fault| fault.kind == "power-failure");
         let name = match (blame.cause, found.anomaly) {
+            _ if !self.is_about_values() => "",
             (CauseKind::DuplicateApply, Anomaly::Isolation(AnomalyKind::StaleRead)) => "duplicate",
             (CauseKind::FailedWriteApplied, Anomaly::Isolation(AnomalyKind::StaleRead)) => {
                 "failed-write-visible"
@@ -307,7 +317,7 @@ impl<'a> Evidence<'a> {
                 && write.key() == read.key()
                 && write.invoked_at().0 + NEAR_NS >= read.invoked_at().0
                 && Some(write.invoked_at()) < read.completed_at()
-                && is_mutation(write.f(), &write.input())
+                && mutates(*write)
         };
         let near: Vec<Operation<'_>> = self.history.operations().filter(is_near).collect();
         let (earlier, latest) = near.split_at(near.len().saturating_sub(MOST_LISTED));

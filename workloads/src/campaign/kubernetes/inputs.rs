@@ -10,9 +10,9 @@ use toml::Value;
 
 use super::archive::{Packer, files_in};
 use super::protocol::{SPEC, Spec, in_pod};
-use crate::campaign::with_its_kind;
 use crate::cluster::binary::sha256;
 use crate::record::folder::is_run;
+use crate::record::program_copy::with_its_kind;
 use crate::system::System;
 
 /// The maximum size of the archive. It is stored in Secrets, and so in the cluster's etcd.

@@ -75,10 +75,6 @@ impl Matrix {
             [] => vec![run.system.clone()],
             some => some.to_vec(),
         };
-        let workloads = match &args.workloads[..] {
-            [] => crate::workload::all().collect(),
-            some => some.to_vec(),
-        };
         let nemeses: Vec<Vec<String>> = match &args.nemeses[..] {
             [] => vec![run.nemesis.clone()],
             some => some
@@ -88,6 +84,19 @@ impl Matrix {
         };
         let found = systems.iter().map(|name| Ok((name, SystemSpec::find(name)?)));
         let found: Vec<(&String, SystemSpec)> = found.collect::<Result<_>>()?;
+        let mut workloads = args.workloads.clone();
+        let known = || found.iter().flat_map(|(_, system)| crate::workload::of(system));
+        if let Some(unknown) = workloads
+            .iter()
+            .find(|workload| !known().any(|it| it == **workload))
+        {
+            bail!(unsupported_by(unknown, &found[0].1).unwrap_or_default());
+        }
+        for workload in known().filter(|_| args.workloads.is_empty()) {
+            if !workloads.contains(&workload) {
+                workloads.push(workload);
+            }
+        }
         // An unknown name is an error. A fault that only some systems support is not.
         let is_own = |name: &str| found.iter().any(|(_, system)| is_fault_of(system, name));
         if let Some(unknown) = (nemeses.iter().flatten()).find(|name| !is_fault(name) && !is_own(name)) {

@@ -9,6 +9,7 @@ mod node_count;
 mod program;
 mod transactions;
 mod trial;
+mod workloads;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -206,6 +207,8 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
     findings.extend(no_load(system));
     findings.extend(on_a_node(system, &client, node.client).await);
     findings.extend(transactions::examine(system, &client, node.client).await);
+    let addresses: Vec<SocketAddr> = members.iter().map(|member| member.client).collect();
+    findings.extend(workloads::examine(system, &client, &addresses).await);
     if system.clients == Clients::All {
         findings.extend(through_the_others(system, &client, node, others).await);
     }

@@ -6,7 +6,7 @@ use crate::workload::{DEFAULT, Workload};
 
 /// The default workload if the system supports it, or else the first that it supports.
 pub(super) fn first_workload(system: &SystemSpec) -> Option<&'static Workload> {
-    crate::workload::all().find(|workload| unsupported_by(workload, system).is_none())
+    crate::workload::of(system).find(|workload| unsupported_by(workload, system).is_none())
 }
 
 /// Prints a command that tests the system, which the user named as `typed`, on `nodes` nodes.

@@ -169,6 +169,11 @@ impl Programs {
         self.slots.lock().retain(|(_, node), _| !moved.contains(node));
     }
 
+    /// Ends the processes of the clients, each after its current request.
+    pub(crate) fn end_clients(&self) {
+        self.slots.lock().retain(|(owner, _), _| *owner == Owner::Runner);
+    }
+
     async fn start(
         &self,
         not_before: Option<Instant>,

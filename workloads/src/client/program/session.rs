@@ -31,7 +31,54 @@ impl Session {
     pub(crate) async fn invoke(&self, node: SocketAddr, invocation: &Invocation) -> Outcome {
         let request = request(invocation);
         let reads_only = reads_only(invocation.f, &request["value"]);
-        let parse = |response| outcome(invocation, &response);
+        self.perform(node, request, reads_only, |response| {
+            outcome(invocation, &response)
+        })
+        .await
+    }
+
+    /// Performs one operation, and returns its result unchanged.
+    pub(crate) async fn invoke_verbatim(
+        &self,
+        node: SocketAddr,
+        invocation: &Invocation,
+        reads_only: bool,
+    ) -> Outcome {
+        let fields = [
+            ("f", invocation.f.into()),
+            ("key", invocation.key.as_str().into()),
+            ("value", invocation.value.to_json()),
+        ];
+        let request = fields
+            .into_iter()
+            .map(|(name, value)| (name.to_owned(), value))
+            .collect();
+        let parse = |response: Message| {
+            let field = |name| {
+                response
+                    .get(name)
+                    .filter(|json| !json.is_null())
+                    .cloned()
+                    .map(Value::from)
+            };
+            Ok(match refusal(&response)? {
+                None => Outcome::told(field("value").unwrap_or_default()),
+                Some(Outcome::Mismatch { .. }) => Outcome::Mismatch {
+                    current: field("current"),
+                },
+                Some(outcome) => outcome,
+            })
+        };
+        self.perform(node, request, reads_only, parse).await
+    }
+
+    async fn perform(
+        &self,
+        node: SocketAddr,
+        request: Message,
+        reads_only: bool,
+        parse: impl FnOnce(Message) -> Result<Outcome, String>,
+    ) -> Outcome {
         match self
             .programs
             .exchange(self.owner, node, request, self.timeout, parse)

@@ -14,6 +14,7 @@ use crate::system::node::RawNode;
 use crate::system::program::ClientProgram;
 use crate::system::role::Role;
 use crate::system::scope::Scope;
+use crate::system::workloads::WorkloadProgram;
 use crate::system::{
     Clients, DriverKind, DurationRange, LeaderProbe, Login, Operation, Ready, StateProbe, System, Values,
     Variant, requests,
@@ -110,6 +111,8 @@ pub(in crate::system) struct RawSystem {
     fault: BTreeMap<String, CustomFault>,
     #[serde(default)]
     membership: BTreeMap<MemberCall, MemberRequest>,
+    #[serde(default)]
+    workload: BTreeMap<String, WorkloadProgram>,
     ready: Option<Ready>,
     setup: Option<Operation>,
     #[serde(default, deserialize_with = "requests::read")]
@@ -190,6 +193,7 @@ impl From<RawSystem> for SystemSpec {
                 faults: raw.fault,
             },
             replica: raw.replica,
+            workloads: raw.workload,
             revisions: raw.revisions,
             is_piped: false,
             base: System {

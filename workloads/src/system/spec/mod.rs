@@ -15,6 +15,7 @@ use super::membership::{MemberCall, MemberRequest};
 use super::problem::{self, Problem};
 use super::program::{self, ClientProgram};
 use super::scope::Scope;
+use super::workloads::WorkloadProgram;
 use super::{DriverKind, Operation, System, SystemError, check, shipped};
 pub(crate) use file::{CONSISTENCY_MODEL, Revisions};
 use file::{Driver, RunDefaults};
@@ -40,6 +41,8 @@ pub(crate) struct SystemSpec {
     pub(crate) scope: Scope,
     /// The `[replica]` table.
     pub(crate) replica: Option<Operation>,
+    /// The `[workload.*]` tables.
+    pub(crate) workloads: BTreeMap<String, WorkloadProgram>,
     pub(crate) revisions: Revisions,
     /// Whether the text came from a pipe, which no other process can read again.
     pub(crate) is_piped: bool,
@@ -103,7 +106,11 @@ impl SystemSpec {
     /// Checks every section, and adds the tables that a client program stands for.
     fn check(&mut self) -> Result<(), Problem> {
         let (system, is_program) = (&mut self.base, self.protocol == Driver::Program);
-        program::check(system, is_program, self.client.as_ref())?;
+        let has_workloads = !self.workloads.is_empty();
+        program::check(system, is_program, self.client.as_ref(), has_workloads)?;
+        for (name, workload) in &self.workloads {
+            workload.check(name, system)?;
+        }
         let mut faults = self.deployment.faults.iter();
         if is_program
             && let Some((name, _)) = faults.find(|(_, fault)| matches!(fault.kind, CustomKind::Request(_)))
@@ -120,7 +127,7 @@ impl SystemSpec {
             );
             return Err(Problem::new(call.section(), "", message));
         }
-        check::check(system, &self.deployment, is_program)?;
+        check::check(system, &self.deployment, is_program, has_workloads)?;
         if let Some(replica) = &self.replica {
             check::check_replica(system, replica, is_program)?;
         }
@@ -171,9 +178,18 @@ impl SystemSpec {
             deployment: Deployment::default(),
             scope: Scope::default(),
             replica: None,
+            workloads: BTreeMap::new(),
             revisions: Revisions::default(),
             is_piped: false,
             variant_settings: BTreeMap::new(),
+        }
+    }
+
+    /// Where the file would describe the operation `f`.
+    pub(crate) fn place_of_operation(&self, f: &str) -> String {
+        match self.client {
+            Some(_) => format!("`{f}` in `operations` of [client]"),
+            None => format!("[operation.{f}]"),
         }
     }
 

@@ -1,0 +1,63 @@
+//! The cause of a violation in a workload that is not about the values of keys: a broker's, or a user's own.
+
+use std::collections::BTreeSet;
+
+use checker::Anomaly;
+use checker::broker::BrokerAnomaly;
+use checker::history::{Nanos, Operation, Outcome};
+
+use super::Evidence;
+use crate::analysis::blame::{self, Blame, Disappearance};
+use crate::analysis::cause::CauseKind;
+use crate::analysis::timeline::Harm;
+
+impl Evidence<'_> {
+    /// Names a fault only if no other kind came between the operations, since these histories do not show when the
+    /// state went wrong.
+    pub(super) fn cause_from_faults(&self, anomaly: Anomaly) -> Blame {
+        let from = self.proof.iter().map(|operation| operation.invoked_at()).min();
+        let to = self
+            .proof
+            .iter()
+            .filter_map(|operation| operation.completed_at())
+            .max();
+        let (from, to) = (from.unwrap_or_default(), to.unwrap_or(Nanos(self.conduct.end_ns)));
+        if self.is_quiet(from, to) {
+            return Blame::cannot_tell(
+                "no fault was active, so the normal request path is wrong. Look for a race between these operations",
+            );
+        }
+        let faults = self.timeline.faults.iter();
+        let faults = faults.filter(|fault| fault.harm != Harm::Slowness && fault.overlaps(from, to));
+        let kinds: BTreeSet<&str> = faults.map(|fault| &*fault.record.kind).collect();
+        let is_loss = matches!(
+            anomaly,
+            Anomaly::Broker(
+                BrokerAnomaly::Lost
+                    | BrokerAnomaly::LostWrite
+                    | BrokerAnomaly::Unseen
+                    | BrokerAnomaly::InconsistentOffsets
+            )
+        );
+        let is_confirmed = |operation: &&Operation<'_>| {
+            matches!(operation.f(), "publish" | "send") && operation.outcome() == Outcome::Ok
+        };
+        match self.proof.iter().find(is_confirmed) {
+            Some(&write) if is_loss && kinds.len() == 1 => {
+                let loss = Disappearance {
+                    first_write: write,
+                    last_write: write,
+                    present_at: write.invoked_at(),
+                    missed_at: to,
+                };
+                blame::lost_writes(self.history, &self.timeline, loss)
+            }
+            _ if anomaly == Anomaly::Broker(BrokerAnomaly::G1a) => Blame::of(CauseKind::FailedWriteApplied),
+            _ if kinds.len() > 1 => Blame::cannot_tell(format!(
+                "several kinds of fault came between these operations ({}). `workloads reduce` finds those that matter",
+                Vec::from_iter(kinds).join(", ")
+            )),
+            _ => Blame::cannot_tell("start with the counterexample and the faults around it"),
+        }
+    }
+}

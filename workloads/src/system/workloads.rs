@@ -1,0 +1,106 @@
+//! The `[workload.*]` tables: the programs that generate and check a user's own workloads.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use checker::program::{Program, ProgramError};
+use serde::{Deserialize, Serialize};
+
+use super::problem::Problem;
+use super::{Bindings, System, Template, check};
+
+/// One `[workload.NAME]` table.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct WorkloadProgram {
+    /// Program and arguments.
+    pub(crate) command: Vec<Template>,
+    /// Added to the runner's environment.
+    #[serde(default)]
+    env: BTreeMap<String, Template>,
+    /// How long the program may take for one response, in seconds.
+    #[serde(default = "default_timeout_s")]
+    timeout_s: u64,
+}
+
+fn default_timeout_s() -> u64 {
+    Program::TIMEOUT.as_secs()
+}
+
+/// The command of a workload program, with its placeholders filled in.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct ProgramCommand {
+    pub(crate) words: Vec<String>,
+    env: BTreeMap<String, String>,
+    timeout_s: u64,
+    /// The working directory.
+    #[serde(skip)]
+    pub(crate) dir: PathBuf,
+}
+
+impl WorkloadProgram {
+    pub(super) fn check(&self, name: &str, system: &System) -> Result<(), Problem> {
+        let section = format!("workload.{name}");
+        if !is_workload_name(name) {
+            let message = "the name of a workload may contain only letters, digits, - and _";
+            return Err(Problem::new(section, "", message));
+        }
+        if self.command.is_empty() {
+            return Err(Problem::new(section, "command", "`command` must name a program"));
+        }
+        if self.timeout_s == 0 {
+            return Err(Problem::new(
+                section,
+                "timeout_s",
+                "`timeout_s` must be at least 1",
+            ));
+        }
+        let params: Vec<&str> = system.params.keys().map(String::as_str).collect();
+        let mut templates = self.command.iter().chain(self.env.values());
+        templates.try_for_each(|template| check::known(&section, template, &[&["here"], &params]))
+    }
+
+    /// The command, to be run in the folder of the system file.
+    pub(crate) fn command(&self, system: &System) -> ProgramCommand {
+        let dir = system.here.as_deref().unwrap_or(Path::new("."));
+        let bound = (system.params.iter())
+            .fold(Bindings::new(), |bound, (name, text)| bound.text(name, text))
+            .text("here", dir.to_string_lossy());
+        let fill = |(name, text): (&String, &Template)| (name.clone(), text.fill(&bound));
+        ProgramCommand {
+            words: self.command.iter().map(|word| word.fill(&bound)).collect(),
+            env: self.env.iter().map(fill).collect(),
+            timeout_s: self.timeout_s,
+            dir: dir.to_owned(),
+        }
+    }
+}
+
+/// Whether a workload may have this name, which also names folders.
+pub(crate) fn is_workload_name(name: &str) -> bool {
+    !name.is_empty()
+        && name
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
+}
+
+impl ProgramCommand {
+    /// Starts the program.
+    pub(crate) fn start(&self) -> Result<Program, ProgramError> {
+        let this = self.clone();
+        let command = move || {
+            let first = this.words.first().map_or("", String::as_str);
+            let mut command = match first.contains('/') {
+                true => std::process::Command::new(this.dir.join(first)),
+                false => std::process::Command::new(first),
+            };
+            command
+                .args(this.words.iter().skip(1))
+                .envs(&this.env)
+                .current_dir(&this.dir);
+            command
+        };
+        Program::start(command, Duration::from_secs(self.timeout_s))
+    }
+}

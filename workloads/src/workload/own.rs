@@ -1,0 +1,217 @@
+//! A user's own workload, whose operations come from the program of a `[workload.NAME]` table.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use checker::ModelName;
+use checker::program::{Generated, Offer, Program, ProgramError};
+use parking_lot::Mutex;
+
+use super::{Load, Workload, plainly};
+use crate::generator::{Context, Generator, Invocation, Next, at_once};
+use crate::system::{ProgramCommand, SystemSpec};
+
+/// How many operations are fetched at once.
+const BATCH: usize = 256;
+/// How many operations are generated before a run, to learn how frequent each function is.
+const SAMPLE: usize = 1000;
+/// The part of a function's operations that is expected to succeed. The system may rightly refuse many.
+const SUCCESSES: f64 = 0.25;
+
+impl Workload {
+    /// The workload that a system file defines under this name. It generates nothing by itself; see [`OwnWorkload`].
+    pub(crate) fn own(name: &str) -> &'static Workload {
+        static KNOWN: Mutex<Vec<&'static Workload>> = Mutex::new(Vec::new());
+        let mut known = KNOWN.lock();
+        if let Some(workload) = known.iter().find(|workload| workload.name == name) {
+            return workload;
+        }
+        let workload = &*Box::leak(Box::new(Workload {
+            name: interned(name),
+            about: "defined by the system file",
+            finds: "violations of its own rules",
+            often: "every change",
+            model: ModelName::Program.as_str(),
+            header: &[],
+            needs: &[],
+            faults: None,
+            load: |_| Box::new(Nothing),
+            speak: plainly,
+        }));
+        known.push(workload);
+        workload
+    }
+
+    /// Whether a system file defines it.
+    pub(crate) fn is_own(&self) -> bool {
+        self.model == ModelName::Program.as_str()
+    }
+}
+
+/// Names of workloads and functions are `'static` in the public API, so each is leaked once.
+fn interned(name: &str) -> &'static str {
+    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+    let mut names = NAMES.lock();
+    names.get(name).copied().unwrap_or_else(|| {
+        let name = &*name.to_owned().leak();
+        names.insert(name);
+        name
+    })
+}
+
+/// The program of a workload, and what it said about itself.
+#[derive(Debug)]
+pub(crate) struct OwnWorkload {
+    pub(crate) command: ProgramCommand,
+    /// The functions that never change the state.
+    pub(crate) reads: Arc<[&'static str]>,
+    shares: Vec<(&'static str, f64)>,
+    /// The program's first error during the load.
+    failure: Mutex<Option<ProgramError>>,
+}
+
+impl OwnWorkload {
+    /// Starts the program of `workload` briefly, to check that it works and fits `system`. `None` for a built-in one.
+    pub(crate) fn examine(workload: &Workload, system: &SystemSpec, seed: u64) -> Result<Option<Arc<Self>>> {
+        let Some(table) = system.workloads.get(workload.name).filter(|_| workload.is_own()) else {
+            return Ok(None);
+        };
+        let section = || format!("[workload.{}] of system {}", workload.name, system.name);
+        let own = Self::sample(table.command(system), system, seed).with_context(section)?;
+        Ok(Some(Arc::new(own)))
+    }
+
+    fn sample(command: ProgramCommand, system: &SystemSpec, seed: u64) -> Result<Self> {
+        let mut program = command.start()?;
+        let greeting = program.greeting().clone();
+        ensure!(
+            (greeting.offers.iter()).any(|offer| matches!(offer, Offer::Model | Offer::Invariants)),
+            "the workload program checks nothing; implement `step` or `invariants`"
+        );
+        if let Some(f) = greeting
+            .functions
+            .iter()
+            .find(|f| !system.operation.contains_key(*f))
+        {
+            bail!("its function `{f}` needs {}", system.place_of_operation(f));
+        }
+        let sample = program.generate(seed, 0, SAMPLE)?;
+        let share = |f: &String| {
+            let count = sample.iter().filter(|operation| operation.f == *f).count();
+            (count > 0).then(|| (interned(f), SUCCESSES * count as f64 / sample.len() as f64))
+        };
+        ensure!(
+            sample
+                .iter()
+                .any(|operation| !greeting.reads.contains(&operation.f)),
+            "none of its first {SAMPLE} operations changes anything, so it would test nothing"
+        );
+        Ok(Self {
+            command,
+            reads: greeting.reads.iter().map(|f| interned(f)).collect(),
+            shares: greeting.functions.iter().filter_map(share).collect(),
+            failure: Mutex::default(),
+        })
+    }
+
+    /// Its operations for `seed`. The program starts when the first is needed.
+    pub(crate) fn load(self: &Arc<Self>, seed: u64) -> Box<dyn Load> {
+        Box::new(OwnLoad {
+            workload: self.clone(),
+            program: Mutex::default(),
+            seed,
+            fetched: 0,
+            ready: VecDeque::new(),
+            keys: BTreeSet::new(),
+        })
+    }
+
+    /// Fails if the program failed while it generated operations.
+    pub(crate) fn require_success(&self) -> Result<(), ProgramError> {
+        self.failure.lock().take().map_or(Ok(()), Err)
+    }
+}
+
+struct OwnLoad {
+    workload: Arc<OwnWorkload>,
+    program: Mutex<Option<Program>>,
+    seed: u64,
+    fetched: u64,
+    ready: VecDeque<Invocation>,
+    /// The keys that were used.
+    keys: BTreeSet<String>,
+}
+
+impl OwnLoad {
+    /// The operations that `request` gets from the program. After an error there are none, which ends the load.
+    fn fetch(
+        &self,
+        request: impl FnOnce(&mut Program) -> Result<Vec<Generated>, ProgramError>,
+    ) -> Vec<Invocation> {
+        let (mut failure, mut program) = (self.workload.failure.lock(), self.program.lock());
+        if failure.is_some() {
+            return Vec::new();
+        }
+        let generated = match &mut *program {
+            Some(program) => request(program),
+            none => (self.workload.command.start()).and_then(|started| request(none.insert(started))),
+        };
+        let generated = generated
+            .map_err(|error| *failure = Some(error))
+            .unwrap_or_default();
+        let invocation =
+            |it: Generated| Invocation::new(interned(&it.f), it.key.unwrap_or_default(), it.value);
+        generated.into_iter().map(invocation).collect()
+    }
+}
+
+impl Generator for OwnLoad {
+    fn next(&mut self, context: Context) -> Next {
+        if self.ready.is_empty() {
+            self.ready = self
+                .fetch(|program| program.generate(self.seed, self.fetched, BATCH))
+                .into();
+            self.fetched += self.ready.len() as u64;
+        }
+        let Some(invocation) = self.ready.pop_front() else {
+            return Next::Done;
+        };
+        if !invocation.key.is_empty() && !self.keys.contains(&invocation.key) {
+            self.keys.insert(invocation.key.clone());
+        }
+        at_once(context, invocation)
+    }
+}
+
+impl Load for OwnLoad {
+    fn final_reads(&self, _node: usize) -> Vec<Invocation> {
+        if self.fetched == 0 {
+            return Vec::new();
+        }
+        self.fetch(|program| program.final_operations(&Vec::from_iter(self.keys.iter().cloned())))
+    }
+
+    fn shares(&self) -> Vec<(&'static str, f64)> {
+        self.workload.shares.clone()
+    }
+}
+
+/// A load without operations.
+struct Nothing;
+
+impl Generator for Nothing {
+    fn next(&mut self, _context: Context) -> Next {
+        Next::Done
+    }
+}
+
+impl Load for Nothing {
+    fn final_reads(&self, _node: usize) -> Vec<Invocation> {
+        Vec::new()
+    }
+
+    fn shares(&self) -> Vec<(&'static str, f64)> {
+        Vec::new()
+    }
+}
