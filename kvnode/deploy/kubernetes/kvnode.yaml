@@ -1,7 +1,7 @@
 # Three kvnodes as a StatefulSet. Needs a Secret `kvnode-tls` with tls.crt, tls.key and
 # ca.crt (cert-manager can issue it; names: localhost and
 # *.kvnode-peers.NAMESPACE.svc.cluster.local, usages: server auth and client auth) and a
-# Secret `kvnode-tokens` with the key `tokens`. See docs/operations.md.
+# Secret `kvnode-tokens` with the key `tokens`. See kvnode/docs/operations.md.
 #
 # No image is published. Build one with ci/image, push it to your registry, and name it below.
 apiVersion: v1

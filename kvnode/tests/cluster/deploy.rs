@@ -43,7 +43,7 @@ fn the_dashboard_shows_metrics_that_there_are() {
 /// Whoever is paged by the page for operators is paged by something.
 #[test]
 fn the_alerts_ask_for_metrics_that_there_are() {
-    let page = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations.md"));
+    let page = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/operations.md"));
     let wanted = names(&page, "kvnode_");
     assert!(wanted.len() > 5, "{wanted:?}");
     let folder = tempfile::tempdir().unwrap();

@@ -120,7 +120,7 @@ fn without_numbers(text: &str) -> String {
 
 #[test]
 fn every_command_of_the_page_is_answered_as_it_says() {
-    let page = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/api.md"));
+    let page = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/api.md"));
     let examples = examples(&page);
     let mut cluster = Cluster::started(3, &[]);
     let fourth = cluster.plan_another();
@@ -154,7 +154,7 @@ fn every_command_of_the_page_is_answered_as_it_says() {
     }
 
     // And nothing that there is is missing. The routes that need several groups have a page of their own.
-    let shards = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/shards.md"));
+    let shards = read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/shards.md"));
     let document = cluster.get(1, "/openapi.json").json();
     for path in document["paths"].as_object().expect("paths").keys() {
         let fixed = path.split('{').next().unwrap_or_default();
