@@ -30,6 +30,7 @@ mod released;
 mod results;
 mod serve;
 mod stores;
+mod system_schema;
 mod triggers;
 
 #[rustfmt::skip]
