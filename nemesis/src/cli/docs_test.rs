@@ -1,4 +1,4 @@
-//! Tests that `docs/faults.md` lists exactly the faults, names and presets of the code.
+//! Tests that `docs/faults.md` and its reference page list exactly the faults, names and presets of the code.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -41,8 +41,10 @@ const MEASURES: [&str; 13] = [
 ];
 
 fn page() -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/faults.md");
-    std::fs::read_to_string(path).expect("the page")
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+    ["faults.md", "reference/faults.md"]
+        .map(|name| std::fs::read_to_string(docs.join(name)).expect("the page"))
+        .join("\n")
 }
 
 /// The cells of a table's row.

@@ -14,7 +14,7 @@ const SAMPLE_STORE: (&str, &str) = ("notes.py", include_str!("../../../docs/tuto
 /// A system file for the sample store: its `driver`, and the named parts of `templates/`.
 macro_rules! system_file {
     ($driver:literal, $($part:literal),+) => {(SYSTEM_FILE, concat!(
-        "# Describes a store to Ordeal. docs/systems.md explains every field.\n",
+        "# Describes a store to Ordeal. docs/systems.md explains how to adapt it.\n",
         "name = \"mine\"\ndriver = \"", $driver, "\"\n",
         $(include_str!(concat!("../../templates/", $part))),+
     ))};

@@ -22,7 +22,7 @@ use crate::cluster::kubernetes::pod_deletion;
 use crate::system::{Bindings, Deployment, DriverKind, System, SystemSpec, nearest};
 
 /// The faults of a run that names none, as far as the cluster can do them, together with those of the system's file.
-/// Measured: these catch most planted bugs in the least time (docs/validation.md). They aim at leaders, and are few
+/// Measured: these catch most planted bugs in the least time (docs/evidence.md). They aim at leaders, and are few
 /// enough for each to come in thirty seconds.
 pub const DEFAULT_FAULTS: &[&str] = &[
     "partition-leader",

@@ -3,7 +3,12 @@
 use super::System;
 
 const TEMPLATE: &str = include_str!("../../../systems/template.toml");
-const DOCS: &str = include_str!("../../../docs/systems.md");
+const DOCS: &str = include_str!("../../../docs/reference/system-keys.md");
+
+/// Whether the reference has a row for this field, at the top of a table or nested, as in `leader.candidate`.
+fn has_row(field: &str) -> bool {
+    DOCS.contains(&format!("| `{field}` |")) || DOCS.contains(&format!(".{field}` |"))
+}
 
 /// The fields of the table into which `nonsense = 1` is put after the line `after`, as the reader lists them.
 fn fields(after: &str) -> Vec<String> {
@@ -56,8 +61,8 @@ fn every_field_is_in_the_template_and_in_the_documentation() {
             };
             assert!(word(TEMPLATE), "the template does not explain `{field}`");
             assert!(
-                DOCS.contains(&format!("`{field}`")),
-                "docs/systems.md does not name `{field}`"
+                has_row(&field),
+                "docs/reference/system-keys.md does not name `{field}`"
             );
         }
     }
@@ -87,8 +92,8 @@ fn every_field_of_an_inline_table_is_documented() {
                 "the template does not explain `{field}`"
             );
             assert!(
-                DOCS.contains(&format!("`{field}`")),
-                "docs/systems.md does not name `{field}`"
+                has_row(field),
+                "docs/reference/system-keys.md does not name `{field}`"
             );
         }
     }

@@ -1,7 +1,7 @@
 //! Chooses the next run: a pure function of the search space, the seed and the runs so far.
 //!
 //! A sweep first tries each scenario and each distinct workload once, those that find most bugs first. After that the
-//! scenarios share the time by weight. Mutating the plans that produced new behaviours gained nothing (`docs/hunt.md`).
+//! scenarios share the time by weight. Mutating the plans that produced new behaviours gained nothing.
 
 use std::time::Duration;
 

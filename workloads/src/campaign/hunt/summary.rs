@@ -57,7 +57,7 @@ pub(super) struct Finding {
     pub(super) reduced: Option<Reduced>,
 }
 
-/// The contents of `hunt.json`; `docs/hunt.md` describes the fields.
+/// The contents of `hunt.json`; `docs/reference/hunt.md` describes the fields.
 #[derive(Debug, Serialize)]
 pub(super) struct Summary<'a> {
     pub(super) system: String,

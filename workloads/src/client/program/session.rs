@@ -1,4 +1,4 @@
-//! The requests that a client program receives, and what its responses mean (docs/clients.md).
+//! The requests that a client program receives, and what its responses mean (docs/reference/clients.md).
 
 use std::net::SocketAddr;
 use std::sync::Arc;
