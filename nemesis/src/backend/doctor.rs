@@ -9,24 +9,23 @@ use crate::backend::Unsupported;
 use crate::backend::linux::netfilter::Means;
 use crate::fault::Ability;
 
-/// Where the doctor looks: this machine, or one that a test makes up.
-trait Surroundings {
-    /// What a file says.
+/// The machine under examination: the real one, or a mock in tests.
+trait Host {
+    /// The contents of a file.
     fn read(&self, path: &str) -> Option<String>;
     /// Whether there is such a file.
     fn exists(&self, path: &str) -> bool;
-    /// Opens the device of a driver and sees that it is one.
+    /// Opens a driver's device file and checks that it is the expected kind of device.
     fn open(&self, path: &str) -> std::io::Result<()>;
-    /// Runs a command: whether it succeeded, and what it said if not. None if there
-    /// is no such command.
+    /// Runs a command, and returns its standard error if it fails. `None` if there is no such command.
     fn run(&self, command: &[&str]) -> Option<Result<(), String>>;
-    /// What the kernel can do to links.
+    /// Whether the kernel supports this kind of link fault.
     fn links(&self, ability: Ability) -> Result<(), Unsupported>;
     /// Whether the kernel accepts a duplicating netem beside another netem.
     fn mixes_duplication(&self) -> Result<(), Unsupported>;
 }
 
-/// The machine that we are on.
+/// The local machine.
 struct ThisMachine {
     means: Means,
 }
@@ -39,7 +38,7 @@ impl ThisMachine {
     }
 }
 
-impl Surroundings for ThisMachine {
+impl Host for ThisMachine {
     fn read(&self, path: &str) -> Option<String> {
         std::fs::read_to_string(path).ok()
     }
@@ -52,7 +51,7 @@ impl Surroundings for ThisMachine {
         use std::os::unix::fs::{FileTypeExt, MetadataExt};
         let opened = std::fs::OpenOptions::new().read(true).write(true).open(path)?;
         let meta = opened.metadata()?;
-        // All the drivers have the major number of miscellaneous devices.
+        // Both drivers are miscellaneous devices, which have major number 10.
         if meta.file_type().is_char_device() && nix::sys::stat::major(meta.rdev()) == 10 {
             Ok(())
         } else {
@@ -87,13 +86,12 @@ impl Surroundings for ThisMachine {
 const CAP_NET_ADMIN: u32 = 12;
 const CAP_SYS_ADMIN: u32 = 21;
 
-/// True if this process may make namespaces and devices as it is, without a
-/// user namespace of its own.
+/// Whether this process may create namespaces and devices without entering a user namespace.
 pub fn can_administer() -> bool {
     administers(&ThisMachine::new())
 }
 
-fn administers(here: &impl Surroundings) -> bool {
+fn administers(here: &impl Host) -> bool {
     let status = here.read("/proc/self/status").unwrap_or_default();
     let held = status.lines().find_map(|line| line.strip_prefix("CapEff:"));
     let held = held
@@ -104,12 +102,12 @@ fn administers(here: &impl Surroundings) -> bool {
         .all(|capability| held & (1 << capability) != 0)
 }
 
-/// A setting of this machine that is known to keep users from namespaces.
+/// A setting of this machine that is known to keep unprivileged users from creating namespaces.
 pub fn known_restriction() -> Option<Unsupported> {
     restriction(&ThisMachine::new())
 }
 
-fn restriction(here: &impl Surroundings) -> Option<Unsupported> {
+fn restriction(here: &impl Host) -> Option<Unsupported> {
     let is = |path: &str, value: &str| here.read(path).is_some_and(|text| text.trim() == value);
     if is("/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "1") {
         return Some(Unsupported::new(
@@ -131,12 +129,12 @@ fn restriction(here: &impl Surroundings) -> Option<Unsupported> {
     ))
 }
 
-/// Why namespaces could not be made, given what the kernel answered.
+/// Explains why creating namespaces failed with `errno`.
 pub fn why_no_namespaces(errno: Errno) -> Unsupported {
     no_namespaces(&ThisMachine::new(), errno)
 }
 
-fn no_namespaces(here: &impl Surroundings, errno: Errno) -> Unsupported {
+fn no_namespaces(here: &impl Host, errno: Errno) -> Unsupported {
     if let Some(known) = restriction(here) {
         return known;
     }
@@ -163,7 +161,7 @@ fn no_namespaces(here: &impl Surroundings, errno: Errno) -> Unsupported {
     }
 }
 
-fn in_container(here: &impl Surroundings) -> bool {
+fn in_container(here: &impl Host) -> bool {
     let marked = ["/.dockerenv", "/run/.containerenv"]
         .iter()
         .any(|mark| here.exists(mark));
@@ -198,15 +196,15 @@ fn why_no_driver(module: &str, device: &str, path: &Path, error: &std::io::Error
     }
 }
 
-/// Whether containers' network namespaces can be entered and have rules laid.
+/// Checks that this process can enter containers' network namespaces and install rules there.
 ///
 /// # Errors
-/// Why not.
+/// If it lacks the privileges, or iptables is not installed.
 pub fn can_cut_containers() -> Result<(), Unsupported> {
     cuts_containers(&ThisMachine::new())
 }
 
-fn cuts_containers(here: &impl Surroundings) -> Result<(), Unsupported> {
+fn cuts_containers(here: &impl Host) -> Result<(), Unsupported> {
     if !administers(here) {
         return Err(Unsupported::new(
             "cutting links between containers requires root",
@@ -224,14 +222,14 @@ fn cuts_containers(here: &impl Surroundings) -> Result<(), Unsupported> {
     ))
 }
 
-/// One thing that may work here or not.
+/// The result of checking one prerequisite.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Finding {
     /// What was examined.
     pub what: &'static str,
     /// What it is needed for.
     pub gives: &'static str,
-    /// Why it does not work, and what would mend it.
+    /// Why it does not work and how to fix it; `None` if it works.
     pub why_not: Option<Unsupported>,
 }
 
@@ -240,7 +238,7 @@ pub fn examine() -> Vec<Finding> {
     examined(&ThisMachine::new())
 }
 
-fn examined(here: &impl Surroundings) -> Vec<Finding> {
+fn examined(here: &impl Host) -> Vec<Finding> {
     let finding = |what, gives, outcome: Result<(), Unsupported>| Finding {
         what,
         gives,
@@ -292,8 +290,8 @@ fn examined(here: &impl Surroundings) -> Vec<Finding> {
     ]
 }
 
-/// Makes the namespaces of a lab in a child, which ends at once.
-fn makes_namespaces(here: &impl Surroundings) -> Result<(), Unsupported> {
+/// Tries to create the lab's namespaces in a child process that exits immediately.
+fn makes_namespaces(here: &impl Host) -> Result<(), Unsupported> {
     const PLAIN: [&str; 5] = ["unshare", "--net", "--mount", "--pid", "--fork"];
     let unshare = |more: &[&str]| here.run(&[&PLAIN[..], more, &["true"]].concat());
     let as_user = || unshare(&["--user", "--map-current-user"]);
@@ -310,7 +308,7 @@ fn makes_namespaces(here: &impl Surroundings) -> Result<(), Unsupported> {
     }
 }
 
-/// Where libfaketime is.
+/// Returns the path of libfaketime.
 ///
 /// # Errors
 /// If it is not installed.
@@ -318,7 +316,7 @@ pub fn find_faketime() -> Result<PathBuf, Unsupported> {
     faketime(&ThisMachine::new())
 }
 
-fn faketime(here: &impl Surroundings) -> Result<PathBuf, Unsupported> {
+fn faketime(here: &impl Host) -> Result<PathBuf, Unsupported> {
     let folders = [
         "/usr/lib/x86_64-linux-gnu/faketime",
         "/usr/lib/aarch64-linux-gnu/faketime",
@@ -338,7 +336,7 @@ fn faketime(here: &impl Surroundings) -> Result<PathBuf, Unsupported> {
     })
 }
 
-fn docker(here: &impl Surroundings) -> Result<(), Unsupported> {
+fn docker(here: &impl Host) -> Result<(), Unsupported> {
     match here.run(&["docker", "version", "--format", "{{.Server.Version}}"]) {
         Some(Ok(())) => Ok(()),
         Some(Err(message)) => Err(if message.contains("permission denied") {
@@ -356,7 +354,7 @@ fn docker(here: &impl Surroundings) -> Result<(), Unsupported> {
     }
 }
 
-fn ssh(here: &impl Surroundings) -> Result<(), Unsupported> {
+fn ssh(here: &impl Host) -> Result<(), Unsupported> {
     match here.run(&["ssh", "-V"]) {
         Some(Ok(())) => Ok(()),
         _ => Err(Unsupported::new(
@@ -372,12 +370,12 @@ mod tests {
 
     use super::*;
 
-    /// A machine that a test makes up: one where everything works, for a start.
-    struct Pretended {
+    /// A mock machine. Initially everything works.
+    struct MockMachine {
         files: BTreeMap<String, String>,
         /// Devices that cannot be opened, and why.
         closed: BTreeMap<String, ErrorKind>,
-        /// Commands that are missing, or fail with these words.
+        /// Commands that are not installed. Those in `failing` fail with the given message.
         missing: BTreeSet<&'static str>,
         failing: BTreeMap<&'static str, &'static str>,
     }
@@ -385,9 +383,9 @@ mod tests {
     const ROOT: &str = "Name:\tx\nCapEff:\t000001ffffffffff\n";
     const USER: &str = "Name:\tx\nCapEff:\t0000000000000000\n";
 
-    impl Pretended {
-        fn new(status: &str) -> Pretended {
-            let mut machine = Pretended {
+    impl MockMachine {
+        fn new(status: &str) -> MockMachine {
+            let mut machine = MockMachine {
                 files: BTreeMap::new(),
                 closed: BTreeMap::new(),
                 missing: BTreeSet::new(),
@@ -403,7 +401,7 @@ mod tests {
             self.files.insert(path.to_owned(), text.to_owned());
         }
 
-        /// What does not work here: what, why, and what mends it.
+        /// The failed checks, each with its reason and fix.
         fn lacks(&self) -> Vec<(&'static str, String)> {
             let findings = examined(self).into_iter();
             findings
@@ -412,7 +410,7 @@ mod tests {
         }
     }
 
-    impl Surroundings for Pretended {
+    impl Host for MockMachine {
         fn read(&self, path: &str) -> Option<String> {
             self.files.get(path).cloned()
         }
@@ -429,7 +427,7 @@ mod tests {
             if self.missing.contains(command[0]) {
                 return None;
             }
-            // Without a user namespace of its own only root may make others.
+            // Only root may create namespaces without a user namespace.
             if command[0] == "unshare" && !command.contains(&"--user") && !administers(self) {
                 return Some(Err("unshare failed: Operation not permitted".to_owned()));
             }
@@ -448,12 +446,12 @@ mod tests {
 
     #[test]
     fn root_on_a_whole_machine_lacks_nothing() {
-        assert_eq!(Pretended::new(ROOT).lacks(), []);
+        assert_eq!(MockMachine::new(ROOT).lacks(), []);
     }
 
     #[test]
     fn a_plain_user_with_namespaces_has_all_of_the_lab() {
-        let lacks = Pretended::new(USER).lacks();
+        let lacks = MockMachine::new(USER).lacks();
         assert_eq!(lacks.len(), 1, "{lacks:?}");
         assert_eq!(
             lacks[0],
@@ -465,8 +463,8 @@ mod tests {
         );
     }
 
-    /// What is said of `namespaces` on a machine that forbids them.
-    fn without_namespaces(mut machine: Pretended) -> String {
+    /// The message of the `namespaces` check on a machine that forbids them.
+    fn without_namespaces(mut machine: MockMachine) -> String {
         machine
             .failing
             .insert("unshare", "unshare failed: Operation not permitted");
@@ -494,13 +492,13 @@ mod tests {
                 "sudo sysctl -w user.max_net_namespaces=15000",
             ),
         ] {
-            let mut machine = Pretended::new(USER);
+            let mut machine = MockMachine::new(USER);
             machine.file(path, value);
             let said = without_namespaces(machine);
             assert!(said.ends_with(mend), "{path}: {said}");
         }
-        // The same settings, set so that they forbid nothing.
-        let mut machine = Pretended::new(USER);
+        // The same settings with permissive values.
+        let mut machine = MockMachine::new(USER);
         machine.file("/proc/sys/kernel/apparmor_restrict_unprivileged_userns", "0\n");
         machine.file("/proc/sys/kernel/unprivileged_userns_clone", "1\n");
         assert!(without_namespaces(machine).contains("run as root"));
@@ -509,7 +507,7 @@ mod tests {
     #[test]
     fn root_in_a_container_is_told_how_to_start_it() {
         for mark in ["/.dockerenv", "/run/.containerenv", "/proc/1/cgroup"] {
-            let mut machine = Pretended::new("CapEff:\t00000000a80425fb\n");
+            let mut machine = MockMachine::new("CapEff:\t00000000a80425fb\n");
             machine.file(mark, "0::/docker/0123\n");
             let said = without_namespaces(machine);
             assert!(said.contains("docker run --privileged"), "{mark}: {said}");
@@ -518,7 +516,7 @@ mod tests {
 
     #[test]
     fn what_kernels_lack_is_told_from_what_they_refuse() {
-        let machine = Pretended::new(USER);
+        let machine = MockMachine::new(USER);
         for (errno, expected) in [
             (Errno::ENOSPC, "namespace limit is reached"),
             (Errno::EINVAL, "CONFIG_USER_NS"),
@@ -540,7 +538,7 @@ mod tests {
                 (ErrorKind::PermissionDenied, closed),
                 (ErrorKind::Other, gone),
             ] {
-                let mut machine = Pretended::new(ROOT);
+                let mut machine = MockMachine::new(ROOT);
                 machine.closed.insert(path.to_owned(), kind);
                 let lacks = machine.lacks();
                 assert_eq!((lacks.len(), lacks[0].0), (1, path), "{lacks:?}");
@@ -551,7 +549,7 @@ mod tests {
 
     #[test]
     fn what_is_not_installed_comes_with_its_package() {
-        let mut machine = Pretended::new(ROOT);
+        let mut machine = MockMachine::new(ROOT);
         machine.files.retain(|path, _| path.starts_with("/proc"));
         machine.missing.extend(["docker", "ssh", "unshare"]);
         let said: Vec<String> = machine.lacks().into_iter().map(|(_, why)| why).collect();
@@ -579,7 +577,7 @@ mod tests {
                 "sudo usermod -aG docker",
             ),
         ] {
-            let mut machine = Pretended::new(ROOT);
+            let mut machine = MockMachine::new(ROOT);
             machine.failing.insert("docker", said);
             let lacks = machine.lacks();
             assert!(lacks[0].0 == "docker" && lacks[0].1.contains(mend), "{lacks:?}");

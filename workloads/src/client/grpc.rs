@@ -1,6 +1,6 @@
 //! The gRPC transport, which sends its calls through processes of `ordeal-drivers grpc`.
 //!
-//! A process has one connection to one node and carries one call at a time. One whose call was given up is killed.
+//! A process has one connection to one node and carries one call at a time. It is killed if its call is abandoned.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::time::{timeout, timeout_at};
 
-use super::http::Heard;
+use super::http::WatchResult;
 use super::open_streams::{OpenStreams, Watch};
 use super::pool::Pool;
 use super::{Lost, Transport, bind_params};
@@ -49,7 +49,7 @@ enum Reply {
 }
 
 impl Reply {
-    /// The response of a call that ends with this line, after `last`.
+    /// The result of a call that ends with this line. `last` is its last message.
     fn answer(self, last: Json) -> Result<Answer, Lost> {
         match self {
             Self::Status { code: 0, .. } => Ok(Answer::told(last)),
@@ -101,7 +101,7 @@ impl Grpc {
         Ok(Self::with_setup(program, setup))
     }
 
-    /// The same, with processes of its own.
+    /// A copy that has its own processes.
     pub(super) fn afresh(&self) -> Self {
         Self::with_setup(self.program.clone(), self.setup.clone())
     }
@@ -208,7 +208,7 @@ impl Grpc {
         call: Call,
         stream: &Stream,
         encoding: Encoding,
-    ) -> Result<Heard, Lost> {
+    ) -> Result<WatchResult, Lost> {
         let node = watch.node;
         let (mut process, mut responded) = match self.open.take(watch) {
             Some(process) => (process, true),
@@ -226,13 +226,13 @@ impl Grpc {
                 Ok(end) if changes.is_empty() => {
                     let end = end?;
                     self.idle.give(node, process);
-                    return end.answer(Json::Null).map(Heard::Other);
+                    return end.answer(Json::Null).map(WatchResult::Other);
                 }
                 // Silence might be a dead node, so it is no evidence that nothing has changed.
                 Err(_) if !responded => return Err(Lost::underway("timeout")),
                 Err(_) if watch.stream.is_some() => {
                     self.open.keep(watch, &changes, process);
-                    return Ok(Heard::Changes(changes));
+                    return Ok(WatchResult::Changes(changes));
                 }
                 Ok(_) | Err(_) => break,
             }
@@ -241,7 +241,7 @@ impl Grpc {
         if process.write("").await.is_ok() {
             self.idle.give(node, process);
         }
-        Ok(Heard::Changes(changes))
+        Ok(WatchResult::Changes(changes))
     }
 }
 

@@ -1,10 +1,10 @@
 //! The client: sends one operation to one node and classifies the outcome.
 //!
-//! It never retries and never follows a redirect, since either would hide what the store did. An error
-//! before the connection stood is `fail`, since nothing was sent; any later one leaves the outcome open.
+//! It never retries and never follows a redirect, since either would hide what the system did. An error before the
+//! connection is established is `fail`, since nothing was sent. Any later error makes the outcome indeterminate.
 //!
-//! What differs between stores is the `Transport`: it carries one request to one node and brings back one
-//! whole answer. What an operation is made of and what its answers mean stands in the system file.
+//! Each protocol has a `Transport`, which sends one request to one node and returns one complete response. The
+//! system file defines the requests of each operation and the meaning of their responses.
 
 mod action;
 pub(crate) mod grpc;
@@ -38,38 +38,38 @@ use crate::system::{
     System, classify, is_read, unmatched,
 };
 use grpc::Grpc;
-use http::Heard;
+use http::WatchResult;
 pub(crate) use key_space::KeySpace;
 use maelstrom::network::Network;
 pub(crate) use moves::Moves;
 use open_streams::Watch;
 use program::{Owner, Programs, Session};
 
-/// How long a watch listens before it says what it heard; the next one goes on from there.
+/// How long a watch listens before it reports its changes. The next watch resumes from there.
 const LISTENS: Duration = Duration::from_millis(700);
 
 /// The binding with the number of a watch's stream. No param of a system file can have this name.
 const STREAM: &str = "{stream}";
 
-/// What the system says of a port at which nobody listens.
-const NOBODY: &str = "Connection refused";
+/// The OS error for a port on which nothing listens.
+const REFUSED: &str = "Connection refused";
 
 /// Carries requests to nodes.
 pub(crate) trait Transport {
-    /// Sends one request to the node at `node` and returns its whole answer, however long that takes: whoever asks
-    /// decides how long to wait, and drops the exchange then.
+    /// Sends one request to `node` and returns its complete response. There is no timeout: the caller sets a
+    /// deadline and drops the future.
     ///
     /// # Errors
-    /// When there was none; says whether the request may have reached the node.
+    /// If there was no complete response. The error says whether the request may have reached the node.
     fn exchange(&self, node: SocketAddr, call: Call) -> impl Future<Output = Result<Answer, Lost>> + Send;
 }
 
-/// There was no whole answer.
+/// A request that got no complete response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Lost {
     /// Whether anything of the request may have reached the node.
     pub(crate) sent: bool,
-    /// What happened.
+    /// The error message.
     pub(crate) error: String,
 }
 
@@ -91,7 +91,7 @@ impl Lost {
     }
 }
 
-/// A system that this build cannot speak to.
+/// An error in creating a client.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// The HTTP client cannot be set up.
@@ -145,7 +145,7 @@ macro_rules! left_out {
 }
 
 impl Client {
-    /// A client of stores that speak HTTP, which gives up on an operation after `patience`.
+    /// Creates an HTTP client whose operations time out after `patience`.
     ///
     /// # Errors
     /// When the HTTP client cannot be set up.
@@ -153,10 +153,10 @@ impl Client {
         Self::speaking(DriverKind::Http, Login::default(), patience)
     }
 
-    /// A client that speaks what `driver` says, logs in so, and gives up on an operation after `patience`.
+    /// Creates a client for `driver` that logs in with `login`, and whose operations time out after `patience`.
     ///
     /// # Errors
-    /// When it was left out of this build or cannot be set up.
+    /// If this build lacks the driver, or the client cannot be set up.
     pub fn speaking(driver: DriverKind, login: Login, patience: Duration) -> Result<Self, ClientError> {
         let wire = match driver {
             DriverKind::Http | DriverKind::Https | DriverKind::StdinJson => Wire::Http,
@@ -174,7 +174,7 @@ impl Client {
         Self::over(driver, login, wire, patience)
     }
 
-    /// The same, with connections of its own.
+    /// A copy of this client that has its own connections.
     ///
     /// # Errors
     /// When it cannot be set up.
@@ -191,7 +191,7 @@ impl Client {
         }
     }
 
-    /// The same, with its own transport like `grpc`.
+    /// Gives the client its own copy of the transport `grpc`.
     pub(crate) fn with_grpc(mut self, grpc: Option<&Grpc>) -> Self {
         self.grpc = grpc.map(|grpc| Arc::new(grpc.afresh()));
         self
@@ -205,7 +205,7 @@ impl Client {
         }
     }
 
-    /// A client of nodes whose network is in the runner.
+    /// Creates a client for nodes on the runner's simulated network.
     pub(crate) fn inside(network: Arc<Network>, patience: Duration) -> Result<Self, ClientError> {
         let wire = Wire::StdinJson(maelstrom::Inside(network));
         Self::over(DriverKind::StdinJson, Login::default(), wire, patience)
@@ -270,7 +270,7 @@ impl Client {
         })
     }
 
-    /// Speaks `invocation` to the node at `address`.
+    /// Sends `invocation` to the node at `address`.
     pub async fn invoke(&self, system: &System, address: SocketAddr, invocation: &Invocation) -> Outcome {
         let Some(keys) = &self.keys else {
             return self.send(system, address, invocation).await;
@@ -315,34 +315,36 @@ impl Client {
             let error = format!("system `{}` has no {what}", system.name);
             return Outcome::Fail { error };
         };
-        let said = Said {
+        let semantics = Semantics {
             reads_only: is_read(invocation.f),
             named: invocation.repeat.is_some(),
         };
         let bindings = bind(system, operation, invocation);
-        let outcome = self.perform(system, address, operation, said, bindings).await;
+        let outcome = self
+            .perform(system, address, operation, semantics, bindings)
+            .await;
         match (outcome, &operation.parts) {
             (
                 Outcome::Ok {
-                    value: Some(told),
+                    value: Some(returned),
                     rev,
                 },
                 Some(parts),
             ) => Outcome::Ok {
-                value: Some(parts.read(&told)),
+                value: Some(parts.read(&returned)),
                 rev,
             },
             (outcome, _) => outcome,
         }
     }
 
-    /// Goes through the steps of `operation`.
+    /// Runs the steps of `operation`.
     async fn perform(
         &self,
         system: &System,
         address: SocketAddr,
         operation: &Operation,
-        said: Said,
+        semantics: Semantics,
         mut bindings: Bindings<'_>,
     ) -> Outcome {
         if !system.params.contains_key("run") {
@@ -352,8 +354,8 @@ impl Client {
         // Whether a request that may have changed something has been answered already.
         let mut wrote = false;
         for step in &operation.steps {
-            let reads_only = said.reads_only || step.reads_only;
-            let call = step.call.fill(&bindings, said.named);
+            let reads_only = semantics.reads_only || step.reads_only;
+            let call = step.call.fill(&bindings, semantics.named);
             if let Some(stream) = &step.stream {
                 return self.follow(system, address, step, stream, call, &bindings).await;
             }
@@ -365,7 +367,7 @@ impl Client {
             match classify(&step.rules, &answer, system.values.encode, &bindings) {
                 Some(Ruling::Done(outcome)) => return outcome,
                 Some(Ruling::Next(found)) => {
-                    // What was captured belongs to the answer; its names belong to the file.
+                    // Captured values come from the response, but their names are borrowed from the system file.
                     for (name, json) in found {
                         bindings = bindings.json(name_in(operation, name), json);
                     }
@@ -377,7 +379,7 @@ impl Client {
         lost_outcome(wrote, "the last step has outcome \"next\"".to_owned())
     }
 
-    /// Hears what a stream tells, for a while, or until it told a revision that the watch asks for.
+    /// Reads a stream of changes for a fixed time, or until it reaches the revision that the watch asks for.
     async fn follow(
         &self,
         system: &System,
@@ -403,9 +405,9 @@ impl Client {
                     .await
             }
         };
-        let told = match heard {
-            Ok(Heard::Changes(told)) => told,
-            Ok(Heard::Other(answer)) => {
+        let returned = match heard {
+            Ok(WatchResult::Changes(returned)) => returned,
+            Ok(WatchResult::Other(answer)) => {
                 return match classify(&step.rules, &answer, system.values.encode, bindings) {
                     Some(Ruling::Done(outcome)) => outcome,
                     _ => unmatched(true, &answer),
@@ -413,23 +415,23 @@ impl Client {
             }
             Err(lost) => return lost_outcome(false, lost.error),
         };
-        let last = told.iter().map(|(rev, ..)| *rev).max();
+        let last = returned.iter().map(|(rev, ..)| *rev).max();
         if let Some(wanted) = watch.to
             && last < Some(wanted)
         {
             let error = format!("revision {wanted} did not arrive within {LISTENS:?}");
             return Outcome::Fail { error };
         }
-        let told = told
+        let returned = returned
             .into_iter()
             .map(|(rev, key, value)| Value::List(vec![Value::Int(rev), key, value]));
-        Outcome::told(Value::List(told.collect()))
+        Outcome::told(Value::List(returned.collect()))
     }
 
-    /// Whether the node says that it can serve; else what it says.
+    /// Checks whether the node reports that it is ready.
     ///
     /// # Errors
-    /// What it said, or why it said nothing; none where nobody listens.
+    /// The node's response, or why there was none. `None` if nothing listens on the port.
     pub async fn is_ready(&self, system: &System, mut node: SocketAddr) -> Result<(), Option<String>> {
         if let Some(session) = &self.program {
             return session
@@ -457,8 +459,8 @@ impl Client {
         );
         let answer = match asked.await {
             Ok(Ok(answer)) => answer,
-            // Of one who listens and lets nobody in, it is worth knowing why.
-            Ok(Err(lost)) => return Err(Some(lost.error).filter(|error| !error.contains(NOBODY))),
+            // Keep the error if the node is listening but rejects the client.
+            Ok(Err(lost)) => return Err(Some(lost.error).filter(|error| !error.contains(REFUSED))),
             Err(_) => return Err(Some(format!("no response within {:?}", self.patience))),
         };
         if ready.is_met(&answer, &bind_params(system)) {
@@ -467,10 +469,10 @@ impl Client {
         Err(Some(format!("it returned {answer}")))
     }
 
-    /// Sends the request that sets up a store of so many nodes.
+    /// Sends the setup request for a cluster of `nodes` nodes.
     ///
     /// # Errors
-    /// What the store said.
+    /// The error that the system returned.
     pub async fn set_up(
         &self,
         system: &System,
@@ -482,11 +484,11 @@ impl Client {
             return session.probe(node, "setup", nodes.into()).await.map(drop);
         }
         let bindings = bind_params(system).text("nodes", nodes.to_string());
-        let said = Said {
+        let semantics = Semantics {
             reads_only: false,
             named: false,
         };
-        match self.perform(system, node, setup, said, bindings).await {
+        match self.perform(system, node, setup, semantics, bindings).await {
             Outcome::Ok { .. } => Ok(()),
             Outcome::Mismatch { .. } => Err("mismatch".to_owned()),
             Outcome::Fail { error } | Outcome::Info { error } => Err(error),
@@ -507,12 +509,12 @@ impl Client {
                 response.remove("value"),
             )
         } else {
-            let said = Said {
+            let semantics = Semantics {
                 reads_only: true,
                 named: false,
             };
             match self
-                .perform(system, node, request, said, bind_params(system))
+                .perform(system, node, request, semantics, bind_params(system))
                 .await
             {
                 Outcome::Ok { value, rev } => (
@@ -532,7 +534,7 @@ impl Client {
         ))
     }
 
-    /// What the node at `node` says about who leads; none where it says nothing that can be understood.
+    /// Asks `member` for the leader and term. `None` if it gives no recognizable response.
     pub(crate) async fn standing(
         &self,
         system: &System,
@@ -564,7 +566,7 @@ impl Client {
     /// GETs `path` from the node at `address`.
     ///
     /// # Errors
-    /// When there was no whole answer.
+    /// If there was no complete response.
     pub async fn get(&self, address: SocketAddr, path: &str) -> reqwest::Result<(u16, Json)> {
         self.http.get(self.current(address), path).await
     }
@@ -587,36 +589,36 @@ impl Client {
     }
 }
 
-/// How an operation is said.
+/// The properties of an operation that affect how it is sent and classified.
 #[derive(Debug, Clone, Copy)]
-struct Said {
-    /// It changes nothing, so that losing an answer loses nothing.
+struct Semantics {
+    /// Whether it is read-only, so that a lost response is a definite failure.
     reads_only: bool,
-    /// It has a name that all its attempts share.
+    /// Whether it has a request id that all its attempts share.
     named: bool,
 }
 
-/// What a node says about who leads.
+/// A node's view of the leadership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Standing {
-    /// Who leads, as this node has it.
+    /// The leader, according to this node.
     pub(crate) leader: Leader,
-    /// The term or epoch that it is in, where it tells.
+    /// The node's term or epoch, if it reports one.
     pub(crate) term: Option<u64>,
 }
 
-/// Who leads, as a node has it.
+/// The leader, according to one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Leader {
-    /// The node asked.
+    /// The node that was queried.
     Itself,
     /// The node of this name.
     Named(String),
-    /// Not the node asked; it does not say who.
+    /// Some other node, which the response does not name.
     Another,
 }
 
-/// The name as the operation holds it, which outlives the answer.
+/// The operation's own copy of a capture name, which outlives the response.
 fn name_in<'a>(operation: &'a Operation, name: &str) -> &'a str {
     operation
         .steps
@@ -671,7 +673,7 @@ fn bind_watch<'a>(bindings: Bindings<'a>, asked: &'a [(Value, Value)]) -> Bindin
             ("to", Value::Int(to)) => bindings.json("to", Json::from(*to)),
             ("stream", Value::Int(number)) => bindings.json(STREAM, Json::from(*number)),
             ("prefix", Value::Str(prefix)) => {
-                // One that ends in the last of all characters has nothing after it: the keys of loads are ASCII.
+                // The last character always has a successor, because workload keys are ASCII.
                 let mut after = prefix.to_string();
                 let last = after.pop().and_then(|last| char::from_u32(u32::from(last) + 1));
                 after.extend(last);
@@ -682,7 +684,7 @@ fn bind_watch<'a>(bindings: Bindings<'a>, asked: &'a [(Value, Value)]) -> Bindin
     })
 }
 
-/// The outcome of an operation that got no whole answer.
+/// The outcome of an operation that got no complete response.
 fn lost_outcome(may_have_happened: bool, error: String) -> Outcome {
     if may_have_happened {
         Outcome::Info { error }
@@ -697,8 +699,8 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
-    /// What a server hears from a client that logs in: it says `greeting` and listens; if it `wants` more, it says so and
-    /// listens again.
+    /// Returns what a client sends to log in. The mock server sends `greeting` and reads. If `wants` is not empty,
+    /// it then sends that and reads again.
     async fn heard(driver: DriverKind, greeting: &[u8], wants: &[u8]) -> String {
         let login = "user = \"app\"\npassword = \"hush\"\ndatabase = \"3\"";
         let login: Login = toml::from_str(login).expect("a login");
@@ -711,8 +713,8 @@ mod tests {
         });
         let (mut stream, _) = listener.accept().await.expect("somebody comes");
         let (mut heard, mut block) = (Vec::new(), [0; 4096]);
-        for said in std::iter::once(greeting).chain((!wants.is_empty()).then_some(wants)) {
-            stream.write_all(said).await.expect("said");
+        for message in std::iter::once(greeting).chain((!wants.is_empty()).then_some(wants)) {
+            stream.write_all(message).await.expect("said");
             let read = stream.read(&mut block).await.expect("heard");
             heard.extend_from_slice(&block[..read]);
         }
@@ -736,7 +738,7 @@ mod tests {
         }
         #[cfg(feature = "postgres")]
         {
-            // It asks for the password in clear.
+            // The server asks for a cleartext password.
             let postgres = heard(DriverKind::Postgres, b"", b"R\0\0\0\x08\0\0\0\x03").await;
             assert!(
                 postgres.contains("user app") && postgres.contains("database 3") && postgres.contains("hush"),

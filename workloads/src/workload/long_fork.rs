@@ -10,7 +10,7 @@ use super::{READING_TXN, WRITING_TXN};
 use crate::generator::{Context, Generator, Invocation, Next, Places, at_once};
 use crate::system::Outcome;
 
-/// Writes of single keys, spoken as `set`, and reads of groups of keys, spoken as `txn`.
+/// Writes of single keys, sent as `set`, and reads of groups of keys, sent as `txn`.
 pub(super) static LONG_FORK: Workload = Workload {
     name: "long-fork",
     about: "keys are written once each and read in small groups",
@@ -41,21 +41,20 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
         (_, []) => Say::Ask(reads(steps.into_iter().map(|(_, key, _)| key))),
         ([(true, ..)], [Outcome::Ok { .. }, ..]) => Say::Over(Outcome::DONE),
         (_, [Outcome::Ok { value, .. }, ..]) => {
-            let told = match results(value.as_ref(), steps.len()) {
-                Ok(told) => told,
+            let returned = match results(value.as_ref(), steps.len()) {
+                Ok(returned) => returned,
                 Err(error) => return Say::Over(Outcome::Fail { error }),
             };
-            let filled = steps
-                .into_iter()
-                .zip(told)
-                .map(|((_, key, _), told)| Value::List(vec![Value::from("r"), Value::from(key), told]));
+            let filled = steps.into_iter().zip(returned).map(|((_, key, _), returned)| {
+                Value::List(vec![Value::from("r"), Value::from(key), returned])
+            });
             Say::Over(Outcome::told(Value::List(filled.collect())))
         }
         (_, [outcome, ..]) => Say::Over(outcome.clone()),
     }
 }
 
-/// One group after the other; a few are in use at any time.
+/// Works through groups of keys, a few at a time.
 struct Groups {
     rng: ChaCha12Rng,
     places: Places,
@@ -115,7 +114,7 @@ impl Generator for Groups {
     }
 
     fn next_of(&mut self, context: Context, _f: &'static str) -> Next {
-        // There is nothing but transactions.
+        // Every operation is a `txn`.
         self.next(context)
     }
 }

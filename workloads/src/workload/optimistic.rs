@@ -1,7 +1,7 @@
 //! Emulates transactions with optimistic concurrency: read, then write if nothing has changed.
 //!
-//! What a transaction read is what stood there when it wrote; one that changes nothing is the look alone. If something has
-//! changed nothing was written, and a write of unknown outcome leaves the transaction unknown.
+//! The write succeeds only if the values read are still current. A read-only transaction needs just the read. After a
+//! conflict nothing was written, and an indeterminate write makes the transaction indeterminate.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,16 +13,16 @@ use super::{Say, get, in_vain, nothing_done};
 use crate::generator::Invocation;
 use crate::system::Outcome;
 
-/// What a store can do instead.
+/// The primitive with which transactions are emulated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Means {
-    /// Replace the value of one key by cas: the keys that a transaction is about are kept together, as one text.
+    /// A cas on one key. All keys of a transaction are stored together in its value.
     Cas,
     /// Transactions that compare and set, and do not append.
     CompareAndSet,
 }
 
-/// Has the conversation of `speak` by these means.
+/// Runs `speak`, emulating the transactions that it requests with `means`.
 pub(super) fn converse(
     means: Means,
     speak: fn(&Invocation, &[Outcome]) -> Say,
@@ -30,10 +30,10 @@ pub(super) fn converse(
     answers: &[Outcome],
 ) -> Say {
     let mut answers = answers.iter();
-    // What came of the transactions that the conversation has asked for so far.
-    let mut told = Vec::new();
+    // The outcomes of the transactions that `speak` has requested so far.
+    let mut returned = Vec::new();
     loop {
-        let asked = match speak(invocation, &told) {
+        let asked = match speak(invocation, &returned) {
             Say::Ask(asked) => asked,
             over @ Say::Over(_) => return over,
         };
@@ -41,7 +41,7 @@ pub(super) fn converse(
         if means.can(&wanted) {
             match answers.next() {
                 None => return Say::Ask(asked),
-                Some(answer) => told.push(answer.clone()),
+                Some(answer) => returned.push(answer.clone()),
             }
             continue;
         }
@@ -49,19 +49,19 @@ pub(super) fn converse(
             None => return Say::Ask(means.look(&wanted)),
             Some(Outcome::Ok { value, .. }) => value.clone().unwrap_or_default(),
             Some(other) => {
-                told.push(nothing_done(other));
+                returned.push(nothing_done(other));
                 continue;
             }
         };
         let before = match means.seen(&wanted, &there) {
             Ok(before) => before,
             Err(error) => {
-                told.push(Outcome::Fail { error });
+                returned.push(Outcome::Fail { error });
                 continue;
             }
         };
         let mut after = before.clone();
-        told.push(match after.carry_out(&wanted) {
+        returned.push(match after.execute(&wanted) {
             None => Outcome::Mismatch { current: None },
             Some(results) if after == before => Outcome::told(results),
             Some(results) => match answers.next() {
@@ -75,12 +75,12 @@ pub(super) fn converse(
 }
 
 impl Means {
-    /// Whether the store does this as it is asked.
+    /// Whether the system can run this transaction without emulation.
     fn can(self, wanted: &Json) -> bool {
         self == Self::CompareAndSet && !list(wanted, "then").any(|step| step["op"] == "append")
     }
 
-    /// Reads all that the transaction is about.
+    /// The request that reads all keys of the transaction.
     fn look(self, wanted: &Json) -> Invocation {
         match self {
             Self::Cas => get(together(wanted)),
@@ -88,24 +88,24 @@ impl Means {
         }
     }
 
-    /// What was read.
+    /// Decodes the response to that read.
     fn seen(self, wanted: &Json, there: &Value) -> Result<Keys, String> {
         if self == Self::Cas {
             return Ok(Keys::of(there));
         }
         let names = names(wanted);
-        let told = results(Some(there), names.len())?
+        let returned = results(Some(there), names.len())?
             .into_iter()
             .map(|value| match value {
                 Value::Nil => None,
                 Value::Str(text) => Some(text.to_string()),
                 other => Some(other.to_string()),
             });
-        let held = names.into_iter().zip(told);
+        let held = names.into_iter().zip(returned);
         Ok(Keys(held.filter_map(|(key, text)| Some((key, text?))).collect()))
     }
 
-    /// Writes what has changed if all is still as it was.
+    /// The request that writes the changes, provided that nothing else has changed.
     fn write(self, wanted: &Json, there: Value, before: &Keys, after: &Keys) -> Invocation {
         match self {
             Self::Cas => {
@@ -135,7 +135,7 @@ fn list<'a>(of: &'a Json, part: &str) -> impl Iterator<Item = &'a Json> {
     of[part].as_array().into_iter().flatten()
 }
 
-/// The keys that a transaction is about.
+/// The keys that a transaction uses.
 fn names(wanted: &Json) -> BTreeSet<String> {
     let steps = list(wanted, "compare").chain(list(wanted, "then"));
     steps
@@ -143,19 +143,19 @@ fn names(wanted: &Json) -> BTreeSet<String> {
         .collect()
 }
 
-/// The key under which those are kept that a transaction is about: what stands before the dot in their names, which is the
-/// same for all of them; one for all that have no dot.
+/// The system key that stores a transaction's keys: their common prefix before the dot, or `all` if their names
+/// have no dot.
 fn together(wanted: &Json) -> String {
     let first = wanted["then"][0]["key"].as_str().unwrap_or_default();
     first.split_once('.').map_or("all", |(name, _)| name).to_owned()
 }
 
-/// Several keys and what they hold; as one text `k1=5,6,;k2=7;`, in plain letters, so that no store has to quote any.
+/// Several keys and their values. They are encoded as `k1=5,6,;k2=7;`, which no system needs to quote.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct Keys(BTreeMap<String, String>);
 
 impl Keys {
-    /// Whatever else a store tells holds no key: the checker will miss what was written.
+    /// Decodes a value. Malformed parts are dropped, so the checker reports their writes as missing.
     fn of(text: &Value) -> Self {
         let pairs = text.as_str().unwrap_or_default().split_terminator(';');
         let pairs = pairs.filter_map(|pair| pair.split_once('='));
@@ -171,9 +171,9 @@ impl Keys {
         Value::from(pairs.collect::<String>())
     }
 
-    /// Does what a transaction asks for and answers like a store that has them; none where something else stands there
-    /// than it compares with.
-    fn carry_out(&mut self, asked: &Json) -> Option<Value> {
+    /// Applies a transaction, and returns the response that a system with transactions would give. `None` if a
+    /// comparison fails.
+    fn execute(&mut self, asked: &Json) -> Option<Value> {
         let there = |keys: &Self, step: &Json| keys.0.get(step["key"].as_str()?).cloned();
         if !list(asked, "compare").all(|step| there(self, step).as_deref() == step["expected"].as_str()) {
             return None;
@@ -206,13 +206,13 @@ mod tests {
     use crate::record::recorder::Recorder;
     use crate::workload::{LoadOptions, Workload};
 
-    /// Clients that take turns by chance.
+    /// The number of clients, which take turns at random.
     const CLIENTS: usize = 5;
 
-    /// A store. Now and then nobody learns what became of a write.
+    /// A mock system. Some of its writes have an indeterminate outcome.
     struct Store {
         keys: Keys,
-        /// Whether it compares.
+        /// Whether it enforces comparisons.
         atomic: bool,
         rng: ChaCha12Rng,
     }
@@ -241,11 +241,11 @@ mod tests {
             }
             let lost = self.rng.random_bool(0.05);
             let mut after = self.keys.clone();
-            let told = after.carry_out(&wanted);
+            let returned = after.execute(&wanted);
             if !lost || self.rng.random_bool(0.5) {
                 self.keys = after;
             }
-            match told {
+            match returned {
                 _ if lost => Outcome::info("timeout"),
                 Some(results) => Outcome::told(results),
                 None => Outcome::Mismatch { current: None },
@@ -253,7 +253,7 @@ mod tests {
         }
     }
 
-    /// What the checker says of some thousand turns, and how many operations were ok.
+    /// The checker's verdict on a few thousand turns, and how many operations were ok.
     fn judged(workload: &Workload, means: Means, seed: u64, atomic: bool) -> (Verdict, usize) {
         let mut load = (workload.load)(&LoadOptions {
             seed,
@@ -318,7 +318,7 @@ mod tests {
 
     #[test]
     fn transactions_are_as_good_as_what_they_are_made_of() {
-        // In one text all accounts of a bank add up, whatever a cas loses.
+        // The bank is not tested over cas: with all accounts in one value, a lost update keeps the total.
         for (workload, means) in [
             ("list-append", Means::Cas),
             ("list-append", Means::CompareAndSet),
@@ -346,14 +346,14 @@ mod tests {
         let asked = json!({ "compare": [{ "key": "a", "expected": null }], "then": [
             { "op": "set", "key": "a", "value": "3" }, { "op": "append", "key": "b", "value": "1," },
             { "op": "get", "key": "b" }, { "op": "get", "key": "c" }] });
-        let told = keys.carry_out(&asked).expect("nothing is there yet");
+        let returned = keys.execute(&asked).expect("nothing is there yet");
         assert_eq!(
-            told.to_json(),
+            returned.to_json(),
             json!([{}, {}, { "value": "1," }, { "value": null }])
         );
         assert_eq!(keys.text(), Value::from("a=3;b=1,;"));
         assert_eq!(Keys::of(&keys.text()), keys);
-        assert_eq!(keys.carry_out(&asked), None, "there is an a now");
+        assert_eq!(keys.execute(&asked), None, "there is an a now");
         assert_eq!(Keys::of(&Value::from("<html>")), Keys::default());
     }
 }

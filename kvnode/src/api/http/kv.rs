@@ -17,12 +17,11 @@ use crate::node::Node;
 use crate::node::service::{Level, Service};
 use crate::state::command::{Applied, Command, Expected, Operation, Outcome, Txn, Versioned};
 
-/// Bytes of keys and values from which on the answer is written off the worker: several at once would hold
-/// up heartbeats, and a leader that sends none is deposed.
+/// Responses with at least this many bytes of keys and values are encoded off the worker thread. Several at
+/// once would otherwise delay heartbeats, which can cost the leader its leadership.
 pub(super) const LONG_BYTES: usize = 64 << 10;
 
-/// A route that writes: its fields besides the common ones, and the operation that
-/// they make.
+/// A write route: the fields that it accepts, and the function that builds its operation from them.
 pub struct WriteRoute {
     fields: &'static [&'static str],
     operation: fn(&mut Fields) -> Result<Operation, Failure>,
@@ -61,9 +60,9 @@ pub const TXN: WriteRoute = WriteRoute {
     operation: txn,
 };
 
-/// A request that writes.
+/// Handles a write request.
 pub async fn write<S: Service>(ask: &Ask<'_, S>, route: WriteRoute) -> Result<Reply, Failure> {
-    // HEAD asks what GET would answer, and nobody who asks that means to write.
+    // HEAD is normally treated as GET, but a client that sends HEAD does not intend to write.
     if ask.parts.method == Method::HEAD {
         return Err(Failure::method("GET, POST"));
     }
@@ -78,12 +77,13 @@ pub async fn write<S: Service>(ask: &Ask<'_, S>, route: WriteRoute) -> Result<Re
         ..Command::new(operation)
     };
     let applied = operations::write(ask.service, command, deadline).await?;
-    let answer =
-        |applied: &Applied| told(applied).map_or_else(Reply::from, |body| json_reply(StatusCode::OK, &body));
+    let answer = |applied: &Applied| {
+        result_of(applied).map_or_else(Reply::from, |body| json_reply(StatusCode::OK, &body))
+    };
     if applied.outcome.weight() < LONG_BYTES {
         return Ok(located(answer(&applied), &applied));
     }
-    // It is done, so the answer takes its turn however long that is.
+    // The write has been applied, so wait for a permit regardless of the deadline.
     let turn = ask.service.node().long_answers().acquire().await;
     let written = aside(move || located(answer(&applied), &applied)).await;
     drop(turn);
@@ -181,14 +181,14 @@ fn located(reply: Reply, applied: &Applied) -> Reply {
     reply
 }
 
-/// What to tell of an applied command.
-fn told(applied: &Applied) -> Result<Value, Failure> {
+/// The response body or error for an applied command.
+fn result_of(applied: &Applied) -> Result<Value, Failure> {
     let index = applied.index;
     match &applied.outcome {
         Outcome::Written => Ok(json!({ "ok": true, "version": index, "index": index })),
         Outcome::Deleted(existed) => Ok(json!({ "ok": true, "deleted": existed, "index": index })),
         Outcome::Txn { succeeded, steps } => {
-            let steps: Vec<Value> = steps.iter().map(|step| told_step(step, index)).collect();
+            let steps: Vec<Value> = steps.iter().map(|step| step_json(step, index)).collect();
             Ok(json!({ "ok": true, "succeeded": succeeded, "results": steps, "index": index }))
         }
         Outcome::Mismatch { current } => {
@@ -204,7 +204,7 @@ fn told(applied: &Applied) -> Result<Value, Failure> {
     }
 }
 
-fn told_step(step: &Outcome, index: u64) -> Value {
+fn step_json(step: &Outcome, index: u64) -> Value {
     match step {
         Outcome::Written => json!({ "version": index }),
         Outcome::Deleted(existed) => json!({ "deleted": existed }),
@@ -245,8 +245,8 @@ pub async fn get<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     Ok(dated(reply, &read))
 }
 
-/// Writes an answer, a long one off the worker, when it is its turn: the worker also answers the leader's heartbeats, or
-/// sends them.
+/// Encodes a response. A large one waits for a permit and is encoded off the worker thread, which also sends
+/// and answers heartbeats.
 async fn in_turn(
     node: &Node,
     length: usize,
@@ -324,7 +324,7 @@ pub async fn scan<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     Ok(lagging(at(reply, read.term, read.index), read.lag_ms))
 }
 
-/// What a scan answers.
+/// The response to a scan.
 #[derive(Serialize)]
 struct Page {
     #[serde(serialize_with = "listed")]
@@ -382,7 +382,7 @@ pub async fn kvraft<S: Service>(ask: &Ask<'_, S>, key: &str) -> Result<Reply, Fa
         ..Command::new(operation)
     };
     let applied = operations::write(ask.service, command, deadline).await?;
-    let reply = match (&applied.outcome, told(&applied)) {
+    let reply = match (&applied.outcome, result_of(&applied)) {
         (Outcome::Deleted(false), _) => Failure::no_key(&key).into(),
         (_, Ok(_)) => json_reply(StatusCode::OK, &json!({ "success": true })),
         (_, Err(failure)) => failure.into(),

@@ -1,4 +1,4 @@
-//! Nodes of one process, on loopback ports of their own.
+//! Tests of membership changes, with in-process nodes on loopback ports.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -19,23 +19,23 @@ use crate::rpc::message::{Proof, Refusal};
 use crate::secure::keyring::{Keyring, SecureFiles};
 use crate::state::command::{Applied, Command, Operation};
 
-/// Longer than any test takes: what passes it has hung.
+/// A timeout that only a hung test exceeds.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Nodes that run, the first of them members.
-struct Company {
+/// Running nodes, of which the first few are members.
+struct Cluster {
     nodes: Vec<Arc<Node>>,
     members: BTreeMap<NodeId, Peer>,
-    /// Opened, it lets the nodes that are none take entries.
+    /// When set, non-members may accept entries.
     gate: watch::Sender<bool>,
-    /// How often one of those was sent some, or a heartbeat.
+    /// The number of append requests, including heartbeats, sent to non-members.
     sent: Arc<AtomicUsize>,
-    /// Set, it keeps all nodes from the second half of the change that gives n4 a vote.
+    /// When set, all nodes block the second step of the change that promotes n4.
     half_way: Arc<AtomicBool>,
     _folder: tempfile::TempDir,
 }
 
-/// A node that takes entries only when it may.
+/// A node whose appends the test can hold back.
 struct Held {
     node: Arc<Node>,
     gate: watch::Receiver<bool>,
@@ -43,7 +43,7 @@ struct Held {
     half_way: Arc<AtomicBool>,
 }
 
-/// Whether the request brings the second half of a change that gives n4 a vote: from then on it has one whatever was.
+/// Whether the request carries the second, final step of a change that promotes n4.
 fn ends_the_change(request: &AppendEntriesRequest<TypeConfig>) -> bool {
     request.entries.iter().any(|entry| match &entry.payload {
         EntryPayload::Membership(members) => {
@@ -92,16 +92,16 @@ async fn eventually<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
             if let Some(found) = found() {
                 return found;
             }
-            clock::sleep(LOOK).await;
+            clock::sleep(POLL).await;
         }
     };
     let looked = clock::timeout(LIMIT, look).await;
     looked.unwrap_or_else(|_| panic!("{what}: not within {LIMIT:?}"))
 }
 
-impl Company {
-    /// So many members, and others that are none yet; n1 was told to begin.
-    async fn begun(members: usize, others: usize) -> Company {
+impl Cluster {
+    /// Starts `members` members and `others` non-members, and initializes the cluster on n1.
+    async fn begun(members: usize, others: usize) -> Cluster {
         let folder = tempfile::tempdir().expect("a folder");
         let (mut listeners, mut spec) = (Vec::new(), Vec::new());
         for number in 1..=members + others {
@@ -131,7 +131,7 @@ impl Company {
         let all = nodes[0].config().cluster.members().clone();
         let first = all.clone().into_iter().take(members).collect::<BTreeMap<_, _>>();
         nodes[0].raft().initialize(first).await.expect("a cluster");
-        Company {
+        Cluster {
             nodes,
             members: all,
             gate,
@@ -141,7 +141,7 @@ impl Company {
         }
     }
 
-    /// The member that leads, once it has committed that, and a quorum says so.
+    /// The leader, once its membership is committed and a quorum has confirmed it.
     async fn leader(&self) -> Arc<Node> {
         let leads = |node: &&Arc<Node>| {
             let metrics = node.metrics();
@@ -177,7 +177,7 @@ async fn started(id: &NodeId, cluster: &str, data: &std::path::Path) -> Arc<Node
         cluster,
         "--data-dir",
         data,
-        // So long that no busy machine has another leader elected.
+        // Long enough that a busy machine causes no election.
         "--heartbeat-ms",
         "200",
         "--election-min-ms",
@@ -214,11 +214,11 @@ fn in_background(leader: &Arc<Node>, admin: Admin) -> tokio::task::JoinHandle<Re
 
 #[tokio::test]
 async fn a_change_is_made_only_to_the_members_it_was_decided_on() {
-    let company = Company::begun(3, 1).await;
-    company.gate.send_replace(true);
-    let leader = company.leader().await;
+    let cluster = Cluster::begun(3, 1).await;
+    cluster.gate.send_replace(true);
+    let leader = cluster.leader().await;
     let before = Basis::now(&leader).unwrap();
-    assert_eq!(carry_out(&leader, company.add(4)).await, Ok(()));
+    assert_eq!(carry_out(&leader, cluster.add(4)).await, Ok(()));
     assert!(voters(&leader).contains(&name(4)));
 
     let late = before.change(&leader, a_learner(5), Departing::Stay).await;
@@ -229,83 +229,83 @@ async fn a_change_is_made_only_to_the_members_it_was_decided_on() {
     let now = Basis::now(&leader).unwrap();
     assert_eq!(now.peer(&name(5)), None);
     assert_eq!(now.voters().len(), 4);
-    // What is decided on them as they are is done.
+    // A change based on the current membership succeeds.
     assert_eq!(carry_out(&leader, removal(&name(4))).await, Ok(()));
     assert_eq!(Basis::now(&leader).unwrap().peer(&name(4)), None);
 }
 
-/// openraft asserts that nobody does, where assertions are built in; its core would end.
+/// In builds with assertions, such a change would make openraft's core panic.
 #[tokio::test]
 async fn a_leader_that_has_removed_itself_changes_nothing_more() {
-    let company = Company::begun(3, 1).await;
-    company.gate.send_replace(true);
-    let leader = company.leader().await;
+    let cluster = Cluster::begun(3, 1).await;
+    cluster.gate.send_replace(true);
+    let leader = cluster.leader().await;
     let before = Basis::now(&leader).unwrap();
     assert_eq!(carry_out(&leader, removal(leader.id())).await, Ok(()));
-    // Looked before, asked after.
+    // Checked before the removal, but requested after it.
     let late = before.change(&leader, a_learner(5), Departing::Stay).await;
     assert!(
         matches!(late, Err(AdminError::Refused(_) | AdminError::NotLeader(_))),
         "{late:?}"
     );
-    let asked = carry_out(&leader, company.add(4)).await;
+    let asked = carry_out(&leader, cluster.add(4)).await;
     assert!(matches!(asked, Err(AdminError::NotLeader(_))), "{asked:?}");
     assert_eq!(leader.metrics().running_state, Ok(()));
 
-    let successor = company.leader().await;
+    let successor = cluster.leader().await;
     assert_ne!(successor.id(), leader.id());
-    assert_eq!(carry_out(&successor, company.add(4)).await, Ok(()));
+    assert_eq!(carry_out(&successor, cluster.add(4)).await, Ok(()));
     assert!(voters(&successor).contains(&name(4)));
     assert_eq!(leader.metrics().running_state, Ok(()));
 }
 
-/// What was not needed for a while was silent for as long, and is not broken for that.
+/// An idle link is silent, and that must not count as a failure.
 #[tokio::test]
 async fn an_idle_link_bears_a_long_request() {
-    let company = Company::begun(3, 1).await;
-    let leader = company.leader().await;
-    let follower = company.nodes.iter().find(|node| node.id() != leader.id());
+    let cluster = Cluster::begun(3, 1).await;
+    let leader = cluster.leader().await;
+    let follower = cluster.nodes.iter().find(|node| node.id() != leader.id());
     let follower = follower.expect("another member").clone();
     let asked = follower.ask(leader.id(), Request::ReadIndex(Proof::Quorum)).await;
     assert!(matches!(asked, Ok(Reply::ReadIndex(Ok(_)))), "{asked:?}");
     // Longer than a link with unanswered requests may be silent.
     clock::sleep(Duration::from_millis(1500)).await;
     let adding = tokio::spawn({
-        let add = company.add(4);
+        let add = cluster.add(4);
         async move { request(&follower, add).await }
     });
     eventually("it is a learner", || {
-        (company.sent.load(Ordering::SeqCst) > 0).then_some(())
+        (cluster.sent.load(Ordering::SeqCst) > 0).then_some(())
     })
     .await;
-    // Longer than until such a link is looked at.
+    // Longer than the link's check interval.
     clock::sleep(Duration::from_millis(600)).await;
-    company.gate.send_replace(true);
+    cluster.gate.send_replace(true);
     assert_eq!(adding.await.expect("an answer"), Ok(()));
 }
 
-/// Whoever leads no more when the new node has caught up has made it a learner all the same.
+/// A leader that is deposed before the new node catches up has still added it as a learner.
 #[tokio::test]
 async fn nobody_is_told_that_nothing_was_done_when_a_learner_was_added() {
-    let company = Company::begun(3, 1).await;
-    let leader = company.leader().await;
-    let adding = in_background(&leader, company.add(4));
+    let cluster = Cluster::begun(3, 1).await;
+    let leader = cluster.leader().await;
+    let adding = in_background(&leader, cluster.add(4));
     eventually("it is a learner", || {
-        (company.sent.load(Ordering::SeqCst) > 0).then_some(())
+        (cluster.sent.load(Ordering::SeqCst) > 0).then_some(())
     })
     .await;
     assert_eq!(carry_out(&leader, removal(leader.id())).await, Ok(()));
-    company.gate.send_replace(true);
+    cluster.gate.send_replace(true);
     let told = adding.await.expect("an answer");
     let begun = matches!(told, Err(AdminError::Unknown(_) | AdminError::HalfWay(_)));
     assert!(begun, "{told:?}");
 }
 
-/// One voter and a second that has nothing yet: as long as it votes not, writes go on.
+/// With one voter, writes continue while an empty second node is still a learner.
 #[tokio::test]
 async fn a_new_node_votes_when_it_has_caught_up_and_holds_nobody_up_before() {
-    let company = Company::begun(1, 1).await;
-    let leader = company.leader().await;
+    let cluster = Cluster::begun(1, 1).await;
+    let leader = cluster.leader().await;
     let set = || async {
         let operation = Operation::Set {
             key: "k".into(),
@@ -319,37 +319,37 @@ async fn a_new_node_votes_when_it_has_caught_up_and_holds_nobody_up_before() {
         );
     };
     set().await;
-    let adding = in_background(&leader, company.add(2));
+    let adding = in_background(&leader, cluster.add(2));
     eventually("it is a learner, and is sent entries", || {
-        (company.sent.load(Ordering::SeqCst) > 2).then_some(())
+        (cluster.sent.load(Ordering::SeqCst) > 2).then_some(())
     })
     .await;
     set().await;
     assert!(!voters(&leader).contains(&name(2)), "it has nothing yet");
     assert!(!adding.is_finished());
 
-    company.gate.send_replace(true);
+    cluster.gate.send_replace(true);
     assert_eq!(adding.await.unwrap(), Ok(()));
     assert!(voters(&leader).contains(&name(2)));
-    let learner = &company.nodes[1];
+    let learner = &cluster.nodes[1];
     assert!(learner.machine().look(|state| state.get("k").is_some()));
     set().await;
 }
 
-/// A leader dies between the two steps of a change. Whoever asks for the change again, of its successor, has it ended:
-/// a node that votes only in the newer half is not taken for added.
+/// A leader dies between the two steps of a change, and repeating the request at its successor completes it.
+/// A node that votes in only the new half does not count as added.
 #[tokio::test]
 async fn a_change_that_was_left_half_way_is_ended_by_asking_again() {
-    let company = Company::begun(3, 1).await;
-    company.gate.send_replace(true);
-    let first = company.leader().await;
-    company.half_way.store(true, Ordering::SeqCst);
-    let asked = in_background(&first, company.add(4));
+    let cluster = Cluster::begun(3, 1).await;
+    cluster.gate.send_replace(true);
+    let first = cluster.leader().await;
+    cluster.half_way.store(true, Ordering::SeqCst);
+    let asked = in_background(&first, cluster.add(4));
     let joint = |node: &Arc<Node>| {
         let metrics = node.metrics();
         metrics.committed_membership_config.get_joint_config().len() == 2
     };
-    let rest: Vec<_> = company
+    let rest: Vec<_> = cluster
         .nodes
         .iter()
         .filter(|node| node.id() != first.id())
@@ -362,7 +362,7 @@ async fn a_change_that_was_left_half_way_is_ended_by_asking_again() {
     let lost = asked.await.expect("an answer");
     assert!(matches!(lost, Err(AdminError::Unknown(_))), "{lost:?}");
 
-    // It is asked when it knows that it leads: before that it says that it does not.
+    // Wait until the successor knows that it leads; before that it refuses the request.
     let leads = || rest.iter().find(|node| node.is_leader()).copied().cloned();
     let successor = loop {
         let found = eventually("another leads", leads).await;
@@ -372,8 +372,8 @@ async fn a_change_that_was_left_half_way_is_ended_by_asking_again() {
     };
     assert!(joint(&successor));
     assert!(voters(&successor).contains(&name(4)));
-    company.half_way.store(false, Ordering::SeqCst);
-    assert_eq!(carry_out(&successor, company.add(4)).await, Ok(()));
+    cluster.half_way.store(false, Ordering::SeqCst);
+    assert_eq!(carry_out(&successor, cluster.add(4)).await, Ok(()));
     let config = successor.metrics().membership_config;
     let wanted = BTreeSet::from([1, 2, 3, 4].map(name));
     assert_eq!(*config.get_joint_config(), [wanted]);

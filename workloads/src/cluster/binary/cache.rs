@@ -1,9 +1,9 @@
 //! A content-addressed cache of programs: `target/nodes/<profile>/kvnode-<prefix of its SHA-256>`.
 //!
-//! - What has a name never changes its content: a copy comes into its place whole, by renaming.
-//! - Who uses a copy holds a shared lock on it, as long as it may be started again.
-//! - Copies that nobody uses go after a while. Whoever takes something from the shelf clears it up.
-//! - All of this happens under one exclusive lock, which the builder of a program holds as well.
+//! - An entry never changes: it is published atomically, by a rename.
+//! - A process holds a shared lock on an entry for as long as it may start the program.
+//! - Unused entries expire, and are removed on the next use of the cache.
+//! - All of this happens under one exclusive lock, which is also held while a program is built.
 
 use std::ffi::OsStr;
 use std::fs::{self, File, FileTimes, Permissions, TryLockError};
@@ -17,51 +17,51 @@ use anyhow::{Context, Result, bail};
 use super::cargo::HEARTBEAT;
 use super::sha256;
 
-/// A copy that nobody has used for so long goes. A program that is built many times an hour leaves many.
+/// How long an unused copy is kept. Frequent rebuilds leave many copies.
 const UNUSED: Duration = Duration::from_secs(3600);
-/// How much of the hash is in the name.
+/// The number of hash digits in a file name.
 const DIGITS: usize = 16;
-/// How often a program is copied that changes while it is.
+/// How many times to try copying a program that changes during the copy.
 const TRIES: usize = 5;
 /// Time between two attempts to take the lock.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// The folder of the copies.
+/// The cache directory.
 #[derive(Debug)]
-pub(super) struct Shelf(PathBuf);
+pub(super) struct Cache(PathBuf);
 
-/// As long as there is one, nobody else has one of the same shelf.
+/// A guard that holds the cache's exclusive lock.
 #[derive(Debug)]
-pub(super) struct Alone {
+pub(super) struct CacheLock {
     _lock: File,
 }
 
-/// A program that can be started again and again, and is the same each time.
+/// A program that stays the same across restarts.
 #[derive(Debug)]
-pub(super) struct OnShelf {
-    /// Where it lies.
+pub(super) struct StableProgram {
+    /// The path of the executable.
     pub(super) path: PathBuf,
     /// SHA-256 of its content, in hexadecimal.
     pub(super) sha256: String,
-    /// Keeps it on the shelf; none where it lies elsewhere.
+    /// The shared lock that prevents eviction; `None` for a program outside the cache.
     pub(super) in_use: Option<File>,
 }
 
-impl Shelf {
-    /// The shelf in this folder, which is made where it is not there.
+impl Cache {
+    /// Opens the cache in `folder`, creating it if necessary.
     ///
     /// # Errors
-    /// When it cannot be made.
+    /// If the folder cannot be created.
     pub(super) fn open(folder: &Path) -> Result<Self> {
         fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
         Ok(Self(folder.to_owned()))
     }
 
-    /// Waits until nobody else builds or copies; says whom it waits for.
+    /// Takes the exclusive lock, and reports that it is waiting for `for_whom` while another process has it.
     ///
     /// # Errors
-    /// When the lock cannot be had at all.
-    pub(super) fn alone(&self, for_whom: &str) -> Result<Alone> {
+    /// If the lock file cannot be opened or locked.
+    pub(super) fn alone(&self, for_whom: &str) -> Result<CacheLock> {
         let path = self.0.join(".lock");
         let lock = || {
             let file = File::options().create(true).append(true).open(&path)?;
@@ -78,21 +78,21 @@ impl Shelf {
                 }
                 std::thread::sleep(RETRY);
             }
-            Ok(Alone { _lock: file })
+            Ok(CacheLock { _lock: file })
         };
         lock().with_context(|| format!("cannot lock {}", path.display()))
     }
 
-    /// Puts a copy of a program here, where there is none yet, and holds on to it.
+    /// Copies a program into the cache unless it is there already, and locks the copy against eviction.
     ///
     /// # Errors
-    /// When it cannot be read or copied, or changes all the time.
-    pub(super) fn keep(&self, program: &Path, _alone: &Alone) -> Result<OnShelf> {
+    /// If the program cannot be read or copied, or keeps changing.
+    pub(super) fn keep(&self, program: &Path, _alone: &CacheLock) -> Result<StableProgram> {
         let name = program.file_name().and_then(OsStr::to_str).unwrap_or("node");
         for _ in 0..TRIES {
             let sha256 = sha256(program)?;
             let path = self.0.join(format!("{name}-{}", &sha256[..DIGITS]));
-            // One that was damaged since is replaced: whoever runs it keeps the file that it has open.
+            // Replace a corrupted copy. Processes that are running it keep their open file.
             if !(path.is_file() && super::sha256(&path)? == sha256) {
                 let part = self.0.join(format!("{name}.part"));
                 copy(program, &part)
@@ -103,10 +103,10 @@ impl Shelf {
                 fs::rename(&part, &path).with_context(|| format!("cannot write {}", path.display()))?;
             }
             let in_use = hold(&path).with_context(|| format!("cannot lock {}", path.display()))?;
-            if let Err(error) = self.clear_up(name, &path) {
+            if let Err(error) = self.evict(name, &path) {
                 tracing::debug!(%error, "cannot remove old copies of {name}");
             }
-            return Ok(OnShelf {
+            return Ok(StableProgram {
                 path,
                 sha256,
                 in_use: Some(in_use),
@@ -118,8 +118,8 @@ impl Shelf {
         )
     }
 
-    /// Takes away what nobody has used for long.
-    fn clear_up(&self, name: &str, stays: &Path) -> io::Result<()> {
+    /// Removes expired, unlocked copies of the program `name`, except `stays`.
+    fn evict(&self, name: &str, stays: &Path) -> io::Result<()> {
         for entry in fs::read_dir(&self.0)? {
             let path = entry?.path();
             let ours = path
@@ -140,7 +140,7 @@ impl Shelf {
     }
 }
 
-/// Copies a program so that whoever may start it may not write it.
+/// Copies a program and makes the copy read-only.
 fn copy(program: &Path, part: &Path) -> io::Result<()> {
     match fs::remove_file(part) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -150,11 +150,11 @@ fn copy(program: &Path, part: &Path) -> io::Result<()> {
     fs::set_permissions(part, Permissions::from_mode(0o555))
 }
 
-/// Locks a copy for use, and notes when that was.
+/// Takes a shared lock on a copy, and updates its access time.
 fn hold(path: &Path) -> io::Result<File> {
     let file = File::open(path)?;
     file.lock_shared()?;
-    // Not when it was written: whoever starts it again looks at that, to see whether it is still the same.
+    // Leave the modification time alone: a restart uses it to check that the program has not changed.
     file.set_times(FileTimes::new().set_accessed(SystemTime::now()))?;
     Ok(file)
 }
@@ -166,12 +166,12 @@ mod tests {
     #[test]
     fn old_copies_go_when_nobody_uses_them() {
         let folder = tempfile::tempdir().expect("a folder");
-        let shelf = Shelf::open(&folder.path().join("shelf")).expect("made");
+        let cache = Cache::open(&folder.path().join("shelf")).expect("made");
         let program = folder.path().join("node");
         let keep = |text: &str| {
             fs::write(&program, text).expect("written");
-            shelf
-                .keep(&program, &shelf.alone("nobody").expect("free"))
+            cache
+                .keep(&program, &cache.alone("nobody").expect("free"))
                 .expect("kept")
         };
         let [used, unused, young] = ["used", "unused", "young"].map(keep);
@@ -181,30 +181,30 @@ mod tests {
                 .and_then(|file| file.set_times(FileTimes::new().set_accessed(long_ago)))
                 .expect("aged");
         }
-        let let_go = |program: OnShelf| program.path;
+        let let_go = |program: StableProgram| program.path;
         let (unused, young) = (let_go(unused), let_go(young));
         keep("another");
         assert!(used.path.exists() && !unused.exists() && young.exists());
-        // What is taken again is young again.
+        // Using a copy again resets its age.
         let path = let_go(used);
         keep("used");
         keep("another");
         assert!(path.exists());
-        let left = fs::read_dir(&shelf.0).expect("there").count();
+        let left = fs::read_dir(&cache.0).expect("there").count();
         assert_eq!(left, 4, "three copies and the lock");
     }
 
     #[test]
     fn a_copy_that_was_damaged_is_replaced() {
         let folder = tempfile::tempdir().expect("a folder");
-        let shelf = Shelf::open(folder.path()).expect("there");
-        let alone = shelf.alone("nobody").expect("free");
+        let cache = Cache::open(folder.path()).expect("there");
+        let alone = cache.alone("nobody").expect("free");
         let program = folder.path().join("node");
         fs::write(&program, "whole").expect("written");
-        let kept = shelf.keep(&program, &alone).expect("kept");
+        let kept = cache.keep(&program, &alone).expect("kept");
         fs::remove_file(&kept.path).expect("removed");
         fs::write(&kept.path, "dam").expect("written");
-        let again = shelf.keep(&program, &alone).expect("kept");
+        let again = cache.keep(&program, &alone).expect("kept");
         assert_eq!(again.path, kept.path);
         assert_eq!(fs::read_to_string(&again.path).expect("read"), "whole");
     }

@@ -1,16 +1,16 @@
 //! Computes each operation's floor: the highest revision that certainly preceded it.
 //!
-//! Revisions are of the whole store, so what one key shows binds all others, and a write whose revision nobody told
-//! is still bound by what came before and after it. Four rules raise floors until none does any more:
+//! Revisions are global, so what one key shows constrains all others, and a write without a reported revision
+//! is still constrained by the operations around it. Four rules raise floors until nothing changes:
 //!
 //! 1. an operation comes after whatever had completed when it was invoked;
 //! 2. and after the write whose value it found;
-//! 3. which comes after every other change of its key up to the floor of whoever found it;
-//! 4. a write that a watch does not tell is outside the revisions that the watch went through.
+//! 3. that write comes after every other change of its key up to the floor of the operation that found it;
+//! 4. a write that a watch does not report lies outside the watch's range of revisions.
 //!
-//! A write whose floor reaches its own revision is a violation, and so is a read of what had been replaced by then.
-//! Every floor keeps its reason, so that the chain of reasons is the explanation. Where all revisions are told, the
-//! first sweep over the history settles everything.
+//! A write whose floor reaches its own revision is a violation, and so is a read of a value that had been
+//! overwritten by its floor. Every floor records its reason, and the chain of reasons is the explanation. If
+//! all revisions are reported, one sweep over the history is enough.
 
 use rustc_hash::FxHashMap;
 
@@ -21,14 +21,15 @@ use crate::transactions::budget::Pace;
 use crate::transactions::finding::{Finding, Findings};
 use crate::verdict::AnomalyKind;
 
-/// Finds the first contradiction among floors; says whether there was time and room to settle them.
+/// Finds the first contradiction among floors. Returns whether it finished within the limits.
 ///
-/// The simpler passes must have found nothing: every change that is told has a writer, and one revision at most.
+/// The simpler passes must have found nothing, so that every reported change has a writer and a single
+/// revision.
 pub(super) fn check(case: &Case<'_>, findings: &mut Findings, pace: &mut Pace) -> bool {
     let mut floors = Floors::new(case);
-    // A watch is blamed only for what is not wrong without it.
+    // Apply rule 4 last, so that a watch is blamed only if the history is consistent without it.
     let mut settled = floors.settle(pace);
-    if settled.is_ok() && floors.heed_watches() {
+    if settled.is_ok() && floors.apply_watches() {
         settled = floors.settle(pace);
     }
     if let Err(clash) = settled {
@@ -38,11 +39,11 @@ pub(super) fn check(case: &Case<'_>, findings: &mut Findings, pace: &mut Pace) -
     pace.stopped().is_none()
 }
 
-/// The place of a floor among all that were derived.
+/// An index into the list of derived floors.
 #[derive(Clone, Copy)]
 struct FloorId(usize);
 
-/// An operation took effect when this revision had been made; a write whose revision is told made it.
+/// Records that `op` took effect after revision `rev` or, for a write with a reported revision, at it.
 #[derive(Clone, Copy)]
 struct Floor {
     op: OpId,
@@ -52,19 +53,19 @@ struct Floor {
 
 #[derive(Clone, Copy)]
 enum Reason {
-    /// This operation tells the revision.
+    /// This operation reported the revision.
     Told(OpId),
     /// Rule 1.
     After(FloorId),
     /// Rule 2.
     Found(FloorId),
-    /// Rule 3, with who tells the other change.
+    /// Rule 3, with the operation that reported the other change.
     Outlasted(FloorId, OpId),
     /// Rule 4.
     Unwatched(FloorId, Span),
 }
 
-/// The revisions that a watch went through: above the first, up to the second.
+/// The revisions that a watch covered: above `from`, up to and including `until`.
 #[derive(Clone, Copy)]
 struct Span {
     from: i64,
@@ -72,16 +73,21 @@ struct Span {
     by: OpId,
 }
 
-/// A floor that cannot be.
+/// A contradiction among floors.
 #[derive(Clone, Copy)]
 enum Clash {
     /// A write would come after its own revision.
     Late(Floor),
-    /// An operation found what had been replaced at this revision, as `teller` tells.
-    Stale { floor: FloorId, rev: i64, teller: OpId },
-    /// An operation found the value of this revision after another had shown a later one, whose revision nobody tells.
-    Back { floor: Floor, teller: OpId },
-    /// A cas of unknown outcome took effect, and expected what was never there.
+    /// An operation found a value that had been overwritten at `rev`, as `reporter` reported.
+    Stale {
+        floor: FloorId,
+        rev: i64,
+        reporter: OpId,
+    },
+    /// An operation found the value of this revision after another had shown a later value without a reported
+    /// revision.
+    Back { floor: Floor, reporter: OpId },
+    /// An indeterminate cas took effect, but expected a value that was never written.
     Baseless(OpId),
 }
 
@@ -89,7 +95,7 @@ enum Clash {
 #[derive(Default)]
 struct Passed {
     highest: Option<FloorId>,
-    /// By key, the highest floor at which it held a value whose revision nobody tells.
+    /// By key, the highest floor at which it held a value without a reported revision.
     untold: FxHashMap<Value, FloorId>,
 }
 
@@ -98,22 +104,22 @@ struct Passed {
 pub(super) struct Access {
     pub(super) key: Value,
     pub(super) found: Option<Value>,
-    /// Who wrote what it found.
+    /// The writer of the value that it found.
     pub(super) source: Option<OpId>,
     pub(super) writes: bool,
-    /// Of a write whose outcome and revision nobody told: who found its value.
+    /// For an indeterminate write without a reported revision: the operation that found its value.
     shown_by: Option<OpId>,
 }
 
 struct Floors<'c> {
     case: &'c Case<'c>,
     accesses: Vec<Option<Access>>,
-    /// By key its changes in their order: revision, value, and who tells.
+    /// By key, its changes in order: revision, value, and the operation that reported it.
     changes: FxHashMap<&'c Value, Vec<(i64, &'c Value, OpId)>>,
-    /// Watches by where they began, without those that lie within another.
+    /// The ranges of the watches, sorted by start, without those contained in another.
     spans: Vec<Span>,
     all: Vec<Floor>,
-    /// By operation its highest floor.
+    /// The highest floor of each operation.
     of: Vec<Option<FloorId>>,
 }
 
@@ -151,17 +157,17 @@ impl<'c> Floors<'c> {
             all: Vec::new(),
             of: vec![None; case.history.len()],
         };
-        for ((rev, key), (value, teller)) in &case.changes {
+        for ((rev, key), (value, reporter)) in &case.changes {
             floors
                 .changes
                 .entry(key)
                 .or_default()
-                .push((*rev, value, *teller));
+                .push((*rev, value, *reporter));
             let op = case.writes[&(key.clone(), value.clone())];
             floors.put(Floor {
                 op,
                 rev: *rev,
-                reason: Reason::Told(*teller),
+                reason: Reason::Told(*reporter),
             });
         }
         for watch in case.watches.iter().filter(|watch| !watch.told.is_empty()) {
@@ -175,7 +181,8 @@ impl<'c> Floors<'c> {
         floors
     }
 
-    /// What was answered or told has happened, and so has every write whose value one of those found.
+    /// Records the operations known to have taken effect: those with a response or a reported revision and,
+    /// transitively, the writes whose values they found.
     fn note_accesses(&mut self) {
         let history = self.case.history;
         for operation in history.operations() {
@@ -205,14 +212,14 @@ impl<'c> Floors<'c> {
         floor.map(|floor| self.all[floor.0].rev)
     }
 
-    /// The revision of an operation and who tells it, if anybody does.
+    /// The reported revision of an operation, if any, and the operation that reported it.
     fn told(&self, op: OpId) -> Option<(i64, OpId)> {
         match self.all[self.of[op.0 as usize]?.0] {
             Floor {
                 rev,
-                reason: Reason::Told(teller),
+                reason: Reason::Told(reporter),
                 ..
-            } => Some((rev, teller)),
+            } => Some((rev, reporter)),
             _ => None,
         }
     }
@@ -222,7 +229,7 @@ impl<'c> Floors<'c> {
         self.all.push(floor);
     }
 
-    /// Sweeps over the history until no floor rises any more, or the pace says to stop.
+    /// Sweeps the history until no floor rises or a limit is reached.
     fn settle(&mut self, pace: &mut Pace) -> Result<(), Clash> {
         let whole = Subhistories::whole(self.case.history);
         loop {
@@ -268,7 +275,7 @@ impl<'c> Floors<'c> {
         if source.is_none() && access.found.as_ref().is_some_and(|found| !found.is_nil()) {
             return Err(Clash::Baseless(op));
         }
-        if let Some((rev, teller)) = source.and_then(|source| self.told(source))
+        if let Some((rev, reporter)) = source.and_then(|source| self.told(source))
             && let Some(&other) = passed.untold.get(&access.key)
             && self.all[other.0].rev >= rev
         {
@@ -277,7 +284,7 @@ impl<'c> Floors<'c> {
                 rev,
                 reason: Reason::After(other),
             };
-            return Err(Clash::Back { floor, teller });
+            return Err(Clash::Back { floor, reporter });
         }
         if let Some(highest) = passed.highest {
             self.raise(op, self.all[highest.0].rev, Reason::After(highest))?;
@@ -289,34 +296,36 @@ impl<'c> Floors<'c> {
         self.raise_sources(op)
     }
 
-    /// Rule 3, back along a chain of cas.
+    /// Applies rule 3 backward along a chain of cas operations.
     fn raise_sources(&mut self, mut op: OpId) -> Result<(), Clash> {
-        while let Some((floor, rev, teller)) = self.other_change(op) {
+        while let Some((floor, rev, reporter)) = self.other_change(op) {
             let source = self.access(op).and_then(|access| access.source);
             let untold = source.filter(|&source| self.told(source).is_none());
-            op = untold.ok_or(Clash::Stale { floor, rev, teller })?;
+            op = untold.ok_or(Clash::Stale { floor, rev, reporter })?;
             if self.rev(self.of[op.0 as usize]) >= Some(rev) {
                 break;
             }
             self.put(Floor {
                 op,
                 rev,
-                reason: Reason::Outlasted(floor, teller),
+                reason: Reason::Outlasted(floor, reporter),
             });
         }
         Ok(())
     }
 
-    /// The floor of an operation, with the last change of its key before it and who tells that, unless what it found is as new.
+    /// The operation's floor, the revision of its key's last change up to that floor, and the reporter of
+    /// that change. `None` if the value that it found is at least as new.
     fn other_change(&self, op: OpId) -> Option<(FloorId, i64, OpId)> {
         let (access, floor) = (self.access(op)?, self.of[op.0 as usize]?);
         let changes = self.changes.get(&access.key)?;
         let made = changes.partition_point(|&(rev, ..)| rev <= self.all[floor.0].rev);
         let own = usize::from(self.told(op).is_some());
-        let &(rev, value, teller) = changes[..made - own].last()?;
-        // A floor may still lie below the write whose value was found: what is older than that has not replaced it.
+        let &(rev, value, reporter) = changes[..made - own].last()?;
+        // The floor may still be below the write that was found, and an older change cannot have overwritten
+        // that.
         let found_at = access.source.and_then(|source| Some(self.told(source)?.0));
-        (value != access.found.as_ref()? && found_at < Some(rev)).then_some((floor, rev, teller))
+        (value != access.found.as_ref()? && found_at < Some(rev)).then_some((floor, rev, reporter))
     }
 
     fn raise(&mut self, op: OpId, rev: i64, reason: Reason) -> Result<(), Clash> {
@@ -331,8 +340,8 @@ impl<'c> Floors<'c> {
         Ok(())
     }
 
-    /// Has rule 4 apply from now on; says whether there is anything for it to raise.
-    fn heed_watches(&mut self) -> bool {
+    /// Enables rule 4. Returns whether it applies to any write.
+    fn apply_watches(&mut self) -> bool {
         let span = |watch: &Watch| Span {
             from: watch.from,
             until: watch.until(),
@@ -347,7 +356,7 @@ impl<'c> Floors<'c> {
             .any(|&op| self.silent_watch(op).is_some())
     }
 
-    /// The floor of a write that nobody tells, and the watch that went furthest from there.
+    /// The floor of an unreported write, and the furthest-reaching watch that covers that floor.
     fn silent_watch(&self, op: OpId) -> Option<(FloorId, Span)> {
         let floor = self.of[op.0 as usize].filter(|_| self.told(op).is_none())?;
         let rev = self.all[floor.0].rev;
@@ -366,33 +375,33 @@ impl<'c> Floors<'c> {
     }
 }
 
-/// Sentences.
+/// Explanations.
 impl Floors<'_> {
     fn explain(&self, clash: Clash) -> (AnomalyKind, Finding) {
-        let (mut kind, last, rev, teller, but) = match clash {
+        let (mut kind, last, rev, reporter, but) = match clash {
             Clash::Baseless(op) => return (AnomalyKind::GarbageRead, self.baseless(op)),
             Clash::Late(floor) => {
-                let (rev, teller) = self.told(floor.op).expect("only a told revision can be reached");
+                let (rev, reporter) = self.told(floor.op).expect("only a told revision can be reached");
                 (
                     AnomalyKind::RevisionOrder,
                     floor,
                     rev,
-                    teller,
+                    reporter,
                     "it took effect at",
                 )
             }
-            Clash::Stale { floor, rev, teller } => {
+            Clash::Stale { floor, rev, reporter } => {
                 let but = "what it found had been replaced by";
-                (AnomalyKind::StaleRead, self.all[floor.0], rev, teller, but)
+                (AnomalyKind::StaleRead, self.all[floor.0], rev, reporter, but)
             }
-            Clash::Back { floor, teller } => {
+            Clash::Back { floor, reporter } => {
                 let but = "it found the older value from";
-                (AnomalyKind::StaleRead, floor, floor.rev, teller, but)
+                (AnomalyKind::StaleRead, floor, floor.rev, reporter, but)
             }
         };
         let access = self.access(last.op).expect("rules are applied to accesses");
         let chain = self.chain(last, rev);
-        let mut named = vec![teller];
+        let mut named = vec![reporter];
         for floor in &chain {
             named.extend(self.witnesses(floor.op));
             match floor.reason {
@@ -411,7 +420,7 @@ impl Floors<'_> {
         let sentence = format!(
             "{}; but {but} revision {rev}{}",
             steps.join("; "),
-            as_told(last.op, teller)
+            as_told(last.op, reporter)
         );
         named.sort_unstable();
         named.dedup();
@@ -433,16 +442,16 @@ impl Floors<'_> {
     /// An operation, and those that show that it took effect.
     fn witnesses(&self, op: OpId) -> Vec<OpId> {
         let next = |&op: &OpId| {
-            let teller = self
+            let reporter = self
                 .told(op)
-                .map(|(_, teller)| teller)
-                .filter(|&teller| teller != op);
-            teller.or(self.access(op)?.shown_by)
+                .map(|(_, reporter)| reporter)
+                .filter(|&reporter| reporter != op);
+            reporter.or(self.access(op)?.shown_by)
         };
         std::iter::successors(Some(op), next).collect()
     }
 
-    /// The floors that lead up to one, without the watches that take it higher than is `needed`.
+    /// The chain of floors that leads to `floor`, without the watches that only raise it above `needed`.
     fn chain(&self, mut floor: Floor, mut needed: i64) -> Vec<Floor> {
         let mut chain = Vec::new();
         loop {
@@ -482,13 +491,13 @@ impl Floors<'_> {
             None => format!("T{} ({} {} of key {key})", op.0, operation.f(), operation.input()),
         };
         match reason {
-            Reason::Told(teller) => format!("{who} took effect at revision {rev}{}", as_told(op, teller)),
+            Reason::Told(reporter) => format!("{who} took effect at revision {rev}{}", as_told(op, reporter)),
             Reason::After(below) => format!("{who} began after T{} had completed", self.all[below.0].op.0),
             Reason::Found(below) => format!("{who} found what T{} wrote", self.all[below.0].op.0),
-            Reason::Outlasted(_, teller) => {
+            Reason::Outlasted(_, reporter) => {
                 format!(
                     "so {who} came after the change of that key at revision {rev}, which T{} reports",
-                    teller.0
+                    reporter.0
                 )
             }
             Reason::Unwatched(_, Span { from, until, by }) => format!(
@@ -500,9 +509,9 @@ impl Floors<'_> {
     }
 }
 
-fn as_told(op: OpId, teller: OpId) -> String {
-    match op == teller {
+fn as_told(op: OpId, reporter: OpId) -> String {
+    match op == reporter {
         true => String::new(),
-        false => format!(", as T{} reports", teller.0),
+        false => format!(", as T{} reports", reporter.0),
     }
 }
