@@ -33,7 +33,7 @@ impl FromStr for Choice {
             "comments" => Choice::Checker(Question::Comments),
             "sequential" => Choice::Checker(Question::Subkeys),
             _ => Choice::Model(name.parse().map_err(|problem| {
-                format!("{problem}, unordered-queue, set-full, broadcast, g-counter, pn-counter, unique-ids, comments, sequential")
+                format!("{problem}, unordered-queue, set-full, broadcast, g-counter, pn-counter, comments, sequential")
             })?),
         })
     }

@@ -84,7 +84,7 @@ fn never_faulted(history: &History, faults: &[Interval]) -> Vec<String> {
         .flat_map(|effect| {
             // A partition of a dependency cuts it from every other node, so it is the most frequent end of a cut link.
             let cuts = || effect.links.iter().filter(|change| change.link.cut);
-            let count = move |node| cuts().filter(|change| change.to == *node).count();
+            let count = move |node: &nemesis::NodeId| cuts().filter(|change| change.to == *node).count();
             let most = cuts().map(|change| count(&change.to)).max();
             let isolated = cuts()
                 .map(|change| &change.to)

@@ -128,7 +128,7 @@ pub(super) fn incident(history: &History) -> Option<Incident> {
     let follows_real_time = match Consistency::of(history.header()).ok()? {
         _ if scope == Revisions::Unchecked => return None,
         // It promises no order of writes.
-        Consistency::Durable => return None,
+        Consistency::Durable | Consistency::Queue(_) => return None,
         Consistency::Linearizable => true,
         Consistency::Sequential | Consistency::Transactions(_) => false,
     };

@@ -98,6 +98,7 @@ fn files(system: &SystemSpec) -> Vec<PathBuf> {
     let bound = params.fold(Bindings::new(), |bound, (name, text)| bound.text(name, text));
     let bound = bound.text("here", here.to_string_lossy());
     let client = system.client.iter().flat_map(|client| &client.command);
+    let client = client.chain(system.workloads.values().flat_map(|workload| &workload.command));
     let texts = system
         .node
         .command

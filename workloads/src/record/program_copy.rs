@@ -61,12 +61,12 @@ pub(crate) fn with_its_kind(path: &Path) -> Vec<PathBuf> {
     let mut files = vec![path.to_owned()];
     let ending = path.extension().and_then(|ending| ending.to_str());
     if let (Some(folder), Some(ending)) = (path.parent(), ending.filter(|ending| SCRIPTS.contains(ending))) {
-        let beside = std::fs::read_dir(folder).into_iter().flatten().flatten();
+        let beside = fs::read_dir(folder).into_iter().flatten().flatten();
         let alike = beside
             .map(|entry| entry.path())
             .filter(|file| file.extension().is_some_and(|other| other == ending));
         // Skip unreadable files: the system under test cannot read them either.
-        files.extend(alike.filter(|file| file.is_file() && std::fs::File::open(file).is_ok()));
+        files.extend(alike.filter(|file| file.is_file() && fs::File::open(file).is_ok()));
     }
     files
 }

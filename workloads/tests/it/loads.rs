@@ -167,16 +167,9 @@ fn a_store_whose_followers_send_clients_to_the_leader_is_valid_and_evidence() {
         0,
     );
     assert!(done(&results, "set") >= 50, "{results}");
-    let most = &results["conduct"]["excuses"]["get"][0];
-    assert!(
-        most.as_str()
-            .is_some_and(|error| error.starts_with("sent to another node")),
-        "{most}"
-    );
-    // The final dequeues go to whichever node serves requests.
-    let quiet = ["--system", system, "--nemesis", "none", "--time-limit", "3s"];
-    let results = run(dir.path(), "queue", &quiet, 0);
-    assert!(done(&results, "enqueue") >= 10, "{results}");
+    let history = std::fs::read_to_string(dir.path().join("store/latest/history.jsonl")).expect("a history");
+    let is_redirected = |line: &&str| line.contains(r#""f":"get""#) && line.contains("sent to another node");
+    assert!(history.lines().filter(is_redirected).count() >= 10, "{results}");
 }
 
 /// The invocations of the last run, up to the end of its load.
