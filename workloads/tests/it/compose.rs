@@ -98,6 +98,16 @@ fn finish(command: &mut Command) -> (Option<i32>, String) {
 
 #[test]
 #[ignore = "needs Docker and root"]
+fn a_service_without_clients_is_faulted_and_a_pass_names_those_that_were_not() {
+    let fixture = Fixture::new("dependency");
+    let run = "run --services a,b --nemesis kill-c,partition-c --time-limit 10s --rate 100 --concurrency 4 --seed 1";
+    let (code, out) = finish(&mut fixture.workloads(run));
+    assert_eq!(code, Some(0), "{out}");
+    assert!(out.contains("under faults; never faulted: job)"), "{out}");
+}
+
+#[test]
+#[ignore = "needs Docker and root"]
 fn faults_and_clients_follow_containers_that_change_their_addresses() {
     let fixture = Fixture::new("faults");
     let plan = fixture.dir.path().join("plan.json");

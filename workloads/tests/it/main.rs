@@ -29,6 +29,7 @@ mod pods;
 mod released;
 mod results;
 mod serve;
+mod services;
 mod stores;
 mod system_schema;
 mod triggers;
