@@ -30,7 +30,7 @@ stubs: Any
 
 
 def setUpModule() -> None:
-    """Generates the stubs as docs/grpc.md says."""
+    """Generates the stubs as kvnode/docs/grpc.md says."""
     global pb, stubs
     with tempfile.TemporaryDirectory() as out:
         generate = [sys.executable, "-m", "grpc_tools.protoc", f"-I{PROTO}", "kvnode.proto"]

@@ -50,7 +50,7 @@ fn the_booking_template_oversells_only_with_its_race_and_is_checked_again_only_o
 
     let out = expect(
         dir,
-        &format!("run {system} {LIGHT} --nemesis kill-db,partition-db --time-limit 10s"),
+        &format!("run {system} {LIGHT} --nemesis kill-db,partition-db --time-limit 8s"),
         0,
     );
     assert!(out.contains("the workload's rules hold, under faults)"), "{out}");
@@ -65,7 +65,7 @@ fn the_booking_template_oversells_only_with_its_race_and_is_checked_again_only_o
     let race = format!("run {system}:race --nemesis none --time-limit 3s --concurrency 8 --seed 1");
     let out = expect(dir, &race, 1);
     assert!(
-        out.contains("on key show-") && out.contains("no fault was active"),
+        out.contains("on key show-") && out.contains("Look for a race"),
         "{out}"
     );
     let sentence = results(dir)["analysis"]["counterexample"]["sentence"].clone();

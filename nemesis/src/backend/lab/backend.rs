@@ -6,6 +6,7 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
 use crate::backend::lab::disk::Disk;
+use crate::backend::lab::machine::Machine;
 use crate::backend::lab::{Lab, Network};
 use crate::backend::linux::damage;
 use crate::backend::linux::rules::Rules;
@@ -166,7 +167,11 @@ impl Backend for LabBackend {
 
     fn power_off(&mut self, node: &NodeId, torn: bool) -> Result<Probe, BackendError> {
         let machine = self.lab.machine(node)?;
-        let unused = machine.with_disk(Disk::is_empty) == Some(true);
+        let is_empty = |machine: &Machine| machine.with_disk(Disk::is_empty) == Some(true);
+        // A stateless node in front of a database has nothing to lose, and is meant not to.
+        let has_data = |other: &NodeId| self.lab.machine(other).is_ok_and(|other| !is_empty(other));
+        let is_stateless = !machine.names_its_data() && self.lab.nodes().iter().any(has_data);
+        let unused = is_empty(machine) && !is_stateless;
         // Wait for an fsync that the power failure can tear. The network stays up meanwhile, because an
         // isolated node would have little to write.
         if torn {

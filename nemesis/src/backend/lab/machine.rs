@@ -349,6 +349,18 @@ impl Machine {
         &self.versions[self.version().0]
     }
 
+    /// Whether the arguments or the environment of any of its processes name its data directory.
+    pub(crate) fn names_its_data(&self) -> bool {
+        let data = &self.spec.data;
+        let mut words = (self.versions.iter().flatten()).flat_map(|launch| {
+            launch
+                .args
+                .iter()
+                .chain(launch.env.iter().map(|(_, value)| value))
+        });
+        words.any(|word| word.to_string_lossy().contains(&*data.to_string_lossy()))
+    }
+
     /// Sends SIGTERM to the node's process group, kills what is left after [`PATIENCE`], and selects the `version` for
     /// the next start. Describes how the node exited.
     pub(crate) fn terminate(&self, version: Option<usize>) -> Result<String, BackendError> {

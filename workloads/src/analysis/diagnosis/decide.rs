@@ -323,7 +323,7 @@ impl<'a> Evidence<'a> {
     }
 
     /// Whether no fault was active between two moments, or shortly before.
-    pub(super) fn is_quiet(&self, from: Nanos, to: Nanos) -> bool {
+    fn is_quiet(&self, from: Nanos, to: Nanos) -> bool {
         let from = Nanos(from.0.saturating_sub(AFTERMATH_NS));
         !self.timeline.faults.iter().any(|fault| fault.overlaps(from, to))
     }

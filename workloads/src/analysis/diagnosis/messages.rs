@@ -22,11 +22,23 @@ impl Evidence<'_> {
             .filter_map(|operation| operation.completed_at())
             .max();
         let (from, to) = (from.unwrap_or_default(), to.unwrap_or(Nanos(self.conduct.end_ns)));
-        if self.is_quiet(from, to) {
-            return Blame::cannot_tell(
-                "no fault was active, so the normal request path is wrong. Look for a race between these operations",
-            );
+        if !self
+            .timeline
+            .faults
+            .iter()
+            .any(|fault| fault.record.from_ns <= to.0)
+        {
+            return Blame::cannot_tell(match anomaly {
+                Anomaly::NoOrder => "no fault came before it. Look for a race between these operations",
+                _ => "no fault came before it. Start with the counterexample",
+            });
         }
+        // An invariant may depend on operations that it does not name.
+        let from = if anomaly == Anomaly::Invariant {
+            Nanos(0)
+        } else {
+            from
+        };
         let faults = self.timeline.faults.iter();
         let faults = faults.filter(|fault| fault.harm != Harm::Slowness && fault.overlaps(from, to));
         let kinds: BTreeSet<&str> = faults.map(|fault| &*fault.record.kind).collect();

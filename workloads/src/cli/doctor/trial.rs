@@ -4,7 +4,6 @@ use checker::history::Value;
 
 use crate::generator::{Invocation, Repeat};
 use crate::system::{ErrorCode, Operation, Outcome, System, reply_status};
-use crate::workload::Workload;
 use crate::workload::transactions::{Step, results, transaction};
 
 /// A request and its expected outcome.
@@ -39,9 +38,6 @@ enum Expected {
     /// Any outcome, as long as some rule matches.
     Anything,
 }
-
-/// The operations whose semantics the doctor knows.
-const KNOWN: [&str; 8] = ["get", "set", "cas", "create", "delete", "append", "txn", "watch"];
 
 /// The trials of a system, in their order.
 #[must_use]
@@ -196,21 +192,16 @@ fn others(system: &System) -> Vec<Trial> {
     ];
     let watch = Invocation::new("watch", "", Value::map(all));
     trial("watch of these writes from revision 0", watch, Expected::Results);
-    let unknown = system
-        .operation
-        .keys()
-        .filter(|name| !KNOWN.contains(&name.as_str()))
-        .filter(|name| !Workload::named(name).is_some_and(Workload::can_be_interactive));
-    trials.extend(unknown.map(|name| Trial {
-        what: format!("{name} with the value 1"),
-        invocation: Invocation::new(
-            // An invocation needs a `'static` name; the doctor leaks only a few.
-            Box::leak(name.clone().into_boxed_str()),
-            format!("doctor-{name}"),
-            Value::Int(1),
-        ),
-        expected: Expected::Anything,
-    }));
+    let leases = ["grant", "lock", "revoke"].into_iter();
+    trials.extend(
+        leases
+            .filter(|f| system.operation.contains_key(*f))
+            .map(|f| Trial {
+                what: format!("{f} with the value 1"),
+                invocation: Invocation::new(f, format!("doctor-{f}"), Value::Int(1)),
+                expected: Expected::Anything,
+            }),
+    );
     trials
 }
 
