@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use rayon::prelude::*;
 
+use crate::broker;
 use crate::explain::{self, EXPLAINING};
 use crate::history::{History, NEVER, Subhistories, Value};
 use crate::model::{
@@ -45,6 +46,9 @@ pub fn check_key_first(
     key: Option<&Value>,
 ) -> Result<Analysis, CheckError> {
     let model = model_of(history, options)?;
+    if model.is_broker() {
+        return Ok(broker::check(history, options)?.analysis);
+    }
     if model.is_transactional() {
         let analysis = transactions::check(history, model, &options.transactions_of(history))?;
         return Ok(analysis.into_analysis(history, options.init_of(history)));
@@ -159,6 +163,21 @@ impl Question<'_> {
             elapsed: budget.elapsed(),
         })
     }
+}
+
+/// Decides whether a history is linearizable in a domain, key by key.
+pub(crate) fn check_domain<D: Compile>(
+    history: &History,
+    domain: &D,
+    options: &CheckOptions,
+) -> Result<Analysis, CheckError> {
+    let question = Question {
+        history,
+        options,
+        budget: &Budget::new(options.time_limit, options.memory_limit),
+        first: None,
+    };
+    question.run(domain, false)
 }
 
 /// Decides whether a history is linearizable under a custom model. Operations with a key are checked per key, and

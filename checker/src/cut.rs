@@ -118,6 +118,11 @@ impl Cut {
     }
 
     fn allowed(&self, model: ModelName) -> Result<(), CutError> {
+        if model.needs_whole_history() {
+            return Err(CutError::Unsound(format!(
+                "a history of model {model} cannot be cut, because a part of a valid one may be invalid"
+            )));
+        }
         let together = model.is_transactional() || model == ModelName::MultiRegister;
         let refuse = |what: &str| {
             Err(CutError::Unsound(format!(

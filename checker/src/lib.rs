@@ -80,6 +80,7 @@
 //! Sources: Wing & Gong 1993 and Lowe 2017 (just-in-time linearization), Gibbons & Korach 1997 (unique values),
 //! Horn & Kroening 2015 (partitioning by key), Junker 2004 (minimal counterexamples).
 
+pub mod broker;
 mod check;
 mod compat;
 pub mod convert;
@@ -91,6 +92,7 @@ mod measure;
 mod minimize;
 pub mod model;
 mod monitor;
+pub mod program;
 mod proof;
 #[cfg(test)]
 mod properties;

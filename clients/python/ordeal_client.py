@@ -87,8 +87,15 @@ class Client:
         raise Fail("the client does not implement `watch`")
 
     def other(self, request: Message) -> Any:
-        """Any other request, such as an interactive transaction. Returns the response's value."""
-        raise Fail(f"the client does not implement `{request['f']}`")
+        """Any other request, such as an interactive transaction. Returns the response's value.
+
+        By default it calls the subclass's method of that name, with `_` for `-`, as `method(key, value)`.
+        """
+        name = request["f"].replace("-", "_")
+        method = getattr(self, name, None)
+        if name.startswith("_") or hasattr(Client, name) or not callable(method):
+            raise Fail(f"the client does not implement `{request['f']}`")
+        return method(request.get("key"), request.get("value"))
 
 
 def _perform(client: Client, request: Message) -> Message:

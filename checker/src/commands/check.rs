@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::panic;
 use std::path::{Path, PathBuf};
 
+use checker::broker::{self, BrokerAnalysis};
 use checker::history::{Header, History, HistoryError, Value};
 use checker::{
     Analysis, Audit, CheckError, CheckOptions, ModelName, Monitor, SetFull, Stale, StaleBound, StaleLimits,
@@ -13,11 +14,13 @@ use checker::{
 use clap::Args;
 use serde::Serialize;
 
+use super::broker::explain_findings;
 use super::conventions::{Choice, implied_checker, is_eventual_counter};
 use super::input::{Reading, Unsaid, about};
 use super::limits::{Limits, in_order};
 use super::measures::{self, Question};
 use super::output::{Output, explain_verdict, failed, json_line, printed, spare, verdict_line};
+use super::program::ProgramFlags;
 use super::transactions::{self, Asked, Flags};
 use super::{INTERNAL, complain, explain, hints, refuse, warn};
 
@@ -40,6 +43,8 @@ pub(crate) struct Check {
     limits: Limits,
     #[command(flatten)]
     reading: Reading,
+    #[command(flatten)]
+    program: ProgramFlags,
     /// Check every key instead of stopping at the first violation, and list the invalid keys.
     #[arg(long)]
     all: bool,
@@ -57,7 +62,7 @@ pub(crate) struct Check {
     /// For register models, operations that can no longer matter are dropped. A long valid history gets no
     /// witness; a counterexample starts at the last point where the key's value was known. Other models keep
     /// the whole history, and the verdict is unknown if it exceeds --memory-limit (default 256M).
-    #[arg(long, conflicts_with_all = ["all", "independent", "rename", "cas_fail", "Conventions", "checker", "Flags"])]
+    #[arg(long, conflicts_with_all = ["all", "independent", "rename", "cas_fail", "promise", "program", "Conventions", "checker", "Flags"])]
     stream: bool,
     #[command(flatten)]
     transactions: Flags,
@@ -128,6 +133,9 @@ impl Check {
         if self.files.iter().filter(|file| file.as_os_str() == "-").count() > 1 {
             return Err("standard input (-) can be given only once".to_owned());
         }
+        if self.program.are_given() && (self.checker.is_some() || !self.forbidden.kinds().is_empty()) {
+            return Err("--program checks the history itself; remove --checker and --anomalies".to_owned());
+        }
         match (self.checker, self.unsaid.rules.model) {
             (Some(given), Some(Choice::Checker(implied))) if given != implied => {
                 Err("this --model selects a checker itself; remove --checker".to_owned())
@@ -182,6 +190,17 @@ impl Check {
             Ok(history) => self.unsaid.apply(history)?,
             Err(unread) => return unread.into_unknown().map(|it| Report::of(Judged::Operations(it))),
         };
+        if let Some(analysis) = self.program.check(&history, options)? {
+            let mut report = Report::of(Judged::Operations(analysis));
+            // The other warnings guess what a function means.
+            let warnings = warnings(&history)
+                .into_iter()
+                .filter(|&warning| warning != Warning::NeverRead);
+            report
+                .warnings
+                .extend(warnings.map(|warning| warning.to_string()));
+            return Ok(report);
+        }
         let implied = || implied_checker(self.unsaid.rules.model, &history);
         let question = self
             .checker
@@ -330,6 +349,7 @@ impl Check {
             explain(about(history, note));
         }
         let judged = match asked {
+            Asked::Linearizable if model.is_broker() => broker::check(history, options).map(Judged::Broker),
             Asked::Durable => durable(history, options).map(Judged::Operations),
             Asked::Linearizable => check(history, options).map(Judged::Operations),
             Asked::Sequential if self.all => {
@@ -365,6 +385,7 @@ impl Check {
             _ if self.quiet => {}
             Judged::Operations(analysis) => explain_analysis(file, analysis),
             Judged::Transactions(analysis) => transactions::explain_anomalies(file, analysis),
+            Judged::Broker(result) => explain_findings(file, result),
             _ if self.json => {}
             Judged::Set(found) => out.write_all(measures::set_table(&found.result).as_bytes())?,
             Judged::Staleness(found) => out.write_all(measures::staleness_table(&found.result).as_bytes())?,
@@ -458,6 +479,7 @@ impl Report {
 enum Judged {
     Operations(Analysis),
     Transactions(checker::transactions::TransactionAnalysis),
+    Broker(BrokerAnalysis),
     Set(Explained<SetFull>),
     Staleness(Explained<StaleBound>),
     Audit(Explained<Audit>),
@@ -485,7 +507,7 @@ impl Judged {
     /// The explanation of a single-pass checker. The other results have their own.
     fn sentence(&self) -> Option<&str> {
         match self {
-            Judged::Operations(_) | Judged::Transactions(_) => None,
+            Judged::Operations(_) | Judged::Transactions(_) | Judged::Broker(_) => None,
             Judged::Set(found) => found.sentence.as_deref(),
             Judged::Staleness(found) => found.sentence.as_deref(),
             Judged::Audit(found) => found.sentence.as_deref(),
@@ -496,6 +518,7 @@ impl Judged {
         match self {
             Judged::Operations(found) => found.verdict.valid(),
             Judged::Transactions(found) => found.valid,
+            Judged::Broker(found) => found.analysis.verdict.valid(),
             Judged::Set(found) => found.result.valid,
             Judged::Staleness(found) => found.result.valid,
             Judged::Audit(found) => found.result.valid,

@@ -6,6 +6,7 @@
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
+use checker::broker::QueuePromise;
 use checker::history::{Form, History, Value};
 use checker::{
     Analysis, CasFail, CheckOptions, ModelName, ReadOptions, Renames, Tuples, check, durable, model_of,
@@ -16,6 +17,7 @@ use super::conventions::{Choice, Conventions};
 use super::explain;
 use super::limits::{Limits, in_order};
 use super::output::spare;
+use super::program::ProgramFlags;
 use super::transactions::{Asked, Flags};
 use super::unread::Unread;
 
@@ -73,7 +75,7 @@ pub(crate) struct Rules {
 impl Rules {
     /// Refuses an initial value where the model has none.
     pub(crate) fn fit(&self, model: ModelName) -> Result<(), String> {
-        let begins = !model.is_transactional() || model == ModelName::RwRegister;
+        let begins = !(model.is_transactional() || model.is_broker()) || model == ModelName::RwRegister;
         match self.init {
             Some(_) if !begins => Err(format!("--init does not apply to model {model}; remove it")),
             _ => Ok(()),
@@ -90,6 +92,10 @@ pub(crate) struct Unsaid {
     /// value) or `noop` (it shows nothing). Default: noop, as in Jepsen.
     #[arg(long, value_name = "mismatch|noop", value_parser = cas_fail)]
     pub(crate) cas_fail: Option<CasFail>,
+    /// What a broker-queue promises: at-least-once, at-most-once or exactly-once, optionally followed by `,ordered`.
+    /// Default: the header's promise, or else at-least-once.
+    #[arg(long, value_name = "PROMISE")]
+    promise: Option<QueuePromise>,
     #[command(flatten)]
     conventions: Conventions,
 }
@@ -109,6 +115,15 @@ impl Unsaid {
         self.fit(&history)?;
         if self.rules.model == Some(Choice::UnorderedQueue) {
             history = history.with_unordered_queue();
+        }
+        if let Some(promise) = self.promise {
+            if model_of(&history, &self.options()).ok() != Some(ModelName::BrokerQueue) {
+                return Err(about(
+                    &history,
+                    "--promise applies only to model broker-queue; remove it",
+                ));
+            }
+            history = history.with_promise(&promise.to_string());
         }
         let place = about(&history, "");
         let applied = self.conventions.apply(history, &self.options());
@@ -185,6 +200,8 @@ pub(crate) struct Judged {
     limits: Limits,
     #[command(flatten)]
     transactions: Flags,
+    #[command(flatten)]
+    program: ProgramFlags,
 }
 
 impl Judged {
@@ -196,6 +213,9 @@ impl Judged {
 
     /// Checks the opened history.
     pub(crate) fn judge(&self, history: &History) -> Result<Analysis, String> {
+        if let Some(analysis) = self.by_program(history)? {
+            return Ok(analysis);
+        }
         if let Some(note) = self.transactions.note_on_recorded(history.header()) {
             explain(about(history, note));
         }
@@ -204,6 +224,9 @@ impl Judged {
 
     /// Checks the same property on a self-contained history, whose header gives the model and the initial value.
     pub(crate) fn judge_again(&self, history: &History) -> Result<Analysis, String> {
+        if let Some(analysis) = self.by_program(history)? {
+            return Ok(analysis);
+        }
         match self.question(history, CheckOptions::default())? {
             // A lost write violates linearizability too, and an excerpt has no final reads.
             (options, Asked::Durable) => check(history, &options).map_err(|error| error.to_string()),
@@ -213,8 +236,16 @@ impl Judged {
 
     /// The options with which the opened history is checked.
     pub(crate) fn options(&self, history: &History) -> Result<CheckOptions, String> {
+        if self.program.are_given() {
+            return Ok(self.limits.of(CheckOptions::default()));
+        }
         self.question(history, self.input.options())
             .map(|(options, _)| options)
+    }
+
+    fn by_program(&self, history: &History) -> Result<Option<Analysis>, String> {
+        self.program
+            .check(history, &self.limits.of(CheckOptions::default()))
     }
 
     fn ask(&self, history: &History, options: CheckOptions) -> Result<Analysis, String> {

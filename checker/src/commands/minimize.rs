@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use checker::history::{Event, Header, History, Writer};
-use checker::{Verdict, minimize};
+use checker::{Anomaly, Verdict, minimize};
 use clap::Args;
 
 use super::explain;
@@ -28,6 +28,12 @@ impl Minimize {
         if let Verdict::Unknown(limit) = &analysis.verdict {
             explain(format_args!("{file}: {limit}"));
             return Ok(analysis.verdict.exit_code());
+        }
+        if matches!(&analysis.verdict, Verdict::Illegal(found) if matches!(found.anomaly, Anomaly::Broker(_) | Anomaly::Invariant))
+        {
+            return Err(format!(
+                "{file}: cannot minimize: this violation needs the whole history; use `checker explain`"
+            ));
         }
         let (header, events) = minimize(&history, &self.judged.options(&history)?, &analysis)
             .ok_or_else(|| format!("{file}: the history is valid, so there is nothing to minimize"))?;

@@ -2,6 +2,7 @@
 
 mod address_space;
 mod bench;
+mod broker;
 mod check;
 mod conventions;
 mod convert;
@@ -15,6 +16,7 @@ mod limits;
 mod measures;
 mod minimize;
 mod output;
+mod program;
 mod render;
 mod stats;
 mod transactions;

@@ -27,7 +27,14 @@ pub(crate) struct Render {
 }
 
 /// The argument groups that apply only when the history is checked.
-const JUDGING: [&str; 5] = ["Rules", "Unsaid", "Conventions", "Limits", "Flags"];
+const JUDGING: [&str; 6] = [
+    "ProgramFlags",
+    "Rules",
+    "Unsaid",
+    "Conventions",
+    "Limits",
+    "Flags",
+];
 
 impl Render {
     /// Renders the page. The exit code does not depend on the verdict.

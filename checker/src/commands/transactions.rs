@@ -214,6 +214,11 @@ impl Flags {
                 "--total-amount and --allow-negative-balances apply to model bank, not to {model}"
             ));
         }
+        if model.is_broker() && self.names_models() {
+            return Err(format!(
+                "--consistency-models does not apply to model {model}; a queue takes --promise"
+            ));
+        }
         if self.consistency_models.contains(&Promise::Durable) && model != ModelName::Set {
             return Err(format!("durable applies to model set, not to {model}"));
         }

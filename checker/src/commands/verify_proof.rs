@@ -10,6 +10,7 @@ use clap::Args;
 use super::conventions::implied_checker;
 use super::input::{Input, about};
 use super::output::printed;
+use super::program::ProgramFlags;
 use super::transactions::{Asked, Flags};
 use super::{explain, printable};
 
@@ -23,6 +24,8 @@ pub(crate) struct VerifyProof {
     input: Input,
     #[command(flatten)]
     transactions: Flags,
+    #[command(flatten)]
+    program: ProgramFlags,
 }
 
 impl VerifyProof {
@@ -46,6 +49,11 @@ impl VerifyProof {
         };
         let text = text.map_err(|error| format!("{results}: {error}"))?;
         let history = self.input.open()?;
+        if let Some(mut program) = self.program.start()? {
+            return program
+                .verify(&text, &history)
+                .map_err(|error| format!("{results}: {error}"));
+        }
         let mut options = self.input.options();
         if implied_checker(None, &history).is_some() && options.model.is_none() {
             return verify(&text, &history, &options).map_err(|error| format!("{results}: {error}"));

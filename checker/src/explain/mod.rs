@@ -4,6 +4,7 @@ mod cause;
 mod collections;
 mod constraints;
 mod facts;
+mod own;
 mod phrases;
 mod reduce;
 mod sentence;
@@ -22,9 +23,10 @@ use crate::search::{Budget, Compile, Lead, is_illegal};
 use crate::verdict::{Anomaly, CoreOperation, Counterexample, CycleEdge, Explain, Prefix};
 use reduce::{Core, reduce, reduce_violation};
 use window::Window;
-use words::Words;
 
+pub(crate) use own::{own_terms, reported};
 pub use timeline::timeline;
+pub(crate) use words::Words;
 
 /// Explains why a subhistory is not linearizable, starting from what the search found. If the model panics
 /// meanwhile, the verdict stands.
@@ -344,6 +346,9 @@ fn show<D: Domain>(history: &History, domain: &D, op: OpId, weakened: bool) -> C
 
 /// A human-readable description of an operation.
 pub(crate) fn said<D: Domain>(domain: &D, operation: Operation<'_>) -> String {
+    if domain.has_own_terms() {
+        return own_terms(operation);
+    }
     match domain.call(operation, operation.record().completed != NEVER) {
         Ok(Some(call)) => phrase(&call, operation.key().as_ref()),
         _ => format!("{} (no effect)", operation.f()),

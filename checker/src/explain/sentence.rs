@@ -6,13 +6,16 @@ use super::cause::{Fate, Sight};
 use super::facts::{Fact, Refusal};
 use super::phrases::{Explainer, Explanation, did, named};
 use super::words::Words;
-use super::{Story, collections};
+use super::{Story, collections, own};
 use crate::history::{History, NEVER, OpId, Value};
 use crate::model::Domain;
 use crate::verdict::Anomaly;
 
 /// Explains a counterexample.
 pub(crate) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Explanation {
+    if domain.has_own_terms() {
+        return own::tell(history, domain, story);
+    }
     if let Some(explanation) = collections::tell(history, domain, story) {
         return explanation;
     }

@@ -1,6 +1,6 @@
 //! Names of operations and times in explanations.
 
-use super::brief;
+use super::{brief, own_terms};
 use crate::history::{History, NEVER, Operation, Value};
 use crate::model::{Domain, Invocation, Observed};
 
@@ -32,6 +32,7 @@ impl Words {
     pub(crate) fn name<D: Domain>(&self, domain: &D, operation: Operation<'_>) -> String {
         let complete = operation.record().completed != NEVER;
         let what = match domain.call(operation, complete) {
+            _ if domain.has_own_terms() => own_terms(operation),
             Ok(Some(call)) => noun(&call),
             _ => operation.f().to_owned(),
         };

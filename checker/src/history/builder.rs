@@ -592,7 +592,12 @@ impl Builder {
         if known.is_none() {
             let model = self.history.header.model.as_deref();
             self.forbidden.push(model.and_then(|model| forbidden(model, f)));
-            self.told_late.push(told_late(self.history.form, f));
+            let is_own = self.history.header.names_program();
+            self.told_late.push(if is_own {
+                Late::Never
+            } else {
+                told_late(self.history.form, f)
+            });
             self.unpooled += f.len();
             self.history.functions.push(Name::from(f.to_owned()));
         }

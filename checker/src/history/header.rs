@@ -41,6 +41,11 @@ pub struct Header {
 }
 
 impl Header {
+    /// Whether the operations are a user's own, so that a reader must not guess what their values mean.
+    pub(crate) fn names_program(&self) -> bool {
+        self.model.as_deref() == Some("program")
+    }
+
     /// A header that names its model.
     pub fn for_model(model: impl Into<String>) -> Header {
         Header {

@@ -45,10 +45,10 @@ pub(crate) use memory::available;
 pub(crate) use operation::{Details, Margin, NEVER, Record};
 pub use operation::{OpId, Operation, Outcome};
 pub(crate) use packed::{Elements, Packed, Packer};
-pub(crate) use pool::{Parts, Pool, Word, hash_text};
+pub(crate) use pool::{Parts, Pool, Word, has_steps, hash_text};
 pub(crate) use repeats::writes;
 pub(crate) use subhistory::{Moments, Numbers, Subhistories};
-pub(crate) use value::by_name;
+pub(crate) use value::{Exact, by_name};
 pub use value::{Real, Value};
 pub use writer::Writer;
 

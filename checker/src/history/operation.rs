@@ -201,6 +201,15 @@ impl<'a> Operation<'a> {
         self.history.other.get(&self.invoked_index())?.get(field)
     }
 
+    /// Whether its invocation or its completion has `:final? true`, as Maelstrom's final reads do.
+    pub fn is_marked_final(self) -> bool {
+        let mut events = [self.invoked_index()].into_iter().chain(self.completed_index());
+        events.any(|index| {
+            let fields = self.history.other.get(&index);
+            fields.is_some_and(|fields| fields.get("final?").is_some_and(|mark| *mark == true))
+        })
+    }
+
     pub(crate) fn record(self) -> &'a Record {
         self.record
     }

@@ -107,6 +107,12 @@ impl Packer {
         self.open(LIST)
     }
 
+    /// Starts a map. Its keys and values follow alternately, sorted by key, and each counts as an element.
+    #[inline]
+    pub(crate) fn open_map(&mut self) -> usize {
+        self.open(MAP)
+    }
+
     /// Ends what was opened at `start`, after `count` elements.
     #[inline]
     pub(crate) fn close(&mut self, start: usize, count: usize) {
@@ -210,6 +216,25 @@ impl<'a> Packed<'a> {
     #[inline]
     pub(crate) fn elements(self) -> Option<Elements<'a>> {
         (self.0[0] & !LONG == LIST).then(|| self.content())
+    }
+
+    /// The keys with their values, if it is a map.
+    #[inline]
+    pub(crate) fn entries(self) -> Option<impl Iterator<Item = (Packed<'a>, Packed<'a>)>> {
+        let mut parts = (self.0[0] & !LONG == MAP).then(|| self.content().iter())?;
+        Some(std::iter::from_fn(move || parts.next().zip(parts.next())))
+    }
+
+    #[inline]
+    pub(crate) fn as_int(self) -> Option<i64> {
+        let rest = &self.0[1..];
+        match self.0[0] {
+            tag @ ..SMALL => Some(tag.into()),
+            INT16 => Some(i16::from_le_bytes(array(rest)).into()),
+            INT32 => Some(i32::from_le_bytes(array(rest)).into()),
+            INT64 => Some(i64::from_le_bytes(array(rest))),
+            _ => None,
+        }
     }
 
     /// Whether the value is short enough for its [fingerprint](Packed::fingerprint) to be unique.

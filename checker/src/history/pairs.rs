@@ -31,7 +31,10 @@ impl History {
             let value = self.pool.pair(operation.record().input).map(|(_, value)| value);
             matches!(operation.f(), "cas" | "compare-and-set") && value.is_some_and(|value| !value.is_pair())
         };
-        self.has_pairs() && self.operations().any(shows_key) && !self.operations().any(is_plain_cas)
+        !self.header.names_program()
+            && self.has_pairs()
+            && self.operations().any(shows_key)
+            && !self.operations().any(is_plain_cas)
     }
 
     /// Moves the first element of each `[key value]` pair into its operation's key.

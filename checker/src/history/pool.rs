@@ -130,7 +130,7 @@ impl Pool {
     pub(crate) fn add_for(&mut self, f: &str, value: Value) -> Word {
         let is_step = |step: &Value| matches!(step.as_list(), Some([Value::Str(_), ..]));
         match value.as_list() {
-            Some(steps @ [_, ..]) if f == "txn" && steps.iter().all(is_step) => {
+            Some(steps @ [_, ..]) if has_steps(f) && steps.iter().all(is_step) => {
                 let word = self.next_packed();
                 self.packed.value(&value);
                 word
@@ -302,6 +302,12 @@ fn hash(value: &Value) -> u64 {
             hasher.finish()
         }
     }
+}
+
+/// Whether a function's value may be a list of steps: a transaction, or a send or poll of a log.
+#[inline]
+pub(crate) fn has_steps(f: &str) -> bool {
+    matches!(f, "txn" | "send" | "poll")
 }
 
 /// The hash by which a pool looks up a string.

@@ -64,6 +64,13 @@ impl History {
         self
     }
 
+    /// States what a broker's queue promises, as `"promise"` in the header does.
+    #[must_use]
+    pub fn with_promise(mut self, promise: &str) -> History {
+        self.header.other.insert("promise".to_owned(), promise.into());
+        self
+    }
+
     /// A register write for which [`History::with_completed_writes`] matters: its completion has a value that was
     /// observed afterwards, that no invocation writes, and that is none of the possible `initial` values.
     pub fn ambiguous_write(&self, initial: &[Value]) -> Option<Operation<'_>> {

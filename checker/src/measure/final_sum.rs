@@ -57,17 +57,6 @@ pub fn pn_counter(history: &History) -> Result<Audit, HistoryError> {
     Ok(found)
 }
 
-impl Operation<'_> {
-    /// Whether its invocation or its completion has `:final? true`, as Maelstrom's final reads do.
-    pub fn is_marked_final(self) -> bool {
-        let mut events = [self.invoked_index()].into_iter().chain(self.completed_index());
-        events.any(|index| {
-            let fields = self.history.other.get(&index);
-            fields.is_some_and(|fields| fields.get("final?").is_some_and(|mark| *mark == true))
-        })
-    }
-}
-
 /// A predicate for whether a read is final.
 fn final_reads(history: &History) -> impl Fn(Operation<'_>) -> bool {
     let has_marks = history.operations().any(Operation::is_marked_final);

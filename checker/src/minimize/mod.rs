@@ -19,7 +19,8 @@ use excerpt::Excerpt;
 /// registers and transactions the writers of the values read are kept. Imported histories, which are ordered
 /// by line, get times that preserve that order.
 ///
-/// `analysis` must have been made with `options`. Returns `None` if it found no violation.
+/// `analysis` must have been made with `options`. Returns `None` if it found no violation, or one of a broker or of
+/// a program's invariants, which need the whole history.
 pub fn minimize(
     history: &History,
     options: &CheckOptions,
@@ -31,6 +32,7 @@ pub fn minimize(
     let mut header = header(history, options, analysis, found);
     let model = analysis.model.parse::<ModelName>();
     let kept: Vec<Kept> = match (analysis.question, model) {
+        (Asked::Transactions, Ok(model)) if model.needs_whole_history() => return None,
         (Asked::Transactions, Ok(model)) => {
             let mut judged_by = options.transactions_of(history);
             // The header supplies these.

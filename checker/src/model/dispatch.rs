@@ -43,7 +43,7 @@ pub(crate) trait WithDomain {
 /// Runs `what` with the domain of a model.
 ///
 /// # Errors
-/// A message if the model does not accept the initial value.
+/// A message if the model does not accept the initial value, or is a broker or a program.
 ///
 /// # Panics
 /// If the model is transactional. Such models have no domain.
@@ -60,6 +60,10 @@ pub(crate) fn with_domain<W: WithDomain>(
         ModelName::Queue if is_bag(history) => what.general(&Bag::domain(&by.init)?, false),
         ModelName::Queue => what.general(&Fifo::domain(&by.init)?, false),
         ModelName::MultiRegister => what.general(&MultiRegister::domain(&by.init), true),
+        ModelName::BrokerQueue | ModelName::KafkaLog => {
+            return Err("it has no order of operations to search; use `checker check` without -c".to_owned());
+        }
+        ModelName::Program => return Err(NEEDS_PROGRAM.to_owned()),
         ModelName::ListAppend
         | ModelName::RwRegister
         | ModelName::LongFork
@@ -70,6 +74,9 @@ pub(crate) fn with_domain<W: WithDomain>(
         }
     })
 }
+
+const NEEDS_PROGRAM: &str = "this history is checked by its workload's own program, which runs only on request; \
+                             name it with --program";
 
 /// Whether the header declares the queue unordered.
 fn is_bag(history: &History) -> bool {

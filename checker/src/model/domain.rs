@@ -55,6 +55,16 @@ pub(crate) trait Domain: Sync {
         state
     }
 
+    /// Whether the functions are a user's own, so that explanations must not guess what they mean.
+    fn has_own_terms(&self) -> bool {
+        false
+    }
+
+    /// The model's reason for rejecting a step that was tried, if it gave one.
+    fn rejection(&self, _state: &<Self::Rules as Model>::State, _call: &Invocation) -> Option<String> {
+        None
+    }
+
     /// Rejects histories with operations that the model does not support. The other methods may assume that this
     /// check has passed.
     fn validate(&self, history: &History) -> Result<(), (OpId, Flaw)>;

@@ -10,6 +10,19 @@ use super::register::Function;
 use crate::history::{History, HistoryError, Operation, Value, Word};
 use crate::verdict::{CasFail, CheckOptions, ModelName};
 
+/// The functions of a broker's queue.
+pub(crate) const QUEUE_FUNCTIONS: [&str; 4] = ["publish", "receive", "ack", "drain"];
+/// The functions of a Kafka-style log.
+pub(crate) const LOG_FUNCTIONS: [&str; 7] = [
+    "send",
+    "poll",
+    "txn",
+    "assign",
+    "subscribe",
+    "crash",
+    "debug-topic-partitions",
+];
+
 /// Why a history could not be checked.
 #[derive(Debug, Error)]
 pub enum CheckError {
@@ -75,6 +88,7 @@ pub fn model_of(history: &History, options: &CheckOptions) -> Result<ModelName, 
 fn may_begin_with(model: ModelName, init: &Value) -> bool {
     let nothing = match model {
         ModelName::ListAppend => init.as_list().is_some_and(<[Value]>::is_empty),
+        _ if model.needs_whole_history() => false,
         _ => !model.is_transactional() || model == ModelName::RwRegister,
     };
     nothing || *init == Value::Nil
@@ -133,9 +147,23 @@ fn of_functions(history: &History) -> Option<ModelName> {
             true => ModelName::Set,
             false => ModelName::Counter,
         }
+    } else if history.knows("publish") && all(&QUEUE_FUNCTIONS) {
+        ModelName::BrokerQueue
+    } else if all(&LOG_FUNCTIONS) && history.operations().any(sends_or_polls) {
+        ModelName::KafkaLog
     } else {
         return None;
     })
+}
+
+/// Whether an operation's first step is `[:send key value]` or `[:poll]`.
+fn sends_or_polls(operation: Operation<'_>) -> bool {
+    let input = operation.input();
+    let step = input.as_list().and_then(|steps| steps.first()?.as_list());
+    matches!(
+        step.and_then(|step| step.first()?.as_str()),
+        Some("send" | "poll")
+    )
 }
 
 /// The model of a history whose values are lists of steps such as `[:w 1 2]`. Jepsen's workloads call such an operation

@@ -78,6 +78,7 @@ impl Whole {
     pub(super) fn new(builder: Builder, options: &CheckOptions, model: Option<ModelName>) -> Whole {
         let strict = ConsistencyModel::StrictSerializable;
         let asked = &options.transactions.consistency_models;
+        let model = model.filter(|model| !model.needs_whole_history());
         let model = model.filter(|model| !model.is_transactional() || asked.contains(&strict));
         let look = model.map(|model| Look {
             model,
@@ -216,7 +217,7 @@ impl Whole {
         };
         Ok(Analysis {
             verdict: Verdict::Unknown(limit(stand)),
-            question: match model.is_transactional() {
+            question: match model.is_transactional() || model.is_broker() {
                 true => Asked::Transactions,
                 false => Asked::Linearizable,
             },

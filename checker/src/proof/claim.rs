@@ -126,6 +126,7 @@ impl Claim {
             return Some(Fault::new("model", problem));
         }
         if let Some(question) = self.question
+            && model != ModelName::Program
             && (question == Asked::Transactions) != model.is_transactional()
         {
             let problem = format!("{question} does not apply to model {model}");

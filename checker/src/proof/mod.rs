@@ -11,6 +11,7 @@
 mod claim;
 mod counterexample;
 mod cycle;
+mod invariants;
 mod outcome;
 mod sequential;
 mod transactions;
@@ -23,7 +24,7 @@ use crate::model::{
     with_domain,
 };
 use crate::transactions::validate;
-use crate::verdict::{Asked, CheckOptions, ModelName};
+use crate::verdict::{Asked, CheckOptions, Counterexample, ModelName};
 use claim::{Claim, Said};
 use outcome::UNKNOWN;
 
@@ -60,6 +61,11 @@ pub fn verify(results: &str, history: &History, options: &CheckOptions) -> Resul
         return Ok(Proof::Undecided(why));
     }
     let model = model_of(history, options)?;
+    if model.is_broker() {
+        return Ok(Proof::Undecided(format!(
+            "results of model {model} contain no proof; repeat the check with `checker check`"
+        )));
+    }
     if let Some(fault) = claim.contradicts(history, model) {
         return Ok(fault.into());
     }
@@ -71,6 +77,35 @@ pub fn verify(results: &str, history: &History, options: &CheckOptions) -> Resul
         Proof::Wrong(fault) if claim.streamed => Proof::Undecided(format!("{STREAMED} ({fault})")),
         proof => proof,
     })
+}
+
+/// Verifies the results of a program against the `violation` that its invariants report. Returns `None` if the
+/// program's model must decide.
+pub(crate) fn verify_invariants(
+    results: &str,
+    history: &History,
+    violation: Option<&Counterexample>,
+    has_model: bool,
+) -> Result<Option<Proof>, ProofError> {
+    let claim = Claim::read(results, history.file())?;
+    Ok(match claim.contradicts(history, ModelName::Program) {
+        Some(fault) => Some(fault.into()),
+        None => invariants::verify(&claim, violation, has_model),
+    })
+}
+
+/// Verifies results about linearizability in a domain.
+pub(crate) fn verify_domain<D: Domain>(
+    results: &str,
+    history: &History,
+    domain: &D,
+) -> Result<Proof, ProofError> {
+    let question = Question {
+        claim: &Claim::read(results, history.file())?,
+        asked: Asked::Linearizable,
+        history,
+    };
+    question.run(domain, false)
 }
 
 /// Verifies a claim about a non-transactional history.

@@ -13,12 +13,12 @@ mod progress;
 mod unique_values;
 
 pub(crate) use budget::{Budget, Exhausted, Meter, available};
-pub(crate) use compile::Compile;
 pub(crate) use compile::catalogue::Catalogue;
+pub(crate) use compile::{Compile, compile_general};
 pub(crate) use decide::{Finding, Lead, MOMENTS_PER_MOVE, Room, explanation, is_illegal, search_one};
 pub(crate) use dfs::pruning::PLENTY;
 pub(crate) use dfs::refute::refute;
-pub(crate) use problem::{CallId, ClassId, Machine, Moment, Need, Problem, Shape};
+pub(crate) use problem::{CallId, ClassId, DynMachine, Machine, Moment, Need, Problem, Shape};
 pub use progress::report_progress;
 #[cfg(test)]
 pub(crate) use {

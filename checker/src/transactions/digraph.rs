@@ -158,7 +158,7 @@ impl Digraph {
 ///
 /// This is Tarjan's algorithm (1972) without recursion. Roots are taken from the last vertex to the first: dependencies
 /// mostly lead to later vertices, so the stack stays shallow and the ranks follow the order of the history.
-pub(super) fn ranks<I: Iterator<Item = usize>>(vertices: usize, successors: impl Fn(usize) -> I) -> Vec<u32> {
+pub(crate) fn ranks<I: Iterator<Item = usize>>(vertices: usize, successors: impl Fn(usize) -> I) -> Vec<u32> {
     const UNVISITED: u32 = 0;
     // A vertex on `open` holds its position there, from 1. Finished ones hold their rank, which counts down from the
     // top and so is never below a position (Pearce, "A space-efficient algorithm for finding strongly connected

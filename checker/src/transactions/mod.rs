@@ -111,6 +111,7 @@ pub use crate::verdict::{
     TransactionOptions, Unwritten,
 };
 pub use analysis::{Anomalies, Case, TransactionAnalysis};
+pub(crate) use digraph::ranks;
 pub use finding::CaseEdge;
 pub use invariants::bank::bank;
 pub use invariants::long_fork::long_fork;

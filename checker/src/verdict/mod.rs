@@ -1,6 +1,7 @@
 //! Verdicts with their witnesses and counterexamples, and the options of a check.
 
 mod anomaly;
+mod broker;
 mod consistency;
 mod options;
 mod transaction_options;
@@ -10,9 +11,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::history::{Nanos, OpId, Operation, Outcome, ProcessId, Value};
+use crate::history::{History, Nanos, OpId, Operation, Outcome, ProcessId, Value};
 
 pub use anomaly::{AnomalyKind, Evidence, Relation, Shape};
+pub use broker::{BrokerAnomaly, QueuePromise};
 pub use consistency::ConsistencyModel;
 pub(crate) use consistency::boundary;
 pub use options::{CasFail, CheckOptions, Explain, ModelName, Violations};
@@ -195,9 +197,14 @@ pub enum Anomaly {
     WrongMismatch,
     /// None of the above: no order explains these operations.
     NoOrder,
+    /// An invariant of a user's program is violated.
+    Invariant,
     /// A transaction isolation anomaly.
     #[serde(untagged)]
     Isolation(AnomalyKind),
+    /// An anomaly of a broker's queue or log.
+    #[serde(untagged)]
+    Broker(BrokerAnomaly),
 }
 
 /// Why a check ended without a verdict, and how far it got.
@@ -260,7 +267,8 @@ pub enum Asked {
     Linearizable,
     /// Is there one valid order of all operations that respects each process's order?
     Sequential,
-    /// Do transactions satisfy certain consistency models?
+    /// Is the whole history free of the anomalies that its model forbids? For transactions, the consistency models
+    /// decide which those are; for a queue, its promise; for a program, its invariants.
     Transactions,
     /// Was any element of a set lost?
     SetFull,
@@ -311,6 +319,25 @@ pub struct Analysis {
     /// The duration of the check.
     #[serde(rename = "seconds", serialize_with = "seconds")]
     pub elapsed: Duration,
+}
+
+impl Analysis {
+    /// The result of a check that looks for anomalies in the whole history, without a search.
+    pub(crate) fn of_invariants(history: &History, model: ModelName, verdict: Verdict) -> Analysis {
+        Analysis {
+            verdict,
+            question: Asked::Transactions,
+            consistency_models: Vec::new(),
+            model: model.to_string(),
+            init: Value::Nil,
+            init_guessed: false,
+            operations: history.len(),
+            subhistories: 1,
+            streamed: false,
+            illegal_keys: Vec::new(),
+            elapsed: Duration::ZERO,
+        }
+    }
 }
 
 /// States the limit, the progress made, and what to do next.

@@ -118,6 +118,12 @@ pub enum ModelName {
     Watch,
     /// Numbers that are incremented and read, alone or together.
     Monotonic,
+    /// A broker's queue with acknowledgements and redelivery. The header's `promise` field says what it guarantees.
+    BrokerQueue,
+    /// A Kafka-style log of sends and polls.
+    KafkaLog,
+    /// A user's own model or invariants, which only [`Program`](crate::program::Program) can check.
+    Program,
 }
 
 impl ModelName {
@@ -137,6 +143,9 @@ impl ModelName {
         ModelName::Bank,
         ModelName::Watch,
         ModelName::Monotonic,
+        ModelName::BrokerQueue,
+        ModelName::KafkaLog,
+        ModelName::Program,
     ];
 
     /// Whether operations are transactions, checked by [`crate::transactions`].
@@ -146,6 +155,16 @@ impl ModelName {
             self,
             ListAppend | RwRegister | LongFork | Bank | Watch | Monotonic
         )
+    }
+
+    /// Whether this is a queue or a log, checked by [`crate::broker`].
+    pub fn is_broker(self) -> bool {
+        matches!(self, ModelName::BrokerQueue | ModelName::KafkaLog)
+    }
+
+    /// Whether a verdict needs the complete history, so that a part of it shows nothing.
+    pub(crate) fn needs_whole_history(self) -> bool {
+        self.is_broker() || self == ModelName::Program
     }
 
     /// Whether this is one of the models of single registers.
@@ -170,6 +189,9 @@ impl ModelName {
             ModelName::Bank => "bank",
             ModelName::Watch => "watch",
             ModelName::Monotonic => "monotonic",
+            ModelName::BrokerQueue => "broker-queue",
+            ModelName::KafkaLog => "kafka-log",
+            ModelName::Program => "program",
         }
     }
 }
@@ -189,6 +211,7 @@ impl FromStr for ModelName {
             "mutex" => "lock",
             "fifo-queue" => "queue",
             "lin-kv" => "kv",
+            "kafka" => "kafka-log",
             "txn-list-append" => "list-append",
             "txn-rw-register" => "rw-register",
             other => other,

@@ -1,5 +1,6 @@
 //! The integration tests of the checker. They are one program, because each program is compiled and linked separately.
 
+mod broker;
 mod cases;
 mod causes;
 mod cli;
@@ -14,6 +15,7 @@ mod malformed;
 mod measures;
 mod models;
 mod options;
+mod program;
 mod proof;
 mod render;
 mod transactions;

@@ -8,7 +8,7 @@ use std::num::NonZeroU32;
 
 use super::cursor::Cursor;
 use super::fields::must_say_value;
-use crate::history::{EventKind, Packer, Pool, Word, hash_text};
+use crate::history::{EventKind, Packer, Pool, Word, has_steps, hash_text};
 
 /// A value parsed without the history's pool. Its indexes refer to the [`Parsed`] that contains it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,7 +148,7 @@ impl Cells {
         };
         let value = match at.past(br#","value":"#)?.sees(b"[[") {
             true => {
-                let (steps, after) = self.transaction(at).filter(|_| self.name(f) == "txn")?;
+                let (steps, after) = self.transaction(at).filter(|_| has_steps(self.name(f)))?;
                 at = after;
                 steps
             }
@@ -239,7 +239,7 @@ impl Cells {
         if value.is_none() && must_say_value(kind, self.name(f)) {
             return None;
         }
-        if matches!(value, Some(Cell::Steps(_))) && self.name(f) != "txn" {
+        if matches!(value, Some(Cell::Steps(_))) && !has_steps(self.name(f)) {
             return None;
         }
         let line = PlainLine {
@@ -296,7 +296,7 @@ impl Cells {
     }
 
     /// Parses the steps of a transaction, and returns the cursor after them. Each step must start with a string and
-    /// may contain only flat lists.
+    /// may contain only flat lists, and the maps that a log's polls return.
     #[inline(never)]
     fn transaction<'b>(&mut self, mut at: Cursor<'b>) -> Option<(Cell, Cursor<'b>)> {
         let start = u32::try_from(self.steps.end()).ok()?;
@@ -304,6 +304,7 @@ impl Cells {
             at.sees(b"[\"").then_some(())?;
             pack_list(at, out, |at, out| match at.peek()? {
                 b'[' => pack_list(at, out, pack_single),
+                b'{' => pack_polled(at, out),
                 _ => pack_single(at, out),
             })
         })?;
@@ -365,6 +366,28 @@ fn pack_list<'b>(
         match at.next()? {
             b',' => at.pass_space(),
             b']' => ended = true,
+            _ => return None,
+        }
+    }
+    out.close(start, count);
+    Some(())
+}
+
+/// Packs a map from keys to lists of flat lists. A packed map is sorted, so other orders need the general parser.
+fn pack_polled(at: &mut Cursor<'_>, out: &mut Packer) -> Option<()> {
+    at.take(b'{')?;
+    let (start, mut count, mut last) = (out.open_map(), 0, None);
+    let mut ended = at.passes(b"}");
+    while !ended {
+        let key = at.text()?;
+        (last.replace(key) < Some(key)).then(|| out.text(key))?;
+        at.take(b':')?;
+        at.pass_space();
+        pack_list(at, out, |at, out| pack_list(at, out, pack_single))?;
+        count += 2;
+        match at.next()? {
+            b',' => at.pass_space(),
+            b'}' => ended = true,
             _ => return None,
         }
     }

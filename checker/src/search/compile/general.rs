@@ -23,68 +23,75 @@ impl<M: Model> Compile for General<M> {
         history: &'a History,
         moments: &Moments<'a>,
     ) -> Problem<Box<dyn DynMachine + 'a>> {
-        let mut machine = Interned::new(&self.model);
-        let needed = LazyCell::new(|| needed(self, moments));
-        let mut classes: HashMap<Invocation, ClassId, FxBuildHasher> = HashMap::with_hasher(FxBuildHasher);
-        // The first and the last call of each operation that must take effect.
-        let mut numbers: FxHashMap<OpId, (CallId, CallId)> = FxHashMap::default();
-        let (mut calls, mut packed) = (Vec::new(), Vec::new());
-        for (op, completes) in moments.iter() {
-            if completes {
-                if let Some((first, last)) = numbers.get(&op) {
-                    packed.extend((first.0..=last.0).map(|call| Packed::completed(CallId(call))));
-                }
-                continue;
-            }
-            let call = self.call(history.operation(op), moments.is_complete(op));
-            let Some(call) = call.expect("histories are validated first") else {
-                continue;
-            };
-            let optional = call.result == Observed::Unknown;
-            if optional && (self.model.only_observes(&call) || self.is_in_vain(&call, &needed)) {
-                continue;
-            }
-            let mut after = moments.after(op, |before| numbers.get(&before).map(|&(_, last)| last));
-            let first = CallId(calls.len() as u32);
-            for step in self.steps(call, moments) {
-                let class = if after.is_some() {
-                    machine.class(step)
-                } else {
-                    *classes.entry(step.clone()).or_insert_with(|| machine.class(step))
-                };
-                let call = CallId(calls.len() as u32);
-                let need = if optional { Need::Optional } else { Need::Required };
-                calls.push(Call {
-                    op,
-                    class,
-                    need,
-                    after,
-                });
-                packed.push(Packed::invoked(call));
-                if !optional {
-                    numbers.insert(op, (first, call));
-                    after = Some(call);
-                }
-            }
-        }
-        Problem {
-            machine: Box::new(machine),
-            calls,
-            moments: packed,
-        }
+        compile_general(self, history, moments)
     }
 }
 
-impl<M: Model> General<M> {
-    /// Whether an indeterminate operation can be omitted, because no operation needs a value that it offers.
-    fn is_in_vain(
-        &self,
-        unknown: &Invocation,
-        needed: &LazyCell<FxHashSet<Value>, impl FnOnce() -> FxHashSet<Value>>,
-    ) -> bool {
-        let offers = self.model.offers(unknown);
-        offers.is_some_and(|offers| !offers.iter().any(|value| needed.contains(value)))
+/// Compiles a subhistory using only its domain's model.
+pub(crate) fn compile_general<'a, D: Domain>(
+    domain: &'a D,
+    history: &'a History,
+    moments: &Moments<'a>,
+) -> Problem<Box<dyn DynMachine + 'a>> {
+    let mut machine = Interned::new(domain.rules());
+    let needed = LazyCell::new(|| needed(domain, moments));
+    let mut classes: HashMap<Invocation, ClassId, FxBuildHasher> = HashMap::with_hasher(FxBuildHasher);
+    // The first and the last call of each operation that must take effect.
+    let mut numbers: FxHashMap<OpId, (CallId, CallId)> = FxHashMap::default();
+    let (mut calls, mut packed) = (Vec::new(), Vec::new());
+    for (op, completes) in moments.iter() {
+        if completes {
+            if let Some((first, last)) = numbers.get(&op) {
+                packed.extend((first.0..=last.0).map(|call| Packed::completed(CallId(call))));
+            }
+            continue;
+        }
+        let call = domain.call(history.operation(op), moments.is_complete(op));
+        let Some(call) = call.expect("histories are validated first") else {
+            continue;
+        };
+        let optional = call.result == Observed::Unknown;
+        if optional && (domain.rules().only_observes(&call) || is_in_vain(domain, &call, &needed)) {
+            continue;
+        }
+        let mut after = moments.after(op, |before| numbers.get(&before).map(|&(_, last)| last));
+        let first = CallId(calls.len() as u32);
+        for step in domain.steps(call, moments) {
+            let class = if after.is_some() {
+                machine.class(step)
+            } else {
+                *classes.entry(step.clone()).or_insert_with(|| machine.class(step))
+            };
+            let call = CallId(calls.len() as u32);
+            let need = if optional { Need::Optional } else { Need::Required };
+            calls.push(Call {
+                op,
+                class,
+                need,
+                after,
+            });
+            packed.push(Packed::invoked(call));
+            if !optional {
+                numbers.insert(op, (first, call));
+                after = Some(call);
+            }
+        }
     }
+    Problem {
+        machine: Box::new(machine),
+        calls,
+        moments: packed,
+    }
+}
+
+/// Whether an indeterminate operation can be omitted, because no operation needs a value that it offers.
+fn is_in_vain<D: Domain>(
+    domain: &D,
+    unknown: &Invocation,
+    needed: &LazyCell<FxHashSet<Value>, impl FnOnce() -> FxHashSet<Value>>,
+) -> bool {
+    let offers = domain.rules().offers(unknown);
+    offers.is_some_and(|offers| !offers.iter().any(|value| needed.contains(value)))
 }
 
 /// A model with interned states and memoized steps.

@@ -15,6 +15,8 @@ use crate::model::{Domain, Registers};
 use register::compile_register;
 use register_machine::RegisterMachine;
 
+pub(crate) use general::compile_general;
+
 /// A domain that can be searched.
 pub(crate) trait Compile: Domain {
     /// The compiled model.

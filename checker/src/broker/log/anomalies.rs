@@ -1,0 +1,320 @@
+//! Finds the anomalies of a log, except for cycles.
+
+use rustc_hash::FxHashMap;
+
+use super::read::{KeyId, Log, Message, MessageId, Placement};
+use crate::history::{OpId, Operation, Outcome, ProcessId, Value};
+
+/// A message, and an operation that sent or polled it.
+#[derive(Clone, Copy)]
+pub(super) struct Sighting {
+    pub(super) message: MessageId,
+    pub(super) op: OpId,
+}
+
+/// Two successive messages of one key that are not neighbours in its version order.
+#[derive(Clone, Copy)]
+pub(super) struct Jump {
+    pub(super) from: Sighting,
+    pub(super) to: Sighting,
+    /// The later index minus the earlier one.
+    pub(super) delta: i64,
+}
+
+/// One case of an anomaly.
+pub(super) enum Case {
+    /// Two placements that share their offset or their message.
+    Conflict(Placement, Placement),
+    /// A poll that must not have returned this message.
+    Polled(Sighting),
+    /// A message that was not polled, and the poll of a later one.
+    Passed(MessageId, Sighting),
+    /// A message that was not polled, and the final poll that found the end of its key.
+    Unseen(MessageId, OpId),
+    Jump(Jump),
+    /// Operations of which each precedes the next, and the last the first.
+    Cycle(Vec<OpId>),
+}
+
+/// Offsets that hold several values.
+pub(super) fn inconsistent_offsets(log: &Log<'_>) -> Vec<Case> {
+    let offsets = log
+        .keys
+        .iter()
+        .flat_map(|key| key.order.chunk_by(|one, other| one.offset == other.offset));
+    offsets
+        .filter_map(|placements| Some(Case::Conflict(placements[0], *placements.get(1)?)))
+        .collect()
+}
+
+/// Values that are at several offsets.
+pub(super) fn duplicate(log: &Log<'_>) -> Vec<Case> {
+    let is_duplicate = |placement: &Placement| {
+        log.message(placement.message)
+            .indexes
+            .is_some_and(|(first, last)| first != last)
+    };
+    let mut placements: Vec<Placement> = log
+        .keys
+        .iter()
+        .flat_map(|key| &key.order)
+        .copied()
+        .filter(is_duplicate)
+        .collect();
+    placements.sort_by_key(|placement| placement.message);
+    let messages = placements.chunk_by(|one, other| one.message == other.message);
+    messages
+        .map(|placements| Case::Conflict(placements[0], placements[1]))
+        .collect()
+}
+
+/// The first successful poll of each message that is `wrong`.
+fn polled(log: &Log<'_>, wrong: impl Fn(&Message<'_>) -> bool) -> Vec<Case> {
+    let messages = (0..).zip(&log.messages).filter(|(_, message)| wrong(message));
+    let sightings = messages.filter_map(|(id, message)| {
+        Some(Sighting {
+            message: id,
+            op: message.reader?,
+        })
+    });
+    sightings.map(Case::Polled).collect()
+}
+
+/// Values that were polled and never sent.
+pub(super) fn unexpected(log: &Log<'_>) -> Vec<Case> {
+    polled(log, |message| message.writer.is_none())
+}
+
+/// Values that were polled although their send failed.
+pub(super) fn g1a(log: &Log<'_>) -> Vec<Case> {
+    polled(log, |message| message.outcome == Some(Outcome::Fail))
+}
+
+/// Operations that polled a value that they sent themselves.
+pub(super) fn precommitted_read(log: &Log<'_>) -> Vec<Case> {
+    let own = |op: OpId| {
+        let mut polls = log.entries(op).iter().filter(|entry| !entry.is_send);
+        let message = polls
+            .find(|entry| log.message(entry.message).writer == Some(op))?
+            .message;
+        Some(Case::Polled(Sighting { message, op }))
+    };
+    let ops = (0..log.history.len() as u32).map(OpId);
+    ops.filter(|&op| log.entries(op).len() > 1)
+        .filter_map(own)
+        .collect()
+}
+
+/// Sorts the committed values that no successful poll returned into `lost-write`, `unseen`, and those that a
+/// consumer might still get or may have got. `swept` is [`Jumps::swept`].
+pub(super) fn unpolled(log: &Log<'_>, swept: &[Option<u32>]) -> (Vec<Case>, Vec<Case>, Vec<MessageId>) {
+    let mut highest: Vec<Option<(u32, Sighting)>> = vec![None; log.keys.len()];
+    for (id, message) in (0..).zip(&log.messages) {
+        let highest = &mut highest[message.key as usize];
+        if let (Some(op), Some((index, _))) = (message.reader, message.indexes)
+            && highest.is_none_or(|(before, _)| before < index)
+        {
+            *highest = Some((index, Sighting { message: id, op }));
+        }
+    }
+    let (mut lost, mut unseen, mut undecided) = (Vec::new(), Vec::new(), Vec::new());
+    for (id, message) in (0..)
+        .zip(&log.messages)
+        .filter(|(_, message)| message.reader.is_none())
+    {
+        let Some(writer) = message
+            .writer
+            .filter(|writer| log.is_committed[writer.0 as usize])
+        else {
+            continue;
+        };
+        let (key, record) = (message.key as usize, |op| log.history.operation(op).record());
+        let end = log.keys[key]
+            .end
+            .filter(|&end| record(writer).completed < record(end).invoked);
+        let is_below = |bound: u32| message.indexes.is_some_and(|(_, last)| last <= bound);
+        let is_certain = !log.has_blind_poll || end.is_some() || swept[key].is_some_and(is_below);
+        match (highest[key].filter(|&(bound, _)| is_below(bound)), end) {
+            (Some((_, later)), _) if is_certain => lost.push(Case::Passed(id, later)),
+            (Some(_), _) => undecided.push(id),
+            (None, Some(end)) => unseen.push(Case::Unseen(id, end)),
+            (None, None) if message.outcome == Some(Outcome::Ok) => undecided.push(id),
+            (None, None) => {}
+        }
+    }
+    (lost, unseen, undecided)
+}
+
+/// The jumps among the sends or the polls of a history.
+#[derive(Default)]
+pub(super) struct Jumps {
+    /// Those within one operation.
+    pub(super) within: Vec<Jump>,
+    /// Those from one operation of a process to its next.
+    pub(super) between: Vec<Jump>,
+    /// For each key, the highest index that a process polled after it went to the beginning, with no poll in between
+    /// whose result is unknown.
+    pub(super) swept: Vec<Option<u32>>,
+}
+
+/// Jumps over a part of the log.
+pub(super) fn skips(jumps: &[Jump]) -> Vec<Case> {
+    jumps
+        .iter()
+        .copied()
+        .filter(|jump| jump.delta > 1)
+        .map(Case::Jump)
+        .collect()
+}
+
+/// Jumps back, or to the same place.
+pub(super) fn backwards(jumps: &[Jump]) -> Vec<Case> {
+    jumps
+        .iter()
+        .copied()
+        .filter(|jump| jump.delta < 1)
+        .map(Case::Jump)
+        .collect()
+}
+
+/// The jump between two messages, unless they are neighbours or the index of one is unknown.
+fn jump(log: &Log<'_>, from: Sighting, to: Sighting) -> Option<Jump> {
+    let index = |sighting: Sighting| Some(i64::from(log.message(sighting.message).indexes?.0));
+    let delta = index(to)? - index(from)?;
+    (delta != 1).then_some(Jump { from, to, delta })
+}
+
+/// Fills `sightings` with an operation's sends or polls, grouped by key and otherwise in order.
+fn group(log: &Log<'_>, op: OpId, sends: bool, sightings: &mut Vec<(KeyId, Sighting)>) {
+    sightings.clear();
+    for entry in log.entries(op).iter().filter(|entry| entry.is_send == sends) {
+        let message = entry.message;
+        sightings.push((log.message(message).key, Sighting { message, op }));
+    }
+    sightings.sort_by_key(|&(key, _)| key);
+}
+
+fn jumps_within<'a>(log: &'a Log<'_>, run: &'a [(KeyId, Sighting)]) -> impl Iterator<Item = Jump> + 'a {
+    run.windows(2).filter_map(|pair| jump(log, pair[0].1, pair[1].1))
+}
+
+/// A field of an operation's invocation or completion.
+fn marks<'a>(operation: Operation<'a>, name: &'a str) -> impl Iterator<Item = &'a serde_json::Value> {
+    let events = [operation.invoked_index()]
+        .into_iter()
+        .chain(operation.completed_index());
+    events.filter_map(move |index| operation.history.other.get(&index)?.get(name))
+}
+
+fn was_rebalanced(log: &Log<'_>, operation: Operation<'_>, key: KeyId) -> bool {
+    let events = marks(operation, "rebalance-log")
+        .filter_map(serde_json::Value::as_array)
+        .flatten();
+    let mut keys = events.filter_map(|event| event["keys"].as_array()).flatten();
+    keys.any(|name| log.key_named(name.clone().into()) == Some(key))
+}
+
+/// What is known about a consumer's position.
+#[derive(Default)]
+struct Consumer {
+    /// The last message that it polled from each key.
+    last: FxHashMap<KeyId, Sighting>,
+    /// The keys that it reads from the beginning, sorted.
+    from_beginning: Vec<KeyId>,
+}
+
+impl Consumer {
+    fn assign(&mut self, log: &Log<'_>, operation: Operation<'_>) {
+        let Value::List(names) = operation.input() else {
+            return;
+        };
+        let mut keys: Vec<KeyId> = names.into_iter().filter_map(|name| log.key_named(name)).collect();
+        keys.sort_unstable();
+        if marks(operation, "seek-to-beginning?").any(|mark| *mark == true) {
+            self.last.clear();
+            self.from_beginning = if operation.f() == "assign" {
+                keys
+            } else {
+                Vec::new()
+            };
+        } else {
+            self.last.retain(|key, _| keys.binary_search(key).is_ok());
+            self.from_beginning.clear();
+        }
+    }
+}
+
+/// Follows each consumer through its polls.
+pub(super) fn poll_jumps(log: &Log<'_>) -> Jumps {
+    let mut jumps = Jumps {
+        swept: vec![None; log.keys.len()],
+        ..Jumps::default()
+    };
+    let mut consumers: FxHashMap<ProcessId, Consumer> = FxHashMap::default();
+    let mut sightings = Vec::new();
+    for operation in log
+        .history
+        .operations()
+        .filter(|operation| operation.f() != "send")
+    {
+        let consumer = consumers.entry(operation.process()).or_default();
+        match (operation.f(), operation.outcome()) {
+            ("debug-topic-partitions", _) => {}
+            // The consumer was replaced, or may have moved.
+            ("crash", _) | (_, Outcome::Info) => *consumer = Consumer::default(),
+            ("assign" | "subscribe", Outcome::Ok) => consumer.assign(log, operation),
+            _ => {}
+        }
+        group(log, operation.id(), false, &mut sightings);
+        for run in sightings.chunk_by(|one, other| one.0 == other.0) {
+            let ((key, first), (_, last)) = (run[0], run[run.len() - 1]);
+            let mut within = jumps_within(log, run).peekable();
+            if within.peek().is_some() && !was_rebalanced(log, operation, key) {
+                jumps.within.extend(within);
+            }
+            if operation.outcome() != Outcome::Ok {
+                continue;
+            }
+            let before = consumer.last.insert(key, last);
+            jumps
+                .between
+                .extend(before.and_then(|before| jump(log, before, first)));
+            if consumer.from_beginning.binary_search(&key).is_ok() {
+                let swept = &mut jumps.swept[key as usize];
+                *swept = log
+                    .message(last.message)
+                    .indexes
+                    .map(|(first, _)| first)
+                    .max(*swept);
+            }
+        }
+    }
+    jumps
+}
+
+/// Follows each producer through its sends. Between operations, only jumps back are returned.
+pub(super) fn send_jumps(log: &Log<'_>) -> Jumps {
+    let mut jumps = Jumps::default();
+    let mut latest: FxHashMap<(ProcessId, KeyId), Sighting> = FxHashMap::default();
+    let mut sightings = Vec::new();
+    for operation in log
+        .history
+        .operations()
+        .filter(|operation| operation.f() != "poll")
+    {
+        group(log, operation.id(), true, &mut sightings);
+        for run in sightings.chunk_by(|one, other| one.0 == other.0) {
+            jumps.within.extend(jumps_within(log, run));
+            let ((key, first), (_, last)) = (run[0], run[run.len() - 1]);
+            // An indeterminate send may take effect after the process's later ones.
+            let before = match operation.outcome() {
+                Outcome::Ok => latest.insert((operation.process(), key), last),
+                Outcome::Info => latest.get(&(operation.process(), key)).copied(),
+                Outcome::Fail => None,
+            };
+            let between = before.and_then(|before| jump(log, before, first));
+            jumps.between.extend(between.filter(|jump| jump.delta < 1));
+        }
+    }
+    jumps
+}

@@ -1,0 +1,65 @@
+//! Checkers for message brokers: a queue with acknowledgements, and a Kafka-style log. See `docs/queues.md`.
+//!
+//! Neither searches. Messages are unique for each key, so each anomaly is found in near-linear time. A finding is
+//! proved by the history; what an indeterminate operation or a missing drain could explain makes the verdict unknown.
+
+mod findings;
+mod log;
+mod queue;
+
+use std::time::Instant;
+
+use crate::history::{Flaw, History, HistoryError, Operation};
+use crate::model::{CheckError, model_of};
+use crate::verdict::{CheckOptions, ModelName};
+
+pub use crate::verdict::{BrokerAnomaly, QueuePromise};
+pub use findings::{BrokerAnalysis, Finding};
+
+/// Checks a history of the model `broker-queue` or `kafka-log`. [`check`](crate::check) returns only the
+/// [`analysis`](BrokerAnalysis::analysis) of this result.
+///
+/// # Errors
+/// If the history has another model, is malformed, or publishes one message twice.
+pub fn check(history: &History, options: &CheckOptions) -> Result<BrokerAnalysis, CheckError> {
+    let started = Instant::now();
+    let mut result = match model_of(history, options)? {
+        ModelName::BrokerQueue => queue::check(history)?,
+        ModelName::KafkaLog => log::check(history)?,
+        other => {
+            return Err(CheckError::NoMeasure(format!(
+                "model {other} is not a broker's; use broker-queue or kafka-log"
+            )));
+        }
+    };
+    result.analysis.elapsed = started.elapsed();
+    Ok(result)
+}
+
+fn unknown_function(operation: Operation<'_>, model: ModelName, known: &[&str]) -> HistoryError {
+    let flaw = Flaw::UnknownFunction {
+        f: operation.f().to_owned(),
+        model: model.to_string(),
+        known: known.join(", "),
+    };
+    operation.history.malformed(operation.id(), flaw)
+}
+
+fn wrong_value(operation: Operation<'_>, wanted: &'static str) -> HistoryError {
+    let flaw = Flaw::WrongValue {
+        f: operation.f().to_owned(),
+        wanted,
+        found: format!("{} -> {}", operation.input(), operation.output()),
+    };
+    operation.history.malformed(operation.id(), flaw)
+}
+
+/// The error for a message that `again` publishes after `first` did.
+fn not_unique(again: Operation<'_>, first: Operation<'_>) -> HistoryError {
+    let problem = format!(
+        "this message is also sent on line {}; give every message of a key its own value, and record a retry as part \
+         of its operation",
+        first.line()
+    );
+    again.history.malformed(again.id(), Flaw::Field(problem))
+}

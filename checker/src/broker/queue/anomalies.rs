@@ -1,0 +1,253 @@
+//! Finds the anomalies of a queue, one function each. There is at most one case of an anomaly for each message.
+
+use super::messages::{Message, Queue, Queues, end, start};
+use crate::history::{NEVER, Operation, Outcome};
+
+/// One message's anomaly.
+pub(super) struct Case<'a> {
+    pub(super) queue: &'a Queue<'a>,
+    pub(super) message: &'a Message<'a>,
+    pub(super) evidence: Evidence<'a>,
+}
+
+/// The operations that show an anomaly, besides the message's publish.
+pub(super) enum Evidence<'a> {
+    Lost {
+        drain: Operation<'a>,
+    },
+    Unexpected {
+        delivery: Operation<'a>,
+    },
+    AfterAck {
+        ack: Operation<'a>,
+        delivery: Operation<'a>,
+    },
+    ConsumedTwice([Operation<'a>; 2]),
+    DeliveredTwice([Operation<'a>; 2]),
+    Overtaken {
+        by: &'a Message<'a>,
+        delivery: Operation<'a>,
+    },
+}
+
+/// The cases that `find` returns for single messages.
+fn each<'a>(queues: &'a Queues<'a>, find: impl Fn(&'a Message<'a>) -> Option<Evidence<'a>>) -> Vec<Case<'a>> {
+    let mut cases = Vec::new();
+    for queue in &queues.all {
+        cases.extend(queue.messages.iter().filter_map(|message| {
+            let evidence = find(message)?;
+            Some(Case {
+                queue,
+                message,
+                evidence,
+            })
+        }));
+    }
+    cases
+}
+
+fn is_drain(operation: Operation<'_>) -> bool {
+    operation.f() == "drain"
+}
+
+/// Messages that the broker had, that no client may have consumed, and that a later complete drain did not find.
+/// Also returns the unconsumed messages for which the history cannot show that.
+pub(super) fn lost<'a>(queues: &'a Queues<'a>) -> (Vec<Case<'a>>, Vec<&'a Message<'a>>) {
+    let (mut cases, mut undecided) = (Vec::new(), Vec::new());
+    for queue in &queues.all {
+        let mut missing = Vec::new();
+        for message in &queue.messages {
+            let consumes = |&delivery: &Operation<'_>| !queues.has_acks || is_drain(delivery);
+            if !message.acks.is_empty() || message.deliveries.iter().any(consumes) {
+                continue;
+            }
+            let confirmed = message.publish.filter(|publish| publish.outcome() == Outcome::Ok);
+            let Some(last_seen) = confirmed
+                .iter()
+                .chain(&message.deliveries)
+                .map(|&op| end(op))
+                .max()
+            else {
+                continue;
+            };
+            match queue.last_drain.filter(|&drain| last_seen < start(drain)) {
+                Some(drain) => missing.push(Case {
+                    queue,
+                    message,
+                    evidence: Evidence::Lost { drain },
+                }),
+                None => undecided.push(message),
+            }
+        }
+        // Without acknowledgements, each indeterminate receive may have consumed one of them.
+        let excused = if queues.has_acks {
+            0
+        } else {
+            queue.blind_receives.len()
+        };
+        if queue.blind_drain.is_some() || missing.len() <= excused {
+            undecided.extend(missing.iter().map(|case| case.message));
+        } else {
+            cases.extend(missing);
+        }
+    }
+    (cases, undecided)
+}
+
+/// Messages that were delivered, although their publish failed, was invoked later, or does not exist.
+pub(super) fn unexpected<'a>(queues: &'a Queues<'a>) -> Vec<Case<'a>> {
+    each(queues, |message| {
+        let delivery = message.first_completed_delivery()?;
+        let explains =
+            |publish: Operation<'_>| publish.outcome() != Outcome::Fail && start(publish) < end(delivery);
+        (!message.publish.is_some_and(explains)).then_some(Evidence::Unexpected { delivery })
+    })
+}
+
+/// Messages that were delivered to an operation that began after the broker had confirmed their acknowledgement.
+pub(super) fn redelivered_after_ack<'a>(queues: &'a Queues<'a>) -> Vec<Case<'a>> {
+    each(queues, |message| {
+        let ack = message.acks.iter().copied().min_by_key(|&ack| end(ack))?;
+        let delivery = message
+            .deliveries
+            .iter()
+            .copied()
+            .find(|&op| end(ack) < start(op))?;
+        Some(Evidence::AfterAck { ack, delivery })
+    })
+}
+
+/// Messages of which two deliveries were certainly consumed: by a complete drain, or by a confirmed acknowledgement
+/// of the process that received them.
+pub(super) fn duplicated<'a>(queues: &'a Queues<'a>) -> Vec<Case<'a>> {
+    each(queues, |message| {
+        let deliveries = message.deliveries.get(1).map(|_| &message.deliveries)?;
+        let is_acknowledged = |at: usize| {
+            let own = |op: &&Operation<'_>| op.process() == deliveries[at].process();
+            let next = deliveries[at + 1..]
+                .iter()
+                .find(own)
+                .map_or(NEVER, |&next| start(next));
+            let mut confirmed = message
+                .acks
+                .iter()
+                .filter(own)
+                .filter(|ack| ack.outcome() == Outcome::Ok);
+            confirmed.any(|&ack| (start(deliveries[at])..next).contains(&start(ack)))
+        };
+        let mut consumed = (0..deliveries.len()).filter(|&at| match deliveries[at] {
+            drain if is_drain(drain) => drain.outcome() == Outcome::Ok,
+            _ => !queues.has_acks || is_acknowledged(at),
+        });
+        Some(Evidence::ConsumedTwice([
+            deliveries[consumed.next()?],
+            deliveries[consumed.next()?],
+        ]))
+    })
+}
+
+/// Messages that were delivered more than once, acknowledged or not.
+pub(super) fn redelivered<'a>(queues: &'a Queues<'a>) -> Vec<Case<'a>> {
+    each(queues, |message| {
+        Some(Evidence::DeliveredTwice(*message.deliveries.first_chunk()?))
+    })
+}
+
+/// Messages whose first delivery came after that of a message that was published after them. An indeterminate
+/// receive may have been the true first delivery, so each excuses one such message.
+pub(super) fn out_of_order<'a>(queues: &'a Queues<'a>) -> Vec<Case<'a>> {
+    let mut cases = Vec::new();
+    for queue in &queues.all {
+        let mut overtaken = overtaken_between_operations(queue);
+        overtake_within_drains(queue, &mut overtaken);
+        let overtaken = queue.messages.iter().zip(overtaken);
+        let mut overtaken: Vec<_> = overtaken
+            .filter_map(|(message, by)| Some((message, by?)))
+            .collect();
+        // Spending the excuses on the earliest deadlines first excuses as many as possible.
+        overtaken.sort_by_key(|&(_, (_, delivery))| end(delivery));
+        let mut excuses = queue.blind_receives.iter().peekable();
+        for (message, (by, delivery)) in overtaken {
+            let is_in_time = |invoked: u32| invoked < end(delivery);
+            let is_excused = queue.blind_drain.is_some_and(is_in_time)
+                || excuses.next_if(|&&invoked| is_in_time(invoked)).is_some();
+            if !is_excused {
+                let evidence = Evidence::Overtaken { by, delivery };
+                cases.push(Case {
+                    queue,
+                    message,
+                    evidence,
+                });
+            }
+        }
+    }
+    cases
+}
+
+/// A message that was published later and delivered earlier, with that delivery.
+type Overtaker<'a> = Option<(&'a Message<'a>, Operation<'a>)>;
+
+/// For each message, the earliest delivery of a later message that completed before its own first delivery began.
+fn overtaken_between_operations<'a>(queue: &'a Queue<'a>) -> Vec<Overtaker<'a>> {
+    let delivered = queue.messages.iter().filter_map(|message| {
+        Some((
+            start(message.publish?),
+            message,
+            message.first_completed_delivery()?,
+        ))
+    });
+    let mut earliest: Vec<_> = delivered.collect();
+    earliest.sort_by_key(|&(published, ..)| published);
+    // Each entry becomes the earliest delivery among the messages published from its time on.
+    for at in (1..earliest.len()).rev() {
+        let (_, message, delivery) = earliest[at];
+        if end(delivery) < end(earliest[at - 1].2) {
+            earliest[at - 1] = (earliest[at - 1].0, message, delivery);
+        }
+    }
+    let overtaker = |message: &Message<'_>| {
+        let (confirmed, first) = (end(message.confirmed()?), *message.deliveries.first()?);
+        let &(_, by, delivery) =
+            earliest.get(earliest.partition_point(|&(published, ..)| published < confirmed))?;
+        (end(delivery) < start(first)).then_some((by, delivery))
+    };
+    queue.messages.iter().map(overtaker).collect()
+}
+
+/// Adds the messages that a drain lists after a later one, if no other delivery of them can have come first.
+fn overtake_within_drains<'a>(queue: &'a Queue<'a>, overtaken: &mut [Overtaker<'a>]) {
+    let mut is_listed = vec![false; queue.messages.len()];
+    for &(drain, ref numbers) in &queue.drains {
+        let mut latest: Option<(u32, &Message<'_>)> = None;
+        for &number in numbers {
+            let message = &queue.messages[number];
+            let is_first = !std::mem::replace(&mut is_listed[number], true)
+                && (message.deliveries.iter())
+                    .all(|&other| other.id() == drain.id() || end(drain) < start(other));
+            if let (Some((published, by)), Some(own)) = (latest, message.confirmed())
+                && is_first
+                && end(own) < published
+            {
+                overtaken[number].get_or_insert((by, drain));
+            }
+            if let Some(published) = message.publish.map(start)
+                && latest.is_none_or(|(before, _)| before < published)
+            {
+                latest = Some((published, message));
+            }
+        }
+    }
+}
+
+impl<'a> Message<'a> {
+    fn confirmed(&self) -> Option<Operation<'a>> {
+        self.publish.filter(|publish| publish.outcome() == Outcome::Ok)
+    }
+
+    fn first_completed_delivery(&self) -> Option<Operation<'a>> {
+        self.deliveries
+            .iter()
+            .copied()
+            .min_by_key(|&delivery| end(delivery))
+    }
+}

@@ -1,0 +1,145 @@
+//! Explanations that assume nothing about what a function means, for a user's own model and for invariants.
+
+use super::phrases::Explanation;
+use super::words::Words;
+use super::{Story, faults};
+use crate::history::{History, OpId, Operation, Outcome, Value};
+use crate::model::{Domain, Model};
+use crate::reference::{Ruling, judge};
+use crate::verdict::{Anomaly, CoreOperation, Counterexample, Prefix};
+
+/// The step budget for finding the states in which an operation was rejected.
+const STEPS: u64 = 20_000;
+/// The maximum numbers of other operations, and of reasons, in an explanation.
+const OPERATIONS_SHOWN: usize = 6;
+const REASONS_SHOWN: usize = 3;
+/// The most characters of a value in a description. The counterexample has the whole value beside it.
+const LONGEST_VALUE: usize = 160;
+
+/// An operation as it was recorded, such as `book show-1 "ann" -> true`.
+pub(crate) fn own_terms(operation: Operation<'_>) -> String {
+    let json = |value: &Value| {
+        let text = value.json_text();
+        match text.char_indices().nth(LONGEST_VALUE) {
+            Some((end, _)) => format!("{}…", &text[..end]),
+            None => text,
+        }
+    };
+    let mut words = vec![operation.f().to_owned()];
+    words.extend(operation.key().map(|key| key.to_string()));
+    words.extend(
+        Some(operation.input())
+            .filter(|input| !input.is_nil())
+            .as_ref()
+            .map(json),
+    );
+    let output = operation.output();
+    let is_informative = !output.is_nil() || operation.input().is_nil();
+    if operation.outcome() == Outcome::Ok && is_informative {
+        words.push(format!("-> {}", json(&output)));
+    }
+    if operation.record().mismatched {
+        words.push("-> mismatch".to_owned());
+    }
+    words.join(" ")
+}
+
+/// Names the operation that the model rejects, the model's reasons, and the operations that it follows from.
+pub(super) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Explanation {
+    let words = Words::of(history);
+    let name = |op: OpId| {
+        let operation = history.operation(op);
+        let (what, when) = (own_terms(operation), words.when(operation));
+        format!(
+            "{what} (process {}, {})",
+            operation.process(),
+            when.trim_matches(['(', ')'])
+        )
+    };
+    let (rejected, reasons) = rejection(history, domain, story).unwrap_or((story.stuck, Vec::new()));
+    let mut sentence = format!("{} is impossible", name(rejected));
+    if !reasons.is_empty() {
+        let more = if reasons.len() > REASONS_SHOWN {
+            ", or the like"
+        } else {
+            ""
+        };
+        sentence += &format!(
+            ": {}{more}",
+            reasons[..reasons.len().min(REASONS_SHOWN)].join(", or ")
+        );
+    }
+    let others = story.core.iter().filter(|&&op| op != rejected);
+    let mut given: Vec<String> = others.take(OPERATIONS_SHOWN).map(|&op| name(op)).collect();
+    if story.core.len() > OPERATIONS_SHOWN + 1 {
+        given.push(format!("{} more", story.core.len() - OPERATIONS_SHOWN - 1));
+    }
+    if !given.is_empty() {
+        sentence += &format!("; given {}", given.join(" and "));
+    }
+    Explanation {
+        sentence,
+        anomaly: Anomaly::NoOrder,
+        concerned: Vec::new(),
+    }
+}
+
+/// The operation at which every order ends, and why the model rejects it in the states that are possible there.
+fn rejection<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Option<(OpId, Vec<String>)> {
+    let Ruling::Illegal(standstill) = judge(domain, story.known, STEPS) else {
+        return None;
+    };
+    let call = domain.call(history.operation(standstill.demanded), true).ok()??;
+    let mut reasons: Vec<String> = Vec::new();
+    for (state, _) in &standstill.configurations {
+        let reason = domain.rejection(state, &call);
+        let reason = reason.unwrap_or_else(|| domain.rules().describe(state));
+        if !reasons.contains(&reason) {
+            reasons.push(reason);
+        }
+        if reasons.len() > REASONS_SHOWN {
+            break;
+        }
+    }
+    Some((standstill.demanded, reasons))
+}
+
+/// The counterexample for a violation that was found without a search. `said` describes an operation.
+pub(crate) fn reported(
+    history: &History,
+    anomaly: Anomaly,
+    sentence: String,
+    key: Option<Value>,
+    involved: &[OpId],
+    said: impl Fn(Operation<'_>) -> String,
+) -> Counterexample {
+    let mut involved = involved.to_vec();
+    involved.sort_unstable();
+    involved.dedup();
+    let operations = || involved.iter().map(|&op| history.operation(op));
+    let end = |op: &Operation<'_>| op.completed_index().unwrap_or(op.invoked_index());
+    let last = operations()
+        .max_by_key(end)
+        .or_else(|| history.operations().max_by_key(end));
+    Counterexample {
+        sentence,
+        anomaly,
+        key,
+        init: Value::Nil,
+        operations: operations()
+            .map(|op| CoreOperation::of(op, false, said(op)))
+            .collect(),
+        prefix: Prefix {
+            last_index: last.as_ref().map_or(0, end),
+            last_time: last
+                .map(|op| op.completed_at().unwrap_or(op.invoked_at()))
+                .unwrap_or_default(),
+        },
+        weakened: 0,
+        dropped: 0,
+        minimal: false,
+        faults: last.map(|op| faults(history, op)).unwrap_or_default(),
+        cycle: Vec::new(),
+        stuck: Vec::new(),
+    }
+}

@@ -1,0 +1,101 @@
+//! Checks a program's invariants over the whole history.
+
+use serde::Serialize;
+
+use super::process::{Request, field};
+use super::{Offer, Program, ProgramError};
+use crate::explain::{own_terms, reported};
+use crate::history::{Exact, History, NEVER, Nanos, OpId, Operation, Outcome, ProcessId, Value};
+use crate::verdict::{Anomaly, Counterexample};
+
+/// An operation as an invariant sees it.
+#[derive(Serialize)]
+struct Recorded<'a> {
+    id: OpId,
+    process: ProcessId,
+    #[serde(rename = "type")]
+    outcome: Outcome,
+    f: &'a str,
+    key: Exact<'a>,
+    value: Exact<'a>,
+    result: Exact<'a>,
+    error: Option<&'a str>,
+    node: Option<&'a str>,
+    #[serde(rename = "final")]
+    is_final: bool,
+    invoked: u32,
+    completed: Option<u32>,
+    invoked_at: Nanos,
+    completed_at: Option<Nanos>,
+}
+
+fn recorded(operation: Operation<'_>) -> String {
+    let record = operation.record();
+    let recorded = Recorded {
+        id: operation.id(),
+        process: operation.process(),
+        outcome: operation.outcome(),
+        f: operation.f(),
+        key: Exact(&operation.key().unwrap_or_default()),
+        value: Exact(&operation.input()),
+        result: Exact(&operation.output()),
+        error: operation.error(),
+        node: operation.node(),
+        is_final: operation.is_marked_final(),
+        invoked: record.invoked,
+        completed: (record.completed != NEVER).then_some(record.completed),
+        invoked_at: operation.invoked_at(),
+        completed_at: operation.completed_at(),
+    };
+    serde_json::to_string(&recorded).expect("an operation is JSON")
+}
+
+impl Program {
+    /// The first violation of the program's invariants, if it has invariants and one is violated.
+    pub(super) fn violation(&mut self, history: &History) -> Result<Option<Counterexample>, ProgramError> {
+        if !self.offers(Offer::Invariants) {
+            return Ok(None);
+        }
+        let operations: Vec<String> = history.operations().map(recorded).collect();
+        let request = Request(format!(
+            r#""f":"invariants","operations":[{}]"#,
+            operations.join(",")
+        ));
+        drop(operations);
+        let response = self.first.call(&request)?;
+        let violations = request.list(&response, "violations")?;
+        let repeated = self.repeat(std::slice::from_ref(&request))?.remove(0);
+        let again = request.list(&repeated, "violations")?;
+        if again != violations {
+            let text = |list: &[Value]| Value::List(list.to_vec()).json_text();
+            return Err(request.differs(&text(violations), &text(again)));
+        }
+        let Some(first) = violations.first() else {
+            return Ok(None);
+        };
+        let message = field(first, "message").and_then(Value::as_str);
+        let message = message.ok_or_else(|| request.refuse("\"message\" must be a string", first))?;
+        let id = |id: &Value| {
+            let id = id.as_int().and_then(|id| u32::try_from(id).ok());
+            let id = id.filter(|&id| (id as usize) < history.len()).map(OpId);
+            id.ok_or_else(|| request.refuse("\"operations\" must list ids from the request", first))
+        };
+        let involved = request.list(first, "operations")?.iter().map(id);
+        let involved = involved.collect::<Result<Vec<OpId>, _>>()?;
+        let mut keys = involved.iter().map(|&op| history.operation(op).key());
+        let key = keys.next().flatten();
+        let key = key.filter(|key| keys.all(|other| other.as_ref() == Some(key)));
+        let sentence = match violations.len() {
+            1 => message.to_owned(),
+            count => format!("{message} ({count} violations in all)"),
+        };
+        Ok(Some(reported(
+            history,
+            Anomaly::Invariant,
+            sentence,
+            key,
+            &involved,
+            own_terms,
+        )))
+    }
+}

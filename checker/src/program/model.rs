@@ -1,0 +1,418 @@
+//! A program's model, with its states interned and its steps cached.
+//!
+//! A step may have several next states, so the search works on the set of all possible states.
+
+use std::panic;
+use std::sync::{Mutex, MutexGuard};
+
+use rustc_hash::FxHashMap;
+
+use super::process::{Request, field};
+use super::{Offer, Program, ProgramError};
+use crate::history::{Flaw, History, Moments, OpId, Operation, Outcome, Value};
+use crate::model::{Domain, General, Guarded, Invocation, Model, ModelFailure, Observed};
+use crate::search::{Compile, DynMachine, Problem, compile_general};
+use crate::verdict::ModelName;
+
+/// The approximate size of an entry of a table, in bytes.
+const ENTRY: u64 = 96;
+/// The number of steps that the second process is sent at once.
+const BATCH: usize = 1024;
+
+/// Why a search was abandoned.
+pub(super) enum Interruption {
+    Failed(ProgramError),
+    /// The cache exceeded the memory limit.
+    Full,
+    /// A step had several next states, so reads can no longer count as leaving the set of states unchanged.
+    Branched,
+}
+
+/// Numbers JSON texts.
+#[derive(Default)]
+struct Texts {
+    numbers: FxHashMap<String, u32>,
+    texts: Vec<String>,
+    bytes: u64,
+}
+
+impl Texts {
+    fn number(&mut self, text: String) -> u32 {
+        *self.numbers.entry(text).or_insert_with_key(|text| {
+            self.bytes += ENTRY + 2 * text.len() as u64;
+            self.texts.push(text.clone());
+            self.texts.len() as u32 - 1
+        })
+    }
+
+    fn text(&self, number: u32) -> &str {
+        &self.texts[number as usize]
+    }
+
+    fn list(&self, numbers: &[u32]) -> String {
+        let texts: Vec<&str> = numbers.iter().map(|&number| self.text(number)).collect();
+        format!("[{}]", texts.join(","))
+    }
+}
+
+/// The response to a step.
+struct Step {
+    /// The next states, sorted.
+    states: Vec<u32>,
+    /// Why there are none.
+    reason: Option<String>,
+}
+
+/// The responses of a program during one check. The initial state has the number 0.
+pub(super) struct Cache<'p> {
+    program: &'p mut Program,
+    pub(super) init: Value,
+    states: Texts,
+    /// Each operation's index in `operations`.
+    numbers: FxHashMap<Invocation, u32>,
+    operations: Vec<Invocation>,
+    steps: FxHashMap<(u32, u32), Step>,
+    /// The approximate size of `operations` and `steps`, in bytes.
+    bytes: u64,
+    memory_limit: u64,
+    has_branched: bool,
+    pub(super) interruption: Option<Interruption>,
+}
+
+fn operation_json(operation: &Invocation) -> String {
+    let (f, value) = (
+        serde_json::Value::from(&*operation.f),
+        operation.input.json_text(),
+    );
+    match &operation.result {
+        Observed::Ok(result, _) => {
+            format!(
+                r#"{{"type":"ok","f":{f},"value":{value},"result":{}}}"#,
+                result.json_text()
+            )
+        }
+        Observed::Mismatch(current) => {
+            let result = current
+                .as_ref()
+                .map(|current| format!(r#","result":{}"#, current.json_text()));
+            format!(
+                r#"{{"type":"fail","f":{f},"value":{value}{}}}"#,
+                result.unwrap_or_default()
+            )
+        }
+        Observed::Unknown => format!(r#"{{"type":"info","f":{f},"value":{value}}}"#),
+    }
+}
+
+fn observes(reads: &[String], operation: &Invocation) -> bool {
+    matches!(operation.result, Observed::Mismatch(_)) || reads.iter().any(|read| **read == *operation.f)
+}
+
+fn init_request() -> Request {
+    Request(r#""f":"init""#.to_owned())
+}
+
+fn initial_state(response: &Value) -> Result<Value, ProgramError> {
+    let state = field(response, "state").cloned();
+    state.ok_or_else(|| init_request().refuse("\"state\" is missing", response))
+}
+
+impl<'p> Cache<'p> {
+    pub(super) fn new(program: &'p mut Program, memory_limit: u64) -> Result<Cache<'p>, ProgramError> {
+        let init = initial_state(&program.first.call(&init_request())?)?;
+        let mut states = Texts::default();
+        states.number(init.json_text());
+        Ok(Cache {
+            program,
+            init,
+            states,
+            numbers: FxHashMap::default(),
+            operations: Vec::new(),
+            steps: FxHashMap::default(),
+            bytes: 0,
+            memory_limit,
+            has_branched: false,
+            interruption: None,
+        })
+    }
+
+    fn number(&mut self, operation: &Invocation) -> u32 {
+        if let Some(&known) = self.numbers.get(operation) {
+            return known;
+        }
+        self.bytes += 2 * (ENTRY + operation.input.bytes() as u64);
+        let number = self.operations.len() as u32;
+        self.operations.push(operation.clone());
+        self.numbers.insert(operation.clone(), number);
+        number
+    }
+
+    fn request(&self, (state, operation): (u32, u32)) -> Request {
+        let (state, operation) = (self.states.text(state), &self.operations[operation as usize]);
+        Request(format!(
+            r#""f":"step","state":{state},"operation":{}"#,
+            operation_json(operation)
+        ))
+    }
+
+    fn parse(&mut self, request: &Request, response: &Value) -> Result<Step, ProgramError> {
+        let states = request.list(response, "states")?.iter();
+        let mut states: Vec<u32> = states
+            .map(|state| self.states.number(state.json_text()))
+            .collect();
+        states.sort_unstable();
+        states.dedup();
+        let reason = field(response, "reason")
+            .and_then(Value::as_str)
+            .map(str::to_owned);
+        Ok(Step { states, reason })
+    }
+
+    fn step(&mut self, state: u32, operation: u32) -> Result<&Step, ProgramError> {
+        if !self.steps.contains_key(&(state, operation)) {
+            let request = self.request((state, operation));
+            let response = self.program.first.call(&request)?;
+            let step = self.parse(&request, &response)?;
+            let is_read = observes(&self.program.greeting.reads, &self.operations[operation as usize]);
+            if is_read && step.states.iter().any(|&next| next != state) {
+                return Err(request.refuse(
+                    "a mismatch, or a function in \"reads\", must not change the state",
+                    &response,
+                ));
+            }
+            self.bytes += ENTRY + step.reason.as_ref().map_or(0, String::len) as u64;
+            self.steps.insert((state, operation), step);
+        }
+        Ok(&self.steps[&(state, operation)])
+    }
+
+    /// The cached steps, the newest operations first.
+    fn cached(&self) -> Vec<(u32, u32)> {
+        let mut steps: Vec<(u32, u32)> = self.steps.keys().copied().collect();
+        steps.sort_unstable_by_key(|&(state, operation)| std::cmp::Reverse((operation, state)));
+        steps
+    }
+
+    /// Has the second process repeat every step. The order differs, which exposes state kept between requests.
+    pub(super) fn require_determinism(&mut self) -> Result<(), ProgramError> {
+        let init = initial_state(&self.program.repeat(&[init_request()])?[0])?;
+        if init != self.init {
+            return Err(init_request().differs(&self.init.json_text(), &init.json_text()));
+        }
+        for batch in self.cached().chunks(BATCH) {
+            let requests: Vec<Request> = batch.iter().map(|&step| self.request(step)).collect();
+            let responses = self.program.repeat(&requests)?;
+            for ((step, request), response) in batch.iter().zip(&requests).zip(&responses) {
+                let second = self.parse(request, response)?.states;
+                let first = &self.steps[step].states;
+                if *first != second {
+                    return Err(request.differs(&self.states.list(first), &self.states.list(&second)));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Requires that an indeterminate operation can reach every state that it reached with a known result. Otherwise
+    /// the model takes a missing result for a wrong one, and would call a correct system invalid.
+    pub(super) fn require_indeterminate_steps(&mut self) -> Result<(), ProgramError> {
+        for (state, operation) in self.cached() {
+            let mut reached = self.steps[&(state, operation)].states.clone();
+            reached.retain(|&next| next != state);
+            if reached.is_empty() {
+                continue;
+            }
+            let unknown = self.number(&Invocation {
+                result: Observed::Unknown,
+                ..self.operations[operation as usize].clone()
+            });
+            let allowed = self.step(state, unknown)?.states.clone();
+            if let Some(&missing) = reached.iter().find(|next| !allowed.contains(next)) {
+                return Err(ProgramError::Unfit(format!(
+                    "the model mishandles indeterminate operations: {} leads to {}, but without its result only to \
+                     {}; for an operation of type \"info\", return every state that any result could lead to",
+                    self.request((state, operation)).quoted(),
+                    self.states.text(missing),
+                    self.states.list(&allowed),
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn next_states(&mut self, states: &[u32], operation: &Invocation) -> Result<Vec<u32>, Interruption> {
+        let operation = self.number(operation);
+        let mut next = Vec::new();
+        for &state in states {
+            next.extend_from_slice(&self.step(state, operation).map_err(Interruption::Failed)?.states);
+        }
+        next.sort_unstable();
+        next.dedup();
+        if self.bytes + self.states.bytes > self.memory_limit {
+            return Err(Interruption::Full);
+        }
+        if next.len() > 1 && !std::mem::replace(&mut self.has_branched, true) {
+            return Err(Interruption::Branched);
+        }
+        Ok(next)
+    }
+
+    fn describe(&mut self, state: u32) -> Result<String, ProgramError> {
+        let state = self.states.text(state);
+        if !self.program.offers(Offer::Describe) {
+            return Ok(format!("the state is {state}"));
+        }
+        let request = Request(format!(r#""f":"describe","state":{state}"#));
+        let response = self.program.first.call(&request)?;
+        let text = field(&response, "text")
+            .and_then(Value::as_str)
+            .map(str::to_owned);
+        text.ok_or_else(|| request.refuse("\"text\" must be a string", &response))
+    }
+}
+
+/// The model behind a cache.
+pub(super) struct Remote<'c, 'p> {
+    cache: &'c Mutex<Cache<'p>>,
+    /// The functions that never change a state, or `None` if they may change a set of states.
+    reads: Option<Vec<String>>,
+    checks_mismatches: bool,
+}
+
+pub(super) fn locked<'c, 'p>(cache: &'c Mutex<Cache<'p>>) -> MutexGuard<'c, Cache<'p>> {
+    cache.lock().expect("nothing panics with the lock")
+}
+
+impl<'p> Remote<'_, 'p> {
+    /// Uses the cache. After an interruption, which it records there, it unwinds out of the search.
+    fn with<T>(&self, work: impl FnOnce(&mut Cache<'p>) -> Result<T, Interruption>) -> T {
+        let mut cache = locked(self.cache);
+        if cache.interruption.is_none() {
+            match work(&mut cache) {
+                Ok(result) => return result,
+                Err(interruption) => cache.interruption = Some(interruption),
+            }
+        }
+        drop(cache);
+        let message = "the program was interrupted".to_owned();
+        panic::resume_unwind(Box::new(ModelFailure { message }))
+    }
+}
+
+impl Model for Remote<'_, '_> {
+    /// The numbers of the possible states, sorted.
+    type State = Vec<u32>;
+
+    fn init(&self) -> Vec<u32> {
+        vec![0]
+    }
+
+    fn step(&self, states: &Vec<u32>, operation: &Invocation) -> Option<Vec<u32>> {
+        Some(self.with(|cache| cache.next_states(states, operation))).filter(|next| !next.is_empty())
+    }
+
+    fn only_observes(&self, operation: &Invocation) -> bool {
+        self.reads
+            .as_ref()
+            .is_some_and(|reads| observes(reads, operation))
+    }
+
+    fn size(&self, states: &Vec<u32>) -> usize {
+        size_of::<Vec<u32>>() + size_of_val(&states[..])
+    }
+
+    fn describe(&self, states: &Vec<u32>) -> String {
+        const SHOWN: usize = 3;
+        let mut shown = self.with(|cache| {
+            let mut states = states.clone();
+            states.sort_by_key(|&state| cache.states.text(state));
+            let shown = states.iter().take(SHOWN).map(|&state| cache.describe(state));
+            shown.collect::<Result<Vec<_>, _>>().map_err(Interruption::Failed)
+        });
+        if states.len() > SHOWN {
+            shown.push(format!("one of {} others", states.len() - SHOWN));
+        }
+        shown.join(", or ")
+    }
+}
+
+/// The domain of a program's model.
+pub(super) struct ProgramDomain<'c, 'p>(General<Remote<'c, 'p>>);
+
+impl<'c, 'p> ProgramDomain<'c, 'p> {
+    pub(super) fn new(cache: &'c Mutex<Cache<'p>>) -> Self {
+        let known = locked(cache);
+        let reads = (!known.has_branched).then(|| known.program.greeting.reads.clone());
+        let checks_mismatches = known.program.offers(Offer::Mismatch);
+        ProgramDomain(General {
+            name: ModelName::Program.as_str(),
+            model: Guarded::new(Remote {
+                cache,
+                reads,
+                checks_mismatches,
+            }),
+            functions: &[],
+            flaw: |_| None,
+            init: known.init.clone(),
+            collection: None,
+        })
+    }
+}
+
+impl<'c, 'p> Domain for ProgramDomain<'c, 'p> {
+    type Rules = Guarded<Remote<'c, 'p>>;
+
+    fn rules(&self) -> &Self::Rules {
+        self.0.rules()
+    }
+
+    fn name(&self) -> &'static str {
+        self.0.name()
+    }
+
+    fn init_value(&self) -> Value {
+        self.0.init_value()
+    }
+
+    fn call(&self, operation: Operation<'_>, complete: bool) -> Result<Option<Invocation>, Flaw> {
+        let is_mismatch = operation.outcome() == Outcome::Fail && operation.record().mismatched;
+        if !(is_mismatch && complete && self.rules().checks_mismatches) {
+            return self.0.call(operation, complete);
+        }
+        Ok(Some(Invocation {
+            f: operation.f().to_owned().into(),
+            input: operation.input(),
+            asked_rev: None,
+            result: Observed::Mismatch(operation.current()),
+        }))
+    }
+
+    fn validate(&self, _history: &History) -> Result<(), (OpId, Flaw)> {
+        Ok(())
+    }
+
+    fn has_own_terms(&self) -> bool {
+        true
+    }
+
+    fn rejection(&self, states: &Vec<u32>, call: &Invocation) -> Option<String> {
+        self.rules().with(|cache| {
+            let operation = cache.number(call);
+            let steps = states
+                .iter()
+                .filter_map(|&state| cache.steps.get(&(state, operation)));
+            Ok(steps.filter_map(|step| step.reason.clone()).min())
+        })
+    }
+}
+
+impl Compile for ProgramDomain<'_, '_> {
+    type Compiled<'a>
+        = Box<dyn DynMachine + 'a>
+    where
+        Self: 'a;
+
+    fn compile<'a>(&'a self, history: &'a History, moments: &Moments<'a>) -> Problem<Self::Compiled<'a>> {
+        compile_general(self, history, moments)
+    }
+}

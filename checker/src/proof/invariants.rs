@@ -1,0 +1,43 @@
+//! Verifies results against what a program's invariants say about the history.
+
+use serde_json::Value as Json;
+
+use super::claim::{Claim, Said, same};
+use super::outcome::{Fault, Proof, UNKNOWN};
+use crate::verdict::{Asked, Counterexample};
+
+/// Compares a claim with the violation that the invariants report now. Returns `None` if the claim is the model's.
+pub(super) fn verify(claim: &Claim, violation: Option<&Counterexample>, has_model: bool) -> Option<Proof> {
+    let holds = |shown: &str| Proof::Holds {
+        question: Asked::Transactions,
+        shown: shown.to_owned(),
+        notes: vec!["invariants have no proof of their own, so the program checked them again".to_owned()],
+    };
+    let is_models = has_model && claim.question == Some(Asked::Linearizable);
+    Some(match (&claim.said, violation) {
+        (Said::Unknown, _) => Proof::Undecided(UNKNOWN.to_owned()),
+        (Said::Legal(_), Some(found)) => {
+            Fault::new("valid", format!("an invariant is violated: {}", found.sentence)).into()
+        }
+        (Said::Legal(_), None) if has_model => return None,
+        (Said::Legal(_), None) => holds("valid: the program's invariants hold"),
+        (Said::Illegal(_), _) if is_models => return None,
+        (Said::Illegal(claimed), Some(found)) => {
+            let truth: Json = serde_json::to_value(found).expect("a counterexample is JSON");
+            match ["sentence", "operations"]
+                .into_iter()
+                .find(|&field| !same(&claimed[field], &truth[field]))
+            {
+                None => holds("invalid: the program's invariants report this violation"),
+                Some(field) => {
+                    let problem = format!("the program reports another violation: {}", found.sentence);
+                    Fault::new(format!("counterexample.{field}"), problem).into()
+                }
+            }
+        }
+        (Said::Illegal(_), None) => Fault::new("valid", "the program reports no violated invariant").into(),
+        (Said::Other(_) | Said::Anomalies(_), _) => {
+            Fault::new("question", "it is not one for a program").into()
+        }
+    })
+}

@@ -1,0 +1,140 @@
+//! The log: what the oracle does not cover, which is final polls, marks, formats and malformed input.
+
+use serde_json::{Value as Json, json};
+
+use super::{Script, counts, run, verdict};
+
+/// Values 10, 11 and 12 at offsets 0, 2 and 4 of key 7.
+fn sent() -> Script {
+    let mut script = Script::new(json!({ "model": "kafka-log" }));
+    for n in 0..3 {
+        script.event(0, "invoke", "send", json!([["send", 7, 10 + n]]));
+        script.event(0, "ok", "send", json!([["send", 7, [2 * n, 10 + n]]]));
+    }
+    script
+}
+
+impl Script {
+    /// Polls the messages with these indexes, and returns the completion.
+    fn poll(&mut self, indexes: &[u64]) -> &mut Json {
+        let pairs: Vec<Json> = indexes.iter().map(|n| json!([2 * n, 10 + n])).collect();
+        self.event(1, "invoke", "poll", json!([["poll"]]));
+        self.event(1, "ok", "poll", json!([["poll", { "7": pairs }]]))
+    }
+
+    fn assign(&mut self, f: &str, seeks: bool) {
+        self.event(1, "invoke", f, json!([7]))["seek-to-beginning?"] = json!(seeks);
+        self.event(1, "ok", f, json!([7]));
+    }
+}
+
+#[test]
+fn an_unseen_value_is_lost_only_after_a_final_poll_found_the_end() {
+    let mut script = sent();
+    script.poll(&[0, 1]);
+    script.poll(&[]);
+    assert_eq!(verdict(&script.check()), "unknown");
+    script.poll(&[])["final?"] = json!(true);
+    assert_eq!(verdict(&script.check()), "unseen");
+    script.poll(&[2]);
+    assert_eq!(verdict(&script.check()), "valid");
+}
+
+#[test]
+fn an_indeterminate_poll_may_have_taken_a_value_unless_a_consumer_began_before_it() {
+    for (seeks, expected) in [(false, "unknown"), (true, "lost-write")] {
+        let mut script = sent();
+        script.event(2, "invoke", "poll", json!([["poll"]]));
+        script.assign("assign", seeks);
+        script.poll(&[1, 2]);
+        assert_eq!(verdict(&script.check()), expected);
+    }
+}
+
+#[test]
+fn a_consumer_may_move_after_a_seek_a_rebalance_or_a_subscribe() {
+    for (f, seeks, expected) in [
+        ("assign", false, "nonmonotonic-poll"),
+        ("assign", true, "valid"),
+        ("subscribe", false, "valid"),
+    ] {
+        let mut script = sent();
+        script.poll(&[0, 1, 2]);
+        script.assign(f, seeks);
+        script.poll(&[0]);
+        assert_eq!(verdict(&script.check()), expected, "{f} {seeks}");
+    }
+    for (key, expected) in [(7, "valid"), (8, "int-nonmonotonic-poll")] {
+        let mut script = sent();
+        script.poll(&[0, 1, 2, 0])["rebalance-log"] = json!([{ "keys": [key] }]);
+        assert_eq!(verdict(&script.check()), expected);
+    }
+}
+
+#[test]
+fn a_poll_is_read_alike_in_any_order_of_its_keys() {
+    let mut script = sent();
+    script.poll(&[0, 2])["value"][0][1]["8"] = json!([]);
+    let swapped = script
+        .text()
+        .replace(r#""7":[[0,10],[4,12]],"8":[]"#, r#""8":[],"7":[[0,10],[4,12]]"#);
+    assert_ne!(swapped, script.text());
+    let convert = |text: &str| run(&["convert", "--to", "jsonl"], text);
+    assert_eq!(convert(&swapped).0, 0, "{}", convert(&swapped).1);
+    assert!(convert(&swapped).1.contains(r#"{"7":[[0,10],[4,12]],"8":[]}"#));
+    assert_eq!(
+        counts(&script.check()),
+        [("lost-write", 1), ("int-poll-skip", 1)].into()
+    );
+    assert!(
+        run(&["check"], &swapped)
+            .1
+            .contains("found lost-write (1), int-poll-skip (1)")
+    );
+}
+
+#[test]
+fn jepsens_edn_is_recognised() {
+    let history = "
+        {:index 0 :process 0 :type :invoke :f :assign :value [:x] :seek-to-beginning? true}
+        {:index 1 :process 0 :type :ok :f :assign :value [:x]}
+        {:index 2 :process 0 :type :invoke :f :txn :value [[:send :x :a] [:send :x :b]]}
+        {:index 3 :process 0 :type :ok :f :txn :value [[:send :x [0 :a]] [:send :x [5 :b]]]}
+        {:index 4 :process 1 :type :invoke :f :crash}
+        {:index 5 :process 1 :type :info :f :crash}
+        {:index 6 :process 2 :type :invoke :f :poll :value [[:poll]]}
+        {:index 7 :process 0 :type :invoke :f :poll :value [[:poll]]}
+        {:index 8 :process 0 :type :ok :f :poll :value [[:poll {:x [[5 :b]]}]]}";
+    for arguments in [&["check"][..], &["check", "-m", "kafka"]] {
+        let (code, printed) = run(arguments, history);
+        assert!(
+            code == 1 && printed.contains("on key x, a (offset 0) was lost"),
+            "{printed}"
+        );
+    }
+    assert_eq!(
+        run(&["check"], &history.replace("{:x [[5", "{:x [[0 :a] [5")).0,
+        0
+    );
+}
+
+#[test]
+fn malformed_logs_are_refused() {
+    for (f, value, expected) in [
+        ("send", json!([["send", 7, 10]]), "also sent on line 2"),
+        ("send", json!(5), "a list of [send key value]"),
+        (
+            "send",
+            json!([["send", 7, ["x", 1]]]),
+            "a list of [send key value]",
+        ),
+        ("poll", json!([["poll", [1]]]), "a list of [send key value]"),
+        ("assign", json!(7), "a list of keys"),
+        ("commit", json!(7), "unknown function"),
+    ] {
+        let mut script = sent();
+        script.event(1, "invoke", f, value);
+        let error = script.try_check().expect_err(f);
+        assert!(error.contains(expected), "{error}");
+    }
+}
