@@ -74,10 +74,22 @@ pub enum ProgramError {
     Unfit(String),
     /// The history cannot be checked.
     #[error(transparent)]
-    Check(#[from] CheckError),
+    Check(Box<CheckError>),
     /// The results cannot be verified.
     #[error(transparent)]
-    Proof(#[from] ProofError),
+    Proof(Box<ProofError>),
+}
+
+impl From<CheckError> for ProgramError {
+    fn from(error: CheckError) -> Self {
+        ProgramError::Check(Box::new(error))
+    }
+}
+
+impl From<ProofError> for ProgramError {
+    fn from(error: ProofError) -> Self {
+        ProgramError::Proof(Box::new(error))
+    }
 }
 
 impl ProgramError {

@@ -11,7 +11,7 @@ use super::process::{Request, field};
 use super::{Offer, Program, ProgramError};
 use crate::history::{Flaw, History, Moments, OpId, Operation, Outcome, Value};
 use crate::model::{Domain, General, Guarded, Invocation, Model, ModelFailure, Observed};
-use crate::search::{Compile, Problem};
+use crate::search::{Compile, DynMachine, Problem, compile_general};
 use crate::verdict::ModelName;
 
 /// The approximate size of an entry of a table, in bytes.
@@ -406,13 +406,13 @@ impl<'c, 'p> Domain for ProgramDomain<'c, 'p> {
     }
 }
 
-impl<'c, 'p> Compile for ProgramDomain<'c, 'p> {
+impl Compile for ProgramDomain<'_, '_> {
     type Compiled<'a>
-        = <General<Remote<'c, 'p>> as Compile>::Compiled<'a>
+        = Box<dyn DynMachine + 'a>
     where
         Self: 'a;
 
     fn compile<'a>(&'a self, history: &'a History, moments: &Moments<'a>) -> Problem<Self::Compiled<'a>> {
-        self.0.compile(history, moments)
+        compile_general(self, history, moments)
     }
 }

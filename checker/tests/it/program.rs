@@ -61,8 +61,8 @@ fn history(operations: &[(&'static str, &str, &str)]) -> History {
 }
 
 const OVERSOLD: [(&str, &str, &str); 5] = [
+    ("guests", "null", "[]"),
     ("book", "\"a\"", "true"),
-    ("guests", "null", "[\"a\"]"),
     ("book", "\"b\"", "true"),
     ("book", "\"c\"", "true"),
     ("book", "\"d\"", "true"),
@@ -109,7 +109,7 @@ fn an_oversold_show_is_explained_in_the_models_terms() {
     // An indeterminate booking may or may not have taken the last seat.
     for last in ["true", "false"] {
         let operations = [
-            OVERSOLD[0],
+            OVERSOLD[1],
             OVERSOLD[2],
             ("book", "\"c\"", "?"),
             ("book", "\"d\"", last),
@@ -280,7 +280,7 @@ fn a_program_that_misbehaves_gives_an_error_and_no_verdict() {
             "must list ids",
         ),
         (
-            &["reads = ['book']", step, " return 1"],
+            &["reads = ['book']", step, " return op.value"],
             "must not change the state",
         ),
         (
@@ -324,7 +324,7 @@ fn a_program_that_hangs_or_breaks_the_protocol_is_stopped() {
     assert!(matches!(missing, Err(ProgramError::Start { .. })));
 
     // This request does not fit in a pipe, so even writing it must time out.
-    let long = history(&[OVERSOLD[0]; 2000]);
+    let long = history(&[OVERSOLD[1]; 2000]);
     let greeting = r#"echo '{"ordeal":1,"offers":["invariants"],"functions":["book"]}'"#;
     let deaf = shell(format!("{greeting}; exec sleep 600"), Duration::from_secs(2));
     let checked = deaf.and_then(|mut deaf| deaf.check(&long, &CheckOptions::default()));

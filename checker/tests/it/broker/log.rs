@@ -79,7 +79,7 @@ fn a_poll_is_read_alike_in_any_order_of_its_keys() {
         .text()
         .replace(r#""7":[[0,10],[4,12]],"8":[]"#, r#""8":[],"7":[[0,10],[4,12]]"#);
     assert_ne!(swapped, script.text());
-    let convert = |text: &str| run(&["convert", "--to", "jsonl", "-o", "-"], text);
+    let convert = |text: &str| run(&["convert", "--to", "jsonl"], text);
     assert_eq!(convert(&swapped).0, 0, "{}", convert(&swapped).1);
     assert!(convert(&swapped).1.contains(r#"{"7":[[0,10],[4,12]],"8":[]}"#));
     assert_eq!(
