@@ -22,7 +22,7 @@ use crate::cluster::kubernetes::pod_deletion;
 use crate::system::{Bindings, Deployment, DriverKind, System, SystemSpec, nearest};
 
 /// The default faults. A run uses those that its cluster supports, together with those of the system file. In
-/// measurements, these catch the most planted bugs in the least time (docs/validation.md). They target leaders, and are
+/// measurements, these catch the most planted bugs in the least time (docs/evidence.md). They target leaders, and are
 /// few enough for each to occur within thirty seconds.
 pub const DEFAULT_FAULTS: &[&str] = &[
     "partition-leader",
