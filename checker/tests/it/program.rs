@@ -303,7 +303,10 @@ fn a_program_that_misbehaves_gives_an_error_and_no_verdict() {
     let error = example("register.py")
         .check(&oversold, &CheckOptions::default())
         .expect_err("another workload");
-    assert!(error.to_string().contains("unknown function \"book\""), "{error}");
+    assert!(
+        error.to_string().contains("unknown function \"guests\""),
+        "{error}"
+    );
 }
 
 #[test]
