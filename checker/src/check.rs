@@ -1,6 +1,7 @@
 //! The entry point of a check: picks the model, splits by key, searches, and merges the verdicts.
 
 mod durable;
+mod unique_ids;
 mod warnings;
 
 use std::panic::{self, AssertUnwindSafe};
@@ -47,7 +48,7 @@ pub fn check_key_first(
 ) -> Result<Analysis, CheckError> {
     let model = model_of(history, options)?;
     if model == ModelName::UniqueIds {
-        return Ok(crate::measure::check_unique_ids(history)?);
+        return Ok(unique_ids::check(history)?);
     }
     if model.is_broker() {
         return Ok(broker::check(history, options)?.analysis);

@@ -3,10 +3,8 @@
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde::Serialize;
 
-use crate::explain::{own_terms, reported};
 use crate::history::{Flaw, History, HistoryError, Operation, Outcome, Value, Word};
 use crate::verdict::Validity;
-use crate::verdict::{Analysis, Anomaly, Limit, ModelName, Verdict, Witness};
 
 /// At most this many violations are described.
 const LISTED: usize = 32;
@@ -109,42 +107,6 @@ pub fn unique_ids(history: &History) -> Result<Audit, HistoryError> {
                 .then(|| format!("got the id {id}, as did {}", describe(earlier))),
         )
     })
-}
-
-/// Like [`unique_ids`], with the first duplicate as a counterexample.
-pub(crate) fn check_unique_ids(history: &History) -> Result<Analysis, HistoryError> {
-    let audit = unique_ids(history)?;
-    let mut first = FxHashMap::default();
-    let mut generated = history
-        .operations()
-        .filter(|operation| operation.outcome() == Outcome::Ok);
-    let twice =
-        generated.find_map(|later| Some((first.insert((later.key_word(), later.output()), later)?, later)));
-    let verdict = match twice {
-        Some((earlier, later)) => {
-            let sentence = format!(
-                "the id {} was returned to both {} and {} ({} repeated in all)",
-                later.output(),
-                describe(earlier),
-                describe(later),
-                audit.violation_count
-            );
-            let both = [earlier.id(), later.id()];
-            Verdict::Illegal(Box::new(reported(
-                history,
-                Anomaly::Duplicate,
-                sentence,
-                later.key(),
-                &both,
-                own_terms,
-            )))
-        }
-        None if audit.checked_count == 0 => Verdict::Unknown(Limit::NoEvidence {
-            why: "no id was generated".to_owned(),
-        }),
-        None => Verdict::Linearizable(Witness::default()),
-    };
-    Ok(Analysis::of_invariants(history, ModelName::UniqueIds, verdict))
 }
 
 /// Checks that a `read` that returns a written value also returns every value whose `write` had completed before that

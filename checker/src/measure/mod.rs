@@ -7,7 +7,6 @@ mod set_full;
 mod stale_bound;
 pub mod stats;
 
-pub(crate) use audit::check_unique_ids;
 pub use audit::{Audit, comments, subkeys, unique_ids};
 pub use final_sum::pn_counter;
 pub use quantiles::Quantiles;

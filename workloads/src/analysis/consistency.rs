@@ -163,6 +163,7 @@ mod tests {
         check(
             &History::read(text.as_bytes(), None, &Default::default())?,
             &CheckOptions::default(),
+            None,
         )
     }
 

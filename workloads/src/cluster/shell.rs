@@ -99,7 +99,7 @@ mod tests {
             log: folder.path().join(LOG),
         };
         let long = Duration::from_secs(60);
-        assert_eq!(script("true").run(long).await, Ok(()));
+        assert_eq!(script("true").run(long).await, Ok(String::new()));
         let failed = script("echo no quorum >&2\nfalse\necho unreached")
             .run(long)
             .await;

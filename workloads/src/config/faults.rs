@@ -448,10 +448,10 @@ mod tests {
         let mut silent = knows.clone();
         (silent.leader, silent.requests.leader) = (None, None);
         for typed in [names(&["partition", "pause"]), names(&["hostile"])] {
-            let (all, _, nothing) = families(&typed, &knows, 5).expect("known");
+            let (all, _, nothing) = families(&typed, &knows, 5, &[]).expect("known");
             assert!(all.iter().flatten().any(FaultSpec::needs_leader), "{typed:?}");
             assert_eq!(nothing, []);
-            let (some, _, said) = families(&typed, &silent, 5).expect("known");
+            let (some, _, said) = families(&typed, &silent, 5, &[]).expect("known");
             assert!(
                 !some.is_empty() && !some.iter().flatten().any(FaultSpec::needs_leader),
                 "{some:?}"
@@ -463,10 +463,11 @@ mod tests {
                 "{said}"
             );
         }
-        assert!(families(&names(&["pause-leader", "kill-n5"]), &knows, 5).is_ok());
-        let error = families(&names(&["kill-n6"]), &knows, 5).expect_err("there is none");
+        assert!(families(&names(&["pause-leader", "kill-n5"]), &knows, 5, &[]).is_ok());
+        let error = families(&names(&["kill-n6"]), &knows, 5, &[]).expect_err("there is none");
         assert!(error.to_string().contains("n1 to n5"), "{error}");
-        let error = families(&names(&["pause", "pause-leader"]), &silent, 5).expect_err("asked for by name");
+        let error =
+            families(&names(&["pause", "pause-leader"]), &silent, 5, &[]).expect_err("asked for by name");
         assert!(error.to_string().contains("add [leader] to it"), "{error}");
     }
 }

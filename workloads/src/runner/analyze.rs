@@ -579,7 +579,8 @@ mod tests {
             time_limit: Some(Duration::from_secs(3600)),
             ..CheckOptions::default()
         };
-        let (analysis, name) = checked(&history, options, Some(&Signals::after("Ctrl-C"))).expect("checked");
+        let (analysis, name) =
+            checked(&history, options, None, Some(&Signals::after("Ctrl-C"))).expect("checked");
         assert_eq!(name.as_deref(), Some("Ctrl-C"));
         assert!(
             matches!(analysis.verdict, Verdict::Unknown(Limit::Stopped)),
@@ -589,8 +590,13 @@ mod tests {
         // A check that finishes within the grace period is not reported as interrupted.
         fs::write(&path, "{\"ordeal\":1,\"model\":\"register\"}\n").expect("written");
         let history = Arc::new(History::open(&path, &Default::default()).expect("a history"));
-        let (_, name) =
-            checked(&history, CheckOptions::default(), Some(&Signals::after("Ctrl-C"))).expect("checked");
+        let (_, name) = checked(
+            &history,
+            CheckOptions::default(),
+            None,
+            Some(&Signals::after("Ctrl-C")),
+        )
+        .expect("checked");
         assert_eq!(name, None);
     }
 

@@ -1,7 +1,7 @@
 //! A user's own workload, whose operations come from the program of a `[workload.NAME]` table.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use checker::ModelName;
@@ -68,7 +68,7 @@ pub(crate) struct OwnWorkload {
     pub(crate) reads: Arc<[&'static str]>,
     shares: Vec<(&'static str, f64)>,
     /// The program's first error during the load.
-    failure: Mutex<Option<ProgramError>>,
+    failure: OnceLock<String>,
 }
 
 impl OwnWorkload {
@@ -111,7 +111,7 @@ impl OwnWorkload {
             command,
             reads: greeting.reads.iter().map(|f| interned(f)).collect(),
             shares: greeting.functions.iter().filter_map(share).collect(),
-            failure: Mutex::default(),
+            failure: OnceLock::new(),
         })
     }
 
@@ -128,8 +128,8 @@ impl OwnWorkload {
     }
 
     /// Fails if the program failed while it generated operations.
-    pub(crate) fn require_success(&self) -> Result<(), ProgramError> {
-        self.failure.lock().take().map_or(Ok(()), Err)
+    pub(crate) fn require_success(&self) -> Result<()> {
+        self.failure.get().map_or(Ok(()), |error| bail!("{error}"))
     }
 }
 
@@ -149,8 +149,8 @@ impl OwnLoad {
         &self,
         request: impl FnOnce(&mut Program) -> Result<Vec<Generated>, ProgramError>,
     ) -> Vec<Invocation> {
-        let (mut failure, mut program) = (self.workload.failure.lock(), self.program.lock());
-        if failure.is_some() {
+        let (failure, mut program) = (&self.workload.failure, self.program.lock());
+        if failure.get().is_some() {
             return Vec::new();
         }
         let generated = match &mut *program {
@@ -158,7 +158,7 @@ impl OwnLoad {
             none => (self.workload.command.start()).and_then(|started| request(none.insert(started))),
         };
         let generated = generated
-            .map_err(|error| *failure = Some(error))
+            .map_err(|error| failure.set(error.to_string()))
             .unwrap_or_default();
         let invocation =
             |it: Generated| Invocation::new(interned(&it.f), it.key.unwrap_or_default(), it.value);
