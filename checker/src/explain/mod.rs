@@ -24,9 +24,10 @@ use crate::verdict::{Anomaly, CoreOperation, Counterexample, CycleEdge, Explain,
 use reduce::{Core, reduce, reduce_violation};
 use window::Window;
 
-pub(crate) use own::{own_terms, reported};
+pub(crate) use own::reported;
 pub use timeline::timeline;
 pub(crate) use words::Words;
+pub(crate) use words::own_terms;
 
 /// Explains why a subhistory is not linearizable, starting from what the search found. If the model panics
 /// meanwhile, the verdict stands.

@@ -1,9 +1,9 @@
 //! Explanations that assume nothing about what a function means, for a user's own model and for invariants.
 
 use super::phrases::Explanation;
-use super::words::Words;
+use super::words::{Words, own_terms};
 use super::{Story, faults};
-use crate::history::{History, OpId, Operation, Outcome, Value};
+use crate::history::{History, OpId, Operation, Value};
 use crate::model::{Domain, Model};
 use crate::reference::{Ruling, judge};
 use crate::verdict::{Anomaly, CoreOperation, Counterexample, Prefix};
@@ -13,36 +13,6 @@ const STEPS: u64 = 20_000;
 /// The maximum numbers of other operations, and of reasons, in an explanation.
 const OPERATIONS_SHOWN: usize = 6;
 const REASONS_SHOWN: usize = 3;
-/// The most characters of a value in a description. The counterexample has the whole value beside it.
-const LONGEST_VALUE: usize = 160;
-
-/// An operation as it was recorded, such as `book show-1 "ann" -> true`.
-pub(crate) fn own_terms(operation: Operation<'_>) -> String {
-    let json = |value: &Value| {
-        let text = value.json_text();
-        match text.char_indices().nth(LONGEST_VALUE) {
-            Some((end, _)) => format!("{}…", &text[..end]),
-            None => text,
-        }
-    };
-    let mut words = vec![operation.f().to_owned()];
-    words.extend(operation.key().map(|key| key.to_string()));
-    words.extend(
-        Some(operation.input())
-            .filter(|input| !input.is_nil())
-            .as_ref()
-            .map(json),
-    );
-    let output = operation.output();
-    let is_informative = !output.is_nil() || operation.input().is_nil();
-    if operation.outcome() == Outcome::Ok && is_informative {
-        words.push(format!("-> {}", json(&output)));
-    }
-    if operation.record().mismatched {
-        words.push("-> mismatch".to_owned());
-    }
-    words.join(" ")
-}
 
 /// Names the operation that the model rejects, the model's reasons, and the operations that it follows from.
 pub(super) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Explanation {

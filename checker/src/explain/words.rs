@@ -105,3 +105,34 @@ fn noun(call: &Invocation) -> String {
         (f, ..) => format!("{f} {}", call.input),
     }
 }
+
+/// The most characters of a value in a description. The counterexample has the whole value beside it.
+const LONGEST_VALUE: usize = 160;
+
+/// An operation as it was recorded, such as `book show-1 "ann" -> true`.
+pub(crate) fn own_terms(operation: Operation<'_>) -> String {
+    let json = |value: &Value| {
+        let text = value.json_text();
+        match text.char_indices().nth(LONGEST_VALUE) {
+            Some((end, _)) => format!("{}…", &text[..end]),
+            None => text,
+        }
+    };
+    let mut words = vec![operation.f().to_owned()];
+    words.extend(operation.key().map(|key| key.to_string()));
+    words.extend(
+        Some(operation.input())
+            .filter(|input| !input.is_nil())
+            .as_ref()
+            .map(json),
+    );
+    let output = operation.output();
+    let is_informative = !output.is_nil() || operation.input().is_nil();
+    if operation.outcome() == Outcome::Ok && is_informative {
+        words.push(format!("-> {}", json(&output)));
+    }
+    if operation.record().mismatched {
+        words.push("-> mismatch".to_owned());
+    }
+    words.join(" ")
+}

@@ -158,7 +158,10 @@ fn a_queue_is_delivered_at_least_once_whatever_happens_to_its_connections() {
 fn on_kvnode(dir: &Path, edit: impl Fn(&str) -> String) -> String {
     let file = dir.join("edited.toml");
     fs::write(&file, edit(include_str!("../../../systems/kvnode.toml"))).expect("written");
-    format!("run --system {} --nodes 3 {LIGHT}", file.display())
+    format!(
+        "run --system {} --nodes 3 --workload register {LIGHT}",
+        file.display()
+    )
 }
 
 #[test]
@@ -168,7 +171,7 @@ fn nodes_are_upgraded_and_downgraded_one_at_a_time() {
     // A run builds kvnode if it is missing.
     expect(
         dir,
-        &format!("run --nodes 1 {LIGHT} --nemesis none --time-limit 1s"),
+        &format!("run --nodes 1 --workload register {LIGHT} --nemesis none --time-limit 2s"),
         0,
     );
     let kvnode = Path::new(env!("CARGO_BIN_EXE_workloads")).with_file_name("kvnode");
@@ -185,7 +188,7 @@ fn nodes_are_upgraded_and_downgraded_one_at_a_time() {
     expect(
         dir,
         &format!(
-            "{run} --nemesis upgrade,downgrade --fault-duration 300ms --recovery 500ms --time-limit 15s"
+            "{run} --nemesis upgrade,downgrade --fault-duration 300ms --recovery 500ms --time-limit 20s"
         ),
         0,
     );

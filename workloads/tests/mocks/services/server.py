@@ -60,7 +60,9 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_GET(self):
         _, f, key = self.path.split("/")
-        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        body = self.rfile.read(length := int(self.headers.get("Content-Length", 0)))
+        if len(body) < length:
+            return
         with lock:
             calls[f] += 1
             result = perform(f, key, json.loads(body or "null"), f == sys.argv[1] and calls[f] % 7 == 0)
