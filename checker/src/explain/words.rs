@@ -1,7 +1,7 @@
 //! Names of operations and times in explanations.
 
-use super::{brief, own_terms};
-use crate::history::{History, NEVER, Operation, Value};
+use super::brief;
+use crate::history::{History, NEVER, Operation, Outcome, Value};
 use crate::model::{Domain, Invocation, Observed};
 
 /// How explanations refer to events: by time, or by line number if the history has no times.
