@@ -43,6 +43,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::binary::sha256;
 use crate::config::{RunConfig, RunOptions, Settings};
+use crate::record::program_copy::with_its_kind;
 use crate::system::{Bindings, SystemSpec};
 
 /// The settings and programs that all runs of one journal share.
@@ -87,9 +88,6 @@ impl Edition {
     }
 }
 
-/// File extensions of scripts, which may import other files.
-const SCRIPTS: [&str; 6] = ["js", "lua", "pl", "py", "rb", "sh"];
-
 /// The other files that determine how a user's system behaves: its system file, the files and directories that its
 /// commands name, and the scripts next to a named script. If a command starts with `python3` or `java`, these files are
 /// the actual program. A shell script is split into words, and relative paths are resolved against the system file's
@@ -100,6 +98,7 @@ fn files(system: &SystemSpec) -> Vec<PathBuf> {
     let bound = params.fold(Bindings::new(), |bound, (name, text)| bound.text(name, text));
     let bound = bound.text("here", here.to_string_lossy());
     let client = system.client.iter().flat_map(|client| &client.command);
+    let client = client.chain(system.workloads.values().flat_map(|workload| &workload.command));
     let texts = system
         .node
         .command
@@ -146,21 +145,6 @@ fn within(folder: &Path) -> Vec<PathBuf> {
         }
     }
     files.truncate(MOST_FILES);
-    files
-}
-
-/// A file and, if it is a script, the sibling scripts with the same extension, which it may import.
-fn with_its_kind(path: &Path) -> Vec<PathBuf> {
-    let mut files = vec![path.to_owned()];
-    let ending = path.extension().and_then(|ending| ending.to_str());
-    if let (Some(folder), Some(ending)) = (path.parent(), ending.filter(|ending| SCRIPTS.contains(ending))) {
-        let beside = std::fs::read_dir(folder).into_iter().flatten().flatten();
-        let alike = beside
-            .map(|entry| entry.path())
-            .filter(|file| file.extension().is_some_and(|other| other == ending));
-        // Skip unreadable files: the system under test cannot read them either.
-        files.extend(alike.filter(|file| file.is_file() && std::fs::File::open(file).is_ok()));
-    }
     files
 }
 

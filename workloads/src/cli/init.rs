@@ -14,7 +14,7 @@ const SAMPLE_STORE: (&str, &str) = ("notes.py", include_str!("../../../docs/tuto
 /// A system file for the sample store: its `driver`, and the named parts of `templates/`.
 macro_rules! system_file {
     ($driver:literal, $($part:literal),+) => {(SYSTEM_FILE, concat!(
-        "# Describes a store to Ordeal. docs/systems.md explains every field.\n",
+        "# Describes a store to Ordeal. docs/systems.md explains how to adapt it.\n",
         "name = \"mine\"\ndriver = \"", $driver, "\"\n",
         $(include_str!(concat!("../../templates/", $part))),+
     ))};
@@ -30,6 +30,8 @@ enum Template {
     Program,
     /// The sample store in a Docker Compose project
     Compose,
+    /// A booking service with a database, and a rule of its own in Python
+    Model,
 }
 
 impl Template {
@@ -45,6 +47,11 @@ impl Template {
                 system_file!("program", "lab.toml", "program.toml"),
                 ("client.py", include_str!("../../templates/client.py")),
                 SAMPLE_STORE,
+            ],
+            Self::Model => &[
+                (SYSTEM_FILE, include_str!("../../templates/model/system.toml")),
+                ("booking.py", include_str!("../../../clients/python/booking.py")),
+                ("service.py", include_str!("../../templates/model/service.py")),
             ],
             Self::Compose => &[
                 system_file!("http", "compose.toml", "http.toml"),
