@@ -147,6 +147,10 @@ impl Settings {
                 self.extend_to.map(|time| nemesis::Span(time).to_string()),
             ),
             ("recovery", self.recovery.map(|range| range.to_string())),
+            (
+                "check-gap",
+                self.check_gap.map(|time| nemesis::Span(time).to_string()),
+            ),
         ];
         let values = values.into_iter().chain(self.placement.values());
         values.filter_map(|(name, value)| Some((name, value?)))

@@ -89,6 +89,8 @@ pub(crate) struct Settings {
     /// Whether `--time-limit` was omitted, so that the load may last longer.
     pub(crate) open_ended: bool,
     pub(crate) extend_to: Option<Duration>,
+    /// The shortest gap in a plan in which the keys are read through every node.
+    pub(crate) check_gap: Option<Duration>,
     /// The number of operations after which the load ends early.
     pub(crate) ops: Option<u64>,
     /// Operations a second, unless there are `phases`.
@@ -252,6 +254,7 @@ impl Settings {
             jobs: options.jobs.clone(),
             open_ended: options.open_ended,
             extend_to: options.extend_to,
+            check_gap: options.check_gap,
             discard_data: options.discard_data,
             system_name: args.system.clone(),
             system,

@@ -29,6 +29,10 @@ pub struct RunOptions {
     /// Without --time-limit, the longest that the load may last while faults are still due. Default: 5m
     #[arg(long, value_parser = duration, value_name = "TIME", help_heading = FAULTS)]
     pub extend_to: Option<Duration>,
+    /// In each gap of at least this length between the faults of --plan, wait until the system serves, and read the keys
+    /// written since the last such gap through every node
+    #[arg(long, value_parser = duration, value_name = "TIME", help_heading = CHECKING)]
+    pub(crate) check_gap: Option<Duration>,
     /// Delete the nodes' data directories after a valid run; their logs are kept
     #[arg(long, help_heading = CHECKING)]
     pub discard_data: bool,

@@ -151,6 +151,7 @@ impl Settings {
             jobs: options.jobs.clone(),
             open_ended: options.open_ended,
             extend_to: options.extend_to,
+            check_gap: options.check_gap,
             discard_data: options.discard_data,
             own: None,
             system,

@@ -3,6 +3,7 @@
 //! A fault with a trigger waits for its event. Unless a plan is given, the driver provokes events that need a fault.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use nemesis::effect::Effect;
@@ -14,6 +15,7 @@ use nemesis::{Applied, FaultId, FaultPlan, FaultSpec, Nemesis, NemesisError, Rec
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::checks;
 use super::events::Events;
 use super::observer::Observer;
 use super::pacing::{Action, Ended, JUST_NOW, Pacing, SETTLE, whole_millis};
@@ -62,6 +64,7 @@ pub(super) struct Driver<'a> {
     number: u64,
     /// Whether the extension of the load has been announced.
     announced: bool,
+    pub(super) check: checks::Request,
 }
 
 impl<'a> Driver<'a> {
@@ -74,6 +77,7 @@ impl<'a> Driver<'a> {
             outcomes: Vec::new(),
             number: 0,
             announced: false,
+            check: checks::Request::default(),
         }
     }
 
@@ -416,10 +420,23 @@ impl<'a> Driver<'a> {
             if let Some(is_ready) = is_ready {
                 self.resume_plan(is_ready).await;
             }
+            if self.pacing.is_check_due(healed) && self.await_writes(healed).await {
+                self.await_check().await;
+            }
         } else if self.await_writes(healed).await {
             self.pacing.recovered(healed, self.now());
             self.await_fresh_writes().await;
         }
+    }
+
+    /// Has the load read its keys through every node, and then write again.
+    async fn await_check(&mut self) {
+        self.check.store(true, Ordering::Relaxed);
+        let end = self.now() + checks::LIMIT;
+        while self.check.load(Ordering::Relaxed) && self.observe() < end && !self.stopped() {
+            self.sleep_until(self.now() + TICK).await;
+        }
+        self.await_fresh_writes().await;
     }
 
     /// Continues a given plan after the wait for the nodes, if the load can be extended for it.

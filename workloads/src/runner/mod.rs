@@ -9,6 +9,7 @@ mod analyze;
 mod assertions;
 mod attempts;
 pub mod bench;
+mod checks;
 mod driver;
 mod events;
 mod faults;
@@ -516,11 +517,17 @@ impl Run<'_> {
         let is_shaped = config.ops.is_some() || !config.weights.is_empty() || !config.reserve.is_empty();
         let rereads = !is_shaped && config.own.is_none();
         let load = Rereads::new(self.load(config.longest_load()), driver.returned(), rereads);
+        let load = checks::Checks::new(
+            load,
+            driver.check.clone(),
+            workers.nodes.len(),
+            config.own.is_none(),
+        );
         let load = async {
             let load = workers.work(load, stop.subscribe()).await;
             // The load has the time limit; faults end with it.
             stop.send_replace(true);
-            Ok(load?.load)
+            Ok(load?.inner.load)
         };
         // A signal does not wait for a fault that is being applied.
         let faults = async {

@@ -60,10 +60,8 @@ fn a_bug_that_needs_a_fault_is_found_reduced_and_reproduced() {
         (&json!("invalid"), &json!("data-lost")),
         "{text}"
     );
-    assert!(
-        finding["run"].as_u64() > Some(1),
-        "the first run has no faults: {text}"
-    );
+    assert_eq!(finding["scenario"], "default", "{text}");
+    assert!(text.contains("Not tested: scenarios "), "{text}");
     let reduced = &finding["reduced"];
     assert!(
         reduced["to"]["faults"].as_u64() < reduced["from"]["faults"].as_u64() || reduced["to"]["faults"] == 1,
@@ -90,7 +88,7 @@ fn a_killed_hunt_resumes_and_a_sound_store_passes() {
     let dir = folder();
     let out = dir.path().join("hunt");
     let line = format!(
-        "hunt --system {FRAGILE} {GENTLY} --runs 3 --out {}",
+        "hunt --system {FRAGILE} {GENTLY} --time-limit 4s --runs 3 --out {}",
         out.display()
     );
     let command = workloads(dir.path())
@@ -182,7 +180,9 @@ fn a_failed_assertion_is_a_finding_even_if_a_restart_erases_it() {
 #[test]
 fn a_store_that_restarts_more_slowly_than_planned_gets_all_its_faults() {
     let dir = folder();
-    let system = after_script(dir.path(), "[ ! -e started ] || sleep 2.5; touch started");
+    // It is slow only under a plan, so that the first run does not show it.
+    let script = "[ -e started ] && grep -q ^plan ../test.toml && sleep 2.5; touch started";
+    let system = after_script(dir.path(), script);
     let out = dir.path().join("hunt");
     let line = format!(
         "hunt --system {system} {GENTLY} --nemesis kill-all --runs 2 --out {}",
@@ -194,6 +194,37 @@ fn a_store_that_restarts_more_slowly_than_planned_gets_all_its_faults() {
     let plan = fs::read(plan.expect("a plan").expect("listed").path()).expect("read");
     let plan: Value = serde_json::from_slice(&plan).expect("JSON");
     let steps = plan["steps"].as_array().expect("steps").len();
-    assert_eq!(result["faults"]["kill"], steps, "{text}");
+    let journal = fs::read_to_string(out.join("trials.jsonl")).expect("a journal");
+    let last: Value = serde_json::from_str(journal.lines().last().expect("a run")).expect("JSON");
+    assert_eq!(last["observation"]["faults"]["kill"], steps, "{text}");
+    let planned_ms = last["experiment"]["length"]
+        .as_str()
+        .and_then(|length| length.parse::<nemesis::Span>().ok());
+    let planned_ms = planned_ms.expect("a length").0.as_millis() as u64;
+    assert!(
+        last["observation"]["load_ms"].as_u64() > Some(planned_ms + 2000),
+        "{text}"
+    );
     assert_eq!(result["tally"]["valid"], 2, "{text}");
+}
+
+#[test]
+fn a_check_between_faults_finds_a_loss_that_a_later_fault_hides() {
+    // The first restart hides the data, and the second brings it back.
+    let script = "echo >> starts; mkdir -p aside; case $(wc -l < starts) in 2) mv $1/k* aside;; 3) mv -n aside/* $1;; esac";
+    let dir = folder();
+    let system = after_script(dir.path(), script);
+    let kill = |at| json!({"at": at, "lasting": "100ms", "recovery": "0s", "fault": {"fault": "kill", "target": "all"}});
+    let (plan, path) = (
+        json!({"seed": 1, "length": "6s", "steps": [kill("1s"), kill("4s")]}),
+        dir.path().join("plan.json"),
+    );
+    fs::write(&path, plan.to_string()).expect("written");
+    let line = format!(
+        "run --system {system} --workload register --weights set:1 --concurrency 4 --rate 60 --keys 2 --ops-per-key 5 --plan {}",
+        path.display()
+    );
+    exits(dir.path(), &line, 0);
+    let text = exits(dir.path(), &format!("{line} --check-gap 1s"), 1);
+    assert!(text.contains("--check-gap 1s"), "{text}");
 }

@@ -8,6 +8,7 @@ use nemesis::plan::{FaultPlan, FaultStep};
 use serde::{Deserialize, Serialize};
 
 use super::args::Flags;
+use super::executed::Executed;
 use super::observe::Observation;
 use crate::campaign::{Trial, Verdict};
 use crate::config::schedule::STREAM;
@@ -19,6 +20,8 @@ pub(super) type Random = rand::rngs::ChaCha8Rng;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Scenario {
+    /// The load and the faults of `workloads run` without flags.
+    Default,
     /// No faults: races between clients.
     Quiet,
     /// The leader is isolated until another has taken over: stale reads and unreplicated writes.
@@ -31,6 +34,8 @@ pub(super) enum Scenario {
     Crashes,
     /// A node falls behind and returns: catching up, and snapshots.
     Lagging,
+    /// Several nodes fall behind, and return in another order while leaders change: repairs between unequal logs.
+    Stragglers,
     /// Each minority fails as the last one returns: quorums that count a node which lacks the data.
     Relay,
     /// Elections over slow links or disks: the moments before a new leader has committed anything.
@@ -51,6 +56,8 @@ pub(super) enum Scenario {
     Absence,
     /// Faults at the moment of an election, a rejoin, a snapshot or a disk call.
     Triggered,
+    /// The power fails at a disk call during an operator action.
+    Interruptions,
     /// Replies are lost, and clients hang up: retries, and requests that are abandoned half-way.
     Clients,
     /// A rolling upgrade, and perhaps a downgrade, among other faults.
@@ -75,10 +82,21 @@ pub(super) enum Faults {
     Planned(Vec<FaultStep>),
 }
 
-/// The choices for one run.
+/// A scenario that follows another on the same cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(super) struct Stage {
+    pub(super) scenario: Scenario,
+    /// The index of its first step in the run's plan.
+    pub(super) step: usize,
+}
+
+/// The choices for one run, which is the life of one cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Experiment {
+    /// The first scenario.
     pub(super) scenario: Scenario,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) later: Vec<Stage>,
     pub(super) workload: String,
     pub(super) nodes: u8,
     pub(super) seed: u64,
@@ -101,6 +119,16 @@ impl Experiment {
         }
     }
 
+    /// The scenarios that begin within the first `steps` steps of the plan.
+    pub(super) fn scenarios_within(&self, steps: usize) -> impl Iterator<Item = Scenario> {
+        let later = self.later.iter().filter(move |stage| stage.step < steps);
+        std::iter::once(self.scenario).chain(later.map(|stage| stage.scenario))
+    }
+
+    pub(super) fn includes(&self, scenario: Scenario) -> bool {
+        self.scenarios_within(usize::MAX).any(|other| other == scenario)
+    }
+
     /// Ends the load after `length`, and the faults shortly before that.
     pub(super) fn end_at(&mut self, length: Duration) {
         self.length = Span(length);
@@ -120,6 +148,9 @@ pub(super) struct Entry {
     pub(super) experiment: Experiment,
     pub(super) trial: Trial,
     pub(super) observation: Observation,
+    /// `None` if the run had no verdict, or the journal is of a release that did not record this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) executed: Option<Executed>,
     /// How long the hunt had searched when the run ended, in seconds.
     pub(super) elapsed_s: f64,
 }
@@ -128,6 +159,44 @@ impl Entry {
     /// The run's directory, given that of the hunt.
     pub(super) fn folder(&self, out: &Path) -> Option<PathBuf> {
         Some(out.join("runs").join(self.trial.folder.as_ref()?))
+    }
+
+    /// The scenarios that the run began. It may have ended before the others.
+    pub(super) fn scenarios(&self) -> impl Iterator<Item = Scenario> {
+        (self.experiment).scenarios_within(self.executed.as_ref().map_or(0, |executed| executed.steps))
+    }
+
+    pub(super) fn reached(&self, scenario: Scenario) -> bool {
+        self.scenarios().any(|other| other == scenario)
+    }
+
+    /// The scenario of the fault that led to the violation, or else the first.
+    pub(super) fn failed_in(&self) -> Scenario {
+        let suspect = self
+            .executed
+            .as_ref()
+            .and_then(|executed| executed.suspect.as_ref());
+        let begun = (self.experiment).scenarios_within(suspect.map_or(0, |suspect| suspect.steps));
+        begun.last().unwrap_or(self.experiment.scenario)
+    }
+
+    /// Whether the run is valid, or unknown only because some of its faults did not take effect. It has then tested the
+    /// others as well as a run without those would have.
+    pub(super) fn has_passed(&self) -> bool {
+        match &self.trial.verdict {
+            Verdict::Unknown(reasons) => {
+                self.executed
+                    .as_ref()
+                    .is_some_and(|executed| executed.is_history_valid)
+                    && (reasons.iter()).all(|reason| self.observation.missing_faults.contains(reason))
+            }
+            verdict => *verdict == Verdict::Valid,
+        }
+    }
+
+    /// How long its load lasted.
+    pub(super) fn load(&self) -> Duration {
+        (self.observation.load_ms).map_or(self.experiment.length.0, Duration::from_millis)
     }
 
     pub(super) fn is_broken(&self) -> bool {

@@ -33,6 +33,8 @@ pub(super) struct FaultSet {
     pub(super) nodes: u8,
     /// The names of the nodes.
     pub(super) names: Vec<NodeId>,
+    /// The names of a default run's faults, as far as a hunt may use them.
+    pub(super) standard: Vec<String>,
     faults: Vec<FaultSpec>,
     /// What the system does not promise to withstand.
     excluded: Vec<FaultSpec>,
@@ -83,6 +85,7 @@ impl FaultSet {
             events: events.iter().filter(is_observed).map(Event::name).collect(),
             nodes: config.nodes as u8,
             names,
+            standard: Vec::new(),
             faults: Vec::new(),
             excluded,
         };
@@ -112,9 +115,22 @@ impl FaultSet {
         named.filter(|fault| self.faults.contains(fault)).collect()
     }
 
+    /// The names of the events that faults can wait for.
+    pub(super) fn events(&self) -> &[&'static str] {
+        &self.events
+    }
+
     /// Whether a fault can wait for this event.
     pub(super) fn observes(&self, event: &Event) -> bool {
         self.events.contains(&event.name())
+    }
+
+    /// The set without some of its faults and events.
+    pub(super) fn without(&self, faults: impl Fn(&FaultSpec) -> bool, events: impl Fn(&str) -> bool) -> Self {
+        let mut set = self.clone();
+        set.faults.retain(|fault| !faults(fault));
+        set.events.retain(|event| !events(event));
+        set
     }
 
     /// Removes the faults that damage files.

@@ -1,11 +1,14 @@
 //! Chooses the flags that shape the load of a run.
 
+use std::ops::Range;
+
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::args::Flags;
 use super::experiment::{Random, Scenario};
 use super::space::{Space, Supported, WATCH_DELETE};
+use super::timeline::log_uniform;
 use crate::system::is_read;
 
 /// Workloads that draw each operation at random, so that any mix of them is a fair test. The others follow a script.
@@ -19,43 +22,75 @@ const RANDOM: [&str; 8] = [
     "set",
     "counter",
 ];
+/// The rates that a varied load is drawn from, in operations per second.
+const RATES: Range<f64> = 10.0..6000.0;
+/// The rates of [`Style::Sparse`].
+const LOW_RATES: Range<f64> = 10.0..50.0;
+/// A key is replaced after about this many seconds at most, so that each scenario has keys of its own.
+const KEY_LIFE_S: f64 = 4.0;
 
 /// A kind of load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Style {
+pub(super) enum Style {
     /// The workload's own mix.
     Plain,
     /// Bursts on a few keys, so that operations race.
     Contended,
     /// Mostly writes, so that logs grow and faults have something to lose.
     Writes,
-    /// No reads before the final ones, so that reads neither force nor wait for a sync.
+    /// No reads during faults, so that reads neither force nor wait for a sync.
     WritesOnly,
     /// Clients at every node that only read, and so keep reading while the writers hang.
     Readers,
+    /// Few operations, so that nodes catch up from logs and not from snapshots, and background work has the disk.
+    Sparse,
+    /// As many writes as the system takes.
+    Flood,
 }
 
 /// The styles that suit a scenario, the best first.
-fn styles(scenario: Scenario) -> &'static [Style] {
-    use Style::{Contended, Plain, Readers, Writes, WritesOnly};
+pub(super) fn styles(scenario: Scenario) -> &'static [Style] {
+    use Style::{Contended, Flood, Plain, Readers, Sparse, Writes, WritesOnly};
     match scenario {
         Scenario::Quiet => &[Contended, Contended, Plain, Readers],
         Scenario::Failover | Scenario::Elections => &[Readers, Readers, Plain, Writes],
         Scenario::Outage | Scenario::Tears | Scenario::Damage | Scenario::Disks => {
             &[Writes, Writes, WritesOnly, Plain]
         }
-        Scenario::Lagging | Scenario::Crashes | Scenario::Relay | Scenario::Absence => {
-            &[Writes, Writes, Plain]
-        }
+        Scenario::Lagging | Scenario::Crashes | Scenario::Relay => &[Writes, Writes, Plain, Sparse],
+        Scenario::Stragglers | Scenario::Interruptions => &[Sparse, Sparse, Writes],
+        Scenario::Absence => &[Flood],
         _ => &[Plain, Contended, Writes, Readers],
     }
 }
 
-/// The load flags for a scenario: the best match, or a random variation if `varied` is set.
+/// The style and the rate of a run that is built around `scenario`: the best match, or any if `varied` is set.
+pub(super) fn choose(
+    workload: &Supported,
+    scenario: Scenario,
+    varied: bool,
+    random: &mut Random,
+) -> (Style, f64) {
+    let styles = styles(scenario);
+    let style = *styles.choose(random).filter(|_| varied).unwrap_or(&styles[0]);
+    let rate = match style {
+        Style::Flood => 10_000.0,
+        Style::Sparse => log_uniform(LOW_RATES, random),
+        _ if varied && random.random_bool(0.5) => log_uniform(RATES, random),
+        // The number of clients limits the number of watches. Only at a low rate do most deletions get a watch that
+        // starts at them.
+        _ if workload.workload.name == WATCH_DELETE => 150.0,
+        Style::Plain | Style::Readers => 1500.0,
+        _ => 2500.0,
+    };
+    (style, rate)
+}
+
+/// The flags of such a load. `throughput` is the highest rate that the system has reached, or zero.
 pub(super) fn draw(
     space: &Space,
     workload: &Supported,
-    scenario: Scenario,
+    (style, rate, throughput): (Style, f64, f64),
     nodes: u8,
     varied: bool,
     random: &mut Random,
@@ -65,7 +100,6 @@ pub(super) fn draw(
         varied,
         random,
     };
-    let style = load.pick(styles(scenario));
     // A client program is a process for each client, which is slow to start. Transactions need many to interleave.
     let clients = match space.has_client_program && !workload.is_transactional() {
         true => load.pick(&[12, 12, 6, 30]),
@@ -74,31 +108,40 @@ pub(super) fn draw(
     };
     let clients = (space.pins.get("concurrency").and_then(|it| it.parse().ok())).unwrap_or(clients);
     load.set("concurrency", &[clients]);
-    match style {
-        _ if scenario == Scenario::Absence => load.set("rate", &[10_000]),
-        // The number of clients limits the number of watches. Only at a low rate do most deletions get a watch that
-        // starts at them.
-        _ if workload.workload.name == WATCH_DELETE => load.set("rate", &[150, 150, 75, 600]),
-        Style::Plain | Style::Readers => load.set("rate", &[1500, 1500, 3000, 300]),
-        _ => load.set("rate", &[2500, 2500, 5000, 600]),
-    }
+    load.set("rate", &[rate.ceil()]);
+    let style = if style == Style::Flood {
+        Style::Writes
+    } else {
+        style
+    };
+    let keys = load.pick(if style == Style::Contended {
+        &[4, 2, 3, 6]
+    } else {
+        &[10, 10, 4, 40]
+    });
+    load.set("keys", &[keys]);
     if style == Style::Contended {
-        load.set("keys", &[4, 2, 3, 6]);
         // The create workload has bursts of its own.
         if workload.workload.name != "create" {
             load.set("arrivals", &["burst:10", "burst:30", "even", "stagger"]);
         }
     } else {
-        load.set("keys", &[10, 10, 4, 40]);
         load.set("key-distribution", &["uniform", "uniform", "zipf"]);
     }
     if RANDOM.contains(&workload.workload.name) {
         // Retiring keys early makes it less likely that a lost write is overwritten.
         let appends = workload.operations.iter().any(|f| matches!(*f, "append" | "add"));
-        match style {
-            Style::Writes | Style::WritesOnly if !appends => load.set("ops-per-key", &[40, 40, 100]),
-            _ => load.set("ops-per-key", &[400, 400, 100, 40]),
-        }
+        let operations = match style {
+            Style::Writes | Style::WritesOnly if !appends => load.pick(&[40, 40, 100]),
+            _ => load.pick(&[400, 400, 100, 40]),
+        };
+        let reached = if throughput > 0.0 {
+            rate.min(throughput)
+        } else {
+            rate
+        };
+        let within_life = (reached * KEY_LIFE_S / f64::from(keys)) as u32;
+        load.set("ops-per-key", &[operations.min(within_life.max(10))]);
         load.mix(style, &workload.operations, usize::from(nodes), clients);
     }
     if style == Style::Readers {

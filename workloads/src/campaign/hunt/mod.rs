@@ -1,10 +1,13 @@
 //! `workloads hunt`: searches over loads and fault plans until a run is invalid or the budget ends.
 //!
 //! `space.rs` determines what the system supports and guarantees. `search.rs` chooses each run from that and from the
-//! journal, `scenarios.rs` draws its faults and `load.rs` its load. `observe.rs` extracts a run's observations, and
-//! `summary.rs` reports. Every run is an ordinary `workloads run`, so a finding reproduces without the hunt.
+//! journal, `scenarios.rs` draws the faults of each scenario, `chain.rs` joins them and `load.rs` draws the load.
+//! `observe.rs` and `executed.rs` read a finished run, and `summary.rs` reports. Every run is an ordinary `workloads run`, so a finding reproduces without the hunt.
 
 mod args;
+mod avoid;
+mod chain;
+mod executed;
 mod experiment;
 mod faults;
 mod load;
@@ -37,9 +40,10 @@ use super::{
 };
 use crate::config::Settings;
 use crate::record::folder::write_whole;
-use experiment::{Entry, Experiment, Faults};
+use executed::Executed;
+use experiment::{Entry, Experiment, Faults, Scenario};
 use observe::{Behaviours, Observation};
-use search::Search;
+use search::{DEFAULT_RUN, Search};
 use space::Space;
 use summary::{End, Summary};
 use timeline::whole_millis;
@@ -53,6 +57,8 @@ const START_FACTOR: u32 = 4;
 const START_MARGIN: Duration = Duration::from_secs(8);
 /// The load of a run lasts at most this multiple of its plan's length.
 const EXTENSION: u32 = 6;
+/// The same multiple for a default run, as without the hunt.
+const DEFAULT_EXTENSION: u32 = 10;
 
 /// A hunt whose settings are valid.
 #[derive(Debug)]
@@ -206,8 +212,19 @@ impl Hunt {
                 "extend-to",
                 left.clamp(experiment.length.0, experiment.length.0 * EXTENSION),
             ),
+            // A default run is extended until a slow system has had all its faults.
+            None if experiment.scenario == Scenario::Default && experiment.length.0 == DEFAULT_RUN.0 => (
+                "extend-to",
+                (left / 6 * 5).clamp(DEFAULT_RUN.0, DEFAULT_RUN.0 * DEFAULT_EXTENSION),
+            ),
             None => ("time-limit", experiment.length.0),
         };
+        if !experiment.later.is_empty() {
+            flags.insert(
+                "check-gap".to_owned(),
+                nemesis::Span(chain::CHECK_GAP).to_string(),
+            );
+        }
         flags.insert(limit.to_owned(), nemesis::Span(whole_millis(time)).to_string());
         flags.extend(pins.clone());
         flags.extend(chosen.map(|(name, value)| (name.to_owned(), value)));
@@ -228,6 +245,8 @@ struct Session<'a> {
     broken: usize,
     /// How long the next run's cluster may take to start.
     start_limit: Option<Duration>,
+    /// Whether the user has been told that the budget is too short.
+    has_warned: bool,
     end: End,
 }
 
@@ -240,6 +259,7 @@ impl<'a> Session<'a> {
             started: Instant::now(),
             broken: 0,
             start_limit: None,
+            has_warned: false,
             end: End::Running,
             hunt,
             out,
@@ -343,14 +363,11 @@ impl Strategy for Session<'_> {
         }
         let (hunt, past) = (self.hunt, self.journal.entries());
         let left = hunt.args.budget.saturating_sub(self.elapsed());
-        let search = Search::new(&hunt.space, &hunt.args, past);
+        let search = Search::new(&hunt.space, &hunt.args, past, left);
         let mut refusal = None;
         for experiment in search.candidates() {
             let pace = search.pace(experiment.nodes);
             let estimate = experiment.length.0 + pace.overhead;
-            if estimate > left && !past.is_empty() {
-                continue;
-            }
             // The name includes the seed, because an earlier hunt's finding in this directory may still refer to its
             // plan.
             let plan = self
@@ -390,7 +407,9 @@ impl Strategy for Session<'_> {
             .folder
             .as_ref()
             .map(|folder| Observation::of(folder, &self.known));
+        let planned = experiment.plan().map(|plan| plan.steps).unwrap_or_default();
         let entry = Entry {
+            executed: (ran.folder.as_ref()).and_then(|folder| Executed::read(folder, &planned)),
             experiment,
             trial: Trial::of(&config, ran, &self.out.join("runs")),
             observation: observation.unwrap_or_default(),
@@ -401,6 +420,13 @@ impl Strategy for Session<'_> {
         self.journal.keep(entry.clone())?;
         nemesis::say!("{}", summary::line(self.journal.entries().len(), &entry));
         self.tidy(&entry);
-        page::write(&self.summary(), self.out)
+        let summary = self.summary();
+        page::write(&summary, self.out)?;
+        let is_searching = self.reason_to_end().is_none() && self.hunt.args.runs.is_none();
+        if let Some(shortfall) = summary.shortfall().filter(|_| is_searching && !self.has_warned) {
+            nemesis::say!("  the budget is {shortfall}");
+            self.has_warned = true;
+        }
+        Ok(())
     }
 }

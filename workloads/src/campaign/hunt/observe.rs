@@ -10,11 +10,12 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 
 use checker::history::{History, Nanos, Operation};
-use nemesis::Record;
+use nemesis::{FaultSpec, Record, Target};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::analysis::{Conduct, Coverage, Entry, Liveness, Note, Role};
+use super::faults::killed;
+use crate::analysis::{Conduct, Coverage, Entry, FaultRecord, Liveness, Note, Plan, Role, doubts};
 
 /// The most words in a template. Later ones are mostly values.
 const WORDS: usize = 12;
@@ -99,12 +100,20 @@ pub(super) struct Observation {
     pub(super) startup_ms: Option<u64>,
     /// The longest time from a heal to an acknowledged write, or else to a final read.
     pub(super) recovery_ms: Option<u64>,
+    /// The median time from the restart of all nodes to a successful operation.
+    pub(super) restart_ms: Option<u64>,
+    /// How long the load lasted.
+    pub(super) load_ms: Option<u64>,
     /// The slowest failover.
     pub(super) failover_ms: Option<u64>,
     /// The longest that the leader was isolated without a failover.
     pub(super) stalled_ms: Option<u64>,
     /// Whether the system failed to recover although it promises to.
     pub(super) unrecovered: bool,
+    /// Whether a node's log mentions a snapshot.
+    pub(super) logs_snapshots: bool,
+    /// The reasons for an unknown verdict that only say that a fault did not take effect, while others did.
+    pub(super) missing_faults: Vec<String>,
 }
 
 impl Observation {
@@ -114,7 +123,10 @@ impl Observation {
         let Ok(history) = History::open(folder.join("history.jsonl"), &Default::default()) else {
             return observation;
         };
-        let liveness = Liveness::of(&history, &Conduct::of(&history), &Coverage::of(&history));
+        let conduct = Conduct::of(&history);
+        let liveness = Liveness::of(&history, &conduct, &Coverage::of(&history));
+        let plan = (history.header().other.get("plan")).and_then(|plan| Plan::deserialize(plan).ok());
+        observation.missing_faults = missing_faults(conduct, plan.unwrap_or_default());
         observation.unrecovered = matches!(
             liveness,
             Liveness::Doubtful {
@@ -138,14 +150,19 @@ impl Observation {
         let mut faults: Vec<(Nanos, String)> = Vec::new();
         let mut roles: BTreeMap<String, Role> = BTreeMap::new();
         let mut last_change = String::new();
-        let mut healed = None;
+        let (mut healed, mut restarts) = (None, Vec::new());
         for event in history.nemesis_events() {
             match Entry::of(event) {
                 Entry::Record(Record::Applied(applied)) if applied.bit => {
                     *self.faults.entry(applied.fault.label().to_owned()).or_default() += 1;
                     faults.push((event.time, applied.fault.label().to_owned()));
                 }
-                Entry::Record(Record::Undone(_)) => healed = Some(event.time),
+                Entry::Record(Record::Undone(undone)) => {
+                    healed = Some(event.time);
+                    if killed(&FaultSpec::from(&undone.fault)) == Some(Target::All) {
+                        restarts.extend(millis_to_success(history, event.time));
+                    }
+                }
                 Entry::Note(Note::Standing(standing)) => {
                     let before = roles.insert(standing.node, standing.role);
                     let leaders = roles.values().filter(|role| **role == Role::Leader).count();
@@ -163,6 +180,7 @@ impl Observation {
                     None => self.stalled_ms = self.stalled_ms.max(Some(isolation.lasted_ms)),
                 },
                 Entry::Note(Note::LoadOver { .. }) => {
+                    self.load_ms = Some(event.time.0 / 1_000_000);
                     let during = history.operations().filter(|it| it.invoked_at() < event.time);
                     self.succeeded = during
                         .filter(|it| it.error().is_none_or(|it| it == "mismatch"))
@@ -176,6 +194,8 @@ impl Observation {
                 _ => {}
             }
         }
+        restarts.sort_unstable();
+        self.restart_ms = restarts.get(restarts.len() / 2).copied();
         faults
     }
 
@@ -198,7 +218,11 @@ impl Observation {
         let lines = BufReader::new(log.take(LOG_BYTES))
             .split(b'\n')
             .map_while(Result::ok);
-        let templates = lines.map(|line| template(&String::from_utf8_lossy(&line)));
+        let templates = lines.map(|line| {
+            let line = String::from_utf8_lossy(&line);
+            self.logs_snapshots |= line.contains("snapshot") || line.contains("Snapshot");
+            template(&line)
+        });
         let mut pairs = BTreeSet::new();
         let mut last = String::new();
         for template in templates.filter(|template| !template.is_empty()) {
@@ -209,6 +233,18 @@ impl Observation {
             self.new.insert(Kind::Log, second);
         }
     }
+}
+
+/// The doubts that the run would not have if its plan had only the faults that took effect. Empty if none did.
+fn missing_faults(mut conduct: Conduct, mut plan: Plan) -> Vec<String> {
+    let mut missing = doubts(&conduct, &plan);
+    conduct.faults.retain(|fault| fault.bit || !fault.healed);
+    let took_effect =
+        |fault: &FaultRecord, label: &str| fault.bit && (fault.family == label || fault.kind == label);
+    (plan.faults).retain(|label| conduct.faults.iter().any(|fault| took_effect(fault, label)));
+    let remaining = doubts(&conduct, &plan);
+    missing.retain(|doubt| !plan.faults.is_empty() && !remaining.contains(doubt));
+    missing
 }
 
 /// The first words of a line that are likely to be constant: no numbers, times, ids, addresses or paths.
@@ -273,6 +309,40 @@ mod tests {
         std::fs::write(folder.path().join("history.jsonl"), text + "\n").expect("written");
         let observation = Observation::of(folder.path(), &Behaviours::default());
         assert_eq!(observation.recovery_ms, Some(19_000));
+    }
+
+    #[test]
+    fn only_a_fault_without_effect_is_excused_and_only_beside_one_with_effect() {
+        let fault = |family: &str, bit| FaultRecord {
+            kind: family.to_owned(),
+            family: family.to_owned(),
+            description: family.to_owned(),
+            from_ns: 1,
+            to_ns: Some(2),
+            applied: bit,
+            bit,
+            seen: String::new(),
+            healed: true,
+            seen_healed: String::new(),
+        };
+        let excused = |kill_took_effect| {
+            let conduct = Conduct {
+                faults: vec![fault("kill", kill_took_effect), fault("pause", false)],
+                unread: 3,
+                ..Conduct::default()
+            };
+            let plan = Plan {
+                faults: vec!["kill".to_owned(), "pause".to_owned()],
+                ..Plan::default()
+            };
+            missing_faults(conduct, plan)
+        };
+        let reasons = excused(true);
+        assert!(
+            reasons.len() == 2 && reasons.iter().all(|reason| reason.starts_with("pause")),
+            "{reasons:?}"
+        );
+        assert_eq!(excused(false), Vec::<String>::new());
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub(super) struct Pace {
     pub(super) restart: Duration,
     pub(super) failover: Failover,
     /// The highest rate of successful operations in any run, per second; zero before the first run.
-    throughput: f64,
+    pub(super) throughput: f64,
     /// The longest that a fault waits for a failover.
     pub(super) limit: Duration,
     /// The minimum duration of a fault, if the user or the system file gives one.
@@ -50,7 +50,7 @@ impl Pace {
             .or_else(|| median(judged().filter_map(measure)))
         };
         let startup = typical(&|it| it.observation.startup_ms).unwrap_or(ASSUMED);
-        let beside = |it: &Entry| (it.trial.wall_s * 1e3 - it.experiment.length.0.as_millis() as f64) as u64;
+        let beside = |it: &Entry| (it.trial.wall_s * 1e3 - it.load().as_millis() as f64) as u64;
         let after_outage = |it: &Entry| {
             it.observation
                 .recovery_ms
@@ -59,11 +59,12 @@ impl Pace {
         let limit = config.fault_limit();
         let stalled = past.iter().filter_map(|it| it.observation.stalled_ms).max();
         let stalled = Duration::from_millis(stalled.unwrap_or(0));
-        let rate = |it: &Entry| it.observation.succeeded as f64 / it.experiment.length.0.as_secs_f64();
+        let rate = |it: &Entry| it.observation.succeeded as f64 / it.load().as_secs_f64().max(1.0);
         Self {
             startup,
             overhead: typical(&|it| (!it.is_finding()).then(|| beside(it))).unwrap_or(startup),
-            restart: typical(&after_outage).unwrap_or(startup),
+            restart: (typical(&|it| it.observation.restart_ms).or_else(|| typical(&after_outage)))
+                .unwrap_or(startup),
             failover: match typical(&|it| it.observation.failover_ms) {
                 Some(took) => Failover::After(took),
                 None if stalled >= limit => Failover::Never,

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
+use super::experiment::Scenario;
 use super::observe::Kind;
 use super::summary::{Finding, Outcome, Summary, result};
 use crate::campaign::Verdict;
@@ -107,7 +108,7 @@ fn runs(summary: &Summary<'_>, out: &Path) -> String {
     let columns = [
         "run",
         "ended at",
-        "scenario",
+        "scenarios",
         "workload",
         "nodes",
         "faults",
@@ -133,7 +134,11 @@ fn runs(summary: &Summary<'_>, out: &Path) -> String {
                 out,
             ),
             format!("{:.0} s", entry.elapsed_s),
-            experiment.scenario.name(),
+            entry
+                .scenarios()
+                .map(Scenario::name)
+                .collect::<Vec<_>>()
+                .join(", "),
             Escaped(&experiment.workload).to_string(),
             experiment.nodes.to_string(),
             Escaped(faults.join(", ")).to_string(),

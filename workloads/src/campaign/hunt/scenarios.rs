@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use nemesis::fault::link::Probability;
 use nemesis::fault::{DiskFault, MembershipChange};
 use nemesis::{Ability, FaultKind, FaultSpec, Span, Target};
 use rand::seq::SliceRandom;
@@ -10,7 +11,7 @@ use rand::seq::SliceRandom;
 use super::experiment::{Faults, Random, Scenario};
 use super::faults::{FaultSet, aimed, at_node, is_damage, killed, named};
 use super::pace::{Failover, Pace};
-use super::timeline::{Timeline, whole_millis};
+use super::timeline::{Timeline, log_uniform, whole_millis};
 use super::triggered;
 use crate::config::schedule::changes_version;
 use crate::config::triggers::holds_fsyncs;
@@ -29,21 +30,33 @@ const TEARS: Duration = Duration::from_secs(14);
 const ELECTIONS: Duration = Duration::from_secs(9);
 /// The time that a run needs in addition to one fault of the maximum duration.
 const AROUND_A_FAULT: Duration = Duration::from_secs(5);
+/// The number of crashes that [`Scenario::Crashes`] aims at, and the time after which it settles for fewer.
+const STORM: (usize, Duration) = (24, Duration::from_secs(20));
 
-/// Faults for a load of about `length`, and the exact length. `round` counts the earlier runs of this scenario.
+/// Faults for a load of about `length`, and the exact length. `round` counts the earlier runs of this scenario, and
+/// `stretch` scales its times.
 pub(super) fn draw(
     scenario: Scenario,
     faults: &FaultSet,
     pace: &Pace,
-    length: Duration,
+    (length, stretch): (Duration, f64),
     round: usize,
     random: &mut Random,
 ) -> Option<(Faults, Duration)> {
     let mut timeline = Timeline::new(faults, pace, length, random);
+    timeline.stretch = stretch;
     let plan = &mut timeline;
     match scenario {
-        Scenario::Quiet => return Some((Faults::Planned(Vec::new()), length)),
-        Scenario::Failover => return failover(faults, pace, length, round),
+        Scenario::Default if !faults.standard.is_empty() => {
+            return Some((Faults::Paced(faults.standard.join(",")), length));
+        }
+        Scenario::Default | Scenario::Quiet => return Some((Faults::Planned(Vec::new()), length)),
+        Scenario::Failover => match (pace.failover, plan.named(&OF_THE_LEADER)) {
+            (Failover::After(_), Some(of_leader)) if faults.nodes > 1 => isolations(plan, &of_leader, round),
+            _ => return failover(faults, pace, length, round),
+        },
+        Scenario::Stragglers => stragglers(plan),
+        Scenario::Interruptions => triggered::interruptions(plan),
         Scenario::Upgrade => return upgrade(faults, pace, length),
         Scenario::Clients => clients(plan),
         Scenario::Outage => outage(plan),
@@ -88,6 +101,17 @@ fn failover(faults: &FaultSet, pace: &Pace, length: Duration, round: usize) -> O
     };
     let least = pace.least_fault + pace.least_rest + Duration::from_secs(3);
     Some((Faults::Paced(name.to_owned()), whole_millis(length.max(least))))
+}
+
+/// Each isolation outlasts the failover, so that the old leader's clients can miss writes of the new one.
+fn isolations(plan: &mut Timeline<'_>, of_leader: &[FaultSpec], round: usize) -> Option<()> {
+    let mut faults = of_leader.iter().cycle().skip(round);
+    let takeover = plan.pace.takeover();
+    while plan.has_time() {
+        let lasting = takeover + plan.millis(600..1500).max(takeover / 4);
+        plan.inject_for(faults.next()?.clone(), lasting);
+    }
+    Some(())
 }
 
 /// The run orders these faults itself, so that they roll through the cluster.
@@ -153,8 +177,22 @@ fn crashes(plan: &mut Timeline<'_>) -> Option<()> {
         Some(target) => alone || target != Target::All,
         None => alone && matches!(fault.kind, FaultKind::Pause { .. }),
     })?;
-    let deck = plan.deck(faults);
-    inject_all(plan, deck)
+    let mut deck = plan.deck(faults);
+    while plan.has_time() || plan.count() < STORM.0 && plan.now < STORM.1 {
+        let fault = deck.next()?;
+        if alone || killed(&fault) != Some(Target::One) {
+            plan.inject(fault);
+            continue;
+        }
+        // The others serve on, so a few single nodes can crash in quick succession.
+        for _ in 0..4 {
+            let lasting = plan.millis(30..150);
+            let lasting = plan.start(fault.clone(), lasting);
+            plan.now += lasting + plan.pace.restart / 3 + plan.pace.least_rest;
+            plan.wait(50..300);
+        }
+    }
+    Some(())
 }
 
 fn inject_all(plan: &mut Timeline<'_>, mut faults: impl Iterator<Item = FaultSpec>) -> Option<()> {
@@ -182,6 +220,43 @@ fn lagging(plan: &mut Timeline<'_>) -> Option<()> {
             let again = at_node(&plan.pick(&away), &node);
             plan.inject(again);
         }
+    }
+    Some(())
+}
+
+fn stragglers(plan: &mut Timeline<'_>) -> Option<()> {
+    let nodes = usize::from(plan.faults.nodes);
+    // The absences may add up to a majority.
+    plan.named(&["kill-majority"]).filter(|_| nodes >= 3)?;
+    let away = plan.named(&["kill-one", "kill-one", "partition-one"])?;
+    let of_leader = plan.named(&OF_THE_LEADER);
+    let (takeover, restart) = (plan.pace.takeover(), plan.pace.restart);
+    while plan.has_time() {
+        let mut order = plan.faults.names.clone();
+        order.shuffle(plan.random);
+        let mut absent = Vec::new();
+        for node in &order[..((nodes - 1) / 2).max(2)] {
+            absent.push((plan.now, at_node(&plan.pick(&away), node)));
+            plan.wait(300..2000);
+        }
+        absent.shuffle(plan.random);
+        let mut end = plan.now;
+        while let Some((since, fault)) = absent.pop() {
+            let back = std::mem::replace(&mut plan.now, since);
+            plan.start(fault, back - since);
+            plan.now = back + restart;
+            plan.wait(300..1500);
+            // The node that has just caught up may be elected, and must then repair the next one.
+            if let Some(of_leader) = of_leader
+                .as_ref()
+                .filter(|_| !absent.is_empty() && plan.chance(0.7))
+            {
+                let fault = plan.pick(of_leader);
+                end = plan.now + plan.start(fault, takeover * 2 + restart);
+                plan.now += takeover;
+            }
+        }
+        plan.now = plan.now.max(end + restart) + plan.pace.least_rest;
     }
     Some(())
 }
@@ -361,10 +436,16 @@ fn network(plan: &mut Timeline<'_>) -> Option<()> {
 fn disks(plan: &mut Timeline<'_>) -> Option<()> {
     let disks = plan
         .matching(|fault| fault.kind.needs() == Ability::Disk && !is_damage(fault) && !holds_fsyncs(fault))?;
-    let mut deck = plan.deck(disks);
+    let disks: Vec<FaultSpec> = (disks.into_iter())
+        .flat_map(|fault| failing_calls(fault, plan.random))
+        .collect();
+    let (count, mut deck) = (disks.len(), plan.deck(disks));
     let crashes =
         plan.matching(|fault| killed(fault).is_some() && fault.kind.needs() == Ability::PowerFailure);
-    while plan.has_time() {
+    for turn in 0.. {
+        if turn >= count && !plan.has_time() {
+            break;
+        }
         let fault = deck.next()?;
         let is_slow = matches!(
             fault.kind,
@@ -373,22 +454,47 @@ fn disks(plan: &mut Timeline<'_>) -> Option<()> {
                 ..
             }
         );
-        match crashes.as_ref().filter(|_| is_slow) {
+        let lasting = plan.millis(600..1600);
+        plan.start(fault, lasting);
+        plan.now += if is_slow {
             // A slow disk accumulates unsynced writes for the crash to lose.
-            Some(crashes) => {
-                let lasting = plan.millis(600..1200);
-                plan.start(fault, lasting);
-                plan.now += lasting - Duration::from_millis(100);
-                let crash = plan.pick(crashes);
-                plan.inject(crash);
-            }
-            None => {
-                plan.inject(fault);
-                plan.now += plan.pace.restart;
-            }
+            lasting - Duration::from_millis(100)
+        } else {
+            // A node may have exited at an error.
+            lasting + plan.pace.restart + Duration::from_millis(200)
+        };
+        // Only a power failure shows what an ignored error has left unsynced.
+        if let Some(crashes) = &crashes {
+            let crash = plan.pick(crashes);
+            plan.inject(crash);
         }
     }
     Some(())
+}
+
+/// Splits disk errors by the call that fails. A store that stops at the first failed write never meets a failed fsync.
+fn failing_calls(fault: FaultSpec, random: &mut Random) -> Vec<FaultSpec> {
+    let FaultKind::Disk {
+        target,
+        disk: DiskFault::Errors { read, .. },
+    } = &fault.kind
+    else {
+        return vec![fault];
+    };
+    let share = (log_uniform(0.02..0.5, random) * 100.0).round() / 100.0;
+    let (some, none) = (Probability::new(share).expect("below 1"), Probability::NEVER);
+    let errors = |(write, fsync)| {
+        let (target, disk) = (
+            target.clone(),
+            DiskFault::Errors {
+                read: *read,
+                write,
+                fsync,
+            },
+        );
+        FaultKind::Disk { target, disk }.into()
+    };
+    [(none, some), (some, none)].map(errors).into()
 }
 
 fn absence(plan: &mut Timeline<'_>, round: usize) -> Option<()> {

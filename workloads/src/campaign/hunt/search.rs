@@ -1,27 +1,35 @@
-//! Chooses the next run: a pure function of the search space, the seed and the runs so far.
+//! Chooses the next run: a pure function of the search space, the seed, the time left and the runs so far.
 //!
-//! A sweep first tries each scenario and each distinct workload once, those that find most bugs first. After that the
-//! scenarios share the time by weight. Mutating the plans that produced new behaviours gained nothing.
+//! The first run is a default run. A sweep then tries each scenario and each distinct workload once, those that find most
+//! bugs first. After that the scenarios share the time by weight, and all else is drawn at random. A run is built around
+//! one scenario, and takes further ones that suit its load until its cluster was worth starting.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use nemesis::Span;
+use nemesis::{FaultSpec, Span};
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::args::HuntArgs;
-use super::experiment::{Entry, Experiment, Random, Scenario};
-use super::faults::FaultSet;
+use super::args::{Flags, HuntArgs};
+use super::chain::{Chain, Link};
+use super::executed::Executed;
+use super::experiment::{Entry, Experiment, Faults, Random, Scenario};
+use super::faults::{FaultSet, plain};
+use super::load::{Style, styles};
+use super::observe::Observation;
 use super::pace::{Failover, Pace};
-use super::space::{LONG_WATCH, Space, Supported, WATCH_DELETE};
-use super::timeline::whole_millis;
-use super::{load, scenarios};
+use super::space::{LONG_WATCH, Space, Supported};
+use super::timeline::{log_uniform, whole_millis};
+use super::{avoid, load, scenarios};
+use crate::campaign::Verdict;
 
 /// The scenarios in the order of the sweep, each with its share of the time after it.
-const SCENARIOS: [(Scenario, f64); 19] = [
+const SCENARIOS: [(Scenario, f64); 21] = [
     (Scenario::Quiet, 2.0),
     (Scenario::Failover, 2.0),
     (Scenario::Outage, 3.0),
+    (Scenario::Stragglers, 2.0),
     (Scenario::Lagging, 1.5),
     (Scenario::Relay, 2.0),
     (Scenario::Membership, 2.0),
@@ -32,12 +40,13 @@ const SCENARIOS: [(Scenario, f64); 19] = [
     (Scenario::Triggered, 2.5),
     (Scenario::Crashes, 1.5),
     (Scenario::Tears, 2.0),
+    (Scenario::Interruptions, 1.0),
     (Scenario::Upgrade, 1.0),
     (Scenario::Clients, 1.0),
     (Scenario::Network, 1.0),
     (Scenario::Mixed, 1.0),
     (Scenario::Absence, 1.0),
-    (Scenario::Disks, 0.5),
+    (Scenario::Disks, 1.0),
 ];
 /// The sweep starts with this many scenarios, and then alternates the others with the distinct workloads.
 const OPENING: usize = 3;
@@ -45,59 +54,96 @@ const OPENING: usize = 3;
 const TRANSACTIONS: f64 = 4.0;
 /// With `--keep-going`, a scenario is dropped after this many findings.
 const FINDINGS: usize = 3;
-/// The duration of the first run's load.
-const FIRST: Duration = Duration::from_secs(2);
-/// The duration of the load in the sweep's other runs, unless the system is slow.
+/// The length of a default run's load, and the number of its nodes unless the system file lists sizes.
+pub(super) const DEFAULT_RUN: (Duration, u8) = (Duration::from_secs(30), 5);
+/// The length of a scenario in the sweep, unless the system is slow.
 const SHORT: Duration = Duration::from_secs(4);
-/// A slow system gets the time for this many operations in a run.
+/// A slow system gets the time for this many operations in a scenario.
 const OPERATIONS: u32 = 1500;
-/// The longest load that a slow start justifies.
-const LONG: Duration = Duration::from_secs(25);
+/// The longest scenario that a slow system justifies.
+const LONG: Duration = Duration::from_secs(12);
+/// A run's load should last this multiple of the time that its cluster costs, but no more than a fifth of the budget.
+const WORTHWHILE: u32 = 4;
+/// A run of the sweep takes further scenarios that are due until its load is at least this long.
+const AGED: Duration = Duration::from_secs(25);
+/// No scenario is added to a load of this length, so that a finding stays quick to reproduce.
+const LONGEST: Duration = Duration::from_secs(120);
+/// The fewest operations in a run, which raises the rate of a short one. Fewer would leave it inconclusive.
+const FEWEST_OPERATIONS: f64 = 500.0;
+/// The operations that are due between two faults, however low the rate.
+const BETWEEN_FAULTS: f64 = 8.0;
 
 /// A scenario, with the workload and the cluster size to run it on.
 type Choice<'a> = (Scenario, &'a Supported, &'a FaultSet);
-
-/// Where a candidate for the next run comes from.
-enum Source<'a> {
-    Sweep(Choice<'a>),
-    Variation(Scenario),
-}
 
 /// The state of the search.
 pub(super) struct Search<'a> {
     space: &'a Space,
     args: &'a HuntArgs,
     past: &'a [Entry],
+    /// The rest of the budget.
+    left: Duration,
 }
 
 impl<'a> Search<'a> {
-    pub(super) fn new(space: &'a Space, args: &'a HuntArgs, past: &'a [Entry]) -> Self {
-        Self { space, args, past }
+    pub(super) fn new(space: &'a Space, args: &'a HuntArgs, past: &'a [Entry], left: Duration) -> Self {
+        Self {
+            space,
+            args,
+            past,
+            left,
+        }
     }
 
-    /// Candidates for the next run, the best first.
+    /// Candidates for the next run that fit the budget, the best first.
     pub(super) fn candidates(&self) -> impl Iterator<Item = Experiment> {
-        let mut random = Random::seed_from_u64(self.args.seed);
-        random.set_stream(self.past.len() as u64);
-        let sweep = self.sweep().into_iter().map(Source::Sweep);
-        let variations = self
-            .scenarios_by_need(&mut random)
-            .into_iter()
-            .map(Source::Variation);
-        sweep.chain(variations).filter_map(move |source| {
-            let mut experiment = match source {
-                Source::Sweep(choice) => self.fresh(choice, false, &mut random),
-                Source::Variation(scenario) => (0..4).find_map(|_| self.variation(scenario, &mut random)),
-            }?;
-            if let Some(length) = self.space.length() {
-                experiment.end_at(length);
-            }
-            Some(experiment)
-        })
+        let mut random = self.random(1);
+        let scenarios = self.scenarios_by_need(&mut random).into_iter();
+        let variations =
+            scenarios.filter_map(move |scenario| (0..8).find_map(|_| self.variation(scenario, &mut random)));
+        // The first run starts however short the budget is.
+        let fits = |run: &Experiment| {
+            self.past.is_empty() || run.length.0 + self.pace(run.nodes).overhead <= self.left
+        };
+        self.sweep_runs().chain(variations).filter(fits)
+    }
+
+    /// The runs that remain of the sweep, if all of them pass, and the time that they take.
+    pub(super) fn forecast(&self) -> (Vec<Experiment>, Duration) {
+        let (mut past, mut time) = (self.past.to_vec(), Duration::ZERO);
+        while let Some(last) = past.last() {
+            let search = Search::new(self.space, self.args, &past, Duration::MAX);
+            let Some(experiment) = search.sweep_runs().next() else {
+                break;
+            };
+            let took = experiment.length.0 + search.pace(experiment.nodes).overhead;
+            let mut trial = last.trial.clone();
+            (trial.verdict, trial.wall_s) = (Verdict::Valid, took.as_secs_f64());
+            time += took;
+            past.push(Entry {
+                experiment,
+                trial,
+                observation: Observation::default(),
+                executed: Some(Executed {
+                    steps: usize::MAX,
+                    ..Executed::default()
+                }),
+                elapsed_s: 0.0,
+            });
+        }
+        let runs = past.drain(self.past.len()..).map(|entry| entry.experiment);
+        (runs.collect(), time)
     }
 
     pub(super) fn pace(&self, nodes: u8) -> Pace {
         Pace::of(self.past, nodes, &self.space.config)
+    }
+
+    /// One of two independent generators for the next run.
+    fn random(&self, which: u64) -> Random {
+        let mut random = Random::seed_from_u64(self.args.seed);
+        random.set_stream(2 * self.past.len() as u64 + which);
+        random
     }
 
     fn runs(&self, wanted: impl Fn(&Experiment) -> bool) -> impl Iterator<Item = &'a Entry> {
@@ -126,30 +172,35 @@ impl<'a> Search<'a> {
             let of_it = |it: &Experiment| it.workload == supported.workload.name;
             let mut findings = self.runs(of_it).filter(|entry| entry.is_finding());
             let starts = |it: &Experiment| sizes.iter().any(|set| set.nodes == it.nodes);
-            !findings.any(|entry| matches!(entry.experiment.scenario, Scenario::Quiet | Scenario::Actions))
-                && !self.never_works(2, |it| of_it(it) && starts(it))
+            !findings.any(avoid::is_inherent) && !self.never_works(2, |it| of_it(it) && starts(it))
         };
         self.space.workloads.iter().filter(is_open).collect()
     }
 
     /// Whether a scenario works and may show something other than the findings so far.
     fn is_open(&self, scenario: Scenario) -> bool {
-        let findings = self
-            .runs(|it| it.scenario == scenario)
-            .filter(|entry| entry.is_finding());
-        matches!(scenario, Scenario::Quiet)
-            || !self.never_works(2, |it| it.scenario == scenario)
-                && (scenario == Scenario::Actions || findings.count() < FINDINGS)
+        let is_own = |entry: &&Entry| {
+            entry.is_finding() && entry.failed_in() == scenario && !avoid::is_inherent(entry)
+        };
+        scenario == Scenario::Quiet
+            || !self.never_works(2, |it| it.includes(scenario))
+                && self.past.iter().filter(is_own).count() < FINDINGS
     }
 
-    /// The remaining runs of the sweep, in order.
+    /// Candidates for the next run of the sweep.
+    fn sweep_runs(&self) -> impl Iterator<Item = Experiment> {
+        let mut random = self.random(0);
+        (self.sweep().into_iter()).filter_map(move |choice| self.run(choice, false, &mut random))
+    }
+
+    /// What remains of the sweep, in order.
     fn sweep(&self) -> Vec<Choice<'a>> {
         let (sizes, workloads) = (self.sizes(), self.workloads());
         let (usual, Some(main)) = (sizes[0], workloads.first().copied()) else {
             return Vec::new();
         };
-        let of_main = |(scenario, _): &(Scenario, f64)| (*scenario, main, usual);
-        let mut sweep: Vec<Choice<'a>> = SCENARIOS[..OPENING].iter().map(of_main).collect();
+        let sized = |nodes: u8| sizes.iter().copied().find(|set| set.nodes == nodes);
+        let largest = sizes.iter().copied().max_by_key(|set| set.nodes).unwrap_or(usual);
         // Operator actions rarely hide a race between clients, so one run looks for both.
         let has_actions = usual.all().iter().any(|fault| fault.kind.action().is_some());
         let scenario_for = |workload: &Supported| match workload.workload.name {
@@ -171,41 +222,47 @@ impl<'a> Search<'a> {
         };
         let distinct = workloads.iter().filter(|it| it.is_distinct && !is_covered(it));
         let mut distinct = distinct.map(|workload| (scenario_for(workload), *workload, usual));
-        let mut others: Vec<Choice<'a>> = SCENARIOS[OPENING..].iter().map(of_main).collect();
-        // An absence is the longest run, so the sweep has only one.
-        others.retain(|(scenario, ..)| *scenario != Scenario::Absence || has(LONG_WATCH).is_none());
-        // Without replicas, nothing hides a write that was acknowledged before it was synced.
-        let alone = sizes[1..].iter().find(|set| set.nodes == 1);
-        others.splice(4..4, alone.map(|set| (Scenario::Outage, main, *set)));
-        // Only a transaction can be torn in half.
-        let torn = others
-            .iter_mut()
-            .find(|(scenario, ..)| *scenario == Scenario::Tears);
-        *torn.expect("it is a scenario") = (
-            Scenario::Tears,
-            transactions.unwrap_or(&main),
-            alone.unwrap_or(&usual),
-        );
-        for other in others {
-            sweep.extend(distinct.next());
-            sweep.push(other);
+        let mut sweep: Vec<Choice<'a>> = Vec::new();
+        for (place, (scenario, _)) in SCENARIOS.into_iter().enumerate() {
+            if place >= OPENING {
+                sweep.extend(distinct.next());
+            }
+            match scenario {
+                Scenario::Stragglers => sweep.push((scenario, main, largest)),
+                // Only a transaction can be torn in half.
+                Scenario::Tears => {
+                    sweep.push((scenario, transactions.unwrap_or(&main), sized(1).unwrap_or(usual)))
+                }
+                // An absence is the longest scenario, so the sweep has only one.
+                Scenario::Absence if has(LONG_WATCH).is_some() => {}
+                _ => sweep.push((scenario, main, usual)),
+            }
+            // Without replicas, nothing hides a write that was acknowledged before it was synced.
+            if scenario == Scenario::Elections && usual.nodes > 1 {
+                sweep.extend(sized(1).map(|alone| (Scenario::Outage, main, alone)));
+            }
         }
         sweep.extend(distinct);
-        let failovers = self.runs(|it| it.scenario == Scenario::Failover).count();
         let is_due = |(scenario, workload, set): &Choice<'a>| {
             let same = |it: &Experiment| {
-                (it.scenario, it.workload.as_str(), it.nodes)
-                    == (*scenario, workload.workload.name, set.nodes)
+                it.includes(*scenario) && it.workload == workload.workload.name && it.nodes == set.nodes
             };
-            self.runs(same).next().is_none()
+            // A scenario that its run did not reach gets one more chance.
+            self.runs(same).count() < 2 && !self.runs(same).any(|entry| entry.reached(*scenario))
         };
-        let opened = sweep[..OPENING].iter().filter(|it| is_due(it)).count();
         sweep.retain(is_due);
         // The other scenarios need the failover time, so keep trying to measure it with longer faults.
         if matches!(self.pace(usual.nodes).failover, Failover::Unseen(stalled) if !stalled.is_zero())
-            && failovers < 3
+            && self.runs(|it| it.scenario == Scenario::Failover).count() < 3
         {
-            sweep.insert(opened, (Scenario::Failover, main, usual));
+            sweep.insert(0, (Scenario::Failover, main, usual));
+        }
+        if self
+            .runs(|it| it.scenario == Scenario::Default)
+            .all(Entry::is_broken)
+        {
+            let standard = sized(DEFAULT_RUN.1).filter(|_| self.space.config.system.scope.nodes.is_empty());
+            sweep.insert(0, (Scenario::Default, main, standard.unwrap_or(usual)));
         }
         sweep.retain(|(scenario, ..)| self.is_open(*scenario));
         sweep
@@ -218,85 +275,172 @@ impl<'a> Search<'a> {
             if scenario == Scenario::Quiet && self.space.workloads[0].is_transactional() {
                 share *= TRANSACTIONS;
             }
-            let runs = self.runs(|it| it.scenario == scenario);
-            let spent: f64 = runs.map(|entry| entry.trial.wall_s).sum();
+            let part = |entry: &Entry| entry.trial.wall_s / (1 + entry.experiment.later.len()) as f64;
+            let spent: f64 = self.runs(|it| it.includes(scenario)).map(part).sum();
             needs.push(((spent + 1.0) / share * random.random_range(0.8..1.2), scenario));
         }
         needs.sort_by(|one, other| one.0.total_cmp(&other.0));
         needs.into_iter().map(|(_, scenario)| scenario).collect()
     }
 
-    /// A run of the scenario with a random workload, cluster size and load.
+    /// A run around the scenario with a random workload, cluster size and load.
     fn variation(&self, scenario: Scenario, random: &mut Random) -> Option<Experiment> {
-        let sizes = self.sizes();
-        let weight = |set: &&FaultSet| match (set.nodes, scenario) {
-            (nodes, _) if nodes == sizes[0].nodes => 4.0,
-            (1, Scenario::Outage | Scenario::Tears) | (5.., Scenario::Relay | Scenario::Network) => 4.0,
-            (1, _) => 0.5,
-            _ => 1.0,
-        };
-        let set = *sizes.choose_weighted(random, weight).ok()?;
-        self.fresh(
-            (scenario, self.workload_for(scenario, random)?, set),
-            true,
-            random,
-        )
-    }
-
-    /// A workload for a scenario: one that suits it, and that it has not run often.
-    fn workload_for(&self, scenario: Scenario, random: &mut Random) -> Option<&'a Supported> {
-        let workloads = self.workloads();
+        let (sizes, workloads) = (self.sizes(), self.workloads());
+        // A single node can show only a few kinds of bug.
+        let set = sizes
+            .choose_weighted(random, |set| if set.nodes == 1 { 1 } else { 2 })
+            .ok()?;
         let weight = |supported: &&Supported| {
             let workload = supported.workload;
-            let watches = workload.needs.contains(&"watch");
-            let suitability = match scenario {
-                Scenario::Absence if workload.name == LONG_WATCH => 30.0,
-                Scenario::Actions if workload.name == WATCH_DELETE => 60.0,
-                Scenario::Actions | Scenario::Lagging if watches => 10.0,
-                Scenario::Tears if workload.name == "list-append" && supported.is_distinct => 24.0,
-                Scenario::Quiet if supported.is_distinct => 4.0,
+            let breadth = match workload.name {
                 _ if workload == workloads[0].workload => 8.0,
                 // Their reads show every earlier write.
-                _ if matches!(workload.name, "append" | "list-append") => 4.0,
-                _ if supported.is_distinct => 1.0,
-                _ => 0.4,
+                "append" | "list-append" => 4.0,
+                _ if supported.is_distinct => 2.0,
+                _ => 0.5,
             };
-            let runs = self.runs(|it| it.scenario == scenario && it.workload == workload.name);
-            suitability / (1 + runs.count()) as f64
+            let runs = self.runs(|it| it.includes(scenario) && it.workload == workload.name);
+            breadth / (1 + runs.count()) as f64
         };
-        workloads.choose_weighted(random, weight).ok().copied()
+        let workload = workloads.choose_weighted(random, weight).ok()?;
+        self.run((scenario, workload, set), true, random)
     }
 
-    /// A run with a newly drawn plan.
-    fn fresh(
+    /// The faults and events for one run. As in swarm testing (Groce et al., ISSTA 2012), most varied runs lack a random
+    /// half of the kinds of fault, since one kind often repairs the state in which another would do harm.
+    fn faults_for(&self, (_, workload, set): Choice<'a>, varied: bool, random: &mut Random) -> FaultSet {
+        let mut off: BTreeSet<String> = set.all().iter().map(|fault| plain(fault).label()).collect();
+        let is_swarm = varied && random.random_bool(0.7);
+        off.retain(|_| is_swarm && random.random_bool(0.5));
+        let workloads = [workload, &self.space.workloads[0]].map(|supported| supported.workload.name);
+        let suspects = avoid::suspects(self.past, &workloads);
+        let is_off =
+            |fault: &FaultSpec| off.contains(&plain(fault).label()) || avoid::is_among(fault, &suspects);
+        set.without(is_off, |event| avoid::is_unlikely(event, self.past))
+    }
+
+    /// The faults of one scenario, and its length.
+    fn draw(
         &self,
-        (scenario, workload, set): Choice<'a>,
+        scenario: Scenario,
+        (faults, pace): (&FaultSet, &Pace),
         varied: bool,
         random: &mut Random,
-    ) -> Option<Experiment> {
-        let pace = self.pace(set.nodes);
-        let short = match (scenario, workload.workload.name) {
-            (Scenario::Actions, WATCH_DELETE) => LONG / 2,
-            _ => SHORT.max(pace.time_for(OPERATIONS, LONG / 2)),
-        };
-        let length = match varied {
-            _ if self.past.iter().all(Entry::is_broken) => FIRST,
-            false => (pace.startup * 2).clamp(short, LONG),
-            true => (pace.overhead * 3)
-                .clamp(short, LONG)
-                .mul_f64(random.random_range(1.0..1.8)),
+    ) -> Option<(Faults, Duration)> {
+        let short = SHORT.max(pace.time_for(OPERATIONS, LONG));
+        let (length, stretch) = match scenario {
+            // The rest of the budget is for the start and the final reads, whose times are not known yet.
+            Scenario::Default => (DEFAULT_RUN.0.min(self.left / 4 * 3).max(SHORT / 2), 1.0),
+            _ if varied => (
+                short.mul_f64(random.random_range(1.0..2.0)),
+                log_uniform(0.4..3.0, random),
+            ),
+            // An action is over in an instant, so it takes many to meet the operations that race with it.
+            Scenario::Actions => (short.max(LONG * 2 / 3), 1.0),
+            _ => (short, 1.0),
         };
         let length = self.space.length().unwrap_or(whole_millis(length));
-        let round = self.runs(|it| it.scenario == scenario).count();
-        let (faults, length) = scenarios::draw(scenario, set, &pace, length, round, random)?;
-        Some(Experiment {
+        let round = self.past.iter().filter(|entry| entry.reached(scenario)).count();
+        scenarios::draw(scenario, faults, pace, (length, stretch), round, random)
+    }
+
+    /// A run around the chosen scenario.
+    fn run(&self, choice: Choice<'a>, varied: bool, random: &mut Random) -> Option<Experiment> {
+        let (scenario, workload, set) = choice;
+        let (style, mut rate) = load::choose(workload, scenario, varied, random);
+        if self.space.pins.contains_key("rate") {
+            rate = self.space.config.rate;
+        }
+        let (faults, mut pace) = (self.faults_for(choice, varied, random), self.pace(set.nodes));
+        pace.least_rest = pace.least_rest.max(whole_millis(Duration::from_secs_f64(
+            BETWEEN_FAULTS / rate.max(1.0),
+        )));
+        let (first, length) = self.draw(scenario, (&faults, &pace), varied, random)?;
+        let mut experiment = Experiment {
             scenario,
+            later: Vec::new(),
             workload: workload.workload.name.to_owned(),
             nodes: set.nodes,
             seed: random.random_range(0..1_000_000),
-            load: load::draw(self.space, workload, scenario, set.nodes, varied, random),
+            load: Flags::new(),
             length: Span(length),
-            faults,
-        })
+            faults: first,
+        };
+        match (self.space.length(), &mut experiment.faults) {
+            (Some(length), _) => experiment.end_at(length),
+            (None, Faults::Planned(steps)) if scenario != Scenario::Default => {
+                let first = Link {
+                    scenario,
+                    steps: std::mem::take(steps),
+                    length,
+                };
+                let chain = self.chain(first, choice, (style, &faults, &pace), varied, random);
+                experiment.length = Span(chain.length());
+                let (mut stages, all) = chain.finish();
+                (experiment.scenario, *steps) = (stages.remove(0).scenario, all);
+                experiment.later = stages;
+            }
+            _ => {}
+        }
+        if scenario != Scenario::Default {
+            let rate = rate.max(FEWEST_OPERATIONS / experiment.length.0.as_secs_f64());
+            let load = (style, rate, pace.throughput);
+            experiment.load = load::draw(self.space, workload, load, set.nodes, varied, random);
+        }
+        Some(experiment)
+    }
+
+    /// Adds scenarios to `first`: those that the sweep has due for this load, and then any that suit it.
+    fn chain(
+        &self,
+        first: Link,
+        (lead, workload, set): Choice<'a>,
+        (style, faults, pace): (Style, &FaultSet, &Pace),
+        varied: bool,
+        random: &mut Random,
+    ) -> Chain<'a> {
+        let mut worthwhile = (pace.overhead * WORTHWHILE).min(self.args.budget / 5);
+        if style == Style::Sparse {
+            worthwhile = worthwhile.max(AGED);
+        }
+        if varied {
+            worthwhile = worthwhile.max(AGED / 2).mul_f64(log_uniform(1.0..3.0, random));
+        }
+        let is_here =
+            |(_, other, size): &Choice<'a>| other.workload == workload.workload && size.nodes == set.nodes;
+        let due = self
+            .sweep()
+            .into_iter()
+            .filter(is_here)
+            .map(|(scenario, ..)| scenario);
+        let due: Vec<Scenario> = due.filter(|scenario| *scenario != lead).collect();
+        let mut others = self.scenarios_by_need(random);
+        others.retain(|scenario| styles(*scenario).contains(&style) && !due.contains(scenario));
+        let due = due.into_iter().filter(|scenario| styles(*scenario)[0] == style);
+        let offers = (due.map(|scenario| (scenario, worthwhile.max(AGED)))).chain(
+            others
+                .repeat(4)
+                .into_iter()
+                .map(|scenario| (scenario, worthwhile)),
+        );
+        let mut chain = Chain::new(&self.space.config.system, first);
+        for (scenario, wanted) in offers {
+            // A trigger may not fire, so it never has a cluster to itself.
+            let is_gamble =
+                chain.count() == 1 && matches!(lead, Scenario::Triggered | Scenario::Interruptions);
+            if (chain.length() < wanted.min(LONGEST) || is_gamble)
+                && let Some((Faults::Planned(steps), length)) =
+                    self.draw(scenario, (faults, pace), varied, random)
+                && !steps.is_empty()
+            {
+                let link = Link {
+                    scenario,
+                    steps,
+                    length,
+                };
+                chain.offer(link, self.left.saturating_sub(pace.overhead));
+            }
+        }
+        chain
     }
 }

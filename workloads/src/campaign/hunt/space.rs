@@ -9,7 +9,7 @@ use nemesis::plan::{FAULT_NAMES, specs_named};
 use nemesis::{Ability, FaultSpec};
 
 use super::args::{Flags, HuntArgs, configure};
-use super::faults::FaultSet;
+use super::faults::{FaultSet, is_damage};
 use crate::config::{LeftOut, Settings, duration, of_a_dependency};
 use crate::system::{SystemSpec, nearest};
 use crate::workload::{self, LoadOptions, Workload};
@@ -85,6 +85,9 @@ impl Space {
         let sets = (usable.iter())
             .map(|(_, config)| FaultSet::of(config, chosen, !args.no_triggers, excluded.clone()));
         let mut sizes: Vec<FaultSet> = sets.collect::<Result<_>>()?;
+        for (set, (probe, config)) in sizes.iter_mut().zip(&usable) {
+            set.standard = standard_faults(set, probe, config);
+        }
         if config.nodes > 1 {
             // Every crash of a single node is an outage, and it has no second copy to repair damage from.
             let survives = sizes[0].survives_outage();
@@ -124,6 +127,23 @@ impl Space {
     }
 }
 
+/// The names of the faults of the run `config`, whose flags are `flags`, without those that `set` excludes. Damage is
+/// left to its own scenario, which confines it to one node.
+fn standard_faults(set: &FaultSet, flags: &Flags, config: &Settings) -> Vec<String> {
+    let is_allowed =
+        |run: &Settings| (run.families.iter().flatten()).all(|fault| set.permits(fault) && !is_damage(fault));
+    let is_allowed_alone = |name: &String| {
+        let mut flags = flags.clone();
+        flags.insert("nemesis".to_owned(), name.clone());
+        run_of(&config.system, &flags, config.workload.name).is_ok_and(|run| is_allowed(&run))
+    };
+    let mut names = config.nemesis.clone();
+    if !is_allowed(config) {
+        names.retain(is_allowed_alone);
+    }
+    names
+}
+
 /// The faults that the names stand for; names of workloads stand for none.
 fn excluded_faults(names: &[String], config: &Settings) -> Result<Vec<FaultSpec>> {
     let (system, deployment) = (&config.system, &config.system.deployment);
@@ -132,12 +152,14 @@ fn excluded_faults(names: &[String], config: &Settings) -> Result<Vec<FaultSpec>
         .spec(config.cluster, config.net, system)?
         .dependencies(system, MAX_NODES);
     let mut excluded = Vec::new();
-    for name in names.iter().filter(|name| Workload::named(name).is_none()) {
+    for name in names.iter().filter(|name| !is_workload(name, system)) {
         let found = deployment
             .faults_named(name, MAX_NODES)
             .or_else(|| specs_named(name));
         let Some(faults) = found.or_else(|| of_a_dependency(name, &dependencies)) else {
-            let known = FAULT_NAMES.into_iter().chain(workload::all().map(|it| it.name));
+            let known = FAULT_NAMES
+                .into_iter()
+                .chain(workload::of(system).map(|it| it.name));
             let meant = nearest(name, known.chain(deployment.faults.keys().map(String::as_str)));
             bail!(
                 "cannot exclude `{name}`: it is neither a fault nor a workload{}; see `workloads list`",
@@ -147,6 +169,10 @@ fn excluded_faults(names: &[String], config: &Settings) -> Result<Vec<FaultSpec>
         excluded.extend(faults);
     }
     Ok(excluded)
+}
+
+fn is_workload(name: &str, system: &SystemSpec) -> bool {
+    workload::of(system).any(|workload| workload.name == name)
 }
 
 /// The values of `--nodes` to try; `None` leaves the flag unchanged.
@@ -171,14 +197,14 @@ fn main_run(system: &SystemSpec, flags: &Flags, except: &[String]) -> Result<Set
         return configure(system, flags);
     }
     let mut refusal = None;
-    for name in MAIN.into_iter().chain(workload::all().map(|it| it.name)) {
+    for name in MAIN.into_iter().chain(workload::of(system).map(|it| it.name)) {
         match run_of(system, flags, name) {
             Ok(run) if !except.iter().any(|it| it == run.workload.name) => return Ok(run),
             Ok(_) => {}
             Err(error) => refusal = refusal.or(Some(error)),
         }
     }
-    match refusal.filter(|_| !except.iter().any(|name| Workload::named(name).is_some())) {
+    match refusal.filter(|_| !except.iter().any(|name| is_workload(name, system))) {
         Some(error) => Err(error),
         None => bail!("no workload is left to run: exclude fewer"),
     }
@@ -204,10 +230,10 @@ fn workloads(flags: &Flags, main: &Settings, except: &[String]) -> Vec<Supported
             operations: load.shares().into_iter().map(|(f, _)| f).collect(),
             is_distinct: workload != main.workload
                 && !workload.is_over_cas(system)
-                && workload.needs.iter().any(|f| !BASIC.contains(f)),
+                && (workload.is_own() || workload.needs.iter().any(|f| !BASIC.contains(f))),
         }
     };
-    let others = workload::all().filter(runs);
+    let others = workload::of(system).filter(runs);
     let mut all: Vec<Supported> = std::iter::once(main.workload)
         .chain(others)
         .map(supported)

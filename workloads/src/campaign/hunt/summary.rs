@@ -2,13 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use nemesis::FaultSpec;
 use serde::Serialize;
 
 use super::args::HuntArgs;
+use super::avoid;
 use super::experiment::{Entry, Experiment, Scenario};
 use super::observe::{Behaviours, Kind};
+use super::search::Search;
 use super::space::Space;
 use crate::analysis::count;
 use crate::campaign::reduce::Reduced;
@@ -68,6 +71,7 @@ pub(super) struct Summary<'a> {
     runs: usize,
     pub(super) seconds: f64,
     budget_s: f64,
+    needed_s: Option<f64>,
     finding: Option<Finding>,
     pub(super) findings: Vec<Finding>,
     tally: Tally,
@@ -108,6 +112,13 @@ impl<'a> Summary<'a> {
             judged().for_each(|entry| *runs.entry(name(&entry.experiment)).or_default() += 1);
             runs
         };
+        let mut scenarios = BTreeMap::new();
+        for scenario in judged().flat_map(Entry::scenarios) {
+            *scenarios.entry(scenario.name()).or_default() += 1;
+        }
+        let seconds = past.last().map_or(0.0, |entry| entry.elapsed_s);
+        let (rest, time) = Search::new(space, args, past, Duration::MAX).forecast();
+        let is_known = judged().next().is_some() && !rest.is_empty();
         let invalid = (1..).zip(past).filter(|(_, entry)| entry.is_finding());
         let findings: Vec<Finding> = invalid.map(|(run, entry)| Finding::of(run, entry, out)).collect();
         let (verdict, sentence) = verdict(past, !space.sizes[0].all().is_empty(), end);
@@ -118,20 +129,21 @@ impl<'a> Summary<'a> {
             sentence,
             finished: matches!(end, End::Finished | End::Broken),
             runs: past.len(),
-            seconds: past.last().map_or(0.0, |entry| entry.elapsed_s),
+            seconds,
+            needed_s: is_known.then(|| (seconds + time.as_secs_f64()).round()),
             budget_s: args.budget.as_secs_f64(),
             finding: findings.first().cloned(),
             findings,
             tally: Tally::of(past.iter().map(|entry| &entry.trial)),
             operations: past.iter().map(|entry| entry.trial.operations).sum(),
             workloads: runs_by(&|it| it.workload.clone()),
-            scenarios: runs_by(&|it| it.scenario.name()),
+            scenarios,
             nodes: runs_by(&|it| it.nodes.to_string()),
             failover_ms: past
                 .iter()
                 .filter_map(|entry| entry.observation.failover_ms)
                 .max(),
-            skipped: skipped(space, past),
+            skipped: skipped(space, past, &rest),
             faults,
             behaviours: behaviours.counts(),
             coverage,
@@ -146,6 +158,15 @@ impl<'a> Summary<'a> {
             Outcome::Unknown => 2,
             Outcome::Error => 255,
         }
+    }
+
+    /// What to do, if the budget does not suffice for the sweep.
+    pub(super) fn shortfall(&self) -> Option<String> {
+        let needed = self.needed_s.filter(|needed| *needed > self.budget_s)?;
+        Some(format!(
+            "too short to try every scenario and feature once in this system; that needs about --budget {}m",
+            (needed / 60.0).ceil()
+        ))
     }
 
     /// What the hunt covered, by topic.
@@ -168,10 +189,9 @@ impl<'a> Summary<'a> {
             ("Faults", list(&self.faults)),
             ("Slowest failover", failover.unwrap_or_default()),
             ("Behaviours", list(&behaviours.collect())),
+            ("Budget", self.shortfall().unwrap_or_default()),
+            ("Not tested", self.skipped.join("; ")),
         ];
-        if self.findings.is_empty() {
-            facts.push(("Not tested", self.skipped.join("; ")));
-        }
         facts.retain(|(_, text)| !text.is_empty());
         facts
     }
@@ -211,7 +231,7 @@ impl Finding {
             run,
             anomaly: entry.trial.anomaly.clone(),
             sentence: entry.trial.sentence.clone(),
-            scenario: entry.experiment.scenario,
+            scenario: entry.failed_in(),
             workload: entry.experiment.workload.clone(),
             nodes: entry.experiment.nodes,
             faults: entry.observation.faults.keys().cloned().collect(),
@@ -226,8 +246,8 @@ impl Finding {
 /// The verdict and its reason. Some plans are too harsh to give a conclusive run, so a few unknown runs still allow a
 /// pass.
 pub(super) fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, String) {
-    let valid = || past.iter().filter(|entry| entry.trial.verdict == Verdict::Valid);
-    let last_failure = past.iter().rfind(|entry| entry.trial.verdict != Verdict::Valid);
+    let valid = || past.iter().filter(|entry| entry.has_passed());
+    let last_failure = past.iter().rfind(|entry| !entry.has_passed());
     let why = last_failure.map_or_else(String::new, |entry| entry.trial.verdict.describe(None));
     let unknown = |reason: &str| (Outcome::Unknown, format!("UNKNOWN: {reason}"));
     let decided = families(valid());
@@ -284,9 +304,17 @@ fn families<'a>(runs: impl Iterator<Item = &'a Entry>) -> BTreeSet<&'a str> {
     faults.map(String::as_str).collect()
 }
 
-/// What the hunt skipped, or did not cover in any conclusive run.
-fn skipped(space: &Space, past: &[Entry]) -> Vec<String> {
-    let conclusive = || (past.iter()).filter(|it| it.is_finding() || it.trial.verdict == Verdict::Valid);
+/// What the hunt skipped, or did not cover in any conclusive run. `rest` is what remains of the sweep.
+fn skipped(space: &Space, past: &[Entry], rest: &[Experiment]) -> Vec<String> {
+    let conclusive = || (past.iter()).filter(|it| it.is_finding() || it.has_passed());
+    let planned = past.iter().map(|entry| &entry.experiment).chain(rest);
+    let mut scenarios: BTreeSet<Scenario> =
+        planned.flat_map(|run| run.scenarios_within(usize::MAX)).collect();
+    scenarios.retain(|scenario| !conclusive().any(|entry| entry.reached(*scenario)));
+    let has_fired =
+        |event: &str| (conclusive().flat_map(|entry| &entry.executed)).any(|run| run.fired.contains(event));
+    let events = space.sizes[0].events().iter().filter(|event| !has_fired(event));
+    let suspects = avoid::suspects(past, &[space.workloads[0].workload.name]);
     let has_run = |wanted: &dyn Fn(&Experiment) -> bool| conclusive().any(|it| wanted(&it.experiment));
     let workloads = space.workloads.iter().map(|it| it.workload.name);
     let workloads = workloads
@@ -298,7 +326,8 @@ fn skipped(space: &Space, past: &[Entry]) -> Vec<String> {
         .filter(|set| !has_run(&|it| it.nodes == set.nodes));
     let faults: BTreeSet<String> = space.sizes[0].all().iter().map(FaultSpec::label).collect();
     let tested = families(conclusive());
-    let missed: [(&str, Vec<String>); 3] = [
+    let missed: [(&str, Vec<String>); 6] = [
+        ("scenarios", scenarios.into_iter().map(Scenario::name).collect()),
         ("workloads", workloads.collect()),
         ("nodes", sizes.map(|set| set.nodes.to_string()).collect()),
         (
@@ -307,6 +336,11 @@ fn skipped(space: &Space, past: &[Entry]) -> Vec<String> {
                 .into_iter()
                 .filter(|label| !tested.contains(label.as_str()))
                 .collect(),
+        ),
+        ("triggers on", events.map(|event| (*event).to_owned()).collect()),
+        (
+            "what a finding may hide about",
+            suspects.into_iter().map(str::to_owned).collect(),
         ),
     ];
     let missed = missed.into_iter().filter(|(_, names)| !names.is_empty());
@@ -327,11 +361,11 @@ pub(super) fn label(number: usize, experiment: &Experiment) -> String {
         experiment.nodes,
         if experiment.nodes == 1 { "" } else { "s" }
     );
-    format!(
-        "{number:>4}  {:10} {:13} {nodes:7}",
-        experiment.scenario.name(),
-        experiment.workload
-    )
+    let mut scenarios = experiment.scenario.name();
+    if !experiment.later.is_empty() {
+        scenarios += &format!(" +{}", experiment.later.len());
+    }
+    format!("{number:>4}  {scenarios:16} {:13} {nodes:7}", experiment.workload)
 }
 
 /// The progress line of a finished run.
@@ -355,7 +389,12 @@ pub(super) fn result(entry: &Entry) -> String {
             let first = reasons
                 .first()
                 .and_then(|reason| reason.trim_start_matches("Unknown: ").split([':', ';']).next());
-            format!("unknown: {}", nemesis::out::one_line(first.unwrap_or_default()))
+            let word = if entry.has_passed() {
+                "valid in part"
+            } else {
+                "unknown"
+            };
+            format!("{word}: {}", nemesis::out::one_line(first.unwrap_or_default()))
         }
         _ => nemesis::out::one_line(&entry.trial.line()),
     }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use nemesis::fault::Event;
-use nemesis::{Ability, FaultSpec, NodeId, Target};
+use nemesis::fault::{DiskFault, Event};
+use nemesis::plan::FaultStep;
+use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Target};
 
-use super::experiment::Scenario;
+use super::executed::Suspect;
 use super::faults::{is_damage, killed, plain, target};
 use super::summary::{Outcome, verdict};
 use super::*;
@@ -18,9 +19,11 @@ fn hunt(flags: &str) -> Result<Hunt> {
 
 /// A valid run of a system that fails over in half a second.
 fn passed(experiment: Experiment) -> Entry {
+    let isolates = matches!(experiment.scenario, Scenario::Default | Scenario::Failover);
     let mut observation = Observation {
         startup_ms: Some(500),
-        failover_ms: (experiment.scenario == Scenario::Failover).then_some(500),
+        failover_ms: isolates.then_some(500),
+        logs_snapshots: true,
         ..Observation::default()
     };
     observation
@@ -31,22 +34,96 @@ fn passed(experiment: Experiment) -> Entry {
             wall_s: experiment.length.0.as_secs_f64() + 1.0,
             ..trial(experiment.seed, Verdict::Valid)
         },
+        executed: Some(Executed {
+            steps: usize::MAX,
+            is_history_valid: true,
+            ..Executed::default()
+        }),
         experiment,
         observation,
         elapsed_s: 0.0,
     }
 }
 
-/// Simulates the first `runs` runs of a hunt. Each result is a pass, modified by `change`.
+/// Simulates the first `runs` runs of a hunt without a budget. Each result is a pass, modified by `change`.
 fn simulate(hunt: &Hunt, runs: usize, change: impl Fn(&mut Entry)) -> Vec<Entry> {
     let mut past = Vec::new();
     for _ in 0..runs {
-        let next = Search::new(&hunt.space, &hunt.args, &past).candidates().next();
+        let next = Search::new(&hunt.space, &hunt.args, &past, Duration::MAX)
+            .candidates()
+            .next();
         let mut entry = passed(next.expect("there is a run"));
         change(&mut entry);
         past.push(entry);
     }
     past
+}
+
+/// Simulates a hunt to the end of its budget, in a system whose cluster costs `overhead` seconds for each run.
+fn spend(hunt: &Hunt, overhead: u64) -> Vec<Entry> {
+    let (mut past, mut spent) = (Vec::new(), Duration::ZERO);
+    loop {
+        let search = Search::new(
+            &hunt.space,
+            &hunt.args,
+            &past,
+            hunt.args.budget.saturating_sub(spent),
+        );
+        let Some(experiment) = search.candidates().next() else {
+            return past;
+        };
+        let took = experiment.length.0 + Duration::from_secs(overhead);
+        spent += took;
+        let mut entry = passed(experiment);
+        (entry.trial.wall_s, entry.elapsed_s) = (took.as_secs_f64(), spent.as_secs_f64());
+        past.push(entry);
+    }
+}
+
+/// Each scenario of a run, with its steps.
+fn stages(entry: &Entry) -> Vec<(Scenario, Vec<FaultStep>)> {
+    let experiment = &entry.experiment;
+    let mut steps = experiment.plan().map(|plan| plan.steps).unwrap_or_default();
+    let later = experiment.later.iter().rev();
+    let mut stages: Vec<_> = later
+        .map(|stage| (stage.scenario, steps.split_off(stage.step)))
+        .collect();
+    stages.push((experiment.scenario, steps));
+    stages.reverse();
+    stages
+}
+
+/// The steps of each turn of a scenario.
+fn turns(past: &[Entry], scenario: Scenario) -> Vec<Vec<FaultStep>> {
+    let all = past.iter().flat_map(stages);
+    all.filter(|stage| stage.0 == scenario)
+        .map(|stage| stage.1)
+        .collect()
+}
+
+fn summary<'a>(hunt: &Hunt, past: &'a [Entry]) -> Summary<'a> {
+    Summary::of(
+        hunt.name(),
+        &hunt.args,
+        &hunt.space,
+        past,
+        Path::new("hunt"),
+        End::Finished,
+    )
+}
+
+fn untested(hunt: &Hunt, past: &[Entry]) -> String {
+    let (topic, text) = summary(hunt, past).facts().pop().expect("a last topic");
+    assert_eq!(topic, "Not tested");
+    text
+}
+
+/// The names of the events that the triggers of these runs wait for.
+fn events(past: &[Entry]) -> BTreeSet<&'static str> {
+    let steps = past.iter().flat_map(stages).flat_map(|stage| stage.1);
+    steps
+        .filter_map(|step| Some(step.fault.trigger?.event.name()))
+        .collect()
 }
 
 fn runs(flags: &str, runs: usize) -> Vec<Entry> {
@@ -98,8 +175,15 @@ fn run_accepts_every_experiment() {
 #[test]
 fn the_sweep_reaches_every_feature_and_operator_action() {
     let past = runs("--system etcd", 28);
-    assert_eq!(past[0].experiment.scenario, Scenario::Quiet);
-    let pairs = values(&past, |it| (it.scenario, it.workload.clone(), it.nodes));
+    let of_run = |entry: &Entry| {
+        let Experiment { workload, nodes, .. } = &entry.experiment;
+        Vec::from_iter(
+            entry
+                .scenarios()
+                .map(|scenario| (scenario, workload.clone(), *nodes)),
+        )
+    };
+    let pairs: BTreeSet<_> = past.iter().flat_map(of_run).collect();
     for (scenario, workload, nodes) in [
         (Scenario::Actions, "watch-delete", 3),
         (Scenario::Actions, "lease", 3),
@@ -109,6 +193,8 @@ fn the_sweep_reaches_every_feature_and_operator_action() {
         (Scenario::Outage, "mix", 1),
         (Scenario::Absence, "long-watch", 3),
         (Scenario::Tears, "list-append", 1),
+        (Scenario::Stragglers, "mix", 5),
+        (Scenario::Interruptions, "mix", 3),
     ] {
         assert!(
             pairs.contains(&(scenario, workload.to_owned(), nodes)),
@@ -128,28 +214,20 @@ fn the_sweep_reaches_every_feature_and_operator_action() {
 
 #[test]
 fn the_sweep_leaves_time_for_a_second_round() {
-    let past = runs("", 20);
-    let count = |wanted: fn(&Experiment) -> bool| past.iter().filter(|it| wanted(&it.experiment)).count();
-    assert_eq!(
-        count(|it| it.scenario == Scenario::Disks),
-        1,
-        "the sweep's last run"
+    let hunt = hunt("").expect("the default");
+    let past = spend(&hunt, 2);
+    assert!(
+        !turns(&past, Scenario::Disks).is_empty(),
+        "the sweep's last scenario"
     );
-    assert_eq!(count(|it| it.scenario == Scenario::Absence), 1);
-    assert_eq!(count(|it| it.workload == "bank"), 0);
+    assert_eq!(summary(&hunt, &past).shortfall(), None);
     assert!(runs("", 150).iter().any(|it| it.experiment.workload == "bank"));
 }
 
 #[test]
 fn elections_are_slow_and_the_writes_between_them_are_not() {
     let past = runs("--workload mix", 8);
-    let elections = past
-        .iter()
-        .find(|it| it.experiment.scenario == Scenario::Elections);
-    let steps = elections
-        .and_then(|it| it.experiment.plan())
-        .expect("it has run")
-        .steps;
+    let steps = turns(&past, Scenario::Elections).remove(0);
     assert!(steps.len() >= 8, "{steps:?}");
     for (episode, next) in steps.chunks(2).zip(steps.chunks(2).skip(1)) {
         let (slow, crash) = (&episode[0], &episode[1]);
@@ -257,6 +335,8 @@ fn faults_grow_until_they_outlast_a_slow_failover() {
         if entry.experiment.scenario == Scenario::Failover {
             entry.observation.failover_ms = (length > 12_000).then_some(12_000);
             entry.observation.stalled_ms = Some(length).filter(|_| length <= 12_000);
+        } else {
+            entry.observation.failover_ms = None;
         }
     };
     let past = simulate(&hunt("--system etcd").expect("valid"), 30, slow);
@@ -265,11 +345,12 @@ fn faults_grow_until_they_outlast_a_slow_failover() {
             .iter()
             .any(|entry| entry.observation.failover_ms.is_some())
     );
-    let relay = past.iter().find(|it| it.experiment.scenario == Scenario::Relay);
-    let steps = relay
-        .and_then(|it| it.experiment.plan())
-        .expect("it has run")
-        .steps;
+    let of_three = |entry: &Entry| entry.experiment.nodes == 3;
+    let steps = turns(
+        &Vec::from_iter(past.into_iter().filter(of_three)),
+        Scenario::Relay,
+    )
+    .remove(0);
     assert!(
         steps
             .iter()
@@ -310,11 +391,7 @@ fn faults_wait_for_events_unless_triggers_are_off() {
 #[test]
 fn a_single_node_gets_no_fault_while_it_is_down() {
     let past = runs("--system valkey --nodes 1", 120);
-    let mixed = past.iter().filter(|it| it.experiment.scenario == Scenario::Mixed);
-    let steps: Vec<_> = mixed
-        .filter_map(|it| it.experiment.plan())
-        .map(|it| it.steps)
-        .collect();
+    let steps = turns(&past, Scenario::Mixed);
     assert!(steps.len() > 2);
     for pair in steps.iter().flat_map(|steps| steps.windows(2)) {
         let is_up = killed(&pair[0].fault).is_none() || pair[0].at.0 + pair[0].lasting.0 <= pair[1].at.0;
@@ -336,7 +413,7 @@ fn the_seed_decides_the_runs() {
 
 #[test]
 fn a_hunt_that_tested_little_is_no_pass() {
-    // The first run has no faults.
+    // The first run counts as one without faults.
     let all = runs("--nemesis kill-all", 7);
     let outcome = |verdicts: &str, end| {
         let mut past = all[..verdicts.len()].to_vec();
@@ -371,10 +448,7 @@ fn a_fault_that_was_in_no_conclusive_run_is_not_tested() {
     let mut past = simulate(&hunt, 4, |_| {});
     past[2].observation.faults.insert("power-failure".to_owned(), 3);
     let report = |past: &[Entry]| {
-        let out = Path::new("hunt");
-        let summary = Summary::of(hunt.name(), &hunt.args, &hunt.space, past, out, End::Finished);
-        let (_, untested) = summary.facts().pop().expect("a last topic");
-        [&summary.sentence, &untested].map(|text| text.contains("power-failure"))
+        [summary(&hunt, past).sentence, untested(&hunt, past)].map(|text| text.contains("power-failure"))
     };
     assert_eq!(report(&past), [false, false]);
     past[2].trial.verdict = Verdict::Unknown(vec!["too few".to_owned()]);
@@ -382,4 +456,198 @@ fn a_fault_that_was_in_no_conclusive_run_is_not_tested() {
     assert_eq!(verdict(&past, true, End::Finished).0, Outcome::Valid);
     past[2].observation.faults.insert("torn-write".to_owned(), 1);
     assert_eq!(verdict(&past, true, End::Finished).0, Outcome::Unknown);
+}
+
+#[test]
+fn the_first_run_is_a_default_run() {
+    for system in ["kvnode", "etcd", "zookeeper", "valkey"] {
+        let hunt = hunt(&format!("--system {system}")).expect(system);
+        let first = simulate(&hunt, 1, |_| {}).remove(0).experiment;
+        let configured = hunt.configure(&first, Path::new("unused"), Duration::from_secs(3600));
+        let (seed, workload) = (first.seed.to_string(), first.workload);
+        let flags = [
+            ("system", system),
+            ("workload", &workload),
+            ("seed", &seed),
+            ("extend-to", "5m"),
+        ];
+        let flags = flags
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into();
+        let default = args::configure(&hunt.space.config.system, &flags).expect(system);
+        assert_eq!(configured.expect(system).arguments(), default.arguments());
+    }
+    let first = runs("--except kill-all", 1).remove(0).experiment.faults;
+    assert!(
+        matches!(&first, Faults::Paced(names) if names.contains("kill-one") && !names.contains("kill-all") && !names.contains("power")),
+        "{first:?}"
+    );
+}
+
+#[test]
+fn a_costly_cluster_is_kept_for_many_scenarios_with_a_check_between_them() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let hunt = hunt("--system zookeeper --budget 20m").expect("valid");
+    let past = spend(&hunt, 20);
+    let load: Duration = past.iter().map(Entry::load).sum();
+    assert!(load > hunt.args.budget * 7 / 10, "{load:?}");
+    assert!(past.iter().flat_map(stages).count() > 5 * past.len());
+    for entry in past.iter().filter(|entry| !entry.experiment.later.is_empty()) {
+        let config = hunt.configure(&entry.experiment, &folder.path().join("plan"), Duration::MAX);
+        let gap = config.expect("valid").check_gap.expect("it checks");
+        for pair in stages(entry).windows(2) {
+            let end = pair[0].1.iter().map(|step| step.at.0 + step.lasting.0).max();
+            assert!(end.unwrap_or_default() + gap < pair[1].1[0].at.0, "{pair:?}");
+        }
+    }
+}
+
+#[test]
+fn no_scenario_follows_one_that_may_cost_a_copy() {
+    let costs_a_copy = |step: &FaultStep| is_damage(&step.fault) || step.fault.kind.name() == "membership";
+    for flags in ["--system nats", ""] {
+        let mut last = 0;
+        for entry in runs(flags, 100) {
+            let mut stages = stages(&entry);
+            last += usize::from(stages.pop().is_some_and(|stage| stage.1.iter().any(costs_a_copy)));
+            assert!(
+                !stages.iter().flat_map(|stage| &stage.1).any(costs_a_copy),
+                "{stages:?}"
+            );
+        }
+        assert!(last > 1, "{flags}");
+    }
+}
+
+#[test]
+fn sizes_rates_and_kinds_of_fault_vary() {
+    let past = runs("--system zookeeper", 60);
+    let rate = |entry: &Entry| entry.experiment.load.get("rate")?.parse::<u32>().ok();
+    let is_slow_and_large =
+        |entry: &Entry| entry.experiment.nodes == 5 && rate(entry).is_some_and(|rate| rate <= 50);
+    assert!(past[..6].iter().any(is_slow_and_large));
+    let rates: BTreeSet<u32> = past.iter().filter_map(rate).collect();
+    assert!(
+        rates.len() > 15 && rates.first() < Some(&25) && rates.last() > Some(&4000),
+        "{rates:?}"
+    );
+    assert!(turns(&past, Scenario::Crashes)[0].len() >= 24);
+    let kinds = |steps: &Vec<FaultStep>| BTreeSet::from_iter(steps.iter().map(|step| step.fault.label()));
+    let outages: Vec<_> = turns(&past, Scenario::Outage).iter().map(kinds).collect();
+    assert!(
+        outages
+            .iter()
+            .any(|kinds| kinds.iter().all(|kind| kind == "kill" || kind == "restart")),
+        "{outages:?}"
+    );
+    // Whether the node that left first is the first to return.
+    let in_order =
+        |steps: &Vec<FaultStep>| steps[0].at.0 + steps[0].lasting.0 < steps[1].at.0 + steps[1].lasting.0;
+    let orders: BTreeSet<bool> = turns(&past, Scenario::Stragglers).iter().map(in_order).collect();
+    assert_eq!(orders.len(), 2);
+}
+
+#[test]
+fn an_fsync_fails_alone_and_then_the_power() {
+    let past = runs("--system valkey --nodes 1 --nemesis disk-error,power-failure", 12);
+    let steps = turns(&past, Scenario::Disks).remove(0);
+    let is_fsync_only = |step: &FaultStep| matches!(step.fault.kind, FaultKind::Disk { disk: DiskFault::Errors { write, fsync, .. }, .. } if write.get() == 0.0 && fsync.get() > 0.0);
+    let is_wanted = |pair: &[FaultStep]| is_fsync_only(&pair[0]) && pair[1].fault.label() == "power-failure";
+    assert!(steps.windows(2).any(is_wanted), "{steps:?}");
+}
+
+#[test]
+fn the_budget_is_kept_and_a_short_one_is_reported_after_the_first_run() {
+    for (budget, overhead) in [(40, 2), (180, 2), (180, 15), (600, 30)] {
+        let hunt = hunt(&format!("--system etcd --budget {budget}s")).expect("valid");
+        let past = spend(&hunt, overhead);
+        let spent = past.last().expect("a run").elapsed_s / f64::from(budget);
+        assert!((0.9..=1.1).contains(&spent), "{budget} s, {overhead} s: {spent}");
+        assert!(summary(&hunt, &past[..1]).shortfall().is_some());
+        assert!(untested(&hunt, &past).starts_with("scenarios "));
+    }
+    let short = hunt("--system etcd --budget 1m").expect("valid");
+    let advice = summary(&short, &spend(&short, 2)[..1])
+        .shortfall()
+        .expect("too short");
+    let (_, flags) = advice.split_once("about ").expect("a flag");
+    let enough = hunt(&format!("--system etcd {flags}")).expect("valid");
+    assert_eq!(summary(&enough, &spend(&enough, 2)).shortfall(), None, "{advice}");
+}
+
+#[test]
+fn a_trigger_needs_a_sign_that_it_can_fire() {
+    let hunt = hunt("--workload mix").expect("valid");
+    let past = simulate(&hunt, 120, |entry| {
+        entry.observation.logs_snapshots = false;
+        let waited = events(std::slice::from_ref(entry));
+        let executed = entry.executed.as_mut().expect("it ran");
+        for event in waited {
+            let outcome = if event == "rename" {
+                &mut executed.unfired
+            } else {
+                &mut executed.fired
+            };
+            outcome.insert(event.to_owned());
+        }
+    });
+    let waiting = |event| past.chunks(1).filter(|run| events(run).contains(event)).count();
+    assert_eq!([waiting("log"), waiting("rename")], [0, 2]);
+    assert!(waiting("fsync") > 2);
+    assert!(
+        past.chunks(1)
+            .all(|run| events(run).is_empty() || !run[0].experiment.later.is_empty())
+    );
+    assert!(untested(&hunt, &past).contains("triggers on log, rename"));
+}
+
+#[test]
+fn keep_going_works_around_the_fault_of_a_finding() {
+    let hunt = hunt("--system zookeeper --keep-going").expect("valid");
+    let past = simulate(&hunt, 40, |entry| {
+        let steps = entry.experiment.plan().map(|plan| plan.steps).unwrap_or_default();
+        if let Some(place) = steps
+            .iter()
+            .position(|step| step.fault.kind.needs() == Ability::PowerFailure)
+        {
+            let (label, steps) = ("power-failure".to_owned(), place + 1);
+            entry.trial.verdict = Verdict::Illegal;
+            let executed = entry.executed.as_mut().expect("it ran");
+            (executed.steps, executed.suspect) = (steps, Some(Suspect { label, steps }));
+        }
+    });
+    let findings = past.iter().filter(|entry| entry.is_finding());
+    assert_eq!(findings.count(), 2);
+    assert!(!turns(&past[20..], Scenario::Outage).is_empty());
+    assert!(untested(&hunt, &past).contains("what a finding may hide about power-failure"));
+}
+
+#[test]
+fn a_run_counts_without_the_faults_that_had_no_effect_but_not_with_other_doubts() {
+    let mut entry = runs("", 1).remove(0);
+    entry.observation.missing_faults = vec!["never fired".to_owned()];
+    let mut passes = |reasons: &[&str], is_history_valid| {
+        entry.trial.verdict = Verdict::Unknown(reasons.iter().map(ToString::to_string).collect());
+        entry.executed.as_mut().expect("it ran").is_history_valid = is_history_valid;
+        entry.has_passed()
+    };
+    assert!(passes(&["never fired"], true));
+    assert!(!passes(&["never fired"], false));
+    assert!(!passes(&["never fired", "too few"], true));
+}
+
+#[test]
+fn a_workload_of_the_system_file_is_hunted_in() {
+    let folder = tempfile::tempdir().expect("a folder");
+    for flags in ["", "--workload seats"] {
+        let hunt = hunt(&format!("--system templates/model/system.toml {flags}")).expect(flags);
+        for entry in simulate(&hunt, 3, |_| {}) {
+            let config = hunt.configure(
+                &entry.experiment,
+                &folder.path().join("plan"),
+                Duration::from_secs(60),
+            );
+            assert!(config.expect(flags).arguments().contains(&"seats".to_owned()));
+        }
+    }
 }

@@ -28,6 +28,8 @@ pub(super) struct Timeline<'a> {
     pub(super) random: &'a mut Random,
     /// When the next step starts.
     pub(super) now: Duration,
+    /// Stretches or shortens every time that is drawn.
+    pub(super) stretch: f64,
     /// No episode starts after this time.
     until: Duration,
     steps: Vec<FaultStep>,
@@ -40,6 +42,7 @@ impl<'a> Timeline<'a> {
             pace,
             random,
             now: WARM_UP,
+            stretch: 1.0,
             until,
             steps: Vec::new(),
         }
@@ -48,6 +51,11 @@ impl<'a> Timeline<'a> {
     /// Whether another episode should start. A plan has at least two steps.
     pub(super) fn has_time(&self) -> bool {
         self.now < self.until || self.steps.len() < 2
+    }
+
+    /// How many faults the plan has so far.
+    pub(super) fn count(&self) -> usize {
+        self.steps.len()
     }
 
     /// The usable faults with these names; `None` if there is none.
@@ -98,7 +106,7 @@ impl<'a> Timeline<'a> {
     }
 
     pub(super) fn millis(&mut self, range: Range<u64>) -> Duration {
-        Duration::from_millis(self.random.random_range(range))
+        whole_millis(Duration::from_millis(self.random.random_range(range)).mul_f64(self.stretch))
     }
 
     /// How long a node must be away to fall far behind.
@@ -175,6 +183,11 @@ impl<'a> Timeline<'a> {
         let end = end.unwrap_or_default().max(self.now);
         (self.faults.restrict(self.steps), whole_millis(end) + WARM_UP)
     }
+}
+
+/// A number in the range, such that each order of magnitude is equally likely.
+pub(super) fn log_uniform(range: Range<f64>, random: &mut Random) -> f64 {
+    random.random_range(range.start.ln()..range.end.ln()).exp()
 }
 
 /// A step; its times are rounded to milliseconds.

@@ -582,6 +582,11 @@ impl<'a> Pacing<'a> {
             && self.is_serving(now)
     }
 
+    /// Whether the time from `healed` to the next fault is long enough for `--check-gap`.
+    pub(super) fn is_check_due(&self, healed: Duration) -> bool {
+        (self.config.check_gap).is_some_and(|gap| self.next_start >= healed + gap)
+    }
+
     /// Whether a recovery used up the time in which a given plan expected the system to serve.
     pub(super) fn is_behind_plan(&self, now: Duration) -> bool {
         let due = if self.schedule.turns.is_empty() {

@@ -1,0 +1,99 @@
+//! Joins scenarios into the plan of one run, so that they share a cluster.
+//!
+//! The scenarios also share one history, which begins with the empty cluster. So the checker knows every write that the
+//! cluster ever received, and the run's command reproduces a finding together with the scenarios before it.
+
+use std::time::Duration;
+
+use nemesis::fault::DiskFault;
+use nemesis::plan::FaultStep;
+use nemesis::{FaultKind, Span};
+
+use super::experiment::{Scenario, Stage};
+use super::faults::is_damage;
+use crate::config::promises_recovery;
+use crate::system::SystemSpec;
+
+/// The run's `--check-gap`. Scenarios are further apart, so the keys are read through every node after each.
+pub(super) const CHECK_GAP: Duration = Duration::from_millis(1200);
+/// The time between two scenarios, in addition to the second that their own plans leave.
+const BETWEEN: Duration = Duration::from_millis(600);
+
+/// The plan of one scenario.
+pub(super) struct Link {
+    pub(super) scenario: Scenario,
+    pub(super) steps: Vec<FaultStep>,
+    pub(super) length: Duration,
+}
+
+impl Link {
+    /// Whether the cluster may be short of a copy afterwards, or may not serve. A further scenario could then exceed
+    /// what the system promises to withstand.
+    fn is_final(&self, system: &SystemSpec) -> bool {
+        self.steps.iter().any(|FaultStep { fault, .. }| {
+            is_damage(fault)
+                || !promises_recovery(system, fault)
+                || matches!(
+                    fault.kind,
+                    FaultKind::Membership { .. }
+                        | FaultKind::Disk {
+                            disk: DiskFault::Full | DiskFault::Errors { .. },
+                            ..
+                        }
+                )
+        })
+    }
+}
+
+/// The scenarios of one run.
+pub(super) struct Chain<'a> {
+    system: &'a SystemSpec,
+    links: Vec<Link>,
+}
+
+impl<'a> Chain<'a> {
+    pub(super) fn new(system: &'a SystemSpec, first: Link) -> Self {
+        Self {
+            system,
+            links: vec![first],
+        }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.links.len()
+    }
+
+    pub(super) fn length(&self) -> Duration {
+        self.links
+            .iter()
+            .map(|link| link.length + BETWEEN)
+            .sum::<Duration>()
+            - BETWEEN
+    }
+
+    /// Adds a scenario, before the final one if there is one. Drops it if it is final too, or if the run would then
+    /// outlast `limit`.
+    pub(super) fn offer(&mut self, link: Link, limit: Duration) {
+        let is_closed = self.links.last().is_some_and(|last| last.is_final(self.system));
+        if !(is_closed && link.is_final(self.system)) && self.length() + BETWEEN + link.length <= limit {
+            self.links.insert(self.links.len() - usize::from(is_closed), link);
+        }
+    }
+
+    /// The scenarios in order, and the steps of them all.
+    pub(super) fn finish(self) -> (Vec<Stage>, Vec<FaultStep>) {
+        let (mut stages, mut steps, mut start) = (Vec::new(), Vec::new(), Duration::ZERO);
+        for link in self.links {
+            stages.push(Stage {
+                scenario: link.scenario,
+                step: steps.len(),
+            });
+            for mut step in link.steps {
+                step.at = Span(start + step.at.0);
+                steps.push(step);
+            }
+            start += link.length + BETWEEN;
+        }
+        (stages, steps)
+    }
+}
