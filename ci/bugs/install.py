@@ -13,6 +13,7 @@ from pathlib import Path
 KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 MIRROR = os.environ.get("DEBIAN_MIRROR", "http://deb.debian.org")
 SUITES = {
+    "debian11": ["debian bullseye"],
     "debian12": ["debian bookworm", "debian-security bookworm-security"],
     "debian13": ["debian trixie", "debian-security trixie-security"],
     "testing": ["debian testing"],

@@ -92,11 +92,17 @@ class Row:
     is_known_miss: bool
     # Nor does its control, if that has other bugs which a hunt finds.
     has_faulty_control: bool
+    # The search must not be tuned on such a row.
+    is_held_out: bool
+
+
+def read_file() -> dict[str, Any]:
+    return tomllib.loads((Path(__file__).parent / "rows.toml").read_text())
 
 
 def read_table() -> tuple[dict[str, Row], dict[str, Subject]]:
     """The rows and the newest stores, by name."""
-    table = tomllib.loads((Path(__file__).parent / "rows.toml").read_text())
+    table = read_file()
     rows = {
         name: Row(
             name,
@@ -107,6 +113,7 @@ def read_table() -> tuple[dict[str, Row], dict[str, Subject]]:
             Signature(**row["signature"]),
             row.get("known_miss", False),
             row.get("faulty_control", False),
+            name in table["held_out"],
         )
         for name, row in table["row"].items()
     }

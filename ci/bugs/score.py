@@ -2,17 +2,39 @@
 
 from collections import Counter
 from dataclasses import dataclass
+from pathlib import Path
 from statistics import median
 
 from .causes import CauseScore, reported_cause
 from .hunts import Hunt, Result, Settings
-from .rows import Finding, Row, Subject, read_table
+from .rows import Finding, Row, Subject, read_file, read_table
+
+# `publish` replaces what lies between these lines.
+BEGIN = "<!-- `ci/real-bugs --publish` writes the following. -->"
+END = "<!-- End of the written part. -->"
 
 
 @dataclass(frozen=True)
 class Score:
     text: str
     exit_code: int
+    # The part of the text that names no local files.
+    public: str = ""
+
+    def publish(self, page: Path) -> None:
+        before, has_begin, rest = page.read_text().partition(BEGIN)
+        _, has_end, after = rest.partition(END)
+        if not (has_begin and has_end):
+            raise ValueError(f"{page} needs the lines {BEGIN} and {END}")
+        page.write_text(f"{before}{BEGIN}\n\n{self.public}\n\n{END}{after}")
+
+
+def total(name: str, outcomes: list[bool | None]) -> str:
+    """An outcome is whether a bug was found, or None if its hunts did not decide that."""
+    decided = [outcome for outcome in outcomes if outcome is not None]
+    text = f"found {sum(decided)} of {len(decided)}" if decided else "no score"
+    open_rows = len(outcomes) - len(decided)
+    return f"- {name}: {text}" + (f"; {open_rows} not run to the end." if open_rows else ".")
 
 
 def table(heading: list[str], lines: list[list[str]]) -> str:
@@ -50,13 +72,13 @@ def exit_code(results: dict[Hunt, Result], settings: Settings, has_failed: bool)
 def score_rows(rows: list[Row], hunts: list[Hunt], settings: Settings) -> Score:
     """A row is found if most of its hunts have a finding with its signature."""
     results = {hunt: hunt.result(settings) for hunt in hunts}
-    lines, found_rows, has_failed = [], 0, False
+    lines, has_failed = [], False
+    outcomes: dict[Row, bool | None] = {}
     for row in rows:
         affected = [result for hunt, result in results.items() if row in hunt.rows]
         control = [result for hunt, result in results.items() if (hunt.side, hunt.subject) == ("control", row.control)]
         times = [finding.seconds for result in affected if (finding := result.first_of(row))]
         is_found = 2 * len(times) > len(affected)
-        found_rows += is_found
         has_failed |= bool(affected) and not is_found and not row.is_known_miss
         expected = ("valid", "invalid") if row.has_faulty_control else ("valid",)
         has_failed |= any(result.verdict not in expected for result in control)
@@ -64,11 +86,15 @@ def score_rows(rows: list[Row], hunts: list[Hunt], settings: Settings) -> Score:
         # A miss counts as slower than any finding.
         middle = median(times + [float("inf")] * (len(affected) - len(times))) if is_found else None
         incomplete = [it for it in affected if not it.first_of(row) and (not it.is_finished or it.verdict == "error")]
+        outcomes[row] = is_found if is_found or (affected and not incomplete) else None
+        found = f"{len(times)} of {len(affected)}" + (f" ({verdicts(incomplete)})" if incomplete else "")
+        is_clean = bool(control) and all(result.verdict == "valid" for result in control)
         lines.append(
             [
-                f"[{row.name}]({row.report})",
+                f"[{row.name}]({row.report})" + ("" if is_clean else " †"),
+                "held out" if row.is_held_out else "tuning",
                 version(row.affected, affected),
-                f"{len(times)} of {len(affected)}" + (f" ({verdicts(incomplete)})" if incomplete else ""),
+                "not run" if all(result.verdict == "not run" for result in affected) else found,
                 "-" if middle is None else f"{middle:.0f} s",
                 version(row.control, control) if row.control else "none",
                 verdicts(control),
@@ -88,15 +114,30 @@ def score_rows(rows: list[Row], hunts: list[Hunt], settings: Settings) -> Score:
         for finding in result.findings
         if not any(subject == hunt.subject and signature.matches(finding) for subject, signature in signatures)
     ]
-    text = [
-        table(["bug", "affected", "found", "median time", "control", "control's verdicts"], lines),
+    unmatched = read_file()["unmatched"] if len(rows) == len(signatures) else {}
+    public = [
+        table(["bug", "set", "affected", "found", "median time", "control", "control's verdicts"], lines),
         "",
-        f"Found {found_rows} of {len(rows)} bugs, with a budget of {settings.budget_s} s for each hunt.",
+        "† No clean control: the row has none, or not every hunt in it was valid.",
+        "",
+        f"With a budget of {settings.budget_s} s for each hunt:",
+        "",
+        total("Rows for tuning", [outcome for row, outcome in outcomes.items() if not row.is_held_out]),
+        total("Rows held out", [outcome for row, outcome in outcomes.items() if row.is_held_out]),
+    ]
+    if unmatched:
+        links = ", ".join(f"[{name}]({report})" for name, report in unmatched.items())
+        public.append(f"- Bugs that no signature identifies, and that count as misses: {links}.")
+    if unmatched and None not in outcomes.values():
+        public.append(total("All bugs", [*outcomes.values(), *(False for _ in unmatched)]))
+    text = [
+        *public,
+        "",
         str(causes),
         *listed("Findings in controls:", [it for it in others if it[0].side == "control"]),
         *listed("Findings that may be other bugs:", [it for it in others if it[0].side == "affected"]),
     ]
-    return Score("\n".join(text), exit_code(results, settings, has_failed))
+    return Score("\n".join(text), exit_code(results, settings, has_failed), "\n".join(public))
 
 
 def score_newest(stores: dict[str, Subject], hunts: list[Hunt], settings: Settings) -> Score:

@@ -1,9 +1,11 @@
 """Tests of ci/real-bugs, with a stand-in for `workloads`. Run with `python3 ci/bugs/test_real_bugs.py`."""
 
+import hashlib
 import json
 import subprocess
 import sys
 import tempfile
+import tomllib
 import unittest
 from pathlib import Path
 
@@ -101,6 +103,30 @@ class RealBugs(unittest.TestCase):
     def test_no_results_and_bad_input_do_not_pass(self):
         self.assertEqual(self.run_with({}, "--report")[::2], (2, []))
         self.assertEqual(self.run_with({}, "--budget", "soon")[::2], (254, []))
+
+    def test_the_published_table_has_every_row_and_scores_only_those_that_ran(self):
+        self.run_with(FOUND)
+        (self.folder / "checker").touch(0o755)
+        page = self.folder / "page.md"
+        page.write_text(SCRIPT.parents[1].joinpath("docs/evidence.md").read_text().replace("not run |", "stale |"))
+        paths = ["--workloads", self.folder / "workloads", "--out", self.folder / "out"]
+        done = subprocess.run([SCRIPT, "--report", "--publish", page, *paths], capture_output=True, text=True)
+        text = page.read_text()
+        self.assertEqual(done.returncode, 2, done.stderr)
+        self.assertRegex(text, r"\[nats-cas\]\S+ \| tuning \| nats 1, `nats` \| 2 of 3 \|")
+        self.assertRegex(text, r"\[mongodb-w1\]\S+ † \| held out \| [^|]+ \| not run \|")
+        self.assertIn("- Rows for tuning: found 1 of 1; ", text)
+        self.assertIn("- Rows held out: no score; ", text)
+        self.assertNotIn("All bugs", text)
+        self.assertNotIn("stale |", text)
+        self.assertNotIn(str(self.folder), text)
+        self.assertEqual(self.run_with(FOUND, "--publish", page)[0], 254)
+
+    def test_the_rows_that_are_held_out_follow_the_rule(self):
+        table = tomllib.loads(SCRIPT.with_name("bugs").joinpath("rows.toml").read_text())
+        names = set(table["row"]) - {"zookeeper-diff-hole", "redis-fsync-error"}
+        drawn = sorted(names, key=lambda name: hashlib.sha256(name.encode()).digest())
+        self.assertEqual(sorted(drawn[: len(table["row"]) // 3]), table["held_out"])
 
     def test_only_a_commit_just_before_a_crash_is_lost_in_it(self):
         def is_lost(outcome, second, last_read):
