@@ -64,14 +64,14 @@ def main(checker: str) -> None:
 
         def generate(operations: int, keys: int, processes: int, *more: str) -> None:
             sizes = [f"--operations={operations}", f"--keys={keys}", f"--processes={processes}"]
-            subprocess.run([checker, "generate", *sizes, *more, "-o", kv], check=True)
+            subprocess.run([checker, "generate", *sizes, *more, kv], check=True)
 
         generate(1_000_000, KEYS, PROCESSES)
         write_log(log, 1_000_000)
         base, other = cpu_seconds(checker, "check", "-q", kv), cpu_seconds(checker, "check", "-q", log)
         print(f"1,000,000 operations: kv {base:.2f} s, kafka-log {other:.2f} s, ratio {other / base:.1f}")
-        for values in ("5", "distinct"):
-            generate(10_000, 100, PROCESSES, f"--values={values}")
+        for values, flags in (("5", ["--values=5"]), ("distinct", [])):
+            generate(10_000, 100, PROCESSES, *flags)
             base = cpu_seconds(checker, "check", kv)
             other = cpu_seconds(checker, "check", kv, "--program", f"python3 -B '{REGISTER}'")
             print(f"10,000 operations, {values} values: built in {base:.3f} s, Python {other:.2f} s", end="")

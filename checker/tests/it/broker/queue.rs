@@ -190,7 +190,7 @@ fn simulate(seed: u64, drops: f64) -> (Script, bool) {
                 open[client] = Some((f, value, true));
             }
             Some((f, value, true)) if random.random_bool(0.9) => {
-                drop(script.event(processes[client], "ok", f, value))
+                script.event(processes[client], "ok", f, value);
             }
             Some((f, ..)) => {
                 script.event(processes[client], "info", f, Json::Null);
