@@ -231,7 +231,7 @@ impl<'a> Search<'a> {
                 Scenario::Stragglers => sweep.push((scenario, main, largest)),
                 // Only a transaction can be torn in half.
                 Scenario::Tears => {
-                    sweep.push((scenario, transactions.unwrap_or(&main), sized(1).unwrap_or(usual)))
+                    sweep.push((scenario, transactions.unwrap_or(&main), sized(1).unwrap_or(usual)));
                 }
                 // An absence is the longest scenario, so the sweep has only one.
                 Scenario::Absence if has(LONG_WATCH).is_some() => {}
