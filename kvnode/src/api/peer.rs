@@ -433,10 +433,19 @@ impl<S: Service> Session<S> {
                     meta,
                     snapshot: SnapshotFile { path: path.clone() },
                 };
-                let response = raft.install_full_snapshot(vote, snapshot).await;
+                // openraft takes an installed snapshot as proof that the log up to it is on disk, and acknowledges one
+                // that it does not need at once. So the log is flushed before it sees the snapshot, and before the reply.
+                let log = self.service.node().log();
+                let install = async {
+                    log.flush().await.map_err(text)?;
+                    let response = raft.install_full_snapshot(vote, snapshot).await.map_err(text)?;
+                    log.flush().await.map_err(text)?;
+                    Ok(Reply::Snapshot(response))
+                };
+                let reply = install.await;
                 // Adopted snapshots have been renamed; one that was refused is left over.
                 let _ = fs::remove(&path);
-                response.map(Reply::Snapshot).map_err(text)
+                reply
             }
             Request::Room(room) => {
                 self.service.node().note_room_of(&self.from, room);

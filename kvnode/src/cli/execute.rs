@@ -31,6 +31,7 @@ pub fn main() -> ExitCode {
             Ok(parsed) => parsed,
             Err(error) => return refuse(&error),
         };
+    // openraft's issue 2245 is harmless only with one worker thread.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_all()

@@ -352,6 +352,13 @@ impl LogStore {
             .or(mirror.purged.as_ref().map(|id| id.index))
     }
 
+    /// Waits until everything that has been queued is on disk.
+    pub(crate) async fn flush(&self) -> io::Result<()> {
+        let (waiter, done) = oneshot::channel();
+        self.enqueue(Records::Entries(Vec::new()), Done::Waiter(waiter))?;
+        done.await.map_err(|_| self.stopped())?
+    }
+
     fn stopped(&self) -> io::Error {
         let why = self.failure.get().map_or("it panicked", String::as_str);
         io::Error::other(format!("the log writer has stopped: {why}"))

@@ -10,6 +10,7 @@ use openraft::RaftNetworkFactory;
 use openraft::network::NetSnapshot;
 use openraft::raft::AppendEntriesRequest;
 use openraft::storage::RaftLogReader;
+use tracing::warn;
 
 use super::log::LogStore;
 use super::machine::Machine;
@@ -27,6 +28,13 @@ pub(crate) async fn start<N>(
 where
     N: RaftNetworkFactory<TypeConfig, Network: NetSnapshot<TypeConfig, SnapshotData = SnapshotFile>>,
 {
+    let workers = tokio::runtime::Handle::current().metrics().num_workers();
+    if workers > 1 {
+        warn!(
+            workers,
+            "this version of openraft is safe only on a runtime with one worker thread (its issue 2245)"
+        );
+    }
     let followed = log.read_vote().await?;
     let followed = followed.filter(|vote| vote.committed && vote.leader_id.voted_for != config.id);
     let settings = openraft::Config {

@@ -3,7 +3,7 @@
 use kvnode::peer::frame;
 use kvnode::peer::message::{Reply, Request};
 use kvnode::raft::{LogId, Vote};
-use openraft::raft::VoteRequest;
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::vote::leader_id_std::CommittedLeaderId;
 
 use crate::harness::{Cluster, eventually};
@@ -76,4 +76,41 @@ fn a_lease_read_is_not_stale_after_the_followers_restart() {
         "a stale read: {}",
         after.json()
     );
+}
+
+/// A transfer's vote request is exempt from the lease. It has the term after that of the leader who authorised it, so by
+/// the time another leader holds a lease, that leader has this term or a later one.
+#[test]
+fn a_delayed_transfer_vote_does_not_override_the_next_leaders_lease() {
+    let mut cluster = Cluster::planned(3, &["--election-min-ms", "10000", "--election-max-ms", "15000"]);
+    cluster.start(2);
+    eventually("the node responds", || cluster.status(2));
+    let heartbeat = Request::Append(AppendEntriesRequest {
+        vote: Vote::new_committed(9, "n1".parse().unwrap()),
+        prev_log_id: None,
+        entries: Vec::new(),
+        leader_commit: None,
+    });
+    let transfer = |term| {
+        Request::Vote(VoteRequest {
+            leadership_transfer: true,
+            ..VoteRequest::new(Vote::new(term, "n3".parse().unwrap()), None)
+        })
+    };
+    let granted = block_on(async {
+        let mut stream = plain(cluster.raft(2)).await;
+        greet(&mut stream, &hello("ordeal", "n2"))
+            .await
+            .expect("a welcome");
+        let mut granted = Vec::new();
+        for request in (1_u64..).zip([heartbeat, transfer(8), transfer(9), transfer(10)]) {
+            send(&mut stream, &framed(&request)).await.unwrap();
+            if let Some((_, Reply::Vote(vote))) = frame::read::<(u64, Reply)>(&mut stream).await.unwrap() {
+                granted.push(vote.vote_granted);
+            }
+        }
+        granted
+    });
+    // Only the leader of term 9 can have authorised the last, and it serves no read afterwards.
+    assert_eq!(granted, [false, false, true]);
 }

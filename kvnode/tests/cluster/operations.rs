@@ -90,3 +90,14 @@ fn a_dead_node_is_replaced_while_load_is_on() {
     load.ends_well(&cluster);
     cluster.converged();
 }
+
+/// openraft's issue 2245 needs a second worker thread, and a node that has one logs a warning.
+#[test]
+fn the_environment_cannot_add_worker_threads() {
+    let cluster = Cluster::started_with(1, &[], &[("TOKIO_WORKER_THREADS", "4")]);
+    let log = cluster.stderr(1);
+    assert!(
+        log.contains("listening") && !log.contains("worker thread"),
+        "{log}"
+    );
+}

@@ -17,6 +17,8 @@ pub(crate) enum Failure {
     Full,
     /// No fsync comes back while there is a file called [`HANGS`] in the node's working directory.
     Hang,
+    /// The same, but only for the files of the log.
+    HangLog,
 }
 
 /// See [`Failure::Hang`].
@@ -38,11 +40,13 @@ impl FailingDisk {
         }
     }
 
-    fn sync(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    fn sync(&self, path: &Path, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         if self.failure == Failure::Fsync && self.left.fetch_sub(1, Ordering::Relaxed) == 1 {
             return Err(io::Error::other("the disk gave up"));
         }
-        while self.failure == Failure::Hang && Path::new(HANGS).exists() {
+        let is_of_log = path.extension().is_some_and(|extension| extension == "log");
+        let may_hang = self.failure == Failure::Hang || (self.failure == Failure::HangLog && is_of_log);
+        while may_hang && Path::new(HANGS).exists() {
             kvnode::env::clock::block(Duration::from_millis(10));
         }
         sync()
@@ -65,6 +69,7 @@ impl FailingDisk {
 /// An open file on it.
 pub(crate) struct FailingFile {
     disk: FailingDisk,
+    path: PathBuf,
     file: Box<dyn DiskFile>,
 }
 
@@ -78,6 +83,7 @@ impl Disk for FailingDisk {
         let file = RealDisk.create(path)?;
         Ok(Box::new(FailingFile {
             disk: self.clone(),
+            path: path.to_owned(),
             file,
         }))
     }
@@ -99,7 +105,7 @@ impl Disk for FailingDisk {
     }
 
     fn sync_dir(&self, directory: &Path) -> io::Result<()> {
-        self.sync(|| RealDisk.sync_dir(directory))
+        self.sync(directory, || RealDisk.sync_dir(directory))
     }
 }
 
@@ -109,7 +115,7 @@ impl DiskFile for FailingFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.disk.sync(|| self.file.sync())
+        self.disk.sync(&self.path, || self.file.sync())
     }
 
     fn reserve(&self, length: u64) -> io::Result<()> {

@@ -6,6 +6,7 @@
 //! [`Disk`](kvnode::env::fs::Disk). Without it, the program runs the tests.
 
 mod disk;
+mod follower;
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -48,13 +49,21 @@ fn main() -> ExitCode {
     let filters: Vec<String> = arguments.filter(|argument| !argument.starts_with('-')).collect();
     let wanted =
         |name: &str| filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_str()));
-    let tests: [(&str, fn()); 3] = [
+    let tests: [(&str, fn()); 5] = [
         ("a_failed_fsync_stops_the_node", failed_fsyncs_stop_the_node),
         (
             "a_start_waits_for_room_on_the_disk",
             a_start_waits_for_room_on_the_disk,
         ),
         ("another_leads_when_a_disk_hangs", another_leads_when_a_disk_hangs),
+        (
+            "a_snapshot_is_acknowledged_only_once_the_log_is_flushed",
+            follower::a_snapshot_is_acknowledged_only_once_the_log_is_flushed,
+        ),
+        (
+            "a_heartbeat_waits_for_the_entries_before_it",
+            follower::a_heartbeat_waits_for_the_entries_before_it,
+        ),
     ];
     for (name, test) in tests.into_iter().filter(|(name, _)| wanted(name)) {
         test();
@@ -101,6 +110,7 @@ fn node(disk: FailingDisk, flags: Vec<String>) -> ExitCode {
 struct Place {
     folder: tempfile::TempDir,
     http: SocketAddr,
+    raft: SocketAddr,
     flags: Vec<String>,
 }
 
@@ -118,7 +128,7 @@ impl Place {
         let nodes = nodes.map(|([http, raft], number)| format!("n{number}=127.0.0.1:{http}:{raft}"));
         let cluster = nodes.collect::<Vec<_>>().join(",");
         let mut number = 0;
-        ports.map(|[http, _]| {
+        ports.map(|[http, raft]| {
             number += 1;
             let folder = tempfile::tempdir().expect("a temporary folder");
             let (node, data) = (
@@ -129,6 +139,7 @@ impl Place {
             Place {
                 folder,
                 http: SocketAddr::from(([127, 0, 0, 1], http)),
+                raft: SocketAddr::from(([127, 0, 0, 1], raft)),
                 flags: flags.to_vec(),
             }
         })
