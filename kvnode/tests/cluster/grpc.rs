@@ -639,3 +639,47 @@ async fn calls_in_flight_are_limited_like_connections() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn calls_that_time_out_during_a_stall_leave_the_connection_open() {
+    let cluster = Cluster::started(1, &PATIENT);
+    let channel = Channel::open(cluster.http(1)).await;
+    let mut watch = channel.start("Watch", &pb::WatchRequest::default()).await;
+    watch.next::<pb::WatchResponse>().await.expect("the watch starts");
+    cluster.signal(1, Signal::SIGSTOP);
+    for _ in 0..300 {
+        let request =
+            Request::post("http://node/kvnode.v1.KV/Get").header("content-type", "application/grpc");
+        let mut sender = channel.sender.clone().ready().await.unwrap();
+        let (_response, mut body) = sender.send_request(request.body(()).unwrap(), false).unwrap();
+        // A call that has not been sent yet would be dropped instead of cancelled.
+        tokio::task::yield_now().await;
+        body.send_reset(h2::Reason::CANCEL);
+    }
+    tokio::task::yield_now().await;
+    cluster.signal(1, Signal::SIGCONT);
+    let write = written(&channel, "Set", "k", "v").await;
+    assert_eq!(next_changes(&mut watch).await.0, write.index);
+}
+
+#[tokio::test]
+async fn a_stream_ends_at_its_timeout() {
+    let cluster = Cluster::started(1, &PATIENT);
+    let channel = Channel::open(cluster.http(1)).await;
+    for method in ["Watch", "grpc.health.v1.Health/Watch"] {
+        let begun = clock::now();
+        let mut stream = channel.with("grpc-timeout", "300m").start(method, &()).await;
+        let ending = async {
+            loop {
+                if let Err(status) = stream.next::<()>().await {
+                    return status;
+                }
+            }
+        };
+        let status = clock::timeout(PATIENCE, ending).await.expect("the stream ends");
+        assert_eq!(status.code(), Code::DeadlineExceeded, "{method}");
+        assert!(begun.elapsed() >= Duration::from_millis(300));
+        let invalid = channel.with("grpc-timeout", "soon").error(method, &()).await;
+        assert_eq!(invalid.code(), Code::InvalidArgument);
+    }
+}

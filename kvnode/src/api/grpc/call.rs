@@ -1,19 +1,22 @@
 //! One call: its request message, its deadline and its responses.
 
+use std::fmt::Display;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, stream};
-use http_body_util::Full;
-use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
+use futures_util::{Stream, StreamExt};
+use hyper::body::Frame;
+use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Response, StatusCode};
 use prost::Message;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
+use tonic::Status;
 use tonic::body::Body;
 use tonic::codec::{BufferSettings, EncodeBody};
-use tonic::{Status, Streaming};
-use tonic_prost::{ProstDecoder, ProstEncoder};
+use tonic_prost::ProstEncoder;
 
 use crate::api::http::context::MAX_DEADLINE_MS;
 use crate::api::http::reply::{Failure, Fate};
@@ -36,60 +39,91 @@ pub(super) struct Call<'a, S> {
 
 impl<S: Service> Call<'_, S> {
     /// The request message.
-    pub(super) async fn request<M: Message + Default + 'static>(&self) -> Result<M, Failure> {
-        check_encoding(self.body)?;
-        let decoder = ProstDecoder::<M>::new(buffer(self.body.len()));
-        let body = Full::new(self.body.clone());
-        let mut messages = Streaming::new_request(decoder, body, None, Some(self.body.len()));
-        let message = messages.message().await.map_err(|status| {
-            Failure::bad_request(format!(
-                "the request is not a valid message: {}",
-                status.message()
-            ))
-        })?;
-        message.ok_or_else(|| Failure::bad_request("the request has no message"))
+    pub(super) fn request<M: Message + Default>(&self) -> Result<M, Failure> {
+        M::decode(message_of(self.body)?).map_err(invalid)
     }
 
     /// The call's timeout and deadline. The node uses nine tenths of the client's timeout, so that its own
     /// timeout error reaches the client in time.
     pub(super) fn deadline(&self) -> Result<(Duration, Instant), Failure> {
-        let Some(timeout) = self.metadata.get("grpc-timeout") else {
+        let Some(timeout) = self.timeout()? else {
             let limit = self.service.node().config().deadline;
             return Ok((limit, clock::now() + limit));
         };
-        let timeout = timeout.to_str().ok().and_then(parse_timeout).ok_or_else(|| {
-            Failure::bad_request("grpc-timeout must be up to 8 digits and a unit: H, M, S, m, u or n")
-        })?;
         let limit = (timeout / 10 * 9).min(Duration::from_millis(MAX_DEADLINE_MS));
         match self.begun.elapsed() < limit {
             true => Ok((limit, self.begun + limit)),
             false => Err(Failure::deadline(limit, Fate::NotApplied)),
         }
     }
+
+    fn timeout(&self) -> Result<Option<Duration>, Failure> {
+        let invalid =
+            || Failure::bad_request("grpc-timeout must be up to 8 digits and a unit: H, M, S, m, u or n");
+        let header = self.metadata.get("grpc-timeout");
+        let timeout = header.map(|header| header.to_str().ok().and_then(parse_timeout).ok_or_else(invalid));
+        timeout.transpose()
+    }
+
+    /// When a streamed response must end. A stream changes nothing, so it gets the whole of the client's timeout.
+    pub(super) fn stream_deadline(&self) -> Result<StreamDeadline, Failure> {
+        let timeout = self.timeout()?;
+        Ok(StreamDeadline(timeout.map(|limit| (limit, self.begun + limit))))
+    }
 }
 
-/// Rejects messages that must not be decoded. The decoder reports all other errors.
-fn check_encoding(body: &[u8]) -> Result<(), Failure> {
-    if body.first() == Some(&1) {
-        let message = "compressed messages are not supported: turn compression off";
-        return Err(Failure::new(StatusCode::NOT_IMPLEMENTED, "bad_request", message));
+/// A stream's timeout and deadline, if the client has set one.
+#[derive(Clone, Copy)]
+pub(super) struct StreamDeadline(Option<(Duration, Instant)>);
+
+impl StreamDeadline {
+    /// Runs one step of the stream, unless the deadline passes first.
+    pub(super) async fn run<T>(self, step: impl Future<Output = T>) -> Result<T, Failure> {
+        let Some((limit, deadline)) = self.0 else {
+            return Ok(step.await);
+        };
+        // A step that is always ready would never time out.
+        if clock::now() < deadline
+            && let Ok(result) = clock::until(deadline, step).await
+        {
+            return Ok(result);
+        }
+        Err(Failure::deadline(limit, Fate::NotApplied))
     }
-    let Some((&[_, length @ ..], mut rest)) = body.split_first_chunk::<PREFIX>() else {
-        return Ok(());
+}
+
+fn invalid(why: impl Display) -> Failure {
+    Failure::bad_request(format!("the request is not a valid message: {why}"))
+}
+
+/// The message in a request's body, unless it must not be decoded. The decoder reports all other errors.
+fn message_of(body: &[u8]) -> Result<&[u8], Failure> {
+    match body.first() {
+        None => return Err(Failure::bad_request("the request has no message")),
+        Some(0) => {}
+        Some(1) => {
+            let message = "compressed messages are not supported: turn compression off";
+            return Err(Failure::new(StatusCode::NOT_IMPLEMENTED, "bad_request", message));
+        }
+        Some(flag) => return Err(invalid(format_args!("its compression flag is {flag}"))),
+    }
+    let Some((&[_, length @ ..], message)) = body.split_first_chunk::<PREFIX>() else {
+        return Err(invalid("it ends within its prefix"));
     };
-    if u32::from_be_bytes(length) as usize != rest.len() {
+    if u32::from_be_bytes(length) as usize != message.len() {
         return Err(Failure::bad_request("the request must be exactly one message"));
     }
+    let mut rest = message;
     let skip = |rest: &mut &[u8]| {
         decode_key(rest)
             .and_then(|(tag, wire_type)| skip_field(wire_type, tag, rest, DecodeContext::default()))
     };
-    match (0..=MAX_FIELDS).all(|_| skip(&mut rest).is_ok()) {
-        true => Err(Failure::too_large(format!(
+    if message.len() > MAX_FIELDS && (0..=MAX_FIELDS).all(|_| skip(&mut rest).is_ok()) {
+        return Err(Failure::too_large(format!(
             "the request has more than {MAX_FIELDS} fields"
-        ))),
-        false => Ok(()),
+        )));
     }
+    Ok(message)
 }
 
 fn parse_timeout(text: &str) -> Option<Duration> {
@@ -117,11 +151,6 @@ pub(super) fn checked_index(name: &str, index: Option<u64>) -> Result<Option<u64
     }
 }
 
-/// A buffer of this size, in place of tonic's 8 KiB for every call. Each message is sent as soon as it is encoded.
-fn buffer(bytes: usize) -> BufferSettings {
-    BufferSettings::new(bytes.max(PREFIX), 0)
-}
-
 /// The successful response to a call.
 pub(super) struct Answer {
     pub(super) response: Response<Body>,
@@ -133,30 +162,70 @@ pub(super) struct Answer {
 
 impl Answer {
     /// A response with a single message.
-    pub(super) fn unary<M: Message + 'static>(message: M) -> Answer {
-        Answer::encoded(message.encoded_len(), stream::iter([Ok(message)]))
+    pub(super) fn unary(message: impl Message) -> Answer {
+        let bytes = message.encoded_len();
+        let mut framed = Vec::with_capacity(PREFIX + bytes);
+        framed.push(0);
+        framed.extend_from_slice(&(bytes as u32).to_be_bytes());
+        message.encode(&mut framed).expect("a vector grows");
+        let body = Unary {
+            message: Some(framed.into()),
+            has_ended: false,
+        };
+        Answer::new(Body::new(body), bytes)
     }
 
     /// A streamed response, which ends at the first error.
     pub(super) fn stream<M: Message + 'static>(
         messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
     ) -> Answer {
-        Answer::encoded(0, messages.fuse())
+        // In place of tonic's buffer of 8 KiB for every stream. Each message is sent as soon as it is encoded.
+        let encoder = ProstEncoder::new(BufferSettings::new(PREFIX, 0));
+        let body = EncodeBody::new_server(encoder, messages.fuse(), None, Default::default(), None);
+        Answer::new(Body::new(body), 0)
     }
 
-    fn encoded<M: Message + 'static>(
-        bytes: usize,
-        messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
-    ) -> Answer {
-        let encoder = ProstEncoder::new(buffer(PREFIX + bytes));
-        let body = EncodeBody::new_server(encoder, messages, None, Default::default(), None);
-        let mut response = Response::new(Body::new(body));
-        let content_type = HeaderValue::from_static("application/grpc");
+    fn new(body: Body, bytes: usize) -> Answer {
+        let mut response = Response::new(body);
+        let content_type = const { HeaderValue::from_static("application/grpc") };
         response.headers_mut().insert(CONTENT_TYPE, content_type);
         Answer {
             bytes,
             ..Answer::from(response)
         }
+    }
+}
+
+/// One encoded message, followed by the status OK.
+struct Unary {
+    message: Option<Bytes>,
+    has_ended: bool,
+}
+
+impl hyper::body::Body for Unary {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        if let Some(message) = self.message.take() {
+            return Poll::Ready(Some(Ok(Frame::data(message))));
+        }
+        if std::mem::replace(&mut self.has_ended, true) {
+            return Poll::Ready(None);
+        }
+        let mut trailers = HeaderMap::with_capacity(1);
+        trailers.insert(
+            const { HeaderName::from_static("grpc-status") },
+            const { HeaderValue::from_static("0") },
+        );
+        Poll::Ready(Some(Ok(Frame::trailers(trailers))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.has_ended
     }
 }
 

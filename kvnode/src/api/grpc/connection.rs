@@ -18,6 +18,9 @@ use crate::node::service::Service;
 
 /// Most calls at once on one connection; a client's library queues further ones.
 const MAX_STREAMS: u32 = 1024;
+/// Most calls that the client has cancelled before the node got to them. Beyond it the connection is closed, which limits
+/// the memory that a flood of them takes. While the node stalls, every call that times out is one.
+const MAX_CANCELLED: usize = 4 * MAX_STREAMS as usize;
 /// Bytes of one stream that may wait for the client before the next message is produced.
 const SEND_BUFFER_BYTES: usize = 64 << 10;
 /// How long a stopping node waits for calls sent before the client learned of the shutdown.
@@ -40,6 +43,7 @@ pub(crate) async fn serve<S: Service>(
         .timer(TokioTimer::new())
         .auto_date_header(false)
         .max_concurrent_streams(MAX_STREAMS)
+        .max_pending_accept_reset_streams(MAX_CANCELLED)
         .max_send_buf_size(SEND_BUFFER_BYTES)
         // Finds a client that has vanished while a silent stream is open.
         .keep_alive_interval(config.idle)

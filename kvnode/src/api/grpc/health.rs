@@ -34,7 +34,7 @@ fn response(status: ServingStatus) -> HealthCheckResponse {
 }
 
 pub(super) async fn check<S: Service>(call: &Call<'_, S>) -> Result<Answer, Failure> {
-    let request: HealthCheckRequest = call.request().await?;
+    let request: HealthCheckRequest = call.request()?;
     match status(call.service, &request.service).await {
         ServingStatus::ServiceUnknown => {
             let message = "unknown service: use kvnode.v1.KV or an empty name for readiness, or liveness";
@@ -45,12 +45,13 @@ pub(super) async fn check<S: Service>(call: &Call<'_, S>) -> Result<Answer, Fail
 }
 
 /// Sends the status at once and after each change, until the node stops.
-pub(super) async fn watch<S: Service>(call: &Call<'_, S>) -> Result<Answer, Failure> {
-    let request: HealthCheckRequest = call.request().await?;
+pub(super) fn watch<S: Service>(call: &Call<'_, S>) -> Result<Answer, Failure> {
+    let request: HealthCheckRequest = call.request()?;
+    let deadline = call.stream_deadline()?;
     let start = (call.service.clone(), request.service, None);
     Ok(Answer::stream(stream::unfold(
         start,
-        |(service, name, sent)| async move {
+        move |(service, name, sent)| async move {
             let work = service.node().work();
             loop {
                 let is_last = work.is_ending();
@@ -61,7 +62,10 @@ pub(super) async fn watch<S: Service>(call: &Call<'_, S>) -> Result<Answer, Fail
                 if is_last {
                     return None;
                 }
-                let _ = clock::timeout(INTERVAL, work.ending()).await;
+                if let Err(failure) = deadline.run(clock::timeout(INTERVAL, work.ending())).await {
+                    // The response ends at the first error.
+                    return Some((Err(super::status::of(failure, false)), (service, name, sent)));
+                }
             }
         },
     )))

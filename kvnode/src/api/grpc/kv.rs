@@ -14,7 +14,7 @@ use crate::node::service::{Level, Service};
 use crate::state::command::{Applied, Command, Expected, Operation, Outcome, Txn};
 
 pub(super) async fn get<S: Service>(call: &Call<'_, S>) -> Result<Answer, Failure> {
-    let request: pb::GetRequest = call.request().await?;
+    let request: pb::GetRequest = call.request()?;
     let key = checked_key(&request.key)?;
     let options = read_options(call, request.level, request.min_index)?;
     let read = operations::get(call.service, &key, options).await?;
@@ -30,7 +30,7 @@ pub(super) async fn get<S: Service>(call: &Call<'_, S>) -> Result<Answer, Failur
 }
 
 pub(super) async fn scan<S: Service>(call: &Call<'_, S>) -> Result<Answer, Failure> {
-    let request: pb::ScanRequest = call.request().await?;
+    let request: pb::ScanRequest = call.request()?;
     let scan = Scan::new(request.prefix, request.after, request.limit.map(u64::from))?;
     let options = read_options(call, request.level, request.min_index)?;
     let read = operations::scan(call.service, &scan, options).await?;
@@ -71,11 +71,11 @@ fn read_options<S: Service>(
 }
 
 pub(super) async fn set<S: Service>(call: &Call<'_, S>) -> Result<Answer, Failure> {
-    written(write(call, set_operation(call.request().await?)?).await?)
+    written(write(call, set_operation(call.request()?)?).await?)
 }
 
 pub(super) async fn append<S: Service>(call: &Call<'_, S>) -> Result<Answer, Failure> {
-    written(write(call, append_operation(call.request().await?)?).await?)
+    written(write(call, append_operation(call.request()?)?).await?)
 }
 
 fn written(applied: Applied) -> Result<Answer, Failure> {
@@ -90,7 +90,7 @@ fn written(applied: Applied) -> Result<Answer, Failure> {
 }
 
 pub(super) async fn delete<S: Service>(call: &Call<'_, S>) -> Result<Answer, Failure> {
-    let applied = write(call, delete_operation(call.request().await?)?).await?;
+    let applied = write(call, delete_operation(call.request()?)?).await?;
     match applied.outcome {
         Outcome::Deleted(deleted) => Ok(Answer::unary(pb::DeleteResponse {
             deleted,
@@ -103,7 +103,7 @@ pub(super) async fn delete<S: Service>(call: &Call<'_, S>) -> Result<Answer, Fai
 
 /// A mismatch is a response, because the current value may be too long for the trailers of an error.
 pub(super) async fn cas<S: Service>(call: &Call<'_, S>) -> Result<Answer, Failure> {
-    let request: pb::CasRequest = call.request().await?;
+    let request: pb::CasRequest = call.request()?;
     let condition = request.condition.map(|condition| match condition {
         cas_request::Condition::Expected(value) => comparison::Condition::Expected(value),
         cas_request::Condition::ExpectedVersion(version) => comparison::Condition::ExpectedVersion(version),
@@ -133,7 +133,7 @@ pub(super) async fn cas<S: Service>(call: &Call<'_, S>) -> Result<Answer, Failur
 }
 
 pub(super) async fn txn<S: Service>(call: &Call<'_, S>) -> Result<Answer, Failure> {
-    let applied = write(call, txn_operation(call.request().await?)?).await?;
+    let applied = write(call, txn_operation(call.request()?)?).await?;
     match applied.outcome {
         Outcome::Txn { succeeded, steps } => Ok(Answer::unary(pb::TxnResponse {
             succeeded,

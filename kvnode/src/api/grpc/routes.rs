@@ -137,12 +137,12 @@ impl<S: Service> Router<S> {
         };
         progress.place = Some(place.map_err(full)?);
         if rpc == Rpc::Reflection {
-            return Ok(reflection::serve(request).await.into());
+            return Ok(Box::pin(reflection::serve(request)).await.into());
         }
         let (parts, body) = request.into_parts();
         let (short, held);
         let body = if role::is_open(route) {
-            short = read_short_body(node, body).await?;
+            short = Box::pin(read_short_body(node, body)).await?;
             &short
         } else {
             held = read_body(node, &Method::POST, route, body).await?;
@@ -175,9 +175,10 @@ async fn dispatch<S: Service>(rpc: Rpc, call: &Call<'_, S>) -> Result<Answer, Fa
         Rpc::Delete => kv::delete(call).await,
         Rpc::Scan => kv::scan(call).await,
         Rpc::Txn => kv::txn(call).await,
-        Rpc::Watch => watch::watch(call).await,
-        Rpc::HealthCheck => health::check(call).await,
-        Rpc::HealthWatch => health::watch(call).await,
+        // Boxed, so that these rare methods do not enlarge every call's future.
+        Rpc::Watch => Box::pin(watch::watch(call)).await,
+        Rpc::HealthCheck => Box::pin(health::check(call)).await,
+        Rpc::HealthWatch => health::watch(call),
         Rpc::Reflection | Rpc::Unknown => unreachable!("{rpc:?} has no request message"),
     }
 }

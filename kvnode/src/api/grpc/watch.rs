@@ -13,22 +13,26 @@ use crate::node::watch::{Batch, Keys, Update};
 use crate::shard::watch::Watch;
 
 pub(super) async fn watch<S: Service>(call: &Call<'_, S>) -> Result<Answer, Failure> {
-    let request: pb::WatchRequest = call.request().await?;
+    let request: pb::WatchRequest = call.request()?;
     let keys = match request.keys {
         Some(watch_request::Keys::Key(key)) => Keys::Key(checked_key(&key)?),
         Some(watch_request::Keys::Prefix(prefix)) => Keys::Prefix(prefix),
         None => Keys::Prefix(String::new()),
     };
     let after = checked_index("after_index", request.after_index)?;
-    let watch = Watch::start(call.service.clone(), keys, after).await?;
+    let deadline = call.stream_deadline()?;
+    let watch = deadline
+        .run(Watch::start(call.service.clone(), keys, after))
+        .await??;
     let first = stream::iter([Ok(progress(watch.after()))]);
     // The response ends at the first error.
-    let updates = stream::unfold(watch, |mut watch| async move {
-        let responses = match watch.next().await {
+    let updates = stream::unfold(watch, move |mut watch| async move {
+        let update = deadline.run(watch.next()).await;
+        let responses = match update.and_then(|update| Ok(update?)) {
             Ok(Update::Changes(batch)) => changes(&batch),
             Ok(Update::Progress) => vec![Ok(progress(watch.after()))],
-            Err(error) => {
-                let failure = Failure::from(error).with("index", watch.after().into());
+            Err(failure) => {
+                let failure = failure.with("index", watch.after().into());
                 vec![Err(status::of(failure, false))]
             }
         };

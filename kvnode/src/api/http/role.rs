@@ -7,6 +7,9 @@ use super::reply::Failure;
 use crate::secure::keyring::Keyring;
 use crate::secure::tokens::Role;
 
+const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
+
 /// Whether a path needs no token. Such paths reveal nothing about the data.
 pub fn is_open(path: &str) -> bool {
     matches!(path, "/health" | "/ready" | "/openapi.json")
@@ -78,14 +81,13 @@ pub fn admit(keyring: &Keyring, method: &Method, path: &str, headers: &HeaderMap
 /// write with GET there at all. Following a link to a node is allowed, as long as it only reads.
 fn is_of_foreign_page(method: &Method, path: &str, headers: &HeaderMap) -> bool {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let named = |name| text(HeaderName::from_static(name));
     let from = text(ORIGIN).map(|origin| origin.split_once("://").map_or(origin, |(_, host)| host));
     let writes = *method == Method::GET && writes(path);
-    let browses = text(USER_AGENT).is_some_and(|agent| agent.starts_with("Mozilla/"));
-    match named("sec-fetch-site") {
+    let browses = || text(USER_AGENT).is_some_and(|agent| agent.starts_with("Mozilla/"));
+    match text(FETCH_SITE) {
         _ if from.is_some_and(|from| Some(from) != text(HOST)) => true,
-        Some("cross-site") => writes || *method != Method::GET || named("sec-fetch-mode") != Some("navigate"),
-        None => writes && browses,
+        Some("cross-site") => writes || *method != Method::GET || text(FETCH_MODE) != Some("navigate"),
+        None => writes && browses(),
         Some(_) => false,
     }
 }
