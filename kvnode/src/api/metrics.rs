@@ -121,6 +121,11 @@ fn gauges(node: &Arc<Node>, out: &mut String) {
         u64::from(node.log().is_short_of_room()),
     );
     gauge(
+        "fenced",
+        "1 while this node serves nothing because its group's state disagrees with the other groups.",
+        u64::from(node.fenced().is_some()),
+    );
+    gauge(
         "work_under_way",
         "Open client connections, plus forwarded requests in flight.",
         node.work().under_way() as u64,

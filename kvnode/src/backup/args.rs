@@ -19,8 +19,10 @@ use crate::env::out;
 use crate::env::worker::aside;
 use crate::raft::SnapshotMeta;
 use crate::secure::access::NodesArgs;
+use crate::shard::admin::fresh_id;
 use crate::state::State;
 use crate::state::shard::Layout;
+use crate::state::slots::SlotSet;
 use crate::state::table::FIRST_GROUP;
 
 /// S3 options. Credentials come only from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN and
@@ -165,6 +167,8 @@ enum BackupCommand {
     --cluster n1=10.0.0.1:8000:9000,n2=10.0.0.2:8000:9000,n3=10.0.0.3:8000:9000
   kvnode restore --from file:///var/backups/kvnode/20261121T144000123Z-0123abcd --node n1 \\
     --data-dir d1 --cluster n1=127.0.0.1:8000:9000 --cluster-id rehearsal
+  kvnode restore --from s3://bucket/kvnode --group g2 --rejoin --node n4 --data-dir /var/lib/kvnode \\
+    --cluster n4=10.0.0.4:8000:9000
 
 The restored directory belongs to a new cluster with one member. Start that node, then start the
 other nodes with empty directories and add them one at a time. `restore` prints these commands.")]
@@ -181,6 +185,14 @@ pub struct RestoreArgs {
     /// The group to restore, if the backup is of a sharded cluster. --cluster then lists that group's nodes.
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
+    /// Restore one lost group for the cluster that is still running, and keep that cluster's name. The node serves
+    /// nothing until `kvnode admin recover-group`.
+    #[arg(long)]
+    rejoin: bool,
+    /// With --rejoin: the slots that the group owns now, such as 0-99,512. They are taken from whichever groups held them
+    /// in the backup [default: those of --group].
+    #[arg(long, value_name = "SLOTS", requires = "rejoin")]
+    slots: Option<SlotSet>,
     #[command(flatten)]
     store: StoreArgs,
 }
@@ -276,7 +288,38 @@ pub async fn restore(args: RestoreArgs) -> anyhow::Result<bool> {
     })?;
     let source = Source::find(&args.from, args.store).await?;
     let place = source.place();
-    let (source, shared_id) = source.group(&args.from, args.group.as_deref()).await?;
+    if args.rejoin {
+        let (manifest, meta, state, group) = source.detached(args.group.as_deref(), args.slots).await?;
+        let name = args.cluster_id.unwrap_or_else(|| manifest.cluster.clone());
+        if name.is_empty() {
+            return Err(input(format!(
+                "{place} does not name its cluster: pass the running cluster's --cluster-id"
+            )));
+        }
+        restore::write_directory(&data_dir, node.clone(), peer, &name, &manifest, &meta, &state)?;
+        out::line(format_args!(
+            "restored slots {} from {place}: {} keys",
+            state.serving(),
+            state.len()
+        ))?;
+        for step in next_steps(&node, &data_dir, &cluster, &name) {
+            out::line(step)?;
+        }
+        out::line(format_args!(
+            "stop the old nodes of {group}, then replace it: kvnode admin --urls http://NODE-OF-ANOTHER-GROUP \
+             recover-group {group} {}",
+            spec(&cluster)
+        ))?;
+        return Ok(true);
+    }
+    // A newer backup may appear between two commands, and groups from different backups would lose moved keys.
+    let is_named = split(&args.from).1.is_some();
+    let (source, shared_id) = source.group(args.group.as_deref()).await?;
+    if shared_id.is_some() && !is_named {
+        return Err(input(format!(
+            "all groups must come from the same backup: use --from {place}"
+        )));
+    }
     let (manifest, meta, state) = source.read().await?;
     let owner = Owner {
         id: node.clone(),
@@ -314,6 +357,7 @@ pub async fn restore(args: RestoreArgs) -> anyhow::Result<bool> {
 }
 
 /// A backup to read.
+#[derive(Clone)]
 enum Source {
     /// A bare snapshot.
     File(PathBuf),
@@ -346,16 +390,16 @@ impl Source {
     }
 
     /// Narrows a sharded backup to one group, and returns the default cluster id, which is the same for all groups.
-    async fn group(self, from: &str, name: Option<&str>) -> anyhow::Result<(Source, Option<String>)> {
+    async fn group(&self, name: Option<&str>) -> anyhow::Result<(Source, Option<String>)> {
         let place = self.place();
         let (store, backup) = match self {
             Source::Stored(store, backup) if backup.is_sharded() => (store, backup),
             _ if name.is_some() => {
                 return Err(input(format!("{place} is not a sharded backup: remove --group")));
             }
-            source => return Ok((source, None)),
+            source => return Ok((source.clone(), None)),
         };
-        let parts = groups::parts(&store, &backup).await?;
+        let parts = groups::parts(store, backup).await?;
         let Some(part) = parts.iter().find(|part| Some(part.id.as_str()) == name) else {
             let names: Vec<&str> = parts.iter().map(|part| part.id.as_str()).collect();
             return Err(input(format!(
@@ -363,15 +407,34 @@ impl Source {
                 names.join(", ")
             )));
         };
-        // A newer backup may appear between two commands, and groups from different backups would lose moved keys.
-        if split(from).1.is_none() {
-            return Err(input(format!(
-                "all groups must come from the same backup: use --from {place}"
-            )));
-        }
         let suffix = backup.id.rsplit('-').next().unwrap_or_default();
         let source = Source::Stored(store.within(&backup.id), Box::new(part.clone()));
         Ok((source, Some(format!("{}-{suffix}", backup.cluster))))
+    }
+
+    /// Reads one group as the replacement of a lost one, with these slots or its own. Also returns the group's name.
+    async fn detached(
+        &self,
+        group: Option<&str>,
+        slots: Option<SlotSet>,
+    ) -> anyhow::Result<(Manifest, SnapshotMeta, State, String)> {
+        let place = self.place();
+        let (manifest, meta, mut state) = self.group(group).await?.0.read().await?;
+        let unsharded = || input(format!("{place} is not from a sharded cluster: remove --rejoin"));
+        let name = state.layout().ok_or_else(unsharded)?.group;
+        let missing = state.detach(fresh_id(), slots)?;
+        match self {
+            _ if missing.is_empty() => {}
+            Source::Stored(store, backup) if backup.is_sharded() => {
+                groups::collect_slots(store, backup, &name, &mut state, missing).await?;
+            }
+            _ => {
+                return Err(input(format!(
+                    "{place} holds only group {name}, which lacked slots {missing}: use a backup of all groups"
+                )));
+            }
+        }
+        Ok((manifest, meta, state, name))
     }
 
     /// Reads and verifies the state.

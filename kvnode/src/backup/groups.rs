@@ -4,7 +4,7 @@
 //! [`SHARDED_FORMAT`] and is written last. That is the first group's manifest, with the keys and bytes of all groups.
 //!
 //! Nothing spans groups, so their states may be from slightly different moments. They must only agree on the slot table,
-//! so that each key is in exactly one of them.
+//! so that each key is in exactly one of them. A group without slots is left out if it is down.
 
 use std::time::Duration;
 
@@ -17,7 +17,9 @@ use super::store::{Store, StoreError};
 use super::upload::Upload;
 use super::{Manifest, SHARDED_FORMAT, fresh_id, restore, utc};
 use crate::env::clock;
+use crate::state::State;
 use crate::state::shard::Layout;
+use crate::state::slots::SlotSet;
 
 /// How long to retry for a moment when no handover is in progress, and the pause between attempts.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -46,15 +48,40 @@ where
 }
 
 fn consistent<T>(opened: Vec<anyhow::Result<(Option<Layout>, T)>>) -> anyhow::Result<Vec<(String, T)>> {
-    let (mut layouts, mut states) = (Vec::new(), Vec::new());
+    let (mut layouts, mut states, mut failure) = (Vec::new(), Vec::new(), None);
     for result in opened {
-        let (layout, state) = result?;
-        let layout = layout.context("a group has not joined yet")?;
-        states.push((layout.group.clone(), state));
-        layouts.push(layout);
+        match result.and_then(|(layout, state)| Ok((layout.context("a group has not joined yet")?, state))) {
+            Ok((layout, state)) => {
+                states.push((layout.group.clone(), state));
+                layouts.push(layout);
+            }
+            Err(error) => failure = failure.or(Some(error)),
+        }
     }
-    Layout::check(&layouts).map_err(|problem| anyhow!(problem))?;
+    Layout::check(&layouts).map_err(|problem| failure.unwrap_or_else(|| anyhow!(problem)))?;
     Ok(states)
+}
+
+/// Copies these slots into `state` from the groups of a backup, other than `except`, that held them.
+pub(super) async fn collect_slots(
+    store: &Store,
+    backup: &Manifest,
+    except: &str,
+    state: &mut State,
+    mut slots: SlotSet,
+) -> anyhow::Result<()> {
+    for part in parts(store, backup).await? {
+        if part.id != except && !slots.is_empty() {
+            let (_, other) = restore::fetch(&store.within(&backup.id), &part, &mut |_| {}).await?;
+            slots = slots.without(state.absorb(&other, slots)?);
+        }
+    }
+    anyhow::ensure!(
+        slots.is_empty(),
+        "{}: no group holds slots {slots}",
+        store.shown(&backup.id)
+    );
+    Ok(())
 }
 
 /// Uploads the groups' snapshots concurrently, so that no sender waits for another. `groups` must start with

@@ -114,6 +114,7 @@ enum Made {
 
 async fn make<S: Service>(service: &Arc<S>, node: &Arc<Node>, store: &Store) -> anyhow::Result<Manifest> {
     let room = node.backups().room().acquire().await?;
+    node.admit(clock::now() + BARRIER).await?;
     service.barrier(clock::now() + BARRIER).await?;
     let (meta, state) = node.machine().frozen();
     let (cluster, store) = (node.config().cluster_id.clone(), store.clone());

@@ -206,13 +206,27 @@ pub fn make_directory(
         Some(name) if name == manifest.cluster => {
             return Err(input(format!(
                 "the backup comes from cluster '{name}': choose another --cluster-id, so that old and new nodes \
-                 cannot mix"
+                 cannot mix; to replace one lost group of a sharded cluster, pass --rejoin"
             )));
         }
         Some(name) => name,
         None if manifest.cluster.is_empty() => format!("restored-{:08x}", rng::random_u64() >> 32),
         None => format!("{}-{:08x}", manifest.cluster, rng::random_u64() >> 32),
     };
+    write_directory(directory, owner.id, owner.peer, &cluster, &manifest, meta, state)?;
+    Ok(Restored { cluster, manifest })
+}
+
+/// The same for a cluster of any name.
+pub(super) fn write_directory(
+    directory: &Path,
+    id: NodeId,
+    peer: Peer,
+    cluster: &str,
+    manifest: &Manifest,
+    meta: &SnapshotMeta,
+    state: &State,
+) -> anyhow::Result<()> {
     let Some(last) = meta.last_log_id else {
         bail!(
             "{}: the backup holds no log entry, so there is nothing to restore",
@@ -238,10 +252,10 @@ pub fn make_directory(
     let incarnation = data_dir::fresh_incarnation();
     let peer = Peer {
         incarnation: Some(incarnation),
-        ..owner.peer
+        ..peer
     };
-    let voters = BTreeSet::from([owner.id.clone()]);
-    let membership = Membership::new(vec![voters], BTreeMap::from([(owner.id.clone(), peer)]))
+    let voters = BTreeSet::from([id.clone()]);
+    let membership = Membership::new(vec![voters], BTreeMap::from([(id.clone(), peer)]))
         .context("cannot create a single-node membership")?;
     let meta = SnapshotMeta {
         last_log_id: Some(last),
@@ -256,7 +270,7 @@ pub fn make_directory(
     // Keep the backup's term: the new cluster's entries must never appear older than those in the backup.
     let term = last.leader_id.term;
     let records = [
-        Record::Vote(Vote::new(term, owner.id.clone())),
+        Record::Vote(Vote::new(term, id.clone())),
         Record::Purge(last),
         Record::Committed(Some(last)),
     ];
@@ -264,10 +278,9 @@ pub fn make_directory(
         .and_then(|()| wal.seal())
         .with_context(|| log.display().to_string())?;
     drop(wal);
-    data_dir::write_owner(directory, owner.id.as_str(), &cluster, incarnation)?;
+    data_dir::write_owner(directory, id.as_str(), cluster, incarnation)?;
     fs::sync_dir(directory).with_context(|| shown.to_string())?;
     fs::remove(&marker)
         .and_then(|()| fs::sync_dir(directory))
-        .with_context(|| shown.to_string())?;
-    Ok(Restored { cluster, manifest })
+        .with_context(|| shown.to_string())
 }

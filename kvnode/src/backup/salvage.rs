@@ -9,7 +9,7 @@ use crate::env::fs::{self, RealDisk};
 use crate::raft::Entry;
 use crate::raft::data_dir::{self, DataDirError};
 use crate::raft::hooks::{Honest, Place};
-use crate::raft::machine::Replica;
+use crate::raft::machine::{Replica, check_decodable};
 use crate::raft::snapshot::SnapshotDir;
 use crate::raft::wal::{self, is_covered};
 use crate::state::Changes;
@@ -66,6 +66,7 @@ pub fn read(directory: &Path) -> anyhow::Result<Salvaged> {
     for entry in entries {
         let held = replica.meta.last_log_id;
         if held.is_none_or(|held| !is_covered(&entry.log_id, &held)) {
+            check_decodable(&entry).with_context(|| shown.to_string())?;
             replica.apply(entry, Place::Follower, &Honest, &mut changes);
             changes.clear();
         }

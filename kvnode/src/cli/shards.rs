@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use anyhow::anyhow;
 use clap::{Args, Subcommand};
 use hyper::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::console::{self, Line, encoded};
 use crate::client::Client;
@@ -14,6 +15,8 @@ use crate::env::{clock, out};
 const POLL: Duration = Duration::from_millis(100);
 /// How often it is reported.
 const REPORT: Duration = Duration::from_secs(5);
+/// The deadline of a recovery, which first waits for the lost nodes to respond.
+const RECOVERY_MS: u64 = 20_000;
 
 /// Changes to the groups and slots of a cluster.
 #[derive(Debug, Subcommand)]
@@ -63,6 +66,29 @@ pub enum ShardCommand {
         #[command(flatten)]
         wait: Wait,
     },
+    /// Replace a lost or fenced group with a restored copy, while the other groups serve.
+    ///
+    /// Stop the group's old nodes, restore it with `kvnode restore --group NAME --rejoin`, and start the restored node.
+    /// Then run this at a node of a group that still serves. Writes to the group since the backup are lost.
+    #[non_exhaustive]
+    RecoverGroup {
+        /// The group's name.
+        name: String,
+        /// The new nodes: NAME=HOST:HTTPPORT:RAFTPORT,...
+        members: String,
+        /// Give up the keys of slots that the new nodes have no copy of. With empty nodes, that is all of them.
+        #[arg(long)]
+        allow_empty: bool,
+    },
+    /// Remove a lost group and give up all its keys. The other groups take over its slots, empty.
+    #[non_exhaustive]
+    DiscardGroup {
+        /// The group's name.
+        name: String,
+        /// Whether to wait.
+        #[command(flatten)]
+        wait: Wait,
+    },
 }
 
 /// The flag of the commands that move slots.
@@ -106,6 +132,19 @@ impl ShardCommand {
                 Some(wait),
             ),
             ShardCommand::Rebalance { wait } => (post("/cluster/shards/rebalance", json!({})), Some(wait)),
+            ShardCommand::RecoverGroup {
+                name,
+                members,
+                allow_empty,
+            } => {
+                let body =
+                    json!({ "members": members, "allow_empty": allow_empty, "deadline_ms": RECOVERY_MS });
+                (post(&format!("{}/recover", group(&name)), body), None)
+            }
+            ShardCommand::DiscardGroup { name, wait } => {
+                let body = json!({ "deadline_ms": RECOVERY_MS });
+                (post(&format!("{}/discard", group(&name)), body), Some(wait))
+            }
         };
         let accepted = console::carry_out(client, line).await?;
         if accepted && wait.is_some_and(|wait| !wait.no_wait) {
@@ -116,25 +155,34 @@ impl ShardCommand {
 }
 
 async fn wait_for_moves(client: &mut Client) -> anyhow::Result<()> {
-    let mut reported = clock::now();
+    let (mut reported, mut was_blocked) = (clock::now(), false);
+    let lost =
+        |why: String| anyhow!("cannot follow the moves, which continue (see `kvnode admin shards`): {why}");
     loop {
-        let pending = match client.ask(Method::GET, "/cluster/shards", None).await {
-            Ok(answer) => answer.body["pending"]
-                .as_u64()
-                .ok_or_else(|| answer.body["message"].to_string()),
-            Err(error) => Err(error.to_string()),
-        };
-        match pending {
-            Ok(0) => return Ok(()),
-            Ok(pending) if reported.elapsed() >= REPORT => {
-                out::complain(format_args!("{pending} slots have yet to move"));
-                reported = clock::now();
-            }
-            Ok(_) => {}
-            Err(why) => {
-                anyhow::bail!("cannot follow the moves, which continue (see `kvnode admin shards`): {why}")
-            }
+        let answer = client.ask(Method::GET, "/cluster/shards", None).await;
+        let body = answer.map_err(|error| lost(error.to_string()))?.body;
+        let pending = body["pending"].as_u64();
+        let pending = pending.ok_or_else(|| lost(body["message"].to_string()))?;
+        if pending == 0 {
+            return Ok(());
+        }
+        let blocked = blocked(&body["moving"]);
+        if reported.elapsed() >= REPORT || (blocked.is_some() && !was_blocked) {
+            was_blocked = blocked.is_some();
+            let blocked = blocked.unwrap_or_default();
+            out::complain(format_args!("{pending} slots have yet to move{blocked}"));
+            reported = clock::now();
         }
         clock::sleep(POLL).await;
     }
+}
+
+/// Why the move in progress is blocked, as the end of a progress line.
+fn blocked(moving: &Value) -> Option<String> {
+    let [slots, from, to, why] = ["slots", "from", "to", "blocked"].map(|field| moving[field].as_str());
+    Some(format!(
+        "; all wait for slots {} from {} to {}: {}. To cancel that move, move them back; for a group that is lost, \
+         see `recover-group` and `discard-group`",
+        slots?, from?, to?, why?
+    ))
 }

@@ -24,6 +24,9 @@ pub(crate) enum RouteError {
     Unreachable(String),
     #[error(transparent)]
     Rejected(Rejection),
+    /// The group's state disagrees with the rest of the cluster, for this reason.
+    #[error("{0}")]
+    Fenced(String),
 }
 
 impl RouteError {

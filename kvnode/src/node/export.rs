@@ -87,6 +87,7 @@ pub(crate) async fn open<S: Service>(
 
 async fn local<S: Service>(service: &Arc<S>, deadline: Instant) -> Result<Export, ExportError> {
     let node = service.node();
+    node.admit(deadline).await?;
     let room = node.backups().room().clone().try_acquire_owned();
     let room = room.map_err(|_| ExportError::Busy)?;
     service.barrier(deadline).await.map_err(RouteError::from)?;
@@ -149,6 +150,11 @@ pub(crate) async fn serve<S: Service>(
         true => local(&service, clock::now() + timeout.min(STALL)).await,
         false => Err(RouteError::Unreachable("the node is not in this group".to_owned()).into()),
     };
+    // The caller shows only the message, and may run a release that cannot decode this variant.
+    let export = export.map_err(|error| match error {
+        ExportError::Route(RouteError::Fenced(why)) => RouteError::Unreachable(why).into(),
+        error => error,
+    });
     send(&mut stream, &export.as_ref().map(|export| &export.head)).await?;
     if let Ok(mut export) = export {
         while let Some(piece) = export.pieces.recv().await {

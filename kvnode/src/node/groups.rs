@@ -2,14 +2,18 @@
 //!
 //! They use the Raft port and its TLS, under a protocol number of their own. A version without sharding refuses that
 //! number and accepts the usual one, which is how it is recognised.
+//!
+//! Release 5551782 ignores the bytes that follow a message, so calls and responses end with a field that it lacks. A call
+//! without that field must get no variant that the release cannot decode.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::error::RouteError;
 use super::read::{Entries, Freshness, Read, Scan};
@@ -22,7 +26,7 @@ use crate::rpc::link::{LinkError, Message, Multiplexer};
 use crate::rpc::message::PROTOCOL;
 use crate::state::command::{Applied, Command, Versioned};
 use crate::state::shard::Shard;
-use crate::state::table::{Group, GroupId, Members};
+use crate::state::table::{Group, GroupId, Members, Table, TableVersion};
 
 /// The protocol number in the handshake.
 pub(crate) const GROUP_PROTOCOL: u32 = 1001;
@@ -39,6 +43,35 @@ pub(crate) struct Call {
     pub(crate) group: GroupId,
     pub(crate) timeout: Duration,
     pub(crate) request: GroupRequest,
+    #[serde(deserialize_with = "trailing")]
+    pub(crate) extension: Option<Extension>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Extension {
+    /// The caller decodes [`GroupReply::Page`] and [`RouteError::Fenced`].
+    Plain,
+    /// It also has this table, and wants a [`Report`].
+    Survey(TableVersion),
+}
+
+/// What one node knows without asking its leader.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Report {
+    /// Its group and table; none if its cluster is not sharded.
+    pub(crate) shard: Option<(GroupId, TableVersion)>,
+    /// The table itself, if it is newer than the caller's.
+    pub(crate) newer: Option<Table>,
+    pub(crate) fenced: Option<String>,
+    /// The data directories of its group's members.
+    pub(crate) incarnations: BTreeSet<u64>,
+    /// On the leader of a source: the id of the move that it last failed at, and why.
+    pub(crate) move_failure: Option<(u64, String)>,
+}
+
+/// Decodes a last field that an older sender leaves out.
+fn trailing<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Option<T>, D::Error> {
+    Ok(Option::deserialize(from).unwrap_or(None))
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -65,12 +98,16 @@ pub(crate) enum GroupReply {
     Scan(Box<Read<Entries>>),
     /// None if some of the changes are no longer kept.
     Changes(Option<GroupChanges>),
+    /// A scan's page, and a revision from which a watch can still follow this group.
+    Page(Box<Read<Entries>>, u64),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Response {
     pub(crate) leader: Option<NodeId>,
     pub(crate) result: Result<GroupReply, RouteError>,
+    #[serde(deserialize_with = "trailing")]
+    pub(crate) report: Option<Report>,
 }
 
 /// A group's state, no older than the request.
@@ -103,11 +140,12 @@ impl Message for Call {
             group: ANY_GROUP,
             timeout: PATIENCE,
             request: GroupRequest::Ping,
+            extension: None,
         }
     }
 
     fn is_probe(&self) -> bool {
-        matches!(self.request, GroupRequest::Ping)
+        matches!(self.request, GroupRequest::Ping) && self.extension.is_none()
     }
 }
 
@@ -115,6 +153,8 @@ impl Message for Call {
 pub(crate) struct Groups {
     caller: Caller,
     remotes: Mutex<BTreeMap<GroupId, Arc<Remote>>>,
+    /// See [`Report::move_failure`].
+    pub(crate) move_failure: Mutex<Option<(u64, String)>>,
 }
 
 /// Node names are unique only within a group, so each group has links of its own.
@@ -129,6 +169,7 @@ impl Groups {
         Groups {
             caller: caller.speaking(GROUP_PROTOCOL),
             remotes: Mutex::default(),
+            move_failure: Mutex::default(),
         }
     }
 
@@ -162,6 +203,31 @@ impl Groups {
         })
     }
 
+    /// Asks all members of a group for their reports, and returns the outcomes in the order of the members. A member of
+    /// release 5551782 responds without one.
+    pub(crate) async fn survey(
+        &self,
+        group: &Group,
+        table: TableVersion,
+        deadline: Instant,
+    ) -> Vec<Result<Option<Report>, String>> {
+        let remote = &self.remote(group.id);
+        let calls = group.members.iter().map(|(id, peer)| async move {
+            let call = Call {
+                group: group.id,
+                timeout: deadline.saturating_duration_since(clock::now()) * 9 / 10,
+                request: GroupRequest::Ping,
+                extension: Some(Extension::Survey(table)),
+            };
+            match clock::until(deadline, remote.links.call(id, peer, call)).await {
+                Ok(Ok(response)) => Ok(response.report),
+                Ok(Err(error)) => Err(error.to_string()),
+                Err(_) => Err(format!("{id} does not respond at {}", peer.raft)),
+            }
+        });
+        join_all(calls).await
+    }
+
     /// Sends a request to one member after another until one serves it. A write that may have arrived is not sent again.
     pub(crate) async fn call(
         &self,
@@ -171,7 +237,7 @@ impl Groups {
     ) -> Result<GroupReply, RouteError> {
         let (remote, begun) = (self.remote(group.id), clock::now());
         let is_write = matches!(request, GroupRequest::Write(_));
-        let first = remote.preferred.lock().0;
+        let (first, mut fenced) = (remote.preferred.lock().0, None);
         let members = group.members.iter().enumerate().cycle().skip(first);
         for (tried, (position, (id, peer))) in (1..).zip(members) {
             let call = Call {
@@ -179,9 +245,10 @@ impl Groups {
                 // Its answer should arrive before the deadline, because it may know that nothing was applied.
                 timeout: deadline.saturating_duration_since(clock::now()) * 9 / 10,
                 request: request.clone(),
+                extension: Some(Extension::Plain),
             };
             let error = match clock::until(deadline, remote.links.call(id, peer, call)).await {
-                Ok(Ok(Response { leader, result })) => match result {
+                Ok(Ok(Response { leader, result, .. })) => match result {
                     Err(error) if is_local(&error) => error,
                     result => {
                         remote.prefer(group.members.keys().position(|id| Some(id) == leader.as_ref()));
@@ -200,7 +267,14 @@ impl Groups {
                 return Err(error);
             }
             let tried_all = tried % group.members.len() == 0;
-            if clock::now() + 2 * RETRY >= deadline || (tried_all && begun.elapsed() >= PATIENCE) {
+            let is_late = clock::now() + 2 * RETRY >= deadline;
+            if let RouteError::Fenced(why) = &error {
+                fenced = Some(RouteError::Fenced(format!("{}: {why}", group.name)));
+            }
+            if let Some(fenced) = fenced.take_if(|_| tried_all || is_late) {
+                return Err(fenced);
+            }
+            if is_late || (tried_all && begun.elapsed() >= PATIENCE) {
                 return Err(RouteError::Unreachable(format!("group {}: {error}", group.name)));
             }
             if tried_all {
@@ -238,7 +312,34 @@ fn is_local(error: &RouteError) -> bool {
     matches!(
         error,
         RouteError::Unreachable(_)
+            | RouteError::Fenced(_)
             | RouteError::Write(WriteError::NoLeader)
             | RouteError::Read(ReadError::NoLeader)
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A tuple has the bytes of a struct with the same fields.
+    #[test]
+    fn calls_and_responses_are_understood_across_release_5551782() {
+        type OldCall = (GroupId, Duration, GroupRequest);
+        type OldResponse = (Option<NodeId>, Result<GroupReply, RouteError>);
+        let old: OldCall = (7, PATIENCE, GroupRequest::Status);
+        let mut call: Call = postcard::from_bytes(&postcard::to_stdvec(&old).unwrap()).unwrap();
+        assert!(call.group == 7 && call.extension.is_none());
+        call.extension = Some(Extension::Survey(Table::new(1, Members::new()).version()));
+        let bytes = postcard::to_stdvec(&call).unwrap();
+        let old: OldCall = postcard::from_bytes(&bytes).unwrap();
+        assert!(matches!(old, (7, PATIENCE, GroupRequest::Status)));
+        assert!(postcard::from_bytes::<Call>(&bytes).unwrap().extension.is_some());
+
+        let old: OldResponse = (None, Ok(GroupReply::Pong));
+        let response: Response = postcard::from_bytes(&postcard::to_stdvec(&old).unwrap()).unwrap();
+        assert!(matches!(response.result, Ok(GroupReply::Pong)) && response.report.is_none());
+        let old: OldResponse = postcard::from_bytes(&postcard::to_stdvec(&response).unwrap()).unwrap();
+        assert!(matches!(old, (None, Ok(GroupReply::Pong))));
+    }
 }

@@ -5,15 +5,17 @@ pub(crate) mod body_budget;
 pub(crate) mod bootstrap;
 pub(crate) mod error;
 pub(crate) mod export;
+mod fence;
 pub(crate) mod groups;
 pub(crate) mod in_flight;
 pub(crate) mod membership;
 pub(crate) mod read;
 pub(crate) mod request_stats;
 pub(crate) mod service;
+pub(crate) mod throttle;
 pub(crate) mod watch;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,10 +28,12 @@ use tokio::sync::Semaphore;
 
 use self::backup_status::Backups;
 use self::body_budget::Intake;
+use self::fence::Fence;
 use self::groups::Groups;
 use self::in_flight::Work;
 use self::request_stats::Requests;
 use self::service::{CONFIRM, Forward, RETRY, ReadGate, Service};
+use self::throttle::Throttle;
 use crate::config::Config;
 use crate::config::cluster::{NodeId, Peer};
 use crate::env::clock::{self, Instant};
@@ -120,6 +124,8 @@ pub struct Node {
     caller: Caller,
     links: Links,
     groups: Groups,
+    fence: Fence,
+    throttle: Throttle,
     keyring: Arc<Keyring>,
     work: Work,
     gate: ReadGate,
@@ -152,6 +158,7 @@ impl Node {
         let machine = Machine::new(data.snapshots, rules.clone());
         let network = Network::new(caller.clone(), data.log.clone());
         let raft = raft::startup::start(&config, network, data.log.clone(), machine.clone()).await?;
+        let fence = Fence::open(&config.data_dir, machine.look(|state| state.shard().is_some()))?;
         Ok(Arc::new(Node {
             id: config.id.clone(),
             incarnation: data.incarnation,
@@ -164,6 +171,8 @@ impl Node {
             _lock: data.lock,
             links: Links::new(caller.clone()),
             groups: Groups::new(&caller),
+            fence,
+            throttle: Throttle::default(),
             caller,
             keyring,
             work: Work::default(),
@@ -296,6 +305,20 @@ impl Node {
     /// The connections to other groups.
     pub(crate) fn groups(&self) -> &Groups {
         &self.groups
+    }
+
+    /// The limit on writes to slots that are being copied.
+    pub(crate) fn throttle(&self) -> &Throttle {
+        &self.throttle
+    }
+
+    /// The random numbers in the data directories of this node and of its group's members.
+    pub(crate) fn incarnations(&self) -> BTreeSet<u64> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let members = metrics.membership_config.membership().nodes();
+        let recorded = members.filter_map(|(_, peer)| peer.incarnation);
+        recorded.chain([self.incarnation]).collect()
     }
 
     /// This node's reply to a probe from `asker`.
@@ -529,6 +552,9 @@ impl Service for Node {
     }
 
     async fn propose(&self, command: Command) -> Result<Applied, Refusal> {
+        if self.throttle.applies_to(&command) {
+            Box::pin(self.throttle.pay(&self.machine, &command)).await?;
+        }
         let coming = (UNDER_WAY - self.under_way.available_permits()) * UNIT + command.weight();
         let room = self.log.room_for(&command.operation, coming as u64);
         match room.max(self.room_of_majority()) {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::env::clock::{self, Instant};
 use crate::node::service::Service;
+use crate::state::slots::{Slot, slot_of, slot_of_prefix};
 use crate::state::{Change, State};
 
 /// Time without a matching change after which progress is reported, so that both sides notice a dead connection.
@@ -37,6 +38,14 @@ pub(crate) enum Keys {
 }
 
 impl Keys {
+    /// The slot of all these keys, if they share one.
+    pub(crate) fn slot(&self) -> Option<Slot> {
+        match self {
+            Keys::Key(key) => Some(slot_of(key)),
+            Keys::Prefix(prefix) => slot_of_prefix(prefix),
+        }
+    }
+
     fn contains(&self, key: &str) -> bool {
         match self {
             Keys::Key(wanted) => **wanted == *key,
@@ -84,7 +93,7 @@ impl Batch {
 }
 
 /// Why a watch cannot start or continue.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum WatchError {
     /// Some of the changes are no longer kept.
     #[error(
@@ -99,6 +108,9 @@ pub(crate) enum WatchError {
     /// The node is shutting down.
     #[error("this node is stopping: resume the watch at another node")]
     Stopping,
+    /// This node's group, or another that the watch needs, is fenced for this reason.
+    #[error("{0}")]
+    Fenced(String),
 }
 
 /// A position in the change log.
@@ -144,6 +156,9 @@ impl<S: Service> Watch<S> {
                         return Err(WatchError::CutOff { after: self.after });
                     }
                 }
+            }
+            if let Some(why) = node.fenced() {
+                return Err(WatchError::Fenced(why));
             }
             let batch = self.advance()?;
             if !batch.changes.is_empty() {

@@ -133,7 +133,7 @@ impl Rules for PlantedRules {
             );
         }
         if self.bugs.has(Bug::MoveWithoutSessions)
-            && let Some(Control::Import(mut chunk)) = Control::of(command)
+            && let Ok(Some(Control::Import(mut chunk))) = Control::of(command)
         {
             chunk.items.retain(|item| matches!(item, Item::Key(..)));
             let command = Command {

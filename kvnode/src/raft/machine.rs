@@ -22,6 +22,7 @@ use crate::env::{clock, fs};
 use crate::raft::hooks::{Place, Rules};
 use crate::state::change_log::Feed;
 use crate::state::command::Outcome;
+use crate::state::control::Control;
 use crate::state::{Changes, State};
 
 /// Pause before a snapshot is tried again on a full disk.
@@ -71,6 +72,17 @@ impl Replica {
         self.state.skip(index);
         Outcome::Nothing
     }
+}
+
+/// Fails for an entry that this version must neither apply nor skip.
+pub(crate) fn check_decodable(entry: &Entry) -> io::Result<()> {
+    let EntryPayload::Normal(command) = &entry.payload else {
+        return Ok(());
+    };
+    Control::of(command).map(drop).map_err(|error| {
+        let message = format!("cannot apply log entry {}: {error}", entry.log_id.index);
+        io::Error::new(io::ErrorKind::InvalidData, message)
+    })
 }
 
 impl Machine {
@@ -141,6 +153,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     {
         let mut changes = Changes::new();
         while let Some((entry, responder)) = entries.try_next().await? {
+            check_decodable(&entry)?;
             let index = entry.log_id.index;
             let place = if responder.is_some() {
                 Place::Proposer

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
 use futures_util::future::{join_all, try_join_all};
 
 use super::group::{self, unexpected};
+use super::survey;
 use crate::env::clock::{self, Instant};
 use crate::env::rng;
 use crate::node::Node;
@@ -20,24 +22,58 @@ const STATUS: Duration = Duration::from_millis(500);
 /// How often the end of the moves is checked for.
 const POLL: Duration = Duration::from_millis(20);
 
-/// The table, and the status of each group that responds. A cluster that is not sharded is listed as one group.
-pub(crate) async fn list<S: Service>(
-    service: &Arc<S>,
-    deadline: Instant,
-) -> Result<(Table, Vec<Option<GroupStatus>>), RouteError> {
+/// The state of a cluster's groups. One that is not sharded is listed as one group.
+pub(crate) struct Listing {
+    pub(crate) table: Table,
+    /// For each group of the table: its status, or why it does not serve.
+    pub(crate) statuses: Vec<Result<GroupStatus, String>>,
+    /// Why the move in progress cannot proceed.
+    pub(crate) blocked: Option<String>,
+}
+
+pub(crate) async fn list<S: Service>(service: &Arc<S>, deadline: Instant) -> Result<Listing, RouteError> {
     let Some(table) = current(service, deadline).await? else {
         let status = group::own_status(service, deadline).await?;
-        return Ok((Table::new(ANY_GROUP, status.members.clone()), vec![Some(status)]));
+        return Ok(Listing {
+            table: Table::new(ANY_GROUP, status.members.clone()),
+            statuses: vec![Ok(status)],
+            blocked: None,
+        });
     };
     let deadline = deadline.min(clock::now() + STATUS);
-    let statuses = join_all(
+    let statuses = table.groups.iter().map(|group| {
+        group::status(service, group, deadline).map_err(|error| match error {
+            RouteError::Fenced(why) => why,
+            error => format!("{} cannot be reached, or has no leader ({error})", group.name),
+        })
+    });
+    let (statuses, failure) = tokio::join!(join_all(statuses), move_failure(service.node(), &table));
+    let is_party = |group: &Group| {
         table
-            .groups
-            .iter()
-            .map(|group| group::status(service, group, deadline)),
-    )
-    .await;
-    Ok((table, statuses.into_iter().map(Result::ok).collect()))
+            .moving
+            .is_some_and(|moving| [moving.from, moving.to].contains(&group.id))
+    };
+    let mut parties = table
+        .groups
+        .iter()
+        .zip(&statuses)
+        .filter(|(group, _)| is_party(group));
+    let problem = parties.find_map(|(_, status)| status.as_ref().err().cloned());
+    Ok(Listing {
+        blocked: problem.or(failure),
+        table,
+        statuses,
+    })
+}
+
+/// Why the source's leader has failed to copy the slots that are moving, such as a full destination.
+async fn move_failure(node: &Node, table: &Table) -> Option<String> {
+    let moving = table.moving?;
+    let (from, to) = (table.group(moving.from)?, table.group(moving.to)?);
+    let reports = survey::reports(node, from, table, STATUS).await;
+    let mut failures = reports.into_iter().filter_map(|report| report.move_failure);
+    let (_, why) = failures.find(|(id, _)| *id == moving.id)?;
+    Some(format!("{} cannot copy them to {}: {why}", from.name, to.name))
 }
 
 /// Commits the edit that `choose` makes for the current table. The moves that follow from it run in the background.
@@ -133,22 +169,26 @@ fn admit(table: &Table, new: &Group, status: &GroupStatus) -> Result<GroupId, Ro
     }
 }
 
-fn fresh_id() -> GroupId {
+pub(crate) fn fresh_id() -> GroupId {
     rng::random_u64().max(ANY_GROUP + 1)
 }
 
 /// Every member must respond, because one that is down may run a version without sharding.
-async fn check_members(node: &Node, members: &Members) -> Result<(), RouteError> {
+pub(super) async fn check_members(node: &Node, members: &Members) -> Result<(), RouteError> {
     let checks = members.iter().map(|(id, peer)| node.groups().check(id, peer));
     try_join_all(checks).await.map(drop).map_err(RouteError::refused)
 }
 
 /// The table as the first group has it now; none if the cluster is not sharded.
-async fn current<S: Service>(service: &Arc<S>, deadline: Instant) -> Result<Option<Table>, RouteError> {
+pub(super) async fn current<S: Service>(
+    service: &Arc<S>,
+    deadline: Instant,
+) -> Result<Option<Table>, RouteError> {
     if service.node().shard().is_none() {
         service.barrier(deadline).await?;
     }
     let Some(shard) = service.node().shard() else {
+        service.node().check_fence()?;
         return Ok(None);
     };
     let first = group::status(service, shard.table.first(), deadline).await?;

@@ -3,11 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
+
 use crate::env::clock::{self, Instant};
+use crate::node::Node;
 use crate::node::error::RouteError;
 use crate::node::groups::{GroupChanges, GroupReply, GroupRequest, GroupStatus};
-use crate::node::read;
-use crate::node::service::{ReadError, Service, WriteError};
+use crate::node::read::{self, Freshness};
+use crate::node::service::{Level, ReadError, Service, WriteError};
 use crate::node::watch::{Keys, Update, Watch, WatchError};
 use crate::state::command::{Applied, Command};
 use crate::state::control::{Control, Rejection};
@@ -23,9 +26,36 @@ pub(super) async fn call<S: Service>(
     deadline: Instant,
 ) -> Result<GroupReply, RouteError> {
     let node = service.node();
-    match node.shard().is_some_and(|shard| shard.group == group.id) {
-        true => serve(service, request, deadline).await,
-        false => node.groups().call(group, request, deadline).await,
+    if node.shard().is_some_and(|shard| shard.group == group.id) {
+        admit(node, request, deadline).await?;
+        serve(service, request, deadline).await
+    } else {
+        node.groups().call(group, request, deadline).await
+    }
+}
+
+/// Fails if the fence forbids a request that is addressed to this node's group.
+pub(super) async fn admit(node: &Node, request: &GroupRequest, deadline: Instant) -> Result<(), RouteError> {
+    match request {
+        GroupRequest::Ping => Ok(()),
+        GroupRequest::Status => node.check_fence(),
+        GroupRequest::Get(_, freshness) | GroupRequest::Scan(_, freshness) => {
+            admit_read(node, *freshness, deadline).await
+        }
+        GroupRequest::Write(_) | GroupRequest::Changes { .. } => node.admit(deadline).await,
+    }
+}
+
+/// A stale read works without a quorum, so it does not wait until a node that has just started is verified.
+pub(super) async fn admit_read(
+    node: &Node,
+    freshness: Freshness,
+    deadline: Instant,
+) -> Result<(), RouteError> {
+    if freshness.level == Level::Stale && freshness.min_index.is_none() {
+        node.check_fence()
+    } else {
+        node.admit(deadline).await
     }
 }
 
@@ -38,6 +68,20 @@ pub(super) async fn control<S: Service>(
 ) -> Result<(), RouteError> {
     let request = GroupRequest::Write(control.command());
     call(service, group, &request, deadline).await.map(drop)
+}
+
+/// Raises the revisions of these groups to at least `revision`.
+pub(super) async fn advance<S: Service>(
+    service: &Arc<S>,
+    groups: Vec<&Group>,
+    revision: u64,
+    deadline: Instant,
+) -> Result<(), RouteError> {
+    let advance = Control::Advance(revision);
+    let calls = groups
+        .iter()
+        .map(|group| control(service, group, &advance, deadline));
+    try_join_all(calls).await.map(drop)
 }
 
 pub(super) async fn status<S: Service>(
@@ -70,11 +114,14 @@ pub(super) async fn serve<S: Service>(
             GroupReply::Get(read::get(service, key, *freshness, deadline).await?)
         }
         GroupRequest::Scan(scan, freshness) => {
-            GroupReply::Scan(Box::new(read::scan(service, scan, *freshness, deadline).await?))
+            let page = Box::new(read::scan(service, scan, *freshness, deadline).await?);
+            let machine = service.node().machine();
+            GroupReply::Page(page, machine.look_at_feed(|feed, _| feed.watchable_from()))
         }
         GroupRequest::Changes { keys, after, wait } => match changes(service, keys, *after, *wait).await {
             Ok(changes) => GroupReply::Changes(Some(changes)),
             Err(WatchError::Compacted { .. }) => GroupReply::Changes(None),
+            Err(WatchError::Fenced(why)) => return Err(RouteError::Fenced(why)),
             Err(_) => return Err(ReadError::NoLeader.into()),
         },
     })

@@ -1,29 +1,33 @@
 //! Copies slots to their next owner. The leader of the source group runs this.
 //!
-//! It copies while the group goes on serving, and then what has changed meanwhile, until little is left. Only then does it
-//! freeze the slots and send the rest, so they are unavailable for a few round trips however much they hold. All decisions are
-//! in the two groups' logs: after a failure, any leader starts the copy again.
+//! It copies while the group goes on serving, and then what has changed meanwhile, until little is left. Writers that would
+//! outrun it are [throttled](crate::node::throttle). Only then does it freeze the slots and send the rest, so they are
+//! unavailable for a few round trips however much they hold. All decisions are in the two groups' logs: after a failure, any
+//! leader starts the copy again.
 
 use std::sync::Arc;
 use std::time::Duration;
+
+use tracing::info;
 
 use super::group;
 use crate::env::worker::aside;
 use crate::env::{clock, rng};
 use crate::node::error::RouteError;
 use crate::node::service::{Service, WriteError};
+use crate::node::throttle::ITEM_BYTES;
 use crate::state::State;
 use crate::state::control::{Chunk, Control, Item, Rejection};
 use crate::state::shard::{Progress, Shard};
 use crate::state::table::{Group, Move};
 
 /// Most items and bytes in a chunk, so that applying it does not delay other entries. One item always fits.
-const CHUNK_ITEMS: usize = 512;
+const CHUNK_ITEMS: usize = CHUNK_BYTES / ITEM_BYTES;
 const CHUNK_BYTES: usize = 256 << 10;
 /// The slots are frozen after a round of at most this many chunks,
 const FEW_CHUNKS: usize = 2;
-/// or after this many rounds, if clients write faster than the copy proceeds.
-const MAX_ROUNDS: usize = 8;
+/// or after this many rounds, if the destination is so slow that the throttle gives way.
+const MAX_ROUNDS: usize = 32;
 /// How long one step may take.
 const STEP: Duration = Duration::from_secs(5);
 
@@ -81,7 +85,8 @@ struct Handover<'a, S> {
 
 impl<S: Service> Handover<'_, S> {
     async fn run(&mut self) -> Result<(), RouteError> {
-        let mut sent = State::default();
+        let node = self.service.node();
+        let (mut sent, mut throttling) = (State::default(), None);
         for round in 1.. {
             let now = self.state()?;
             let frozen = now.shard().is_some_and(|shard| shard.frozen().is_some());
@@ -89,11 +94,23 @@ impl<S: Service> Handover<'_, S> {
             let chunks = aside(move || into_chunks(state.export(&sent, slots))).await;
             let chunks = chunks.expect("an export does not panic");
             let count = chunks.len();
+            if frozen {
+                // Writes that are waiting belong to the destination now.
+                throttling = None;
+            } else if round > 1 && throttling.is_none() {
+                throttling = Some(node.throttle().start(slots));
+            }
             for (number, items) in (1..).zip(chunks) {
+                let bytes = items.iter().map(|item| ITEM_BYTES.max(item.weight())).sum();
                 let last = (frozen && number == count).then(|| now.revision());
                 self.send(items, frozen, last).await?;
+                *node.groups().move_failure.lock() = None;
+                if let Some(throttling) = &throttling {
+                    throttling.copied(bytes);
+                }
             }
             if frozen {
+                info!(%slots, rounds = round, frozen_chunks = count, "handed slots over");
                 break;
             }
             // The first round reads all of the state, so much may have changed during it however little it sent.

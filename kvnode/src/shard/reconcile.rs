@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tracing::{debug, info, warn};
 
-use super::group;
 use super::handover::hand_over;
+use super::{group, survey};
 use crate::env::clock::{self, Instant};
 use crate::node::Node;
 use crate::node::error::RouteError;
@@ -19,26 +19,30 @@ use crate::state::table::{Edit, GroupId};
 
 /// How often the state is checked for work.
 const TICK: Duration = Duration::from_millis(20);
-/// How often a group checks its copy of the table, and the pause after a move has failed for another reason than timing.
+/// How long sending the table may take, and the pause after a move has failed for another reason than timing.
 const SLOW_TICK: Duration = Duration::from_millis(500);
 /// How long a call may take.
 const CALL: Duration = Duration::from_secs(2);
 
 /// Runs for as long as the node does.
 pub(crate) async fn run<S: Service>(service: Arc<S>) {
+    tokio::join!(survey::run(&service), follow_table(&service));
+}
+
+async fn follow_table<S: Service>(service: &Arc<S>) {
     while service.node().shard().is_none() {
         clock::sleep(5 * TICK).await;
     }
     tokio::join!(
         snapshot_once(service.node()),
-        move_slots(&service),
-        sweep(&service),
-        push_table(&service),
-        pull_table(&service),
+        move_slots(service),
+        sweep(service),
+        push_table(service),
     );
 }
 
-/// A version without sharding would misread the log, but refuses the snapshot. So this prevents a downgrade.
+/// A version without sharding would misread the log, but refuses the snapshot. So the snapshot prevents a downgrade, and
+/// purging the start of the log makes sure that a new member is sent one.
 async fn snapshot_once(node: &Node) {
     let since = node.shard().map_or(0, |shard| shard.since);
     while node
@@ -47,15 +51,19 @@ async fn snapshot_once(node: &Node) {
         .is_none_or(|snapshot| snapshot.index < since)
     {
         let _ = node.raft().trigger().snapshot().await;
-        clock::sleep(SLOW_TICK).await;
+        clock::sleep(TICK).await;
     }
+    // One entry is enough, and followers that lag still get the others.
+    let _ = node.raft().trigger().purge_log(0).await;
 }
 
-/// Waits until this node leads and `work` finds something to do.
+/// Waits until this node leads, may serve, and `work` finds something to do.
 async fn leading<T>(node: &Node, work: impl Fn(&Shard) -> Option<T>) -> (Arc<Shard>, T) {
     loop {
         if let Some(shard) = node.shard().filter(|_| node.is_leader())
             && let Some(found) = work(&shard)
+            && node.is_verified()
+            && node.fenced().is_none()
         {
             return (shard, found);
         }
@@ -86,6 +94,7 @@ async fn move_slots<S: Service>(service: &Arc<S>) {
                 clock::sleep(TICK).await;
             }
             Err(error) => {
+                *service.node().groups().move_failure.lock() = Some((moving.id, error.to_string()));
                 if logged.replace(moving.id) != Some(moving.id) {
                     warn!(%slots, to, %error, "cannot move slots; retrying");
                 }
@@ -124,28 +133,19 @@ async fn push_table<S: Service>(service: &Arc<S>) {
         let pushes = behind
             .iter()
             .map(|group| group::control(service, group, &install, deadline));
-        let pushed = join_all(pushes).await;
-        for (group, _) in behind.iter().zip(pushed).filter(|(_, pushed)| pushed.is_ok()) {
-            installed.insert(group.id, epoch);
+        // A group that is down must not delay the next table.
+        let is_newer = |shard: &Shard| (shard.table.epoch > epoch).then_some(());
+        let pushed = tokio::select! {
+            biased;
+            pushed = join_all(pushes) => pushed,
+            _ = leading(service.node(), is_newer) => continue,
+        };
+        for (group, pushed) in behind.iter().zip(pushed) {
+            if let Ok(()) | Err(RouteError::Fenced(_)) = pushed {
+                installed.insert(group.id, epoch);
+            }
         }
         clock::sleep(TICK).await;
-    }
-}
-
-/// In every group: keeps its copy of the table current, even once it is removed, and reports its members.
-async fn pull_table<S: Service>(service: &Arc<S>) {
-    loop {
-        let (shard, ()) = leading(service.node(), |_| Some(())).await;
-        let _ = refresh(service, &shard).await;
-        let members = service.node().members();
-        if shard
-            .table
-            .group(shard.group)
-            .is_some_and(|own| own.members != members)
-        {
-            let _ = edit(service, &shard, Edit::SetMembers(shard.group, members)).await;
-        }
-        clock::sleep(SLOW_TICK).await;
     }
 }
 

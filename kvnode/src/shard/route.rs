@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 
 use super::group::{self, unexpected};
@@ -16,13 +17,15 @@ use crate::node::groups::{ANY_GROUP, GroupReply, GroupRequest};
 use crate::node::read::{self, Entries, Freshness, Read, Scan};
 use crate::node::service::{Level, Service};
 use crate::state::command::{Applied, Command, Versioned};
-use crate::state::slots::{SlotSet, slot_of, tag_of};
-use crate::state::table::GroupId;
+use crate::state::slots::{SlotSet, slot_of, slot_of_prefix};
+use crate::state::table::{Group, GroupId, Table};
 
 /// The pause before a request is repeated while its slot is being handed over.
 const PAUSE: Duration = Duration::from_millis(5);
 /// A request is not repeated this close to its deadline, so that it fails as not applied rather than as unknown.
 const MARGIN: Duration = Duration::from_millis(100);
+/// How long a scan waits for groups to advance their revisions.
+const ADVANCE: Duration = Duration::from_secs(1);
 
 /// Applies a command in the group of its first key.
 pub(crate) async fn write<S: Service>(
@@ -30,6 +33,7 @@ pub(crate) async fn write<S: Service>(
     command: Command,
     deadline: Instant,
 ) -> Result<Applied, RouteError> {
+    service.node().admit(deadline).await?;
     let key = command.operation.keys().next().map_or("", |key| key);
     let here = match elsewhere(service.node(), key) {
         None => group::write(service, command.clone(), deadline).await,
@@ -52,6 +56,7 @@ pub(crate) async fn get<S: Service>(
     freshness: Freshness,
     deadline: Instant,
 ) -> Result<Read<Option<Versioned>>, RouteError> {
+    group::admit_read(service.node(), freshness, deadline).await?;
     let here = match elsewhere(service.node(), key) {
         None => read::get(service, key, freshness, deadline).await,
         Some(group) => Err(RouteError::Elsewhere(group)),
@@ -111,33 +116,45 @@ pub(crate) async fn scan<S: Service>(
     mut freshness: Freshness,
     deadline: Instant,
 ) -> Result<Read<Entries>, RouteError> {
-    // All keys with such a prefix share its tag.
-    let only = tag_of(&scan.prefix).map(|_| slot_of(&scan.prefix));
-    let mut retried = false;
+    group::admit_read(service.node(), freshness, deadline).await?;
+    let only = slot_of_prefix(&scan.prefix);
+    let (mut retried, mut advanced) = (false, false);
     loop {
-        let pages = match service.node().shard() {
-            None => vec![read::scan(service, scan, freshness, deadline).await?],
-            Some(shard) => {
-                let request = GroupRequest::Scan(scan.clone(), freshness);
-                let groups = shard.table.groups.iter().filter(|group| {
-                    // The table may be behind, so a second try also asks the groups that own nothing yet.
-                    retried || only.map_or(!group.slots.is_empty(), |slot| group.slots.contains(slot))
-                });
-                let calls = groups.map(|group| group::call(service, group, &request, deadline));
-                let pages = try_join_all(calls).await?.into_iter().map(|reply| match reply {
-                    GroupReply::Scan(page) => Ok(*page),
-                    _ => Err(unexpected()),
-                });
-                pages.collect::<Result<_, _>>()?
+        let Some(shard) = service.node().shard() else {
+            let page = read::scan(service, scan, freshness, deadline).await?;
+            if page.found.slots == SlotSet::ALL {
+                return Ok(page);
             }
+            // The cluster has been sharded meanwhile.
+            continue;
         };
-        let scanned = pages.iter().map(|page| page.found.slots);
+        let (table, request) = (&shard.table, GroupRequest::Scan(scan.clone(), freshness));
+        let owns = |group: &Group| only.map_or(!group.slots.is_empty(), |slot| group.slots.contains(slot));
+        // The table may be behind, so a second try also asks the groups that own nothing yet. They may well be down.
+        let groups = table.groups.iter().filter(|group| retried || owns(group));
+        let calls = groups.map(|group| {
+            let reply = group::call(service, group, &request, deadline);
+            reply.map(move |reply| match reply {
+                Ok(GroupReply::Page(page, watchable_from)) => Ok(Some((group, *page, watchable_from))),
+                Ok(GroupReply::Scan(page)) => Ok(Some((group, *page, 0))),
+                Ok(_) => Err(unexpected()),
+                Err(error) if owns(group) => Err(error),
+                Err(_) => Ok(None),
+            })
+        });
+        let pages: Vec<_> = try_join_all(calls).await?.into_iter().flatten().collect();
+        let scanned = pages.iter().map(|(_, page, _)| page.found.slots);
         let is_complete = match only {
             Some(slot) => scanned.filter(|slots| slots.contains(slot)).count() == 1,
             None => SlotSet::not_covered_once(scanned).is_none(),
         };
         if is_complete {
-            return Ok(merge(scan, pages));
+            if !std::mem::replace(&mut advanced, true)
+                && make_watchable(service, table, &pages, deadline).await
+            {
+                continue;
+            }
+            return Ok(merge(scan, pages.into_iter().map(|(_, page, _)| page).collect()));
         }
         if clock::now() + MARGIN >= deadline {
             return Err(RouteError::Elsewhere(ANY_GROUP));
@@ -145,6 +162,29 @@ pub(crate) async fn scan<S: Service>(
         (retried, freshness.level) = (true, Level::Linearizable);
         clock::sleep(PAUSE).await;
     }
+}
+
+/// An idle group's revision may be so low that the others no longer keep their changes after it. If so, this advances the
+/// groups that lag, and returns whether a new scan would get an index that a watch can start from.
+async fn make_watchable<S: Service>(
+    service: &Arc<S>,
+    table: &Table,
+    pages: &[(&Group, Read<Entries>, u64)],
+    deadline: Instant,
+) -> bool {
+    let floor = pages.iter().map(|(.., watchable_from)| *watchable_from);
+    let floor = floor.fold(table.settled_at(), u64::max);
+    if pages.iter().all(|(_, page, _)| page.index >= floor) {
+        return false;
+    }
+    let latest = pages.iter().map(|(_, page, _)| page.index).fold(floor, u64::max);
+    let lagging = pages.iter().filter(|(_, page, _)| page.index < latest);
+    // The scan itself must not fail or wait long because a group cannot write.
+    let limit = ADVANCE.min(deadline.saturating_duration_since(clock::now()) / 3);
+    let lagging = lagging.map(|(group, ..)| *group).collect();
+    group::advance(service, lagging, latest, clock::now() + limit)
+        .await
+        .is_ok()
 }
 
 /// One page from those of several groups. Its index is the lowest of theirs, so a watch from it misses nothing.

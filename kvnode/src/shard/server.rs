@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 
-use super::group;
-use crate::env::clock;
+use super::{group, survey};
+use crate::env::clock::{self, Instant};
 use crate::node::error::RouteError;
-use crate::node::groups::{ANY_GROUP, Call, Response};
+use crate::node::groups::{ANY_GROUP, Call, Extension, GroupReply, Response};
 use crate::node::service::Service;
 use crate::rpc::frame;
 
@@ -61,22 +61,49 @@ pub(crate) async fn serve<S: Service>(
 
 async fn respond<S: Service>(service: &Arc<S>, call: Call) -> Response {
     let node = service.node();
-    let is_meant = call.group == ANY_GROUP || node.shard().is_some_and(|shard| shard.group == call.group);
-    let result = if !is_meant {
-        Err(RouteError::Unreachable(format!(
-            "{} is not in this group",
-            node.id()
-        )))
-    } else if node.work().is_ending() {
-        Err(RouteError::Unreachable(format!("{} is stopping", node.id())))
-    } else {
-        group::serve(
-            service,
-            &call.request,
-            clock::now() + call.timeout.min(MAX_TIMEOUT),
-        )
-        .await
+    let result = execute(service, &call, clock::now() + call.timeout.min(MAX_TIMEOUT)).await;
+    let (result, report) = match call.extension {
+        None => (for_release_5551782(result), None),
+        Some(Extension::Plain) => (result, None),
+        Some(Extension::Survey(table)) => (result, Some(survey::report(node, table))),
     };
     let leader = node.leader();
-    Response { leader, result }
+    Response {
+        leader,
+        result,
+        report,
+    }
+}
+
+async fn execute<S: Service>(
+    service: &Arc<S>,
+    call: &Call,
+    deadline: Instant,
+) -> Result<GroupReply, RouteError> {
+    let node = service.node();
+    if node.work().is_ending() {
+        return Err(RouteError::Unreachable(format!("{} is stopping", node.id())));
+    }
+    // Adding or replacing a group addresses nodes that have no id yet, and that may be fenced.
+    if call.group != ANY_GROUP {
+        survey::examine(node, call, deadline).await;
+        if node.shard().is_none_or(|shard| shard.group != call.group) {
+            node.check_fence()?;
+            return Err(RouteError::Unreachable(format!(
+                "{} is not in this group",
+                node.id()
+            )));
+        }
+        group::admit(node, &call.request, deadline).await?;
+    }
+    group::serve(service, &call.request, deadline).await
+}
+
+/// The nearest result that a caller of that release can decode.
+fn for_release_5551782(result: Result<GroupReply, RouteError>) -> Result<GroupReply, RouteError> {
+    match result {
+        Ok(GroupReply::Page(page, _)) => Ok(GroupReply::Scan(page)),
+        Err(RouteError::Fenced(why)) => Err(RouteError::Unreachable(why)),
+        result => result,
+    }
 }

@@ -3,19 +3,21 @@
 //! Revisions serve as Lamport clocks (Lamport 1978). A change is returned once every group has reached its revision, because
 //! no group can then make an earlier one; groups that lag are told to advance. A handover raises the destination's revision
 //! to the source's, so the changes of one key stay in order across moves, and one number is enough to resume from.
+//!
+//! A group without slots makes no changes, so it is asked only for those from before it handed its last slots over.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{select_all, try_join_all};
+use futures_util::TryFutureExt;
+use futures_util::future::{join_all, select_all, try_join_all};
 
 use super::group::{self, unexpected};
 use crate::env::clock::{self, Instant};
 use crate::node::error::RouteError;
-use crate::node::groups::{GroupChanges, GroupReply, GroupRequest};
+use crate::node::groups::{GroupChanges, GroupReply, GroupRequest, GroupStatus};
 use crate::node::service::{RETRY, Service};
 use crate::node::watch::{self as local, Batch, KEEP_ALIVE, Keys, Update, WatchError};
-use crate::state::control::Control;
 use crate::state::table::{Group, Table};
 
 /// How long a group may be out of reach before the watch ends. A failover takes a fraction of it.
@@ -33,6 +35,8 @@ pub(crate) struct Watch<S> {
 impl<S: Service> Watch<S> {
     /// Starts after the revision `from`, or else after every write that was acknowledged before the call.
     pub(crate) async fn start(service: Arc<S>, keys: Keys, from: Option<u64>) -> Result<Self, WatchError> {
+        let admitted = service.node().admit(clock::now() + PATIENCE).await;
+        admitted.map_err(|error| ended(error, from.unwrap_or(0)))?;
         let local = local::Watch::start(service.clone(), keys.clone(), from).await;
         let mut watch = Watch {
             service,
@@ -47,7 +51,7 @@ impl<S: Service> Watch<S> {
         };
         let deadline = clock::now() + PATIENCE;
         let now = watch.synchronize(&shard.table, deadline).await;
-        let now = now.map_err(|_| watch.cut_off())?;
+        let now = now.map_err(|error| ended(error, watch.after))?;
         watch.after = from.unwrap_or(now);
         watch.ask_all(&shard.table, deadline).await?;
         Ok(watch)
@@ -81,28 +85,35 @@ impl<S: Service> Watch<S> {
         loop {
             let shard = self.service.node().shard().expect("a cluster stays sharded");
             let table = &shard.table;
-            let parts = match self.ask_all(table, deadline).await {
-                Ok(parts) if parts.iter().all(|part| part.epoch <= table.epoch) => parts,
+            let (asked, parts) = match self.ask_all(table, deadline).await {
+                Ok((asked, parts)) if parts.iter().all(|part| part.epoch <= table.epoch) => (asked, parts),
                 // The newer table may have a group that was not asked, or lack one that did not answer.
                 Ok(_) | Err(WatchError::CutOff { .. }) if clock::now() + 2 * RETRY < deadline => {
                     clock::sleep(RETRY).await;
                     continue;
                 }
-                failed => return Err(failed.err().unwrap_or(self.cut_off())),
+                failed => return Err(failed.err().unwrap_or(WatchError::CutOff { after: self.after })),
             };
             let horizon = parts.iter().map(|part| part.until).min().unwrap_or(self.after);
-            let latest = parts.iter().map(|part| part.latest).max().unwrap_or(0);
+            let latest = parts
+                .iter()
+                .map(|part| part.latest)
+                .fold(table.settled_at(), u64::max);
             let batch = Batch::merged(parts.iter().map(|part| &part.batch), horizon);
             self.after = horizon;
             if !batch.is_empty() {
                 return Ok(Update::Changes(batch));
             }
-            let groups = || table.groups.iter().zip(&parts);
+            let groups = || asked.iter().copied().zip(&parts);
             // A group that returned changes has stopped there, and is not what the watch waits for.
             let lagging = groups().filter(|(_, part)| part.until < latest && part.batch.is_empty());
-            let advanced = self
-                .advance(lagging.map(|(group, _)| group).collect(), latest, deadline)
-                .await;
+            let advanced = group::advance(
+                &self.service,
+                lagging.map(|(group, _)| group).collect(),
+                latest,
+                deadline,
+            )
+            .await;
             if advanced.is_err() {
                 // The deadline is not renewed, so the watch ends if this lasts.
                 clock::sleep(RETRY).await;
@@ -121,42 +132,86 @@ impl<S: Service> Watch<S> {
         }
     }
 
-    /// Brings all groups to one revision, and returns it. Every later write has a higher one.
+    /// Brings all groups that serve slots to one revision, and returns it. Every later write has a higher one.
     async fn synchronize(&self, table: &Table, deadline: Instant) -> Result<u64, RouteError> {
-        let statuses = (table.groups.iter()).map(|group| group::status(&self.service, group, deadline));
-        let statuses = try_join_all(statuses).await?;
-        let now = statuses
+        let status =
+            |group| group::status(&self.service, group, deadline).map_ok(move |status| (group, status));
+        let (idle, owners): (Vec<_>, Vec<_>) = table.groups.iter().partition(|group| group.slots.is_empty());
+        let mut statuses = try_join_all(owners.into_iter().map(status)).await?;
+        if statuses
             .iter()
-            .map(|status| status.revision)
-            .fold(table.watch_floor, u64::max);
-        let lagging = table
-            .groups
-            .iter()
-            .zip(&statuses)
-            .filter(|(_, status)| status.revision < now);
-        self.advance(lagging.map(|(group, _)| group).collect(), now, deadline)
-            .await?;
+            .any(|(_, status)| may_have_handed_over(status, table))
+        {
+            statuses.extend(join_all(idle.into_iter().map(status)).await.into_iter().flatten());
+        }
+        let revisions = statuses.iter().map(|(_, status)| status.revision);
+        let now = revisions.fold(table.settled_at(), u64::max);
+        let lagging = statuses.iter().filter(|(_, status)| status.revision < now);
+        group::advance(
+            &self.service,
+            lagging.map(|(group, _)| *group).collect(),
+            now,
+            deadline,
+        )
+        .await?;
         Ok(now)
     }
 
-    async fn advance(&self, groups: Vec<&Group>, revision: u64, deadline: Instant) -> Result<(), RouteError> {
-        let advance = Control::Advance(revision);
-        let calls = groups
-            .iter()
-            .map(|group| group::control(&self.service, group, &advance, deadline));
-        try_join_all(calls).await.map(drop)
+    /// The groups that may have made changes after the watch's position, and the next changes of each.
+    async fn ask_all<'t>(
+        &self,
+        table: &'t Table,
+        deadline: Instant,
+    ) -> Result<(Vec<&'t Group>, Vec<GroupChanges>), WatchError> {
+        let after = self.after;
+        let replies = self.gather(table, deadline).await;
+        let (mut asked, mut parts) = (Vec::new(), Vec::new());
+        for (group, changes) in replies.map_err(|error| ended(error, after))? {
+            match changes {
+                Some(changes) => {
+                    asked.push(group);
+                    parts.push(changes);
+                }
+                None if self.concerns(table, group) => return Err(WatchError::Compacted { after }),
+                None => {}
+            }
+        }
+        if after < table.watch_floor {
+            return Err(WatchError::Compacted { after });
+        }
+        Ok((asked, parts))
     }
 
-    /// The next changes of every group, in the order of the table.
-    async fn ask_all(&self, table: &Table, deadline: Instant) -> Result<Vec<GroupChanges>, WatchError> {
-        let after = self.after;
-        let parts = table
-            .groups
-            .iter()
-            .map(|group| self.ask(group, after, false, deadline));
-        let parts = try_join_all(parts).await.map_err(|_| self.cut_off())?;
-        let kept = parts.into_iter().collect::<Option<_>>();
-        (kept.filter(|_| after >= table.watch_floor)).ok_or(WatchError::Compacted { after })
+    async fn gather<'t>(
+        &self,
+        table: &'t Table,
+        deadline: Instant,
+    ) -> Result<Vec<(&'t Group, Option<GroupChanges>)>, RouteError> {
+        self.service.node().check_fence()?;
+        let ask = |group| {
+            self.ask(group, self.after, false, deadline)
+                .map_ok(move |changes| (group, changes))
+        };
+        let is_needed = |group: &&Group| !group.slots.is_empty() || group.handed_over_at > self.after;
+        let mut replies = try_join_all(table.groups.iter().filter(is_needed).map(ask)).await?;
+        // If the source has not frozen the slots even now, the destination's changes will come after those gathered.
+        if let Some(moving) = table.moving
+            && let (Some(from), Some(to)) = (table.group(moving.from), table.group(moving.to))
+            && !is_needed(&to)
+            && may_have_handed_over(&group::status(&self.service, from, deadline).await?, table)
+        {
+            replies.push(ask(to).await?);
+        }
+        Ok(replies)
+    }
+
+    /// Whether a group may have changed a watched key after the watch's position.
+    fn concerns(&self, table: &Table, group: &Group) -> bool {
+        let receiving = table.moving.filter(|moving| moving.to == group.id);
+        let slots = group
+            .slots
+            .union(receiving.map(|moving| moving.slots).unwrap_or_default());
+        group.handed_over_at > self.after || self.keys.slot().is_none_or(|slot| slots.contains(slot))
     }
 
     async fn ask(
@@ -179,8 +234,18 @@ impl<S: Service> Watch<S> {
             _ => Err(unexpected()),
         }
     }
+}
 
-    fn cut_off(&self) -> WatchError {
-        WatchError::CutOff { after: self.after }
+/// Whether a group may have given slots to another that `table` does not show as their owner.
+fn may_have_handed_over(status: &GroupStatus, table: &Table) -> bool {
+    let shard = status.shard.as_ref();
+    shard.is_some_and(|shard| shard.frozen().is_some() || shard.table.epoch > table.epoch)
+}
+
+/// The error for a watch at `after` that a group has failed.
+fn ended(error: RouteError, after: u64) -> WatchError {
+    match error {
+        RouteError::Fenced(why) => WatchError::Fenced(why),
+        _ => WatchError::CutOff { after },
     }
 }

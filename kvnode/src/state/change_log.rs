@@ -53,6 +53,13 @@ impl Feed {
         self.changes.back().map_or(self.before, |(index, _)| *index)
     }
 
+    /// An index after which the changes are kept, and are not the next to be dropped.
+    pub(crate) fn watchable_from(&self) -> u64 {
+        let middle = self.changes.get(self.changes.len() / 2);
+        let middle = middle.filter(|_| self.bytes > MAX_BYTES / 2);
+        middle.map_or(self.before, |(index, _)| *index)
+    }
+
     /// The changes made after `index`, or `None` if some of them are no longer kept.
     pub fn after(&self, index: u64) -> Option<impl Iterator<Item = &(u64, Change)>> {
         if index < self.before {

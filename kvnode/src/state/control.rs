@@ -18,6 +18,9 @@ use super::table::{Edit, GroupId, Table};
 const MAGIC: &str = "shard1:";
 
 /// A command that changes what a group owns or knows. Repeating one does no harm.
+///
+/// Release 5551782 applies a command that it cannot decode as a client's write. So `Thaw`, `Adopt`, and the edits `Replace`
+/// and `Discard` may be proposed only if no member runs that release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Control {
     /// Become this group of the table's cluster. The first group keeps its keys; any other must have none.
@@ -38,7 +41,18 @@ pub(crate) enum Control {
     Sweep,
     /// Raise the group's revision to at least this.
     Advance(u64),
+    /// In the source of this move, whose destination is lost: serve the slots again, and abandon the move.
+    Thaw(u64),
+    /// In a restored or empty cluster: become this group of the table, which has replaced a lost one.
+    Adopt(GroupId, Table),
 }
+
+/// An entry carries a control command that this version cannot decode. Skipping it would make the replicas diverge.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "it is a sharding command that this version of kvnode cannot decode: run the same version as the other members"
+)]
+pub(crate) struct Undecodable;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Chunk {
@@ -92,12 +106,12 @@ impl Item {
 
 impl Control {
     /// The control command that a log entry carries, if any.
-    pub(crate) fn of(command: &Command) -> Option<Control> {
+    pub(crate) fn of(command: &Command) -> Result<Option<Control>, Undecodable> {
         match &command.operation {
             Operation::Set { key, value, .. } | Operation::Append { key, value } if key.is_empty() => {
-                decode(value)
+                decode(value).map(Some).ok_or(Undecodable)
             }
-            _ => None,
+            _ => Ok(None),
         }
     }
 
@@ -167,5 +181,7 @@ fn encode(value: &impl Serialize) -> Arc<str> {
 }
 
 fn decode<T: DeserializeOwned>(text: &str) -> Option<T> {
-    postcard::from_bytes(&BASE64.decode(text.strip_prefix(MAGIC)?).ok()?).ok()
+    let bytes = BASE64.decode(text.strip_prefix(MAGIC)?).ok()?;
+    let (value, rest) = postcard::take_from_bytes(&bytes).ok()?;
+    rest.is_empty().then_some(value)
 }

@@ -34,7 +34,7 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::state::command::{
     Command, MAX_TXN_BYTES, MAX_VALUE_BYTES, Operation, Outcome, RequestId, Txn, Versioned,
 };
-use control::Control;
+use control::{Control, Rejection};
 use sessions::Sessions;
 pub use shard::Layout;
 use shard::Shard;
@@ -209,11 +209,13 @@ impl State {
         self.clock_ms = self.clock_ms.max(command.stamp_ms);
         self.expire(changes);
         let rejection = match Control::of(command) {
-            Some(control) => match self.control(control) {
+            Ok(Some(control)) => match self.control(control) {
                 Ok(()) => return Outcome::Nothing,
                 Err(rejection) => Some(rejection),
             },
-            None => self.misrouted(command),
+            Ok(None) => self.misrouted(command),
+            // A node stops before it gets here.
+            Err(error) => Some(Rejection::Refused(error.to_string())),
         };
         match rejection {
             Some(rejection) => rejection.outcome(),

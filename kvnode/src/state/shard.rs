@@ -5,6 +5,10 @@
 //!   in which the slot is frozen, and freezing is final;
 //! - a group that does not serve a slot neither reads nor writes its keys, whatever any copy of the table says;
 //! - a key's versions grow across moves, because the last chunk raises the destination's revision to the source's.
+//!
+//! They rest on no group ever losing its state. `recovery` notices when one has, and replaces it.
+
+mod recovery;
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -16,7 +20,7 @@ use super::State;
 use super::command::Command;
 use super::control::{Chunk, Control, Item, Rejection};
 use super::slots::{Slot, SlotSet, slot_of};
-use super::table::{GroupId, Move, Table};
+use super::table::{Edit, GroupId, Move, Table};
 
 /// Most keys that one sweep looks at, so that it does not delay other entries.
 const SWEEP_KEYS: usize = 1024;
@@ -172,13 +176,7 @@ impl State {
         let applied = self.applied;
         match control {
             Control::Join(group, table) => self.join(group, table)?,
-            Control::Edit(edit) => {
-                let shard = self.shard_mut()?;
-                if !shard.holds_table() {
-                    return Err(refused("this group does not hold the slot table"));
-                }
-                shard.install(shard.table.edited(edit).map_err(Rejection::Refused)?);
-            }
+            Control::Edit(edit) => self.edit(edit)?,
             Control::Install(table) => self.shard_mut()?.install(table),
             Control::Receive { id, attempt } => self.shard_mut()?.receive(id, attempt)?,
             Control::Import(chunk) => self.import(chunk)?,
@@ -190,8 +188,23 @@ impl State {
             Control::Abandon(id) => self.shard_mut()?.decide(id, Progress::Abandoned)?,
             Control::Sweep => self.sweep()?,
             Control::Advance(revision) => self.shard_mut()?.advance(applied, revision),
+            Control::Thaw(id) => self.shard_mut()?.thaw(id)?,
+            Control::Adopt(group, table) => self.adopt(group, table)?,
         }
         Ok(())
+    }
+
+    fn edit(&mut self, edit: Edit) -> Result<(), Rejection> {
+        let shard = self.shard_mut()?;
+        if !shard.holds_table() {
+            return Err(refused("this group does not hold the slot table"));
+        }
+        let orphaned = match &edit {
+            Edit::Discard { lost, .. } => shard.table.group(*lost).map(|lost| lost.slots),
+            _ => None,
+        };
+        shard.install(shard.table.edited(edit).map_err(Rejection::Refused)?);
+        orphaned.map_or(Ok(()), |slots| self.inherit(slots))
     }
 
     fn shard_mut(&mut self) -> Result<&mut Shard, Rejection> {
@@ -239,7 +252,7 @@ impl State {
     }
 
     fn import(&mut self, chunk: Chunk) -> Result<(), Rejection> {
-        let (applied, clock_ms) = (self.applied, self.clock_ms);
+        let applied = self.applied;
         let shard = self.shard_mut()?;
         let moving = shard.table.moving;
         let (Some(moving), Progress::Receiving { attempt, chunks }) = (moving, &mut shard.progress) else {
@@ -257,9 +270,16 @@ impl State {
             shard.serving = shard.serving.union(moving.slots);
             shard.advance(applied, revision);
         }
+        self.store(chunk.items, chunk.clock_ms);
+        Ok(())
+    }
+
+    /// Stores items of another group, whose clock read `source_ms`.
+    fn store(&mut self, items: Vec<Item>, source_ms: u64) {
         // Each group has a clock of its own. Time in transit is not counted, so nothing expires early.
-        let local = |time_ms: u64| time_ms.saturating_add(clock_ms).saturating_sub(chunk.clock_ms);
-        for item in chunk.items {
+        let clock_ms = self.clock_ms;
+        let local = |time_ms: u64| time_ms.saturating_add(clock_ms).saturating_sub(source_ms);
+        for item in items {
             match item {
                 Item::Key(key, Some(mut entry)) => {
                     entry.expires_ms = entry.expires_ms.map(local);
@@ -269,7 +289,6 @@ impl State {
                 Item::Session(item) => self.sessions.import(item, local),
             }
         }
-        Ok(())
     }
 
     fn sweep(&mut self) -> Result<(), Rejection> {
@@ -277,8 +296,7 @@ impl State {
         let Some(from) = shard.sweep.take() else {
             return Ok(());
         };
-        let frozen = shard.frozen().map(|moving| moving.slots);
-        let kept = shard.serving.union(frozen.unwrap_or_default());
+        let kept = shard.held();
         let range = (Bound::Included(&*from), Bound::Unbounded);
         let mut keys = (self.entries.range::<_, str>(range)).map(|(key, _)| key);
         let looked_at = keys.by_ref().take(SWEEP_KEYS);
@@ -323,29 +341,28 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Checks that states with these layouts hold every key of a cluster exactly once.
+    /// Checks that states with these layouts hold every key of a cluster exactly once. A group that serves no slot may
+    /// be absent, unless it is the first.
     ///
     /// # Errors
-    /// When a group is missing, or the table changed or slots were handed over between the states.
+    /// When another group is missing, or the table changed or slots were handed over between the states.
     pub fn check(layouts: &[Layout]) -> Result<(), String> {
         let first = layouts.first().ok_or("there is no group")?;
         if layouts.iter().any(|layout| layout.epoch != first.epoch) {
             return Err("the groups have different versions of the slot table".to_owned());
         }
-        for name in &first.groups {
-            match layouts.iter().filter(|layout| layout.group == *name).count() {
-                0 => return Err(format!("group {name} is missing")),
-                1 => {}
-                _ => return Err(format!("group {name} is there more than once")),
-            }
-        }
         let served = layouts
             .iter()
             .map(|layout| layout.slots.parse().unwrap_or_default());
-        match SlotSet::not_covered_once(served) {
-            Some(slot) => Err(format!("slot {slot} was being handed over")),
-            None => Ok(()),
+        let uncovered = SlotSet::not_covered_once(served);
+        for (position, name) in first.groups.iter().enumerate() {
+            match layouts.iter().filter(|layout| layout.group == *name).count() {
+                0 if position == 0 || uncovered.is_some() => return Err(format!("group {name} is missing")),
+                0 | 1 => {}
+                _ => return Err(format!("group {name} is there more than once")),
+            }
         }
+        uncovered.map_or(Ok(()), |slot| Err(format!("slot {slot} was being handed over")))
     }
 }
 

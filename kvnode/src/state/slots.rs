@@ -17,8 +17,13 @@ pub(crate) fn slot_of(key: &str) -> Slot {
     (crc32fast::hash(hashed.as_bytes()) % u32::from(SLOTS)) as Slot
 }
 
+/// The slot of all keys that start with `prefix`, if it contains a whole tag.
+pub(crate) fn slot_of_prefix(prefix: &str) -> Option<Slot> {
+    tag_of(prefix).map(|_| slot_of(prefix))
+}
+
 /// The text between the first `{` and the next `}`, unless it is empty. This is the rule of Redis Cluster.
-pub(crate) fn tag_of(key: &str) -> Option<&str> {
+fn tag_of(key: &str) -> Option<&str> {
     let (tag, _) = key.split_once('{')?.1.split_once('}')?;
     (!tag.is_empty()).then_some(tag)
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::sessions::digest_of;
 use super::slots::{SLOTS, Slot, SlotSet};
 use crate::config::cluster::{NodeId, Peer};
 
@@ -75,6 +76,32 @@ pub(crate) enum Edit {
         id: u64,
         revision: Option<u64>,
     },
+    /// Gives a lost group's name and slots to the group `id`. `revision` is above any that the lost group has used.
+    Replace {
+        lost: GroupId,
+        id: GroupId,
+        members: Members,
+        revision: u64,
+    },
+    /// Removes a lost group at once. The first group takes its slots, which are then spread like those of any that leaves.
+    Discard {
+        lost: GroupId,
+        revision: u64,
+    },
+}
+
+/// Identifies a table without its contents.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TableVersion {
+    pub(crate) epoch: u64,
+    digest: u128,
+}
+
+impl TableVersion {
+    /// Whether `other` is neither this table nor an earlier one.
+    pub(crate) fn is_behind(self, other: TableVersion) -> bool {
+        other.epoch >= self.epoch && other != self
+    }
 }
 
 impl Table {
@@ -113,6 +140,19 @@ impl Table {
         owner.expect("every slot has an owner")
     }
 
+    pub(crate) fn version(&self) -> TableVersion {
+        TableVersion {
+            epoch: self.epoch,
+            digest: digest_of(self),
+        }
+    }
+
+    /// Every change after this revision was made by a group that still owns the slot.
+    pub(crate) fn settled_at(&self) -> u64 {
+        let handovers = self.groups.iter().map(|group| group.handed_over_at);
+        handovers.fold(self.watch_floor, u64::max)
+    }
+
     /// The number of slots that have yet to move.
     pub(crate) fn pending(&self) -> usize {
         let moving = self.moving.map(|moving| moving.slots).unwrap_or_default();
@@ -136,6 +176,22 @@ impl Table {
             Edit::Assign(slots, to) => table.assign(slots, to)?,
             Edit::Rebalance => table.rebalance(),
             Edit::FinishMove { id, revision } => table.finish_move(id, revision)?,
+            Edit::Replace { id, .. } if table.group(id).is_some() => {}
+            Edit::Replace {
+                lost,
+                id,
+                members,
+                revision,
+            } => {
+                let group = table.lose(lost, revision)?;
+                (group.id, group.members) = (id, members);
+            }
+            Edit::Discard { lost, .. } if table.group(lost).is_none() => {}
+            Edit::Discard { lost, revision } => {
+                table.drain(lost)?;
+                let slots = std::mem::take(&mut table.lose(lost, revision)?.slots);
+                table.groups[0].slots = table.first().slots.union(slots);
+            }
         }
         if table != *self {
             table.epoch += 1;
@@ -232,6 +288,15 @@ impl Table {
             to.slots = to.slots.union(moving.slots);
         }
         Ok(())
+    }
+
+    /// Drops a lost group's move, and ends all watches: its keys change without an event.
+    fn lose(&mut self, id: GroupId, revision: u64) -> Result<&mut Group, String> {
+        self.moving.take_if(|moving| moving.from == id || moving.to == id);
+        self.watch_floor = self.watch_floor.max(revision);
+        let group = self.group_mut(id)?;
+        group.handed_over_at = 0;
+        Ok(group)
     }
 
     fn drop_drained(&mut self) {

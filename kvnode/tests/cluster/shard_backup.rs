@@ -32,6 +32,9 @@ fn restored(backup: &str) -> [Cluster; 2] {
         cluster
     });
     admin(&groups[0], &["set-group", "g2", groups[1].spec()]);
+    eventually("the second group learns where the first is", || {
+        groups[1].try_get(1, "/cluster/shards")
+    });
     // Waits for a move that was in progress.
     admin(&groups[0], &["rebalance"]);
     groups

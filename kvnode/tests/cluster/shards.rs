@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener};
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::FutureExt;
+use kvnode::command::Operation;
 use kvnode::peer::frame;
-use kvnode::peer::message::{Hello, Welcome};
+use kvnode::peer::message::{Hello, Request, Welcome};
 use kvnode::secure::tokens::{Role, fresh};
 use serde_json::{Value, json};
 
@@ -15,6 +17,8 @@ use crate::certs::{Authority, write};
 use crate::harness::{Cluster, PATIENCE, eventually};
 use crate::http;
 use crate::load::Load;
+use crate::peers::{block_on, framed, greet, hello, plain, send};
+use crate::restored::{done, failed, kvnode, succeeded};
 
 /// Keys in slots 0-511 and 512-1023, which a rebalance leaves in g1 and g2.
 pub(crate) const LOW: &str = "low";
@@ -35,12 +39,12 @@ fn printed(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
 }
 
-fn must(cluster: &Cluster, words: &[&str]) {
+pub(crate) fn must(cluster: &Cluster, words: &[&str]) {
     let output = admin(cluster, words);
     assert!(output.status.success(), "{words:?}: {}", printed(&output));
 }
 
-fn refused(cluster: &Cluster, words: &[&str], why: &str) {
+pub(crate) fn refused(cluster: &Cluster, words: &[&str], why: &str) {
     let output = admin(cluster, words);
     let printed = printed(&output);
     assert!(
@@ -57,16 +61,16 @@ pub(crate) fn two_groups() -> (Cluster, Cluster) {
     (one, two)
 }
 
-fn shards(cluster: &Cluster) -> Value {
+pub(crate) fn shards(cluster: &Cluster) -> Value {
     eventually("the shards are listed", || cluster.try_get(1, "/cluster/shards")).json()
 }
 
-fn ok(cluster: &Cluster, target: &str) -> Value {
+pub(crate) fn ok(cluster: &Cluster, target: &str) -> Value {
     eventually(target, || cluster.try_get(1, target)).json()
 }
 
 /// Writes `count` keys whose names `key` gives, through a group that serves them all.
-fn fill(cluster: &Cluster, count: usize, key: impl Fn(usize) -> String) {
+pub(crate) fn fill(cluster: &Cluster, count: usize, key: impl Fn(usize) -> String) {
     for batch in Vec::from_iter(0..count).chunks(250) {
         let set = |number: &usize| json!({ "op": "set", "key": key(*number), "value": number.to_string() });
         let body = json!({ "then": batch.iter().map(set).collect::<Vec<_>>() }).to_string();
@@ -77,7 +81,7 @@ fn fill(cluster: &Cluster, count: usize, key: impl Fn(usize) -> String) {
 }
 
 /// All keys with their values and versions, in the order of the pages.
-fn scan(cluster: &Cluster, prefix: &str, limit: usize) -> Vec<Value> {
+pub(crate) fn scan(cluster: &Cluster, prefix: &str, limit: usize) -> Vec<Value> {
     let mut all: Vec<Value> = Vec::new();
     loop {
         let after = all
@@ -447,4 +451,161 @@ fn groups_need_each_others_certificates_and_clients_their_tokens() {
         [401, 403, 200]
     );
     assert_eq!(ask(&reader.0, "GET", "/cluster/shards"), 200);
+}
+
+#[test]
+fn a_dead_group_without_slots_stops_no_watch_or_backup_and_a_blocked_move_says_why() {
+    let folder = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", folder.path().display());
+    let (one, mut two) = (Cluster::started(1, &[]), Cluster::started(1, &[]));
+    must(&one, &["add-group", "g2", two.spec()]);
+    must(&one, &["move", "0-9", "g2"]);
+    must(&one, &["move", "0-9", "g1"]);
+    two.kill_all();
+    let from = format!("http://{}", one.http(1));
+    let still_works = || {
+        let index = &ok(&one, "/scan")["index"];
+        let watches = [format!("from={index}"), format!("key={LOW}")].map(|query| watch(one.http(1), &query));
+        let version = ok(&one, &format!("/set?key={LOW}&value=v"))["version"].as_u64();
+        for mut watch in watches {
+            assert_eq!(watch.next().map(|(version, ..)| version), version);
+        }
+        succeeded(&kvnode(&["backup", "--to", &url, "--urls", &from], &[]));
+        succeeded(&kvnode(&["backup", "verify", &url], &[]));
+    };
+    still_works();
+
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kvnode"));
+    command.args(["admin", "--urls", &from, "move", "0-9", "g2"]);
+    let mut waiting = command
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let line = BufReader::new(waiting.stderr.take().unwrap()).lines().next();
+    waiting.kill().unwrap();
+    waiting.wait().unwrap();
+    let blocked = shards(&one)["moving"]["blocked"].to_string();
+    for reason in [line.unwrap().unwrap(), blocked] {
+        assert!(reason.contains("g2 cannot be reached"), "{reason}");
+    }
+    still_works();
+}
+
+#[test]
+fn a_move_into_a_full_group_says_why_it_waits() {
+    let (one, two) = (
+        Cluster::started(1, &[]),
+        Cluster::started(1, &["--max-data-bytes", "1000"]),
+    );
+    fill(&one, 100, |number| format!("{{{HIGH}}}{number}"));
+    must(&one, &["add-group", "g2", two.spec()]);
+    must(&one, &["move", "512-600", "g2", "--no-wait"]);
+    eventually("the reason is listed", || {
+        shards(&two)["moving"]["blocked"]
+            .as_str()?
+            .contains("max_data_bytes")
+            .then_some(())
+    });
+}
+
+#[test]
+fn a_watch_starts_from_a_fresh_scan_however_busy_another_group_has_been() {
+    let (one, two) = two_groups();
+    let large = json!({ "key": LOW, "value": "x".repeat(1_000_000) }).to_string();
+    // A prefix with a tag is read from the idle group alone.
+    for (prefix, key) in [("%7Ba%7D", "{a}1"), ("%7Ba", "{a}2")] {
+        // More than the 16 MiB of changes that a node keeps.
+        (0..18).for_each(|_| done(&one, 1, "/set", large.as_bytes()));
+        let index = &ok(&two, &format!("/scan?prefix={prefix}"))["index"];
+        done(
+            &one,
+            1,
+            "/set",
+            json!({ "key": key, "value": "v" }).to_string().as_bytes(),
+        );
+        let mut changes = watch(two.http(1), &format!("prefix={prefix}&from={index}"));
+        assert_eq!(changes.next().unwrap().1, key);
+    }
+}
+
+#[test]
+fn little_of_a_busy_slot_is_left_to_copy_when_it_freezes() {
+    const KEYS: usize = 100;
+    let (one, two) = (Cluster::started(1, &[]), Cluster::started(1, &[]));
+    must(&one, &["add-group", "g2", two.spec()]);
+    let value = "x".repeat(64 << 10);
+    let write = |number: usize| {
+        let body = format!(r#"{{"key":"{{{HIGH}}}{}","value":"{value}"}}"#, number % KEYS);
+        http::request(one.http(1), "POST", "/set", body.as_bytes()).is_ok_and(|answer| answer.status == 200)
+    };
+    assert!((0..KEYS).all(write));
+    let is_moving = AtomicBool::new(true);
+    let moved = std::thread::scope(|scope| {
+        for writer in 0..8 {
+            let numbers = (writer * 13..).take_while(|_| is_moving.load(Ordering::Relaxed));
+            scope.spawn(move || numbers.map(write).for_each(drop));
+        }
+        let moved = admin(&one, &["move", "512-600", "g2"]);
+        is_moving.store(false, Ordering::Relaxed);
+        moved
+    });
+    succeeded(&moved);
+    let log = one.stderr(1);
+    let (_, chunks) = log.split_once("frozen_chunks=").expect("the handover is logged");
+    let chunks: usize = chunks.split_whitespace().next().unwrap().parse().unwrap();
+    assert!(
+        chunks <= 8,
+        "{chunks} of the slot's 25 chunks were copied while it was frozen"
+    );
+}
+
+/// Has a single node propose a sharding entry with this text, as a peer would.
+pub(crate) fn propose_control(cluster: &Cluster, text: &str) {
+    let (key, value, ttl_ms) = ("".into(), text.into(), None);
+    let command = kvnode::command::Command::new(Operation::Set { key, value, ttl_ms });
+    block_on(async {
+        let mut stream = plain(cluster.raft(1)).await;
+        greet(&mut stream, &hello("ordeal", "n1"))
+            .await
+            .expect("a welcome");
+        send(&mut stream, &framed(&(1_u64, Request::Propose(command, None))))
+            .await
+            .unwrap();
+    });
+}
+
+#[test]
+fn a_sharding_entry_that_does_not_decode_stops_the_node() {
+    let mut cluster = Cluster::started(1, &[]);
+    propose_control(&cluster, "shard1:fw");
+    assert_eq!(cluster.ended(1), 255);
+    let log = cluster.stderr(1);
+    assert!(log.lines().last().unwrap().contains("cannot decode"), "{log}");
+    let (directory, to) = (cluster.data(1), format!("file://{}", cluster.data(2).display()));
+    let salvage = kvnode(
+        &["backup", "--from-dir", directory.to_str().unwrap(), "--to", &to],
+        &[],
+    );
+    assert!(failed(&salvage, 255).contains("cannot decode"));
+}
+
+/// A version without sharding refuses that snapshot, but would apply the log's sharding entries as writes.
+#[test]
+fn a_new_member_of_a_sharded_group_starts_from_a_snapshot() {
+    let (mut one, two) = (Cluster::started(1, &[]), Cluster::started(1, &[]));
+    must(&one, &["add-group", "g2", two.spec()]);
+    eventually("a snapshot", || {
+        (one.status(1)?["snapshot"].as_u64()? > 0).then_some(())
+    });
+    let added = one.plan_another();
+    one.start(added);
+    eventually("the node responds", || one.status(added));
+    done(
+        &one,
+        1,
+        "/cluster/members",
+        one.member(added).to_string().as_bytes(),
+    );
+    assert!(one.stderr(added).contains("installing a snapshot"));
 }

@@ -149,6 +149,7 @@ impl From<RouteError> for Failure {
             RouteError::Read(error) => error.into(),
             RouteError::Behind(_) => Failure::new(StatusCode::GATEWAY_TIMEOUT, "deadline", message),
             RouteError::Elsewhere(_) => Failure::unavailable("slot_moving", message),
+            RouteError::Fenced(_) => Failure::unavailable("fenced", message),
             RouteError::Unreachable(_) => Failure::unavailable("no_leader", message),
             RouteError::Rejected(Rejection::CrossGroup(..)) => {
                 Failure::new(StatusCode::BAD_REQUEST, "cross_group", message)

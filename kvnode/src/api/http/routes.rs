@@ -13,6 +13,7 @@ use super::reply::{Failure, Reply, json_reply, typed};
 use super::{cluster, kv, shards, watch};
 use crate::api::metrics;
 use crate::env::clock;
+use crate::node::error::RouteError;
 use crate::node::service::Service;
 
 /// How long `/ready` waits for a quorum.
@@ -76,7 +77,13 @@ async fn dispatch<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
             } else if let Some(id) = path.strip_prefix("/cluster/members/") {
                 Box::pin(cluster::remove(ask, id)).await
             } else if let Some(name) = path.strip_prefix("/cluster/groups/") {
-                Box::pin(shards::change_group(ask, name)).await
+                if let Some(name) = name.strip_suffix("/recover") {
+                    Box::pin(shards::recover_group(ask, name)).await
+                } else if let Some(name) = name.strip_suffix("/discard") {
+                    Box::pin(shards::discard_group(ask, name)).await
+                } else {
+                    Box::pin(shards::change_group(ask, name)).await
+                }
             } else {
                 Err(Failure::new(
                     StatusCode::NOT_FOUND,
@@ -94,8 +101,18 @@ async fn ready<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     Ok(json_reply(StatusCode::OK, &json!({ "ready": true })))
 }
 
-/// Checks readiness: a leader is known and confirmed, and this node has applied every acknowledged write.
+/// Checks readiness: a leader is known and confirmed, this node has applied every acknowledged write, and it is not fenced.
 pub(crate) async fn readiness<S: Service>(service: &Arc<S>) -> Result<(), Failure> {
-    let confirmed = service.barrier(clock::now() + READY).await;
-    confirmed.map_err(|error| Failure::unavailable("not_ready", error.to_string()))
+    let deadline = clock::now() + READY;
+    let confirmed = service.barrier(deadline).await;
+    match service
+        .node()
+        .admit(deadline)
+        .await
+        .and(confirmed.map_err(RouteError::from))
+    {
+        Ok(()) => Ok(()),
+        Err(fenced @ RouteError::Fenced(_)) => Err(fenced.into()),
+        Err(error) => Err(Failure::unavailable("not_ready", error.to_string())),
+    }
 }

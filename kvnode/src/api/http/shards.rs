@@ -10,7 +10,8 @@ use crate::config::cluster::{ClusterSpec, NodeId};
 use crate::node::error::RouteError;
 use crate::node::groups::GroupStatus;
 use crate::node::service::Service;
-use crate::shard::admin;
+use crate::shard::admin::{self, Listing};
+use crate::shard::recover;
 use crate::state::slots::{SLOTS, SlotSet, slot_of};
 use crate::state::table::{Edit, Group, Members, Table};
 
@@ -19,10 +20,17 @@ pub(super) async fn list<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure>
     ask.only(&[Method::GET], "GET")?;
     let mut fields = ask.fields(&["key", "deadline_ms"])?;
     let key = fields.text("key")?.map(|key| checked_key(&key)).transpose()?;
-    let (table, statuses) = admin::list(ask.service, ask.deadline(&mut fields)?.1).await?;
+    let Listing {
+        table,
+        statuses,
+        blocked,
+    } = admin::list(ask.service, ask.deadline(&mut fields)?.1).await?;
     let name = |id| table.group(id).map(|group| &group.name);
-    let moving = (table.moving)
-        .map(|moving| json!({ "from": name(moving.from), "to": name(moving.to), "slots": moving.slots.to_string() }));
+    let moving = table.moving.map(|moving| {
+        json!({
+            "from": name(moving.from), "to": name(moving.to), "slots": moving.slots.to_string(), "blocked": blocked,
+        })
+    });
     let groups: Vec<Value> = table.groups.iter().zip(statuses).map(describe).collect();
     let nodes: Vec<_> = table
         .groups
@@ -40,11 +48,11 @@ pub(super) async fn list<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure>
     Ok(json_reply(StatusCode::OK, &body))
 }
 
-fn describe((group, status): (&Group, Option<GroupStatus>)) -> Value {
+fn describe((group, status): (&Group, Result<GroupStatus, String>)) -> Value {
     let members = group.members.iter();
     let members =
         members.map(|(id, peer)| json!({ "id": id.as_str(), "http": peer.http, "raft": peer.raft }));
-    let status = status.as_ref();
+    let (problem, status) = (status.as_ref().err(), status.as_ref().ok());
     json!({
         "name": group.name,
         "slots": group.slots.to_string(),
@@ -55,6 +63,7 @@ fn describe((group, status): (&Group, Option<GroupStatus>)) -> Value {
         "leader": status.and_then(|status| status.leader.as_ref()).map(NodeId::as_str),
         "keys": status.map(|status| status.keys),
         "bytes": status.map(|status| status.bytes),
+        "problem": problem,
     })
 }
 
@@ -112,6 +121,30 @@ pub(super) async fn change_group<S: Service>(ask: &Ask<'_, S>, name: &str) -> Re
         Ok(Edit::SetMembers(admin::find(table, name)?, members))
     })
     .await
+}
+
+/// `/cluster/groups/:name/recover`
+pub(super) async fn recover_group<S: Service>(ask: &Ask<'_, S>, name: &str) -> Result<Reply, Failure> {
+    ask.only(&[Method::POST], "POST")?;
+    let mut fields = ask.fields(&["members", "allow_empty", "deadline_ms"])?;
+    let (members, allow_empty) = (members(&mut fields)?, fields.flag("allow_empty", false)?);
+    recover::replace(
+        ask.service,
+        name,
+        members,
+        allow_empty,
+        ask.deadline(&mut fields)?.1,
+    )
+    .await?;
+    Ok(done())
+}
+
+/// `/cluster/groups/:name/discard`
+pub(super) async fn discard_group<S: Service>(ask: &Ask<'_, S>, name: &str) -> Result<Reply, Failure> {
+    ask.only(&[Method::POST], "POST")?;
+    let mut fields = ask.fields(&["deadline_ms"])?;
+    recover::discard(ask.service, name, ask.deadline(&mut fields)?.1).await?;
+    Ok(done())
 }
 
 async fn edit<S: Service>(

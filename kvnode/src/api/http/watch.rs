@@ -31,6 +31,7 @@ impl From<WatchError> for Failure {
         match error {
             WatchError::Compacted { .. } => Failure::new(StatusCode::GONE, "compacted", message),
             WatchError::CutOff { .. } => Failure::unavailable("no_leader", message),
+            WatchError::Fenced(_) => Failure::unavailable("fenced", message),
             WatchError::Stopping => Failure::unavailable("not_ready", message),
         }
     }

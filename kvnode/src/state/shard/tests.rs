@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
+use super::recovery::Conflict;
 use super::*;
 use crate::state::Changes;
 use crate::state::command::{Applied, Expected, Operation, Outcome, RequestId, Txn};
@@ -27,7 +28,13 @@ impl Machine {
         };
         let index = self.state.applied() + 1;
         let applied = applied(1, index, self.state.apply(1, index, &command, &mut self.changes));
+        let conflict = self.state.shard().and_then(|shard| shard.conflict());
+        assert_eq!(conflict, None, "a healthy group is fenced after {command}");
         Rejection::of(&applied.outcome).map_or(Ok(applied), Err)
+    }
+
+    fn shard(&self) -> &Shard {
+        self.state.shard().unwrap()
     }
 
     fn control(&mut self, control: Control) -> Result<(), Rejection> {
@@ -317,4 +324,186 @@ fn only_an_empty_cluster_joins_another() {
     machine.control(join(7, 7)).unwrap();
     machine.control(join(7, 7)).unwrap();
     assert!(machine.control(join(8, 8)).is_err());
+}
+
+/// Three groups take the steps of moves in a random order, and learn of new tables late or not at all.
+#[test]
+fn healthy_groups_never_conflict_with_the_table() {
+    for seed in 0..8 {
+        println!("seed {seed}");
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let mut groups: [Machine; 3] = Default::default();
+        for id in 1..=3 {
+            let table = groups[0]
+                .state
+                .shard()
+                .map_or(Table::new(1, Members::new()), |shard| shard.table.clone());
+            groups[id as usize - 1].control(Control::Join(id, table)).unwrap();
+            let (name, members) = (format!("g{id}"), Members::new());
+            groups[0]
+                .control(Control::Edit(Edit::AddGroup { id, name, members }))
+                .unwrap();
+        }
+        let mut handovers = 0;
+        for step in 0..1500 {
+            let (table, any) = (groups[0].table(), rng.random_range(0..3));
+            let own = groups[any].shard().clone();
+            let outgoing = own.table.moving.filter(|moving| moving.from == own.group);
+            let mut send = |to: GroupId, control| groups[to as usize - 1].control(control);
+            // A step that comes at the wrong time is refused.
+            let _ = match (rng.random_range(0..12), outgoing) {
+                (0, _) => {
+                    let first = rng.random_range(0..8);
+                    send(
+                        1,
+                        Control::Edit(Edit::Assign((first..first + 3).collect(), own.group)),
+                    )
+                }
+                (1 | 2, _) => send(own.group, Control::Install(table)),
+                (3, _) => send(own.group, Control::Sweep),
+                (4, Some(moving)) => send(own.group, Control::Abandon(moving.id)),
+                (5 | 6, Some(moving)) => send(own.group, Control::Freeze(moving.id)),
+                (7.., Some(Move { id, .. })) if own.progress == Progress::Abandoned => {
+                    send(1, Control::Edit(Edit::FinishMove { id, revision: None }))
+                }
+                (7.., Some(Move { id, to, .. })) => {
+                    send(to, Control::Install(own.table.clone())).unwrap();
+                    let (attempt, frozen) = (step, own.frozen().is_some());
+                    match send(to, Control::Receive { id, attempt }) {
+                        Err(Rejection::Received) => {
+                            handovers += 1;
+                            let revision = Some(step);
+                            send(1, Control::Edit(Edit::FinishMove { id, revision }))
+                        }
+                        _ => {
+                            let (items, last) = (Vec::new(), frozen.then_some(step));
+                            send(
+                                to,
+                                Control::Import(Chunk {
+                                    attempt,
+                                    number: 0,
+                                    clock_ms: 0,
+                                    items,
+                                    frozen,
+                                    last,
+                                }),
+                            )
+                        }
+                    }
+                }
+                _ => Ok(()),
+            };
+            for group in &groups {
+                assert_eq!(
+                    group.shard().conflict_with(&groups[0].table()),
+                    None,
+                    "step {step}"
+                );
+            }
+        }
+        assert!(handovers >= 5, "{handovers} handovers");
+    }
+}
+
+#[test]
+fn a_state_from_before_a_move_conflicts_with_the_table() {
+    let mut pair = Pair::begin(Machine::default(), (3..=5).collect());
+    let (source, destination) = (pair.from.shard().clone(), pair.to.shard().clone());
+    pair.hand_over();
+    pair.finish(Some(9));
+    let slots = |extra: &str, missing: &str| {
+        let (extra, missing) = (extra.to_owned(), missing.to_owned());
+        Some(Conflict::Slots { extra, missing })
+    };
+    let table = pair.from.table();
+    assert_eq!(source.conflict_with(&table), slots("3-5", ""));
+    assert_eq!(destination.conflict_with(&table), slots("", "3-5"));
+
+    let away = table.edited(Edit::Assign(SlotSet::ALL, 1)).unwrap();
+    let (id, revision) = (away.moving.unwrap().id, Some(20));
+    let back = away.edited(Edit::FinishMove { id, revision }).unwrap();
+    assert_eq!(source.conflict_with(&back), Some(Conflict::MissedHandover));
+    let discarded = table
+        .edited(Edit::Discard {
+            lost: 2,
+            revision: 50,
+        })
+        .unwrap();
+    assert_eq!(
+        pair.to.shard().conflict_with(&discarded),
+        Some(Conflict::Unlisted)
+    );
+}
+
+#[test]
+fn frozen_slots_go_back_to_their_source_if_the_destination_is_lost() {
+    let mut pair = Pair::begin(Machine::default(), slot("a"));
+    pair.from.set("a", "1", None).unwrap();
+    pair.hand_over();
+    pair.from.control(Control::Thaw(pair.moving.id)).unwrap();
+    assert!(pair.from.control(Control::Freeze(pair.moving.id)).is_err());
+    for _ in 0..2 {
+        let discard = Edit::Discard {
+            lost: 2,
+            revision: 1000,
+        };
+        pair.from.control(Control::Edit(discard)).unwrap();
+    }
+    pair.from.sweep_all();
+    assert_eq!(&*pair.from.state.get("a").unwrap().value, "1");
+    assert!(pair.from.set("a", "2", None).unwrap().index > 1000);
+    assert_eq!(
+        (pair.from.table().groups.len(), pair.from.table().pending()),
+        (1, 0)
+    );
+}
+
+#[test]
+fn old_copies_of_lost_keys_do_not_come_back() {
+    let mut pair = Pair::begin(Machine::default(), slot("a"));
+    pair.from.set("a", "old", None).unwrap();
+    pair.copy();
+    let mut partial = Machine {
+        state: pair.to.state.clone(),
+        ..Machine::default()
+    };
+    pair.hand_over();
+    let (id, revision) = (pair.moving.id, Some(9));
+    pair.from
+        .control(Control::Edit(Edit::FinishMove { id, revision }))
+        .unwrap();
+
+    let replace = Edit::Replace {
+        lost: 2,
+        id: 3,
+        members: Members::new(),
+        revision: 1000,
+    };
+    partial
+        .control(Control::Adopt(3, pair.from.table().edited(replace).unwrap()))
+        .unwrap();
+    pair.from
+        .control(Control::Edit(Edit::Discard {
+            lost: 2,
+            revision: 1000,
+        }))
+        .unwrap();
+    for group in [&partial, &pair.from] {
+        assert_eq!((group.state.elsewhere("a"), group.state.get("a")), (None, None));
+    }
+}
+
+#[test]
+fn a_command_that_does_not_decode_is_no_write() {
+    let Operation::Set { value, .. } = Control::Sweep.command().operation else {
+        panic!("a control command is a set");
+    };
+    for unknown in ["shard1:fw", "shard2:Bw", "text", &format!("{value}A")] {
+        let mut machine = Machine::default();
+        let refusal = machine.set("", unknown, None).unwrap_err();
+        assert!(
+            refusal.to_string().contains("cannot decode") && machine.state.is_empty(),
+            "{unknown}"
+        );
+    }
 }

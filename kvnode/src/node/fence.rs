@@ -1,0 +1,124 @@
+//! The fence: a node serves nothing while its group's state is known to disagree with the rest of a sharded cluster.
+//!
+//! A [conflict](crate::state::shard::Shard::conflict) with the group's own copy of the table follows from the replicated
+//! state. Other evidence comes from other groups (`shard::survey`), and is kept in a file, so that it outlasts a restart.
+//! The file names the group id that it applies to. Replacing the group changes that id, and so lifts the fence on every
+//! member at the same log entry.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+
+use super::Node;
+use super::error::RouteError;
+use super::service::{RETRY, ReadError};
+use crate::env::clock::{self, Instant};
+use crate::env::fs::{self, off_worker};
+use crate::state::shard::Shard;
+use crate::state::table::GroupId;
+
+const FILE: &str = "fenced.json";
+
+pub(super) struct Fence {
+    path: PathBuf,
+    evidence: Mutex<Option<Evidence>>,
+    /// Whether the state that the node found at startup has yet to be compared with the other groups.
+    is_unverified: AtomicBool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Evidence {
+    /// The group that the node belonged to; none if its cluster was not sharded.
+    group: Option<GroupId>,
+    why: String,
+}
+
+impl Fence {
+    pub(super) fn open(directory: &Path, is_sharded: bool) -> io::Result<Fence> {
+        let path = directory.join(FILE);
+        let read = || {
+            let bytes = fs::read_if_there(&path)?;
+            io::Result::Ok(bytes.map(|bytes| serde_json::from_slice(&bytes)).transpose()?)
+        };
+        let evidence = read().map_err(|error| io::Error::other(format!("{}: {error}", path.display())))?;
+        Ok(Fence {
+            path,
+            evidence: Mutex::new(evidence),
+            is_unverified: AtomicBool::new(is_sharded),
+        })
+    }
+
+    fn why(&self, shard: Option<&Shard>) -> Option<String> {
+        if let Some(conflict) = shard.and_then(Shard::conflict) {
+            return Some(conflict.to_string());
+        }
+        let evidence = self.evidence.lock();
+        let evidence = evidence.as_ref()?;
+        (evidence.group == shard.map(|shard| shard.group)).then(|| evidence.why.clone())
+    }
+}
+
+impl Node {
+    /// Why this node must not serve, and what to do about it.
+    pub(crate) fn fenced(&self) -> Option<String> {
+        let why = self
+            .machine
+            .look(|state| self.fence.why(state.shard().map(|shard| &**shard)))?;
+        Some(format!(
+            "the group of node {} is fenced: {why}. Stop its nodes, or see `kvnode admin recover-group --help`",
+            self.id
+        ))
+    }
+
+    /// Fails if this node is fenced.
+    pub(crate) fn check_fence(&self) -> Result<(), RouteError> {
+        self.fenced().map_or(Ok(()), |why| Err(RouteError::Fenced(why)))
+    }
+
+    /// The same, but a node that has just started first waits until it has asked the other groups.
+    pub(crate) async fn admit(&self, deadline: Instant) -> Result<(), RouteError> {
+        if !self.is_verified() {
+            Box::pin(self.wait_until_verified(deadline)).await?;
+        }
+        self.check_fence()
+    }
+
+    async fn wait_until_verified(&self, deadline: Instant) -> Result<(), RouteError> {
+        let begun = clock::now();
+        while !self.is_verified() {
+            self.check_fence()?;
+            if self.gives_up(begun, deadline) {
+                return Err(ReadError::NoLeader.into());
+            }
+            clock::sleep(RETRY).await;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_verified(&self) -> bool {
+        !self.fence.is_unverified.load(Ordering::Relaxed)
+    }
+
+    /// Records that every group that can be reached has been asked.
+    pub(crate) fn note_verified(&self) {
+        self.fence.is_unverified.store(false, Ordering::Relaxed);
+    }
+
+    /// Fences this node for as long as it belongs to `group`, or to none.
+    pub(crate) async fn raise_fence(&self, group: Option<GroupId>, why: String) {
+        if self.fenced().is_some() {
+            return;
+        }
+        let evidence = Evidence { group, why };
+        let bytes = serde_json::to_vec(&evidence).expect("two fields encode");
+        *self.fence.evidence.lock() = Some(evidence);
+        let path = self.fence.path.clone();
+        if let Err(error) = off_worker(move || fs::write_durably(&path, &bytes)).await {
+            warn!(%error, "cannot write {FILE}: after a restart, this node serves until another group fences it again");
+        }
+    }
+}

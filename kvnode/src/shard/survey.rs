@@ -1,0 +1,193 @@
+//! Compares this node's state with the other groups', and raises the fence if it has been lost or rolled back.
+//!
+//! The nodes of the first group address every member of the others twice a second, and those address every member of the
+//! first. A node that starts addresses all groups before it serves. Both sides of such a call learn the other's table.
+//!
+//! A node that merely lags looks like one that has lost its state. So each suspicion is checked again after a read barrier:
+//! whatever another group has seen was committed before then, and must be in this node's state.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tracing::{error, info};
+
+use super::group;
+use crate::env::clock::{self, Instant};
+use crate::node::Node;
+use crate::node::error::RouteError;
+use crate::node::groups::{Call, Extension, GroupRequest, Report};
+use crate::node::service::{RETRY, Service};
+use crate::state::control::Control;
+use crate::state::shard::Shard;
+use crate::state::table::{Edit, FIRST_GROUP, Group, Table, TableVersion};
+
+/// The pause between surveys, and how long one waits for responses.
+const INTERVAL: Duration = Duration::from_millis(500);
+/// How long a read barrier or a write may take.
+const CALL: Duration = Duration::from_secs(2);
+
+/// Runs for as long as the node does.
+pub(super) async fn run<S: Service>(service: &Arc<S>) {
+    let node = service.node();
+    let mut logged = None;
+    loop {
+        if let Some(shard) = node.shard()
+            && let Ok(table) = compare(node, &shard).await
+        {
+            node.note_verified();
+            if node.is_leader() {
+                // The next survey tries again.
+                let _ = exchange(service, table).await;
+            }
+        }
+        let fenced = node.fenced();
+        match &fenced {
+            _ if fenced == logged => {}
+            Some(why) => error!("{why}"),
+            None => info!("the fence is lifted"),
+        }
+        logged = fenced;
+        clock::sleep(if node.is_verified() { INTERVAL } else { RETRY }).await;
+    }
+}
+
+/// Asks the other groups, and fences this node if their responses call for it. Returns the newest table.
+async fn compare(node: &Arc<Node>, shard: &Shard) -> Result<Table, RouteError> {
+    let asks_all = shard.holds_table() || !node.is_verified();
+    let groups = &shard.table.groups[..if asks_all { shard.table.groups.len() } else { 1 }];
+    let others = groups.iter().filter(|group| group.id != shard.group);
+    let surveys = join_all(others.map(|group| reports(node, group, &shard.table, INTERVAL))).await;
+    let reports: Vec<Report> = surveys.into_iter().flatten().collect();
+    let mut table = &shard.table;
+    if shard.holds_table() {
+        for (_, version) in reports.iter().filter_map(|report| report.shard) {
+            check_table(node, version, clock::now() + CALL).await?;
+        }
+    } else if let Some(newest) =
+        (reports.iter().filter_map(|report| report.newer.as_ref())).max_by_key(|table| table.epoch)
+    {
+        table = newest;
+        let shard = current(node, clock::now() + CALL).await?;
+        if let Some(conflict) = shard.conflict_with(table) {
+            node.raise_fence(Some(shard.group), conflict.to_string()).await;
+        }
+    }
+    check_for_twin(node, shard, table).await?;
+    Ok(table.clone())
+}
+
+/// The reports of those members that respond as this group.
+pub(super) async fn reports(node: &Node, group: &Group, table: &Table, limit: Duration) -> Vec<Report> {
+    let outcomes = node
+        .groups()
+        .survey(group, table.version(), clock::now() + limit)
+        .await;
+    let reports = outcomes.into_iter().flatten().flatten();
+    reports
+        .filter(|report| report.shard.is_some_and(|(id, _)| id == group.id))
+        .collect()
+}
+
+/// The shard state after a read barrier.
+async fn current(node: &Arc<Node>, deadline: Instant) -> Result<Arc<Shard>, RouteError> {
+    node.barrier(deadline).await?;
+    Ok(node.shard().expect("a cluster stays sharded"))
+}
+
+/// Every table comes from the first group, so no other group can have one that the first has not had.
+async fn check_table(node: &Arc<Node>, seen: TableVersion, deadline: Instant) -> Result<(), RouteError> {
+    let is_behind = |shard: &Shard| shard.holds_table() && shard.table.version().is_behind(seen);
+    if node.fenced().is_some() || !node.shard().is_some_and(|shard| is_behind(&shard)) {
+        return Ok(());
+    }
+    let shard = current(node, deadline).await?;
+    if is_behind(&shard) {
+        let why = format!(
+            "it is an old copy of {FIRST_GROUP}; its slot table has epoch {}, but another group has a different one \
+             with epoch {}",
+            shard.table.epoch, seen.epoch
+        );
+        node.raise_fence(Some(shard.group), why).await;
+    }
+    Ok(())
+}
+
+/// Fences this node if the table lists other nodes for its group, and those have a quorum of their own.
+async fn check_for_twin(node: &Arc<Node>, shard: &Shard, table: &Table) -> Result<(), RouteError> {
+    let listed = table.group(shard.group);
+    let Some(listed) = listed.filter(|listed| listed.members != node.members() && node.fenced().is_none())
+    else {
+        return Ok(());
+    };
+    let reports = reports(node, listed, table, INTERVAL).await;
+    let is_twin = |report: &Report| report.incarnations.is_disjoint(&node.incarnations());
+    if reports.is_empty() || !reports.iter().all(is_twin) {
+        return Ok(());
+    }
+    node.barrier(clock::now() + CALL).await?;
+    let status = node
+        .groups()
+        .call(listed, &GroupRequest::Status, clock::now() + CALL);
+    if status.await.is_ok() && reports.iter().all(is_twin) {
+        let addresses: Vec<_> = listed.members.values().map(|peer| peer.raft.as_str()).collect();
+        let why = format!("another copy of {} runs at {}", listed.name, addresses.join(", "));
+        node.raise_fence(Some(shard.group), why).await;
+    }
+    Ok(())
+}
+
+/// On a leader: keeps the group's copy of the table current, even once it is removed, and reports its members.
+async fn exchange<S: Service>(service: &Arc<S>, table: Table) -> Result<(), RouteError> {
+    let node = service.node();
+    node.check_fence()?;
+    let shard = node.shard().expect("a cluster stays sharded");
+    let (members, deadline) = (node.members(), clock::now() + CALL);
+    if table.epoch > shard.table.epoch {
+        group::write(service, Control::Install(table.clone()).command(), deadline).await?;
+    }
+    if table.group(shard.group).is_some_and(|own| own.members != members) {
+        let edit = Control::Edit(Edit::SetMembers(shard.group, members));
+        group::control(service, table.first(), &edit, deadline).await?;
+    }
+    Ok(())
+}
+
+/// Checks this node's state against what a call from another group shows: that a group is expected here, and its table.
+pub(super) async fn examine(node: &Arc<Node>, call: &Call, deadline: Instant) {
+    let deadline = deadline.min(clock::now() + INTERVAL);
+    if let Some(shard) = node.shard() {
+        if let Some(Extension::Survey(table)) = call.extension
+            && shard.group == call.group
+        {
+            // Without a quorum, the next call decides.
+            let _ = check_table(node, table, deadline).await;
+        }
+    } else if node.fenced().is_none()
+        && node.leader_in_reach().is_some()
+        && node.barrier(deadline).await.is_ok()
+        && node.shard().is_none()
+    {
+        let why = "a sharded cluster expects one of its groups at this address, but these nodes have none of its state, \
+                   so their data directories have been emptied or replaced";
+        node.raise_fence(None, why.to_owned()).await;
+    }
+}
+
+/// This node's response to a caller that has the table `known`.
+pub(super) fn report(node: &Node, known: TableVersion) -> Report {
+    let shard = node.shard();
+    let newer = shard.as_ref().filter(|shard| shard.table.epoch > known.epoch);
+    Report {
+        shard: shard.as_ref().map(|shard| (shard.group, shard.table.version())),
+        newer: newer.map(|shard| shard.table.clone()),
+        fenced: node.fenced(),
+        incarnations: node.incarnations(),
+        move_failure: node
+            .groups()
+            .move_failure
+            .lock()
+            .clone()
+            .filter(|_| node.is_leader()),
+    }
+}
