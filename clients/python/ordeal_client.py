@@ -45,6 +45,9 @@ class Client:
     request: str | None = None
     """With `idempotent = true` in [client], the id that all attempts of the current write share."""
 
+    run_id: str = ""
+    """The id of the run, for the names of the tables or streams that `setup` creates."""
+
     def ready(self) -> bool:
         """Whether the node can serve. An exception means that it cannot."""
         raise Fail("the client does not implement `ready`")
@@ -100,7 +103,7 @@ class Client:
 
 def _perform(client: Client, request: Message) -> Message:
     f, key, value = request["f"], request.get("key", ""), request.get("value")
-    client.request = request.get("request")
+    client.request, client.run_id = request.get("request"), request.get("run", "")
     if f == "get":
         return {"value": client.get(key)}
     if f == "set":

@@ -24,6 +24,9 @@ pub(super) const NAMES: &[&str] = &[
     "mongodb",
     "valkey",
     "seaweedfs",
+    "rabbitmq",
+    "nats-streams",
+    "redis-streams",
 ];
 
 /// The default operations of Maelstrom's `lin-kv` workload. A system file may override them.
@@ -100,6 +103,9 @@ pub(super) fn text(name: &str) -> Option<&'static str> {
         "mongodb" => include_str!("../../../systems/mongodb.toml"),
         "valkey" => include_str!("../../../systems/valkey.toml"),
         "seaweedfs" => include_str!("../../../systems/seaweedfs.toml"),
+        "rabbitmq" => include_str!("../../../systems/rabbitmq.toml"),
+        "nats-streams" => include_str!("../../../systems/nats-streams.toml"),
+        "redis-streams" => include_str!("../../../systems/redis-streams.toml"),
         _ => return None,
     })
 }
@@ -110,10 +116,20 @@ const HELPER: (&str, &str) = (
     include_str!("../../../clients/python/ordeal_client.py"),
 );
 /// The client programs of built-in systems, by their names in `systems/`: `SYSTEM_client.py`.
-const CLIENTS: &[(&str, &str)] = &[(
-    "mongodb_client.py",
-    include_str!("../../../systems/mongodb_client.py"),
-)];
+const CLIENTS: &[(&str, &str)] = &[
+    (
+        "mongodb_client.py",
+        include_str!("../../../systems/mongodb_client.py"),
+    ),
+    (
+        "nats-streams_client.py",
+        include_str!("../../../systems/nats-streams_client.py"),
+    ),
+    (
+        "rabbitmq_client.py",
+        include_str!("../../../systems/rabbitmq_client.py"),
+    ),
+];
 
 /// The names and texts of the files that a run writes for the client program of `system`. A built-in system finds them
 /// in `{here}`.

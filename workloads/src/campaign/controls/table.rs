@@ -113,6 +113,13 @@ const SQL: Row = Row {
     ..LEGAL
 };
 
+/// A broker's queues, at a rate that Python clients sustain.
+const BROKER: Row = Row {
+    workload: "broker",
+    rate: 200,
+    ..LEGAL
+};
+
 /// All controls, in the order in which they are run.
 pub const ROWS: &[Row] = &[
     Row {
@@ -321,5 +328,49 @@ pub const ROWS: &[Row] = &[
         workload: "create",
         rate: 100,
         ..LEGAL
+    },
+    Row {
+        name: "rabbitmq, quorum queues",
+        system: "rabbitmq",
+        nemesis: "partition-one,kill-one",
+        time_limit: Duration::from_secs(90),
+        ..BROKER
+    },
+    Row {
+        name: "rabbitmq, transient messages",
+        system: "rabbitmq:transient",
+        nemesis: "kill-all",
+        time_limit: Duration::from_secs(60),
+        expected: Verdict::Illegal,
+        ..BROKER
+    },
+    // Without faults, because the replicas of Debian 12's NATS 2.9.10 diverge under partitions.
+    Row {
+        name: "nats streams, pull consumers",
+        system: "nats-streams",
+        ..BROKER
+    },
+    Row {
+        name: "nats streams, lazy sync",
+        system: "nats-streams:lazy-sync",
+        workload: "log",
+        nemesis: "power-failure",
+        expected: Verdict::Illegal,
+        ..BROKER
+    },
+    Row {
+        name: "redis streams, appendfsync always",
+        system: "redis-streams",
+        nodes: 1,
+        nemesis: "kill-one,power-failure",
+        ..BROKER
+    },
+    Row {
+        name: "redis streams, appendfsync everysec",
+        system: "redis-streams:everysec",
+        nodes: 1,
+        nemesis: "power-failure",
+        expected: Verdict::Illegal,
+        ..BROKER
     },
 ];
