@@ -30,6 +30,7 @@ pub mod backend;
 pub mod cli;
 mod compat;
 pub mod control;
+pub mod disk;
 pub mod fault;
 mod injector;
 pub mod os;

@@ -197,7 +197,7 @@ pub(super) enum Verb {
     PowerFailure {
         /// Node names (n1,n3), or one, minority, majority, all, leader, followers
         target: Target,
-        /// Tear writes: keep some of the unsynced 512-byte sectors
+        /// Tear writes: keep a random part of the unsynced changes
         #[arg(long)]
         torn: bool,
         #[command(flatten)]

@@ -101,6 +101,13 @@ static TRIGGERED: Preset = Preset {
     purpose: "crashes during syncs, recoveries and elections",
 };
 
+static FSYNC_ERRORS: Preset = Preset {
+    name: "fsync-errors",
+    faults: &["fsync-error", "power-failure"],
+    at_once: 1,
+    purpose: "failed fsyncs, then power failures that lose the pages of those fsyncs",
+};
+
 /// The names that [`specs_named`] accepts besides [`triggered_names`](triggered::triggered_names), for help and
 /// messages.
 pub const FAULT_NAMES: [&str; 42] = [
@@ -151,7 +158,7 @@ pub const FAULT_NAMES: [&str; 42] = [
 impl Preset {
     /// Every preset.
     pub fn all() -> impl Iterator<Item = &'static Preset> {
-        PRESETS.iter().chain([&TRIGGERED])
+        PRESETS.iter().chain([&TRIGGERED, &FSYNC_ERRORS])
     }
 
     /// The preset of this name.
@@ -321,6 +328,12 @@ pub fn specs_named(name: &str) -> Option<Vec<FaultSpec>> {
                 fsync: share(0.2),
             },
         )],
+        "fsync-error" => {
+            let (read, write, fsync) = (Probability::NEVER, Probability::NEVER, share(0.2));
+            [Target::One, Target::All]
+                .map(|target| disk(target, DiskFault::Errors { read, write, fsync }))
+                .into()
+        }
         "slow-disk" => {
             let fsync = Span::from_millis(100);
             vec![

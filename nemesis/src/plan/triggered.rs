@@ -18,7 +18,11 @@ const WITHIN: Span = Span::from_secs(10);
 pub fn triggered_names() -> Vec<String> {
     let names = FAULTS.map(|fault| EVENTS.map(|event| format!("{fault}-at-{event}")));
     let names = names.into_iter().flatten();
-    std::iter::once("hold-fsync".to_owned()).chain(names).collect()
+    ["hold-fsync", "fsync-error"]
+        .map(str::to_owned)
+        .into_iter()
+        .chain(names)
+        .collect()
 }
 
 /// The faults that one of these names, or `FAULT-at-log:PATTERN`, stands for.

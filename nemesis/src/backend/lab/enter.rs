@@ -466,6 +466,13 @@ impl LabHandle {
         self.unprivileged
     }
 
+    pub(super) fn duplicate(&self) -> std::io::Result<LabHandle> {
+        Ok(LabHandle {
+            line: self.line.try_clone()?,
+            ..*self
+        })
+    }
+
     /// Listens on a port of the host's loopback. Port 0 selects any free port.
     ///
     /// # Errors

@@ -5,6 +5,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::disk::Rules;
+
 /// A program to run on a node, in the node's directory and network, with its output in the node's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -44,6 +46,10 @@ pub struct NodeExtras {
     pub prepare: Vec<Launch>,
     /// How long each of `prepare` may take.
     pub prepare_within: Duration,
+    /// The rules of its simulated disk.
+    pub disk_rules: Rules,
+    /// If set, its simulated disk records the calls after `prepare`, up to this many bytes.
+    pub record_limit: Option<u64>,
 }
 
 impl Default for NodeExtras {
@@ -52,6 +58,8 @@ impl Default for NodeExtras {
             processes: Vec::new(),
             prepare: Vec::new(),
             prepare_within: Duration::from_secs(30),
+            disk_rules: Rules::default(),
+            record_limit: None,
         }
     }
 }

@@ -91,6 +91,8 @@ pub(crate) struct Machine {
     /// mistaken for a crash.
     asked: Mutex<bool>,
     disk: Mutex<Option<Disk>>,
+    /// With a disk, the node has its own spawner, whose processes the disk can intercept.
+    disk_spawner: Mutex<Option<Spawner>>,
     clock: Option<Clock>,
     /// The identity of the program's file at the first start.
     program: OnceLock<FileIdentity>,
@@ -139,6 +141,7 @@ impl Machine {
             tree: ProcessTree::in_network(namespace.file()),
             namespace,
             disk: Mutex::new(disk),
+            disk_spawner: Mutex::new(None),
             clock,
             process: Mutex::new(Process::Dead {
                 asked: true,
@@ -231,7 +234,13 @@ impl Machine {
     fn spawn(&self, spawner: &Spawner, launch: &Launch, leader: Option<Pid>) -> Result<Child, BackendError> {
         let spawned = self.command(launch).and_then(|mut command| {
             command.process_group(leader.map_or(0, Pid::as_raw));
-            spawner.spawn(command)
+            let mut own = self.disk_spawner.lock();
+            if own.is_none() {
+                *own = self
+                    .with_disk(|disk| Spawner::start(disk.interceptor()))
+                    .transpose()?;
+            }
+            own.as_ref().unwrap_or(spawner).spawn(command)
         });
         spawned.map_err(|error| self.not_started(launch, &error))
     }
@@ -341,6 +350,17 @@ impl Machine {
         self.kill_and(|| ())
     }
 
+    /// Sends SIGTERM to the process, and waits at most `patience` for its exit.
+    pub(crate) fn request_exit(&self, patience: Duration) {
+        let mut process = self.process.lock();
+        if let Process::Alive(pid) = *process {
+            *self.asked.lock() = true;
+            let _ = nix::sys::signal::kill(pid, Signal::SIGTERM);
+            let alive = |process: &mut Process| matches!(process, Process::Alive(_));
+            self.ended.wait_while_for(&mut process, alive, patience);
+        }
+    }
+
     /// Sends SIGKILL and calls `and` before waiting for the exit. At that point the process runs no more
     /// code, but it cannot exit until its pending system call returns.
     pub(crate) fn kill_and(&self, and: impl FnOnce()) -> Result<(), BackendError> {
@@ -427,6 +447,7 @@ impl Machine {
 
     /// Unmounts the node's simulated disk, if it has one.
     pub(crate) fn unmount(&self) {
+        self.disk_spawner.lock().take().iter().for_each(Spawner::stop);
         drop(self.disk.lock().take());
     }
 
@@ -573,11 +594,13 @@ pub(crate) struct Spawner {
 type Request = (Command, Sender<std::io::Result<Child>>);
 
 impl Spawner {
-    pub(crate) fn start() -> std::io::Result<Spawner> {
+    /// Starts the thread, which calls `set_up` first.
+    pub(crate) fn start(set_up: impl FnOnce() + Send + 'static) -> std::io::Result<Spawner> {
         let (requests, incoming) = channel::<Request>();
         let thread = std::thread::Builder::new()
             .name("lab-spawner".into())
             .spawn(move || {
+                set_up();
                 for (mut command, answer) in incoming {
                     let _ = answer.send(command.spawn());
                 }

@@ -37,6 +37,7 @@ mod forward;
 mod launch;
 mod machine;
 mod net;
+mod recording;
 mod switch;
 
 use std::collections::BTreeMap;
@@ -275,7 +276,11 @@ impl Lab {
             let id = spec.id.clone();
             wanted.extend(spec.forward.iter().map(|forward| (id.clone(), address, *forward)));
             let disk = if options.simulated_disks {
-                Some(mount_disk(&spec.data, disk::seed_of(options.seed, place))?)
+                Some(mount_disk(
+                    &spec.data,
+                    &extras,
+                    disk::seed_of(options.seed, place),
+                )?)
             } else {
                 None
             };
@@ -309,8 +314,8 @@ impl Lab {
                 prober: Mutex::new(prober),
             }
         };
-        let spawner =
-            machine::Spawner::start().map_err(system("starting the thread that launches nodes".into()))?;
+        let spawner = machine::Spawner::start(|| ())
+            .map_err(system("starting the thread that launches nodes".into()))?;
         let mut forwards = BTreeMap::new();
         for (node, address, forwarding) in wanted {
             let forward = open_forward(&handle, &node, address, forwarding)?;
@@ -529,10 +534,12 @@ fn no_bridge(source: std::io::Error) -> LabError {
     }
 }
 
-fn mount_disk(path: &Path, seed: u64) -> Result<disk::Disk, LabError> {
-    disk::Disk::mount(path, seed).map_err(|error| match OpenOptions::new().read(true).open(disk::DEVICE) {
-        Err(device) => doctor::why_no_fuse(Path::new(disk::DEVICE), &device).into(),
-        Ok(_) => system(format!("mounting a simulated disk at {}", path.display()))(error),
+fn mount_disk(path: &Path, extras: &NodeExtras, seed: u64) -> Result<disk::Disk, LabError> {
+    disk::Disk::mount(path, extras, seed).map_err(|error| {
+        match OpenOptions::new().read(true).open(disk::DEVICE) {
+            Err(device) => doctor::why_no_fuse(Path::new(disk::DEVICE), &device).into(),
+            Ok(_) => system(format!("mounting a simulated disk at {}", path.display()))(error),
+        }
     })
 }
 

@@ -11,17 +11,18 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use fuser::{
     BsdFileFlags, Errno as FuseErrno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
-    INodeNo, KernelConfig, LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData,
-    ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow,
-    WriteFlags,
+    INodeNo, InitFlags, IoctlFlags, KernelConfig, LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate,
+    ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyIoctl, ReplyOpen, ReplyStatfs, ReplyWrite,
+    ReplyXattr, Request, TimeOrNow, WriteFlags,
 };
+use nix::errno::Errno;
 use nix::libc;
 use rand::RngExt;
 
-use super::gate::{self, Call};
-use super::image::{Errno, Image, Inode, Kind, Node, ROOT};
-use super::pages::{PAGE, Pages};
+use super::gate::{self, Call as Gated};
+use super::syscalls::UNNAMED;
 use super::{Shared, State};
+use crate::disk::{Call, Change, Entry, Image, Inode, Kind, Node, PAGE, Pages, ROOT, SyncScope};
 use crate::fault::link::Probability;
 
 const NEVER_CACHED: Duration = Duration::ZERO;
@@ -42,13 +43,31 @@ fn errno(error: Errno) -> FuseErrno {
     FuseErrno::from_i32(error as i32)
 }
 
+fn file_type(kind: &Kind) -> FileType {
+    match kind {
+        Kind::File(_) => FileType::RegularFile,
+        Kind::Folder(_) => FileType::Directory,
+        Kind::Link(_) => FileType::Symlink,
+        Kind::Fifo => FileType::NamedPipe,
+        Kind::Socket => FileType::Socket,
+    }
+}
+
+fn entry_in(folder: INodeNo, name: &OsStr) -> Entry {
+    Entry {
+        folder: folder.0,
+        name: name.to_owned(),
+    }
+}
+
 impl State {
     fn attr(&self, inode: Inode) -> Result<FileAttr, Errno> {
-        let node = self.image.node(inode)?;
-        let (kind, size, allocated) = match &node.kind {
-            Kind::File { live, .. } => (FileType::RegularFile, live.length(), live.allocated()),
-            Kind::Folder { .. } => (FileType::Directory, PAGE as u64, PAGE as u64),
-            Kind::Link(target) => (FileType::Symlink, target.as_os_str().len() as u64, 0),
+        let node = self.model.live().node(inode)?;
+        let (size, allocated) = match &node.kind {
+            Kind::File(pages) => (pages.length(), pages.allocated()),
+            Kind::Folder(_) => (PAGE as u64, PAGE as u64),
+            Kind::Link(target) => (target.as_os_str().len() as u64, 0),
+            Kind::Fifo | Kind::Socket => (0, 0),
         };
         let time = UNIX_EPOCH + Duration::from_nanos(node.modified_ns);
         Ok(FileAttr {
@@ -59,11 +78,12 @@ impl State {
             mtime: time,
             ctime: time,
             crtime: time,
-            kind,
-            perm: node.mode,
-            nlink: self.image.links(inode),
-            uid: node.uid,
-            gid: node.gid,
+            kind: file_type(&node.kind),
+            perm: node.attributes.mode,
+            // The kernel does not know that such a file is temporary, and would refuse to name it without a link.
+            nlink: node.links + u32::from(self.unnamed.contains(&inode)),
+            uid: node.attributes.uid,
+            gid: node.attributes.gid,
             rdev: 0,
             blksize: PAGE as u32,
             flags: 0,
@@ -91,103 +111,233 @@ impl State {
         Ok(())
     }
 
-    /// Injects write errors. Called before every change to a directory entry.
-    fn may_change_names(&mut self) -> Result<(), Errno> {
-        self.may_fail(self.faults.write)
+    /// Makes a journaled change, unless a write error is injected.
+    fn change(&mut self, change: Change) -> Result<(), Errno> {
+        self.may_fail(self.faults.write)?;
+        for folder in change.folders() {
+            self.model.touch(folder, now_ns());
+        }
+        self.perform(Call::Change(change));
+        Ok(())
+    }
+
+    fn require_free(&self, entry: &Entry) -> Result<(), Errno> {
+        let is_taken = self.model.live().names(entry.folder)?.contains_key(&entry.name);
+        if is_taken { Err(Errno::EEXIST) } else { Ok(()) }
+    }
+
+    fn require_no_entries(&self, inode: Inode) -> Result<(), Errno> {
+        let has_entries = self
+            .model
+            .live()
+            .names(inode)
+            .is_ok_and(|names| !names.is_empty());
+        if has_entries {
+            Err(Errno::ENOTEMPTY)
+        } else {
+            Ok(())
+        }
     }
 
     fn make(&mut self, parent: INodeNo, name: &OsStr, mut node: Node) -> Result<FileAttr, Errno> {
-        self.may_change_names()?;
+        self.may_fail(self.faults.write)?;
         self.may_grow(1)?;
+        let (inode, entry) = (self.model.new_inode(), entry_in(parent, name));
+        self.require_free(&entry)?;
         node.modified_ns = now_ns();
-        let inode = self.image.make(parent.0, name, node)?;
-        self.image.note_name(inode, Instant::now());
+        let is_unnamed = name.as_encoded_bytes().starts_with(UNNAMED.as_bytes());
+        if is_unnamed {
+            self.unnamed.insert(inode);
+        } else {
+            self.model.touch(parent.0, node.modified_ns);
+        }
+        self.perform(Call::Create {
+            inode,
+            node,
+            entry: (!is_unnamed).then_some(entry),
+        });
         self.attr(inode)
     }
 
-    /// Injects write errors and records the change. Called before a name is renamed or removed.
-    fn before_unlink(&mut self, folder: Inode, name: &OsStr) -> Result<(), Errno> {
-        self.may_change_names()?;
-        let inode = self.image.lookup(folder, name)?;
-        self.image.note_name(inode, Instant::now());
-        Ok(())
+    fn link(&mut self, inode: Inode, entry: Entry) -> Result<FileAttr, Errno> {
+        self.model.live().node(inode)?;
+        self.require_free(&entry)?;
+        self.change(Change::Link { entry, inode })?;
+        self.unnamed.remove(&inode);
+        self.attr(inode)
+    }
+
+    /// Removes a file or an empty directory. The kernel has checked which of them the caller meant.
+    fn remove(&mut self, entry: Entry) -> Result<(), Errno> {
+        let inode = self.model.live().lookup(entry.folder, &entry.name)?;
+        self.require_no_entries(inode)?;
+        self.change(Change::Unlink { entry, inode })
+    }
+
+    fn rename(&mut self, from: Entry, to: Entry, flags: RenameFlags) -> Result<(), Errno> {
+        let is_exchange = flags.contains(RenameFlags::RENAME_EXCHANGE);
+        if flags.contains(RenameFlags::RENAME_WHITEOUT) {
+            return Err(self.refuse("`rename` with RENAME_WHITEOUT", Errno::EINVAL));
+        }
+        let inode = self.model.live().lookup(from.folder, &from.name)?;
+        let other = self.model.live().names(to.folder)?.get(&to.name).copied();
+        match other {
+            Some(_) if flags.contains(RenameFlags::RENAME_NOREPLACE) => return Err(Errno::EEXIST),
+            Some(other) if other == inode => return Ok(()),
+            Some(other) if !is_exchange => self.require_no_entries(other)?,
+            None if is_exchange => return Err(Errno::ENOENT),
+            _ => {}
+        }
+        self.change(Change::Rename {
+            from,
+            to,
+            inode,
+            other,
+            is_exchange,
+        })
+    }
+
+    /// Reports that a call is not modelled, and returns its error.
+    fn refuse(&mut self, call: &str, error: Errno) -> Errno {
+        self.report(format!(
+            "the simulated disk does not model {call}, and refused it with {error:?}"
+        ));
+        error
+    }
+
+    pub(super) fn opened(&mut self, inode: Inode) {
+        *self.opens.entry(inode).or_default() += 1;
+    }
+
+    pub(super) fn closed(&mut self, inode: Inode) {
+        match self.opens.get_mut(&inode) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => {
+                self.opens.remove(&inode);
+                self.unnamed.remove(&inode);
+            }
+        }
     }
 
     pub(super) fn read(&mut self, inode: Inode, offset: u64, length: usize) -> Result<Vec<u8>, Errno> {
         self.may_fail(self.faults.read)?;
-        Ok(self.image.file(inode)?.read(offset, length))
+        Ok(self.model.live().file(inode)?.read(offset, length))
     }
 
-    pub(super) fn write(&mut self, inode: Inode, offset: u64, data: &[u8]) -> Result<u32, Errno> {
+    pub(super) fn write(
+        &mut self,
+        inode: Inode,
+        offset: u64,
+        data: &[u8],
+        is_mapped: bool,
+    ) -> Result<u32, Errno> {
         self.may_fail(self.faults.write)?;
-        let missing = self.image.file(inode)?.missing(offset, data.len());
+        let missing = self.model.live().file(inode)?.missing(offset, data.len());
         self.may_grow(missing)?;
-        self.image
-            .change(inode, Pages::touched(offset, data.len()), |pages| {
-                pages.write(offset, data);
-            })?;
-        self.image.node_mut(inode)?.modified_ns = now_ns();
-        self.image.note_write(inode, data.len(), Instant::now());
+        self.perform(Call::Write {
+            inode,
+            offset,
+            data: data.to_vec(),
+            is_mapped,
+        });
+        self.model.touch(inode, now_ns());
         self.written += data.len() as u64;
         Ok(data.len() as u32)
     }
 
-    fn set(&mut self, inode: Inode, change: &Change) -> Result<FileAttr, Errno> {
-        if let Some(size) = change.size {
-            self.may_change_names()?;
-            self.image.resize(inode, size)?;
-            self.image.note_write(inode, 0, Instant::now());
+    fn set(&mut self, inode: Inode, wanted: &SetAttr) -> Result<FileAttr, Errno> {
+        if let Some(length) = wanted.size {
+            self.model.live().file(inode)?;
+            self.change(Change::Resize { inode, length })?;
         }
-        let node = self.image.node_mut(inode)?;
-        if let Some(mode) = change.mode {
-            node.mode = (mode & 0o7777) as u16;
+        let current = &self.model.live().node(inode)?.attributes;
+        let mut attributes = current.clone();
+        attributes.mode = wanted.mode.map_or(current.mode, |mode| permissions(mode, 0));
+        attributes.uid = wanted.uid.unwrap_or(current.uid);
+        attributes.gid = wanted.gid.unwrap_or(current.gid);
+        if attributes != *current {
+            self.change(Change::Attributes { inode, attributes })?;
         }
-        node.uid = change.uid.unwrap_or(node.uid);
-        node.gid = change.gid.unwrap_or(node.gid);
-        match change.modified {
+        match wanted.modified {
             Some(TimeOrNow::SpecificTime(time)) => {
                 let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-                node.modified_ns = u64::try_from(since.as_nanos()).unwrap_or(u64::MAX);
+                self.model
+                    .touch(inode, u64::try_from(since.as_nanos()).unwrap_or(u64::MAX));
             }
-            Some(TimeOrNow::Now) => node.modified_ns = now_ns(),
-            None if change.size.is_some() => node.modified_ns = now_ns(),
-            None => {}
+            None if wanted.size.is_none() => {}
+            _ => self.model.touch(inode, now_ns()),
         }
         self.attr(inode)
     }
 
+    /// Sets an extended attribute, or without a `value` removes it.
+    fn set_extended(
+        &mut self,
+        inode: Inode,
+        name: &OsStr,
+        value: Option<&[u8]>,
+        flags: i32,
+    ) -> Result<(), Errno> {
+        if name.as_encoded_bytes().starts_with(b"system.") {
+            return Err(self.refuse("access control lists", Errno::EOPNOTSUPP));
+        }
+        let mut attributes = self.model.live().node(inode)?.attributes.clone();
+        let before = match value {
+            Some(value) => attributes.extended.insert(name.to_owned(), value.to_vec()),
+            None => attributes.extended.remove(name),
+        };
+        match before {
+            Some(_) if flags & libc::XATTR_CREATE != 0 => Err(Errno::EEXIST),
+            None if flags & libc::XATTR_REPLACE != 0 => Err(Errno::ENODATA),
+            _ => self.change(Change::Attributes { inode, attributes }),
+        }
+    }
+
     fn fallocate(&mut self, inode: Inode, offset: u64, length: u64, mode: i32) -> Result<(), Errno> {
         self.may_fail(self.faults.write)?;
-        let old = self.image.file(inode)?.length();
-        let zeroes = mode & (libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE) != 0;
         let known = libc::FALLOC_FL_KEEP_SIZE | libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE;
         if mode & !known != 0 {
-            return Err(Errno::EOPNOTSUPP);
+            return Err(self.refuse(&format!("`fallocate` with mode {mode:#x}"), Errno::EOPNOTSUPP));
         }
-        let end = offset.checked_add(length).ok_or(Errno::EFBIG)?;
-        if zeroes {
-            let touched = Pages::touched(offset, end.min(old).saturating_sub(offset) as usize);
-            self.image
-                .change(inode, touched, |pages| pages.punch(offset, length))?;
-        } else {
-            self.may_grow(self.image.file(inode)?.missing(offset, length as usize))?;
+        let (file, end) = (
+            self.model.live().file(inode)?,
+            offset.checked_add(length).ok_or(Errno::EFBIG)?,
+        );
+        let (old, reserves) = (file.length(), mode & libc::FALLOC_FL_PUNCH_HOLE == 0);
+        if reserves && self.faults.full {
+            self.may_grow(file.missing(offset, length as usize))?;
+        }
+        if mode & (libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE) != 0 && offset < old {
+            self.perform(Call::Change(Change::Punch {
+                inode,
+                bytes: offset..end.min(old),
+            }));
+        }
+        if reserves {
+            self.perform(Call::Change(Change::Reserve {
+                inode,
+                pages: Pages::touched(offset, length as usize),
+            }));
         }
         if mode & libc::FALLOC_FL_KEEP_SIZE == 0 && end > old {
-            self.image.resize(inode, end)?;
+            self.perform(Call::Change(Change::Resize { inode, length: end }));
         }
-        self.image.note_write(inode, 0, Instant::now());
         Ok(())
     }
 }
 
-/// Syncs a file. Other calls proceed while a slow fsync waits, and their writes are synced with it, as on a
-/// real disk with a queue.
+/// Syncs a file, or without one the whole disk. Other calls proceed while a slow fsync waits, and it does not cover
+/// their writes.
 ///
 /// A slow disk delays it by at most `longest`, and only until the fault ends or the node is killed or paused.
-pub(super) fn sync(shared: &Shared, inode: Inode, longest: Duration) -> Result<(), Errno> {
+pub(super) fn sync(
+    shared: &Shared,
+    file: Option<(Inode, SyncScope)>,
+    longest: Duration,
+) -> Result<(), Errno> {
     let mut state = shared.state.lock();
     state.asked += 1;
-    let held = state.held;
+    let (held, began) = (state.held, state.model.calls());
     shared.changed.notify_all();
     let done = Instant::now() + state.faults.slow.min(longest);
     let slow =
@@ -200,11 +350,12 @@ pub(super) fn sync(shared: &Shared, inode: Inode, longest: Duration) -> Result<(
     state.syncs += 1;
     let chance = state.faults.fsync;
     let synced = state.may_fail(chance);
-    match synced {
-        Ok(()) => state.image.sync(inode),
-        // Keep the pages dirty: in a torn power failure, some of their sectors may still survive.
-        Err(_) if state.off => {}
-        Err(_) => state.image.forget_dirty(inode),
+    match (synced, file) {
+        (Ok(()), Some((inode, scope))) => state.perform(Call::Sync { inode, began, scope }),
+        (Ok(()), None) => state.perform(Call::SyncAll),
+        (Err(_), Some((inode, _))) if !state.off => state.perform(Call::FailedSync { inode }),
+        // Keep the pages dirty: in a torn power failure, some of them may still survive.
+        (Err(_), _) => {}
     }
     synced
 }
@@ -213,7 +364,10 @@ fn sync_folder(shared: &Shared, inode: Inode) -> Result<(), Errno> {
     let mut state = shared.state.lock();
     state.syncs += 1;
     let chance = state.faults.fsync;
-    state.may_fail(chance).map(|()| state.image.sync_folder(inode))
+    state.may_fail(chance)?;
+    let (began, scope) = (state.model.calls(), SyncScope::All);
+    state.perform(Call::Sync { inode, began, scope });
+    Ok(())
 }
 
 /// The path of the synced file or directory, for matching traps.
@@ -229,7 +383,7 @@ impl Fs {
     /// reads and writes however many calls are blocked.
     fn gated(
         &self,
-        call: Call,
+        call: Gated,
         paths: impl FnOnce(&Image) -> Vec<PathBuf> + Send + 'static,
         perform: impl FnOnce(&Shared) -> Result<(), Errno> + Send + 'static,
         reply: ReplyEmpty,
@@ -250,7 +404,7 @@ impl Fs {
 }
 
 /// What `setattr` may change.
-struct Change {
+struct SetAttr {
     mode: Option<u32>,
     uid: Option<u32>,
     gid: Option<u32>,
@@ -272,12 +426,24 @@ fn empty(done: Result<(), Errno>, reply: ReplyEmpty) {
     }
 }
 
+/// Replies with `value`, or with its length if the caller has no buffer yet.
+fn extended(value: Result<Vec<u8>, Errno>, size: u32, reply: ReplyXattr) {
+    match value {
+        Ok(value) if size == 0 => reply.size(value.len() as u32),
+        Ok(value) if value.len() <= size as usize => reply.data(&value),
+        Ok(_) => reply.error(FuseErrno::ERANGE),
+        Err(error) => reply.error(errno(error)),
+    }
+}
+
 fn permissions(mode: u32, umask: u32) -> u16 {
     (mode & 0o7777 & !umask) as u16
 }
 
 impl Filesystem for Fs {
     fn init(&mut self, _request: &Request, config: &mut KernelConfig) -> std::io::Result<()> {
+        // Otherwise the kernel asks for the attribute `security.capability` before every write.
+        let _ = config.add_capabilities(InitFlags::FUSE_HANDLE_KILLPRIV_V2);
         // Use the largest write size that the kernel allows.
         if let Err(most) = config.set_max_write(1 << 20) {
             let _ = config.set_max_write(most);
@@ -289,7 +455,8 @@ impl Filesystem for Fs {
         let state = self.0.state.lock();
         entry(
             state
-                .image
+                .model
+                .live()
                 .lookup(parent.0, name)
                 .and_then(|inode| state.attr(inode)),
             reply,
@@ -323,7 +490,7 @@ impl Filesystem for Fs {
     ) {
         match self.0.state.lock().set(
             inode.0,
-            &Change {
+            &SetAttr {
                 mode,
                 uid,
                 gid,
@@ -338,7 +505,7 @@ impl Filesystem for Fs {
 
     fn readlink(&self, _request: &Request, inode: INodeNo, reply: ReplyData) {
         let state = self.0.state.lock();
-        match state.image.node(inode.0).map(|node| &node.kind) {
+        match state.model.live().node(inode.0).map(|node| &node.kind) {
             Ok(Kind::Link(target)) => reply.data(target.as_os_str().as_encoded_bytes()),
             Ok(_) => reply.error(FuseErrno::EINVAL),
             Err(error) => reply.error(errno(error)),
@@ -355,10 +522,13 @@ impl Filesystem for Fs {
         _device: u32,
         reply: ReplyEntry,
     ) {
-        if mode & libc::S_IFMT != libc::S_IFREG {
-            return reply.error(FuseErrno::EPERM);
-        }
-        let node = Node::file(permissions(mode, umask), request.uid(), request.gid());
+        let kind = match mode & libc::S_IFMT {
+            libc::S_IFREG => Kind::File(Pages::default()),
+            libc::S_IFIFO => Kind::Fifo,
+            libc::S_IFSOCK => Kind::Socket,
+            _ => return reply.error(errno(self.0.state.lock().refuse("device files", Errno::EPERM))),
+        };
+        let node = Node::new(kind, permissions(mode, umask), request.uid(), request.gid());
         entry(self.0.state.lock().make(parent, name, node), reply);
     }
 
@@ -376,23 +546,11 @@ impl Filesystem for Fs {
     }
 
     fn unlink(&self, _request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let mut state = self.0.state.lock();
-        empty(
-            state
-                .before_unlink(parent.0, name)
-                .and_then(|()| state.image.unlink(parent.0, name)),
-            reply,
-        );
+        empty(self.0.state.lock().remove(entry_in(parent, name)), reply);
     }
 
     fn rmdir(&self, _request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let mut state = self.0.state.lock();
-        empty(
-            state
-                .may_change_names()
-                .and_then(|()| state.image.rmdir(parent.0, name)),
-            reply,
-        );
+        empty(self.0.state.lock().remove(entry_in(parent, name)), reply);
     }
 
     fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, reply: ReplyEntry) {
@@ -410,40 +568,103 @@ impl Filesystem for Fs {
         flags: RenameFlags,
         reply: ReplyEmpty,
     ) {
-        if flags.contains(RenameFlags::RENAME_EXCHANGE) {
-            return reply.error(FuseErrno::EINVAL);
-        }
-        let replace = !flags.contains(RenameFlags::RENAME_NOREPLACE);
-        let ends = [(parent.0, name.to_owned()), (to_parent.0, to_name.to_owned())];
+        let ends = [entry_in(parent, name), entry_in(to_parent, to_name)];
         let [from, to] = ends.clone();
         let paths = move |image: &Image| {
             let paths = ends
                 .iter()
-                .filter_map(|(folder, name)| Some(image.path_of(*folder)?.join(name)));
+                .filter_map(|end| Some(image.path_of(end.folder)?.join(&end.name)));
             paths.collect()
         };
-        let rename = move |shared: &Shared| {
-            let mut state = shared.state.lock();
-            state.before_unlink(from.0, &from.1)?;
-            state.image.rename((from.0, &from.1), (to.0, &to.1), replace)
-        };
-        self.gated(Call::Rename, paths, rename, reply);
+        let rename = move |shared: &Shared| shared.state.lock().rename(from, to, flags);
+        self.gated(Gated::Rename, paths, rename, reply);
     }
 
     fn link(&self, _request: &Request, inode: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let mut state = self.0.state.lock();
-        let linked = state
-            .may_change_names()
-            .and_then(|()| state.image.link(inode.0, parent.0, name));
-        state.image.note_name(inode.0, Instant::now());
-        entry(linked.and_then(|()| state.attr(inode.0)), reply);
+        entry(self.0.state.lock().link(inode.0, entry_in(parent, name)), reply);
     }
 
     fn open(&self, _request: &Request, inode: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
-        match self.0.state.lock().image.opened(inode.0) {
-            Ok(()) => reply.opened(FileHandle(0), FopenFlags::empty()),
-            Err(error) => reply.error(errno(error)),
+        let mut state = self.0.state.lock();
+        if let Err(error) = state.model.live().node(inode.0) {
+            return reply.error(errno(error));
         }
+        state.opened(inode.0);
+        drop(state);
+        reply.opened(FileHandle(0), FopenFlags::empty());
+    }
+
+    fn setxattr(
+        &self,
+        _request: &Request,
+        inode: INodeNo,
+        name: &OsStr,
+        value: &[u8],
+        flags: i32,
+        _position: u32,
+        reply: ReplyEmpty,
+    ) {
+        empty(
+            self.0
+                .state
+                .lock()
+                .set_extended(inode.0, name, Some(value), flags),
+            reply,
+        );
+    }
+
+    fn removexattr(&self, _request: &Request, inode: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        empty(
+            self.0
+                .state
+                .lock()
+                .set_extended(inode.0, name, None, libc::XATTR_REPLACE),
+            reply,
+        );
+    }
+
+    fn getxattr(&self, _request: &Request, inode: INodeNo, name: &OsStr, size: u32, reply: ReplyXattr) {
+        let value = |node: &Node| node.attributes.extended.get(name).cloned().ok_or(Errno::ENODATA);
+        extended(
+            self.0.state.lock().model.live().node(inode.0).and_then(value),
+            size,
+            reply,
+        );
+    }
+
+    fn listxattr(&self, _request: &Request, inode: INodeNo, size: u32, reply: ReplyXattr) {
+        let names = |node: &Node| {
+            let names = node.attributes.extended.keys();
+            names
+                .flat_map(|name| [name.as_encoded_bytes(), b"\0"].concat())
+                .collect()
+        };
+        extended(
+            self.0.state.lock().model.live().node(inode.0).map(names),
+            size,
+            reply,
+        );
+    }
+
+    fn ioctl(
+        &self,
+        _request: &Request,
+        _inode: INodeNo,
+        _handle: FileHandle,
+        _flags: IoctlFlags,
+        command: u32,
+        input: &[u8],
+        _out_size: u32,
+        reply: ReplyIoctl,
+    ) {
+        // One that takes no data is a query, such as whether the file is a terminal.
+        if !input.is_empty() {
+            self.0
+                .state
+                .lock()
+                .refuse(&format!("`ioctl` {command:#x}"), Errno::ENOTTY);
+        }
+        reply.error(FuseErrno::ENOTTY);
     }
 
     fn create(
@@ -460,7 +681,7 @@ impl Filesystem for Fs {
         let node = Node::file(permissions(mode, umask), request.uid(), request.gid());
         let made = state
             .make(parent, name, node)
-            .and_then(|attr| state.image.opened(attr.ino.0).map(|()| attr));
+            .inspect(|attr| state.opened(attr.ino.0));
         match made {
             Ok(attr) => {
                 reply.created(
@@ -500,13 +721,18 @@ impl Filesystem for Fs {
         _handle: FileHandle,
         offset: u64,
         data: &[u8],
-        _write_flags: WriteFlags,
+        write_flags: WriteFlags,
         _flags: OpenFlags,
         _owner: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
         let mut state = self.0.state.lock();
-        let written = state.write(inode.0, offset, data);
+        let written = state.write(
+            inode.0,
+            offset,
+            data,
+            write_flags.contains(WriteFlags::FUSE_WRITE_CACHE),
+        );
         if state.held.is_some() {
             self.0.changed.notify_all();
         }
@@ -538,16 +764,28 @@ impl Filesystem for Fs {
         _flush: bool,
         reply: ReplyEmpty,
     ) {
-        self.0.state.lock().image.closed(inode.0);
+        self.0.state.lock().closed(inode.0);
         reply.ok();
     }
 
-    fn fsync(&self, _request: &Request, inode: INodeNo, _handle: FileHandle, _data: bool, reply: ReplyEmpty) {
+    fn fsync(
+        &self,
+        request: &Request,
+        inode: INodeNo,
+        _handle: FileHandle,
+        only_data: bool,
+        reply: ReplyEmpty,
+    ) {
+        let scope = match self.0.state.lock().msyncs.remove(&request.pid()) {
+            _ if !only_data => SyncScope::All,
+            Some((mapped, pages)) if mapped == inode.0 => SyncScope::Pages(pages),
+            _ => SyncScope::Data,
+        };
         let paths = move |image: &Image| synced_path(image, inode.0);
         self.gated(
-            Call::Fsync,
+            Gated::Fsync,
             paths,
-            move |shared| sync(shared, inode.0, Duration::MAX),
+            move |shared| sync(shared, Some((inode.0, scope)), Duration::MAX),
             reply,
         );
     }
@@ -562,7 +800,7 @@ impl Filesystem for Fs {
     ) {
         let paths = move |image: &Image| synced_path(image, inode.0);
         self.gated(
-            Call::Fsync,
+            Gated::Fsync,
             paths,
             move |shared| sync_folder(shared, inode.0),
             reply,
@@ -578,7 +816,7 @@ impl Filesystem for Fs {
         mut reply: ReplyDirectory,
     ) {
         let state = self.0.state.lock();
-        let names = match state.image.names(inode.0) {
+        let names = match state.model.live().names(inode.0) {
             Ok(names) => names,
             Err(error) => return reply.error(errno(error)),
         };
@@ -594,11 +832,8 @@ impl Filesystem for Fs {
         let mut all: Vec<(u64, &OsStr, u64)> = here.into_iter().chain(places).collect();
         all.sort_unstable();
         for (place, name, inode) in all.into_iter().filter(|(place, ..)| *place > offset) {
-            let kind = match state.image.node(inode).map(|node| &node.kind) {
-                Ok(Kind::Folder { .. }) => FileType::Directory,
-                Ok(Kind::Link(_)) => FileType::Symlink,
-                _ => FileType::RegularFile,
-            };
+            let node = state.model.live().node(inode);
+            let kind = node.map_or(FileType::RegularFile, |node| file_type(&node.kind));
             if reply.add(INodeNo(inode), place, kind, name) {
                 break;
             }
@@ -608,7 +843,7 @@ impl Filesystem for Fs {
 
     fn statfs(&self, _request: &Request, _inode: INodeNo, reply: ReplyStatfs) {
         let state = self.0.state.lock();
-        let used = state.image.allocated() / PAGE as u64;
+        let used = state.model.live().allocated() / PAGE as u64;
         let free = if state.faults.full {
             0
         } else {

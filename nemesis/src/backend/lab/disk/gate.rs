@@ -7,11 +7,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use nix::errno::Errno;
 use parking_lot::MutexGuard;
 
-use super::image::{Errno, Image};
 use super::{Shared, State};
 use crate::backend::{DiskTrap, OnDiskCall};
+use crate::disk::Image;
 use crate::fault::{Event, Side, Trigger};
 
 /// The longest that a caught call waits for its fault.
@@ -138,7 +139,7 @@ pub(super) fn pass(
     // as that call.
     wait(shared, &mut state, false)?;
     let is_watched = !state.gate.traps.is_empty() && !state.off && state.gate.interrupt.is_none();
-    let paths = is_watched.then(|| paths(&state.image));
+    let paths = is_watched.then(|| paths(state.model.live()));
     if let Some(paths) = &paths {
         state.gate.count(call, Side::Before, paths);
     }
@@ -180,6 +181,7 @@ mod tests {
     use std::thread::JoinHandle;
 
     use super::*;
+    use crate::backend::lab::NodeExtras;
 
     struct Running {
         performed: Arc<AtomicBool>,
@@ -229,7 +231,7 @@ mod tests {
             (|state| state.off = true, false),
         ];
         for (end, succeeds) in ends {
-            let shared = Shared::new(Image::new(0, 0), 1);
+            let shared = Shared::new(Image::empty(0, 0), &NodeExtras::default(), 1);
             change(&shared, |state| state.gate.holds_fsyncs = true);
             let fsync = Running::start(&shared, Call::Fsync, "a");
             while shared.state.lock().gate.held_fsyncs == 0 {
@@ -248,7 +250,7 @@ mod tests {
             (Side::Before, "was about to sync log/2.wal"),
             (Side::After, "synced log/2.wal"),
         ] {
-            let shared = Shared::new(Image::new(0, 0), 1);
+            let shared = Shared::new(Image::empty(0, 0), &NodeExtras::default(), 1);
             let (_trap, details) = trap(&shared, side, 2);
             for (call, path) in [
                 (Call::Fsync, "1.wal"),
@@ -267,7 +269,7 @@ mod tests {
 
     #[test]
     fn a_caught_call_goes_on_when_its_trap_is_dropped() {
-        let shared = Shared::new(Image::new(0, 0), 1);
+        let shared = Shared::new(Image::empty(0, 0), &NodeExtras::default(), 1);
         let (trap, details) = trap(&shared, Side::Before, 1);
         let caught = Running::start(&shared, Call::Fsync, "1.wal");
         details.recv().expect("it is caught");

@@ -4,13 +4,13 @@
 
 mod fs;
 mod gate;
-mod image;
-mod pages;
+mod syscalls;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::OpenOptions;
+use std::ops::Range;
 use std::os::fd::{AsRawFd, OwnedFd};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,14 +21,14 @@ use parking_lot::{Condvar, Mutex};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use crate::backend::linux::damage::{self, Found};
+use crate::backend::lab::launch::NodeExtras;
+use crate::backend::linux::damage::{self, Found, Wound};
 use crate::backend::{DiskTrap, OnDiskCall};
+use crate::disk::{Call, Image, Inode, Kind, Model, Node, Pages, Rules, SyncScope, Trace};
 use crate::fault::link::Probability;
 use crate::fault::{Damage, DiskFault, FilePattern, LostFile, Trigger};
 use gate::Gate;
 pub(crate) use gate::Interrupt;
-use image::{Image, Inode, Kind, Node, ROOT};
-use pages::Pages;
 
 /// The number of threads per disk: enough that a slow fsync does not block other calls.
 const THREADS: usize = 4;
@@ -37,8 +37,10 @@ const THREADS: usize = 4;
 const GATHERING: Duration = Duration::from_millis(50);
 /// Enough bytes for a torn write: of sixteen sectors, it is rare that all or none survive.
 const ENOUGH: u64 = 16 * 512;
-/// The maximum number of fsyncs that a busy disk holds while waiting for more than one unsynced sector.
-const GATHERINGS: usize = 4;
+/// The maximum number of fsyncs that a busy disk holds while waiting for writes that can tear.
+const GATHERINGS: usize = 6;
+/// How often the disk looks for changes that the kernel would have written back.
+const WRITE_BACK_EVERY: Duration = Duration::from_millis(100);
 /// The device of the FUSE driver.
 pub(crate) const DEVICE: &str = "/dev/fuse";
 
@@ -58,7 +60,19 @@ struct Faults {
 /// The mutable state of a disk.
 #[derive(Debug)]
 struct State {
-    image: Image,
+    model: Model,
+    /// The calls so far, if they are recorded, and the limit on their bytes.
+    trace: Option<(Trace, Rules, u64)>,
+    /// When the disk next looks for changes to write back.
+    next_write_back: Instant,
+    /// The number of open handles of each file. An open file outlives its names.
+    opens: BTreeMap<Inode, u32>,
+    /// The files that were created without a name and have not been given one.
+    unnamed: BTreeSet<Inode>,
+    /// The file and pages of each `msync` in progress, by thread.
+    msyncs: BTreeMap<u32, (Inode, Range<u64>)>,
+    /// Sentences about the calls that the disk refused or cannot see.
+    unmodelled: BTreeSet<String>,
     faults: Faults,
     rng: ChaCha8Rng,
     syncs: u64,
@@ -77,6 +91,51 @@ struct State {
     lost: Vec<LostFile>,
 }
 
+impl State {
+    /// Applies a call, after what the kernel would have written back before it.
+    fn perform(&mut self, call: Call) {
+        let now = Instant::now();
+        if now >= self.next_write_back {
+            self.write_back(now);
+        }
+        self.apply(call, now);
+    }
+
+    fn write_back(&mut self, now: Instant) {
+        self.next_write_back = now + WRITE_BACK_EVERY;
+        for call in self.model.due(now) {
+            self.apply(call, now);
+        }
+        self.model.collect(|inode| self.opens.contains_key(&inode));
+    }
+
+    fn apply(&mut self, call: Call, now: Instant) {
+        self.model.apply(&call, now);
+        if let Some((trace, ..)) = &mut self.trace {
+            trace.push(call, now);
+        }
+    }
+
+    /// Replaces the disk's contents with `image`, all of which is durable. A recording starts again.
+    fn restart(&mut self, image: Image) {
+        if let Some((trace, rules, limit)) = &mut self.trace {
+            *trace = Trace::new(image.clone(), *rules, *limit);
+        }
+        self.model.restart(image);
+        self.opens.clear();
+        self.unnamed.clear();
+        self.msyncs.clear();
+    }
+
+    /// Reports a call that is not modelled, once.
+    fn report(&mut self, sentence: String) {
+        if !self.unmodelled.contains(&sentence) {
+            tracing::warn!("{sentence}");
+            self.unmodelled.insert(sentence);
+        }
+    }
+}
+
 /// The state of a disk, with a condition variable for its changes.
 #[derive(Debug)]
 struct Shared {
@@ -86,9 +145,16 @@ struct Shared {
 }
 
 impl Shared {
-    fn new(image: Image, seed: u64) -> Arc<Shared> {
+    fn new(image: Image, extras: &NodeExtras, seed: u64) -> Arc<Shared> {
+        let rules = extras.disk_rules;
         let state = State {
-            image,
+            trace: (extras.record_limit).map(|limit| (Trace::new(image.clone(), rules, limit), rules, limit)),
+            model: Model::new(image, rules),
+            next_write_back: Instant::now(),
+            opens: BTreeMap::new(),
+            unnamed: BTreeSet::new(),
+            msyncs: BTreeMap::new(),
+            unmodelled: BTreeSet::new(),
             faults: Faults::default(),
             rng: ChaCha8Rng::seed_from_u64(seed),
             syncs: 0,
@@ -125,12 +191,12 @@ impl std::fmt::Debug for Disk {
 impl Disk {
     /// Mounts a disk at `path`, creating the directory if needed. Its existing contents are copied to the
     /// disk and are durable.
-    pub(crate) fn mount(path: &Path, seed: u64) -> std::io::Result<Disk> {
+    pub(crate) fn mount(path: &Path, extras: &NodeExtras, seed: u64) -> std::io::Result<Disk> {
         std::fs::create_dir_all(path)?;
         let owner = std::fs::metadata(path)?;
         let (uid, gid) = (owner.uid(), owner.gid());
-        let mut image = Image::new(uid, gid);
-        load(&mut image, path, ROOT)?;
+        let image = Image::load(path, &[])?;
+        let path = &path.canonicalize()?;
         let device = OpenOptions::new()
             .read(true)
             .write(true)
@@ -148,7 +214,7 @@ impl Disk {
             flags,
             Some(options.as_str()),
         )?;
-        let shared = Shared::new(image, seed);
+        let shared = Shared::new(image, extras, seed);
         let mut config = Config::default();
         config.n_threads = Some(THREADS);
         let session = Session::from_fd(
@@ -173,23 +239,38 @@ impl Disk {
 
     /// Whether the disk is empty, in which case disk faults have no effect.
     pub(crate) fn is_empty(&self) -> bool {
-        self.shared.state.lock().image.is_empty()
+        self.shared.state.lock().model.live().is_empty()
     }
 
-    /// Makes every file and name durable.
+    /// A function that makes the disk see all calls of the processes that the calling thread starts afterwards.
+    pub(crate) fn interceptor(&self) -> impl FnOnce() + Send + use<> {
+        let interceptor = self.session.as_ref().map(|session| syscalls::Interceptor {
+            shared: Arc::clone(&self.shared),
+            path: self.path.clone(),
+            notifier: session.notifier(),
+        });
+        move || interceptor.into_iter().for_each(syscalls::Interceptor::install)
+    }
+
+    /// Ends the recording, and returns it.
+    pub(crate) fn take_trace(&self) -> Option<Trace> {
+        let mut state = self.shared.state.lock();
+        let (mut trace, ..) = state.trace.take()?;
+        trace.unmodelled.clone_from(&state.unmodelled);
+        Some(trace)
+    }
+
+    /// Makes every file and name durable. No file may be open.
     pub(crate) fn sync_all(&self) {
-        let image = &mut self.shared.state.lock().image;
-        let paths = image.walk().into_iter().map(|(path, _)| path);
-        let inodes: Vec<Inode> = paths.filter_map(|path| image.find(&path).ok()).collect();
-        for inode in inodes.into_iter().chain([ROOT]) {
-            image.sync(inode);
-            image.sync_folder(inode);
-        }
+        let mut state = self.shared.state.lock();
+        let image = state.model.image(&[]);
+        state.restart(image);
     }
 
     /// Cuts the power. From now on writes and syncs fail, including syncs that are already waiting.
     pub(crate) fn power_off(&self) {
         let mut state = self.shared.state.lock();
+        state.write_back(Instant::now());
         state.off = true;
         state.held = None;
         self.shared.changed.notify_all();
@@ -207,8 +288,8 @@ impl Disk {
     }
 
     /// Builds up unsynced writes before a torn power failure. Holds one fsync while more writes accumulate,
-    /// on the disk or in the node's memory. Then releases it and holds the next fsync indefinitely. A single
-    /// sector cannot tear, so if no more than that is unsynced, this repeats a few times. Waits up to
+    /// on the disk or in the node's memory. Then releases it and holds the next fsync indefinitely. If the
+    /// unsynced writes are too small to tear, this repeats a few times. Waits up to
     /// `at_most` for each fsync.
     pub(crate) fn be_busy(&self, at_most: Duration) {
         let mut state = self.shared.state.lock();
@@ -222,7 +303,7 @@ impl Disk {
             self.shared.changed.notify_all();
             let idle = |state: &mut State| state.asked == asked;
             let waited = self.shared.changed.wait_while_for(&mut state, idle, at_most);
-            if waited.timed_out() || gathered > 0 && state.image.can_tear() {
+            if waited.timed_out() || gathered > 0 && state.model.can_tear() {
                 return;
             }
             let little = |state: &mut State| state.written < enough;
@@ -230,21 +311,22 @@ impl Disk {
         }
     }
 
-    /// Restores the power once the node's processes have exited. Discards everything unsynced, and returns a
-    /// description of the loss.
+    /// Restores the power once the node's processes have exited. Discards everything unsynced, or with `torn` a random
+    /// part of it, and returns a description of the loss.
     pub(crate) fn power_on(&self, torn: bool) -> String {
         let mut state = self.shared.state.lock();
         (state.off, state.held) = (false, None);
-        let State { image, rng, .. } = &mut *state;
-        let (lost, files) = image.lose_and_list(torn.then_some(rng), Instant::now());
-        state.lost = files;
-        let mut text = format!(
-            "lost {} directory entries and the unsynced writes of {} files ({} pages)",
-            lost.names, lost.files, lost.pages
-        );
-        if torn {
-            let (survived, of) = (lost.torn_sectors, lost.unsynced_sectors);
-            text += &format!("; {survived} of {of} unsynced sectors survived");
+        let State { model, rng, .. } = &mut *state;
+        let image = if torn {
+            model.torn_image(rng)
+        } else {
+            model.image(&model.everything_lost())
+        };
+        let mut text = model.describe_loss(&image, torn);
+        state.lost = model.losses(&image, Instant::now());
+        state.restart(image);
+        for sentence in &state.unmodelled {
+            text += &format!("; {sentence}");
         }
         text
     }
@@ -274,8 +356,8 @@ impl Disk {
                 }
                 DiskFault::Slow { fsync } => sum.slow += fsync.0,
                 DiskFault::BitFlip { bits } => {
-                    let State { image, rng, .. } = &mut *state;
-                    flipped = Some(image.flip(*bits, rng));
+                    let State { model, rng, .. } = &mut *state;
+                    flipped = Some(model.flip(*bits, rng));
                 }
             }
         }
@@ -326,7 +408,13 @@ impl Disk {
     fn try_calls(&self) -> (bool, String) {
         let mut state = self.shared.state.lock();
         let faults = state.faults;
-        let inode = state.image.anonymous();
+        let (inode, node) = (state.model.new_inode(), Node::file(0o600, 0, 0));
+        state.opened(inode);
+        state.perform(Call::Create {
+            inode,
+            node,
+            entry: None,
+        });
         drop(state);
         let chance = faults.read.or(faults.write).or(faults.fsync).get();
         // If failures are random, try often enough to see one.
@@ -345,7 +433,7 @@ impl Disk {
             }
         };
         let failed = (0..tries).find_map(|attempt| self.try_once(inode, delay(attempt), &mut slowest).err());
-        self.shared.state.lock().image.closed(inode);
+        self.shared.state.lock().closed(inode);
         match failed {
             Some(errno) => {
                 let meant = match errno {
@@ -384,15 +472,15 @@ impl Disk {
         rng: &mut ChaCha8Rng,
     ) -> (bool, String) {
         let mut state = self.shared.state.lock();
-        let image = &mut state.image;
-        let file = |(path, node): (PathBuf, &Node)| match &node.kind {
-            Kind::File { live, .. } => Some(Found {
+        let model = &mut state.model;
+        let file = |(path, _, node): (PathBuf, Inode, &Node)| match &node.kind {
+            Kind::File(pages) => Some(Found {
                 path: self.path.join(path),
-                length: live.used(),
+                length: pages.used(),
             }),
             _ => None,
         };
-        let found: Vec<Found> = image.walk().into_iter().filter_map(file).collect();
+        let found: Vec<Found> = model.live().walk().into_iter().filter_map(file).collect();
         let found = damage::select(found, &self.path, files);
         let Some(wounds) = damage::choose(damage, &found, rng) else {
             return (false, damage::nothing(files));
@@ -400,9 +488,11 @@ impl Disk {
         let mut struck = Vec::new();
         for wound in &wounds {
             let below = wound.path().strip_prefix(&self.path).unwrap_or(wound.path());
-            if let Ok(inode) = image.find(below)
-                && image.wound(inode, wound).is_ok()
-            {
+            if let Ok(inode) = model.live().find(below) {
+                model.damage(inode, |pages: &mut Pages| match wound {
+                    Wound::Cut { length, .. } => pages.resize(*length),
+                    Wound::Flip { offset, bit, .. } => pages.flip(offset * 8 + u64::from(*bit)),
+                });
                 struck.push((inode, 0));
             }
         }
@@ -413,7 +503,9 @@ impl Disk {
 
     /// Removes all files. Bypasses the kernel, like [`Disk::trial`].
     pub(crate) fn wipe(&self) {
-        self.shared.state.lock().image.clear();
+        let mut state = self.shared.state.lock();
+        let image = state.model.live().emptied();
+        state.restart(image);
     }
 
     fn try_once(
@@ -423,9 +515,9 @@ impl Disk {
         slowest: &mut Duration,
     ) -> Result<(), nix::errno::Errno> {
         let started = Instant::now();
-        let length = self.shared.state.lock().image.file(inode)?.length();
-        self.shared.state.lock().write(inode, length, &[0; 128])?;
-        fs::sync(&self.shared, inode, delay)?;
+        let length = self.shared.state.lock().model.live().file(inode)?.length();
+        self.shared.state.lock().write(inode, length, &[0; 128], false)?;
+        fs::sync(&self.shared, Some((inode, SyncScope::All)), delay)?;
         self.shared.state.lock().read(inode, length, 128)?;
         *slowest = (*slowest).max(started.elapsed());
         Ok(())
@@ -438,7 +530,7 @@ impl Disk {
         };
         umount2(&self.path, MntFlags::MNT_DETACH)?;
         session.join()?;
-        save_all(&self.path, &self.shared.state.lock().image)
+        self.shared.state.lock().model.live().save(&self.path)
     }
 }
 
@@ -450,167 +542,9 @@ impl Drop for Disk {
     }
 }
 
-/// Loads a directory of the real file system into the image.
-fn load(image: &mut Image, path: &Path, folder: Inode) -> std::io::Result<()> {
-    for entry in std::fs::read_dir(path)? {
-        let entry = entry?;
-        let meta = entry.metadata()?;
-        let mode = (meta.permissions().mode() & 0o7777) as u16;
-        let (uid, gid) = (meta.uid(), meta.gid());
-        let node = if meta.is_dir() {
-            Node::folder(mode, uid, gid)
-        } else if meta.is_symlink() {
-            Node::new(Kind::Link(std::fs::read_link(entry.path())?), mode, uid, gid)
-        } else if meta.is_file() {
-            Node::file(mode, uid, gid)
-        } else {
-            continue;
-        };
-        let inode = image.make(folder, &entry.file_name(), node)?;
-        if meta.is_dir() {
-            load(image, &entry.path(), inode)?;
-        } else if meta.is_file() {
-            let bytes = std::fs::read(entry.path())?;
-            image.change(inode, Pages::touched(0, bytes.len()), |pages| {
-                pages.write(0, &bytes);
-            })?;
-        }
-        image.sync(inode);
-    }
-    image.sync_folder(folder);
-    Ok(())
-}
-
-/// Makes a directory of the real file system mirror the image.
-fn save_all(path: &Path, image: &Image) -> std::io::Result<()> {
-    let all: BTreeMap<PathBuf, &Node> = image.walk().into_iter().collect();
-    clear(path, Path::new(""), &all)?;
-    // Directories sort before their contents.
-    all.iter()
-        .try_for_each(|(below, node)| save(&path.join(below), node))
-}
-
-/// Removes the real files that were deleted from the image or changed their type. Types that an image cannot
-/// hold, such as sockets, are kept.
-fn clear(path: &Path, below: &Path, kept: &BTreeMap<PathBuf, &Node>) -> std::io::Result<()> {
-    for entry in std::fs::read_dir(path.join(below))? {
-        let entry = entry?;
-        let (found, below) = (entry.file_type()?, below.join(entry.file_name()));
-        let same = match kept.get(&below).map(|node| &node.kind) {
-            Some(Kind::Folder { .. }) => found.is_dir(),
-            Some(Kind::File { .. }) => found.is_file(),
-            Some(Kind::Link(target)) => found.is_symlink() && std::fs::read_link(entry.path())? == *target,
-            None => !(found.is_dir() || found.is_file() || found.is_symlink()),
-        };
-        match (same, found.is_dir()) {
-            (true, true) => clear(path, &below, kept)?,
-            (true, false) => {}
-            (false, true) => std::fs::remove_dir_all(entry.path())?,
-            (false, false) => std::fs::remove_file(entry.path())?,
-        }
-    }
-    Ok(())
-}
-
-/// Writes one node to the real file system.
-fn save(path: &Path, node: &Node) -> std::io::Result<()> {
-    match &node.kind {
-        Kind::Folder { .. } => std::fs::create_dir_all(path),
-        Kind::Link(target) => match std::os::unix::fs::symlink(target, path) {
-            Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => Ok(()),
-            other => other,
-        },
-        Kind::File { live, .. } => {
-            // Keep the file sparse: a preallocated 64 MB log holds little data.
-            let file = OpenOptions::new()
-                .create(true)
-                .write(true)
-                .truncate(true)
-                .open(path)?;
-            file.set_len(live.length())?;
-            for number in live.page_numbers(0) {
-                let offset = number * pages::PAGE as u64;
-                std::os::unix::fs::FileExt::write_all_at(&file, &live.read(offset, pages::PAGE), offset)?;
-            }
-            Ok(())
-        }
-    }
-}
-
 /// Derives a separate seed for each node's disk.
 pub(crate) fn seed_of(seed: u64, place: usize) -> u64 {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     rng.set_stream(place as u64 + 1);
     rng.random()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::ffi::OsStr;
-
-    #[test]
-    fn what_was_removed_meanwhile_is_not_left_below() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let path = folder.path();
-        for (name, text) in [
-            ("kept", "old"),
-            ("removed", "old"),
-            ("sub/removed", "old"),
-            ("now-a-folder", "old"),
-        ] {
-            std::fs::create_dir_all(path.join(name).parent().expect("a folder")).expect("writable");
-            std::fs::write(path.join(name), text).expect("writable");
-        }
-        std::fs::create_dir_all(path.join("gone/deep")).expect("writable");
-        std::os::unix::fs::symlink("old", path.join("link")).expect("writable");
-        let _socket = std::os::unix::net::UnixListener::bind(path.join("socket")).expect("a socket");
-        let mut image = Image::new(0, 0);
-        load(&mut image, path, ROOT).expect("loads");
-
-        let of = |image: &Image, folder, name: &str| image.lookup(folder, OsStr::new(name)).expect("there");
-        let kept = of(&image, ROOT, "kept");
-        image
-            .change(kept, Pages::touched(0, 3), |pages| pages.write(0, b"new"))
-            .expect("written");
-        for name in ["removed", "now-a-folder", "link"] {
-            image.unlink(ROOT, OsStr::new(name)).expect("removed");
-        }
-        let sub = of(&image, ROOT, "sub");
-        image.unlink(sub, OsStr::new("removed")).expect("removed");
-        let gone = of(&image, ROOT, "gone");
-        image.rmdir(gone, OsStr::new("deep")).expect("removed");
-        image.rmdir(ROOT, OsStr::new("gone")).expect("removed");
-        image
-            .make(ROOT, OsStr::new("now-a-folder"), Node::folder(0o755, 0, 0))
-            .expect("made");
-        let link = Node::new(Kind::Link("new".into()), 0o777, 0, 0);
-        image.make(ROOT, OsStr::new("link"), link).expect("made");
-        save_all(path, &image).expect("saves");
-
-        let mut left: Vec<String> = std::fs::read_dir(path)
-            .expect("readable")
-            .map(|entry| {
-                entry
-                    .expect("an entry")
-                    .file_name()
-                    .to_string_lossy()
-                    .into_owned()
-            })
-            .collect();
-        left.sort();
-        assert_eq!(left, ["kept", "link", "now-a-folder", "socket", "sub"]);
-        assert_eq!(std::fs::read(path.join("kept")).expect("readable"), b"new");
-        assert_eq!(
-            std::fs::read_link(path.join("link")).expect("a link"),
-            Path::new("new")
-        );
-        assert_eq!(std::fs::read_dir(path.join("sub")).expect("readable").count(), 0);
-        assert_eq!(
-            std::fs::read_dir(path.join("now-a-folder"))
-                .expect("readable")
-                .count(),
-            0
-        );
-    }
 }

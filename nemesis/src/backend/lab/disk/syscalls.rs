@@ -1,0 +1,250 @@
+//! Intercepts the system calls that FUSE does not deliver, through a seccomp notification (seccomp_unotify(2)).
+//!
+//! The kernel passes on neither `sync` and `syncfs` nor the range of an `msync`, and the FUSE library lacks `O_TMPFILE`.
+
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use fuser::{INodeNo, Notifier};
+use nix::errno::Errno;
+use nix::libc;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+
+use super::Shared;
+use super::gate::{self, Call};
+use crate::disk::{Inode, PAGE};
+
+/// Creating a file whose name starts with this creates a file without a name.
+pub(super) const UNNAMED: &str = ".ordeal-tmpfile-";
+/// The bit of `O_TMPFILE` that is not `O_DIRECTORY`.
+const TMPFILE: i32 = libc::O_TMPFILE & !libc::O_DIRECTORY;
+/// `AUDIT_ARCH_*` of this build. The calls of programs for other architectures are not seen.
+const ARCHITECTURE: Option<u32> = if cfg!(target_arch = "x86_64") {
+    Some(0xc000_003e)
+} else if cfg!(target_arch = "aarch64") {
+    Some(0xc000_00b7)
+} else {
+    None
+};
+
+nix::ioctl_readwrite!(receive, b'!', 0, libc::seccomp_notif);
+nix::ioctl_readwrite!(respond, b'!', 1, libc::seccomp_notif_resp);
+nix::ioctl_write_ptr!(add_descriptor, b'!', 3, libc::seccomp_notif_addfd);
+
+/// Serves the intercepted calls of one disk's processes.
+pub(super) struct Interceptor {
+    pub(super) shared: Arc<Shared>,
+    /// The disk's mount point, without symbolic links.
+    pub(super) path: PathBuf,
+    pub(super) notifier: Notifier,
+}
+
+/// Filters the calls of this thread and of the processes that it starts. Returns the descriptor that receives them.
+fn install_filter() -> io::Result<OwnedFd> {
+    let architecture = ARCHITECTURE.ok_or(io::ErrorKind::Unsupported)?;
+    let step = |code: u32, k: u32, jt, jf| libc::sock_filter {
+        code: code as u16,
+        jt,
+        jf,
+        k,
+    };
+    let load = |offset| step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset, 0, 0);
+    let equals = |value: libc::c_long, yes, no| step(libc::BPF_JMP | libc::BPF_JEQ, value as u32, yes, no);
+    let has = |bit: i32, yes, no| step(libc::BPF_JMP | libc::BPF_JSET, bit as u32, yes, no);
+    // The offsets are those of `seccomp_data`: the number, the architecture, and the third argument.
+    let mut steps = [
+        load(4),
+        equals(architecture.into(), 0, 10),
+        load(0),
+        equals(libc::SYS_sync, 7, 0),
+        equals(libc::SYS_syncfs, 6, 0),
+        equals(libc::SYS_msync, 0, 2),
+        load(32),
+        has(libc::MS_SYNC, 3, 4),
+        equals(libc::SYS_openat, 0, 3),
+        load(32),
+        has(TMPFILE, 0, 1),
+        step(libc::BPF_RET, libc::SECCOMP_RET_USER_NOTIF, 0, 0),
+        step(libc::BPF_RET, libc::SECCOMP_RET_ALLOW, 0, 0),
+    ];
+    let program = libc::sock_fprog {
+        len: steps.len() as u16,
+        filter: steps.as_mut_ptr(),
+    };
+    // SAFETY: the program outlives the call, which returns a new descriptor.
+    let install = |flags: libc::c_ulong| unsafe {
+        let flags = flags | libc::SECCOMP_FILTER_FLAG_NEW_LISTENER | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
+        let listener = libc::syscall(
+            libc::SYS_seccomp,
+            libc::SECCOMP_SET_MODE_FILTER,
+            flags,
+            &raw const program,
+        );
+        Errno::result(listener).map(|listener| OwnedFd::from_raw_fd(listener as i32))
+    };
+    // Since Linux 5.19 a signal need not interrupt a call that is being served.
+    Ok(install(libc::SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV).or_else(|_| install(0))?)
+}
+
+impl Interceptor {
+    /// Intercepts the calls of the processes that this thread starts from now on, or notes that this is impossible.
+    pub(super) fn install(self) {
+        let shared = Arc::clone(&self.shared);
+        let (send, listeners) = std::sync::mpsc::channel();
+        // The serving thread starts first, so that it does not inherit the filter.
+        let thread = std::thread::Builder::new().name("lab-disk-syscalls".into());
+        let started = thread.spawn(move || listeners.into_iter().for_each(|listener| self.serve(&listener)));
+        match started.and_then(|_| install_filter()) {
+            Ok(listener) => drop(send.send(listener)),
+            Err(error) => shared.state.lock().report(format!(
+                "`sync` and `syncfs` have no effect on the simulated disk, because seccomp notifications are not \
+                 available here ({error}); a store that relies on them will seem to lose data"
+            )),
+        }
+    }
+
+    /// Serves calls until no process has the filter.
+    fn serve(&self, listener: &OwnedFd) {
+        loop {
+            let mut polled = [PollFd::new(listener.as_fd(), PollFlags::POLLIN)];
+            if poll(&mut polled, PollTimeout::NONE) == Err(Errno::EINTR) {
+                continue;
+            }
+            if !polled[0]
+                .revents()
+                .is_some_and(|events| events.contains(PollFlags::POLLIN))
+            {
+                return;
+            }
+            // SAFETY: the request is plain bytes, which the kernel requires to be zero.
+            let mut request: libc::seccomp_notif = unsafe { std::mem::zeroed() };
+            // SAFETY: the kernel fills in the request. It fails if the caller has been killed meanwhile.
+            if unsafe { receive(listener.as_raw_fd(), &raw mut request) }.is_err() {
+                continue;
+            }
+            let (val, error, flags) = match self.perform(listener, &request) {
+                Some(Ok(value)) => (value, 0, 0),
+                Some(Err(errno)) => (0, -(errno as i32), 0),
+                None => (0, 0, libc::SECCOMP_USER_NOTIF_FLAG_CONTINUE as u32),
+            };
+            let mut response = libc::seccomp_notif_resp {
+                id: request.id,
+                val,
+                error,
+                flags,
+            };
+            // SAFETY: the kernel reads the response. It fails if the caller has been killed meanwhile.
+            let _ = unsafe { respond(listener.as_raw_fd(), &raw mut response) };
+        }
+    }
+
+    /// The result of a call; `None` leaves it to the kernel.
+    fn perform(&self, listener: &OwnedFd, request: &libc::seccomp_notif) -> Option<Result<i64, Errno>> {
+        let process = PathBuf::from(format!("/proc/{}", request.pid));
+        let [first, second, ..] = request.data.args;
+        match libc::c_long::from(request.data.nr) {
+            libc::SYS_sync => {
+                // `sync` cannot report an error.
+                let _ = self.sync_all();
+                Some(Ok(0))
+            }
+            libc::SYS_syncfs => {
+                // If the file cannot be identified, syncing too much is the safe error.
+                let file = fs::read_link(process.join(format!("fd/{}", first as i32)));
+                file.map_or(true, |file| file.starts_with(&self.path))
+                    .then(|| self.sync_all().map(|()| 0))
+            }
+            libc::SYS_msync => {
+                let maps = fs::read_to_string(process.join("maps")).ok()?;
+                let range = maps
+                    .lines()
+                    .find_map(|line| mapped_pages(line, first, second, &self.path))?;
+                self.shared.state.lock().msyncs.insert(request.pid, range);
+                None
+            }
+            _ => self.open_unnamed(listener, request, &process),
+        }
+    }
+
+    fn sync_all(&self) -> Result<(), Errno> {
+        // Invalidating a file makes the kernel write its changed memory maps first.
+        let open: Vec<Inode> = self.shared.state.lock().opens.keys().copied().collect();
+        for inode in open {
+            let _ = self.notifier.inval_inode(INodeNo(inode), 0, 0);
+        }
+        let sync = || super::fs::sync(&self.shared, None, std::time::Duration::MAX);
+        gate::pass(&self.shared, Call::Fsync, |_| vec![".".into()], sync)
+    }
+
+    /// Performs `openat` with `O_TMPFILE`, if its directory is on this disk.
+    fn open_unnamed(
+        &self,
+        listener: &OwnedFd,
+        request: &libc::seccomp_notif,
+        process: &Path,
+    ) -> Option<Result<i64, Errno>> {
+        let [base, path, flags, mode, ..] = request.data.args;
+        let mut bytes = [0; libc::PATH_MAX as usize];
+        let length = File::open(process.join("mem"))
+            .ok()?
+            .read_at(&mut bytes, path)
+            .ok()?;
+        let path = std::ffi::OsStr::from_bytes(bytes[..length].split(|byte| *byte == 0).next()?);
+        let base = match base as i32 {
+            libc::AT_FDCWD => process.join("cwd"),
+            descriptor => process.join(format!("fd/{descriptor}")),
+        };
+        let folder = base
+            .join(path)
+            .canonicalize()
+            .ok()
+            .filter(|folder| folder.starts_with(&self.path))?;
+        let status = fs::read_to_string(process.join("status")).ok()?;
+        let umask = status
+            .lines()
+            .find_map(|line| u32::from_str_radix(line.strip_prefix("Umask:")?.trim(), 8).ok())?;
+        let flags = flags as i32;
+        let created = OpenOptions::new()
+            .read(flags & libc::O_ACCMODE == libc::O_RDWR)
+            .write(true)
+            .create_new(true)
+            .mode(mode as u32 & !umask)
+            .custom_flags(flags & !libc::O_TMPFILE)
+            .open(folder.join(format!("{UNNAMED}{}", request.id)));
+        let file = match created {
+            Ok(file) => file,
+            Err(error) => return Some(Err(Errno::from_raw(error.raw_os_error()?))),
+        };
+        let addition = libc::seccomp_notif_addfd {
+            id: request.id,
+            flags: 0,
+            srcfd: file.as_raw_fd() as u32,
+            newfd: 0,
+            newfd_flags: (flags & libc::O_CLOEXEC) as u32,
+        };
+        // SAFETY: the kernel reads the request, and copies an open descriptor to the caller.
+        Some(unsafe { add_descriptor(listener.as_raw_fd(), &raw const addition) }.map(i64::from))
+    }
+}
+
+/// The file and its pages at `address`, if this line of `/proc/PID/maps` is a shared, writable map below `disk` that holds
+/// all `length` bytes. The kernel then turns the `msync` into exactly one `fsync` request.
+fn mapped_pages(line: &str, address: u64, length: u64, disk: &Path) -> Option<(Inode, std::ops::Range<u64>)> {
+    let [range, "rw-s", offset, _, inode, path] = line.splitn(6, ' ').collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    let (hex, page) = (|text| u64::from_str_radix(text, 16).ok(), PAGE as u64);
+    let (start, end) = range.split_once('-')?;
+    let (start, end) = (hex(start)?, hex(end)?);
+    let is_within = start <= address && length > 0 && address.checked_add(length)? <= end;
+    if !is_within || !address.is_multiple_of(page) || !Path::new(path.trim_start()).starts_with(disk) {
+        return None;
+    }
+    let first = hex(offset)? + address - start;
+    Some((inode.parse().ok()?, first / page..(first + length).div_ceil(page)))
+}

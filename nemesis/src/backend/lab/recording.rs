@@ -1,0 +1,47 @@
+//! What the exploration of crash states needs from the lab: recorded disks, and several labs side by side.
+
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use nix::mount::{MsFlags, mount};
+use nix::sched::{CloneFlags, unshare};
+
+use super::disk::Disk;
+use super::{Lab, LabHandle, net};
+use crate::disk::Trace;
+use crate::fault::node::NodeId;
+
+impl LabHandle {
+    /// Gives the calling thread, and the threads and processes that it starts, their own network, mounts and shared
+    /// memory. Each of `private` becomes an empty directory in memory. Returns the handle for a lab that can use the same
+    /// addresses and paths as the labs of other threads. It cannot forward ports.
+    ///
+    /// # Errors
+    /// If a namespace or a mount cannot be created.
+    pub fn isolate_thread(&self, private: &[PathBuf]) -> io::Result<LabHandle> {
+        unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWIPC)?;
+        net::loopback_up()?;
+        let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+        let _ = mount(Some("tmpfs"), "/dev/shm", Some("tmpfs"), flags, None::<&str>);
+        for path in private {
+            mount(Some("tmpfs"), path, Some("tmpfs"), flags, Some("mode=755"))?;
+        }
+        self.duplicate()
+    }
+}
+
+impl Lab {
+    /// Ends the recording of a node's disk, and returns it. `None` unless
+    /// [`NodeExtras::record_limit`](super::NodeExtras::record_limit) was set.
+    pub fn take_trace(&self, node: &NodeId) -> Option<Trace> {
+        self.machine(node).ok()?.with_disk(Disk::take_trace)?
+    }
+
+    /// Sends SIGTERM to a node's program, and waits at most `patience` for it to exit.
+    pub fn terminate(&self, node: &NodeId, patience: Duration) {
+        if let Ok(machine) = self.machine(node) {
+            machine.request_exit(patience);
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! One version of a disk's contents: a tree of inodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::{OsStr, OsString};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::path::{Path, PathBuf};
+
+use nix::errno::Errno;
+
+use super::call::{Change, Entry};
+use super::pages::{PAGE, Pages};
+
+/// An inode number.
+pub(crate) type Inode = u64;
+/// The root directory.
+pub(crate) const ROOT: Inode = 1;
+
+/// A file, directory or other object.
+#[derive(Clone, Debug)]
+pub(crate) struct Node {
+    pub(crate) kind: Kind,
+    pub(crate) attributes: Attributes,
+    /// The modification time in nanoseconds since the Unix epoch.
+    pub(crate) modified_ns: u64,
+    /// The number of entries that name it.
+    pub(crate) links: u32,
+}
+
+/// The type and contents of a node.
+#[derive(Clone, Debug)]
+pub(crate) enum Kind {
+    File(Pages),
+    Folder(BTreeMap<OsString, Inode>),
+    Link(PathBuf),
+    Fifo,
+    Socket,
+}
+
+/// The permissions, owner and extended attributes of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Attributes {
+    pub(crate) mode: u16,
+    pub(crate) uid: u32,
+    pub(crate) gid: u32,
+    pub(crate) extended: BTreeMap<OsString, Vec<u8>>,
+}
+
+impl Node {
+    pub(crate) fn new(kind: Kind, mode: u16, uid: u32, gid: u32) -> Node {
+        let extended = BTreeMap::new();
+        Node {
+            kind,
+            attributes: Attributes {
+                mode,
+                uid,
+                gid,
+                extended,
+            },
+            modified_ns: 0,
+            links: 0,
+        }
+    }
+
+    pub(crate) fn file(mode: u16, uid: u32, gid: u32) -> Node {
+        Node::new(Kind::File(Pages::default()), mode, uid, gid)
+    }
+
+    pub(crate) fn folder(mode: u16, uid: u32, gid: u32) -> Node {
+        Node::new(Kind::Folder(BTreeMap::new()), mode, uid, gid)
+    }
+
+    pub(crate) fn is_folder(&self) -> bool {
+        matches!(self.kind, Kind::Folder(_))
+    }
+}
+
+/// The contents of a directory tree. Clones share their data.
+#[derive(Clone, Debug)]
+pub struct Image {
+    pub(super) nodes: BTreeMap<Inode, Node>,
+}
+
+impl Image {
+    pub(crate) fn empty(uid: u32, gid: u32) -> Image {
+        let root = Node {
+            links: 1,
+            ..Node::folder(0o755, uid, gid)
+        };
+        Image {
+            nodes: BTreeMap::from([(ROOT, root)]),
+        }
+    }
+
+    /// The root directory alone.
+    pub(crate) fn emptied(&self) -> Image {
+        let root = |node: &Node| {
+            (
+                ROOT,
+                Node {
+                    kind: Kind::Folder(BTreeMap::new()),
+                    ..node.clone()
+                },
+            )
+        };
+        Image {
+            nodes: self.nodes.get(&ROOT).map(root).into_iter().collect(),
+        }
+    }
+
+    /// A hash of the paths, attributes and contents. It is valid only within one process.
+    pub fn digest(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        for (path, _, node) in self.walk() {
+            (
+                path,
+                &node.attributes,
+                node.links,
+                std::mem::discriminant(&node.kind),
+            )
+                .hash(&mut hasher);
+            match &node.kind {
+                Kind::File(pages) => pages.hash(&mut hasher),
+                Kind::Link(target) => target.hash(&mut hasher),
+                Kind::Folder(_) | Kind::Fifo | Kind::Socket => {}
+            }
+        }
+        hasher.finish()
+    }
+
+    pub(crate) fn node(&self, inode: Inode) -> Result<&Node, Errno> {
+        self.nodes.get(&inode).ok_or(Errno::ENOENT)
+    }
+
+    /// The entries of a directory.
+    pub(crate) fn names(&self, folder: Inode) -> Result<&BTreeMap<OsString, Inode>, Errno> {
+        match &self.node(folder)?.kind {
+            Kind::Folder(names) => Ok(names),
+            _ => Err(Errno::ENOTDIR),
+        }
+    }
+
+    pub(crate) fn lookup(&self, folder: Inode, name: &OsStr) -> Result<Inode, Errno> {
+        self.names(folder)?.get(name).copied().ok_or(Errno::ENOENT)
+    }
+
+    pub(crate) fn file(&self, inode: Inode) -> Result<&Pages, Errno> {
+        match &self.node(inode)?.kind {
+            Kind::File(pages) => Ok(pages),
+            Kind::Folder(_) => Err(Errno::EISDIR),
+            _ => Err(Errno::EINVAL),
+        }
+    }
+
+    pub(super) fn file_mut(&mut self, inode: Inode) -> Option<&mut Pages> {
+        match &mut self.nodes.get_mut(&inode)?.kind {
+            Kind::File(pages) => Some(pages),
+            _ => None,
+        }
+    }
+
+    /// Bytes in use.
+    pub(crate) fn allocated(&self) -> u64 {
+        let all = self.nodes.values().map(|node| match &node.kind {
+            Kind::File(pages) => pages.allocated(),
+            _ => PAGE as u64,
+        });
+        all.sum()
+    }
+
+    /// Applies a change, whether or not the changes before it were applied.
+    pub(super) fn apply(&mut self, change: &Change) {
+        match change {
+            Change::Link { entry, inode } => self.set_entry(entry, Some(*inode)),
+            Change::Unlink { entry, .. } => self.set_entry(entry, None),
+            Change::Rename {
+                from,
+                to,
+                inode,
+                other,
+                is_exchange,
+            } => {
+                self.set_entry(from, other.filter(|_| *is_exchange));
+                self.set_entry(to, Some(*inode));
+            }
+            Change::Resize { inode, length } => self.change_file(*inode, |pages| pages.resize(*length)),
+            Change::Punch { inode, bytes } => {
+                self.change_file(*inode, |pages| pages.punch(bytes.start, bytes.end - bytes.start));
+            }
+            Change::Reserve { inode, pages } => self.change_file(*inode, |file| file.reserve(pages.clone())),
+            Change::Attributes { inode, attributes } => {
+                if let Some(node) = self.nodes.get_mut(inode) {
+                    node.attributes.clone_from(attributes);
+                }
+            }
+        }
+    }
+
+    pub(super) fn change_file(&mut self, inode: Inode, change: impl FnOnce(&mut Pages)) {
+        if let Some(pages) = self.file_mut(inode) {
+            change(pages);
+        }
+    }
+
+    pub(super) fn set_entry(&mut self, entry: &Entry, inode: Option<Inode>) {
+        let Some(Kind::Folder(names)) = self.nodes.get_mut(&entry.folder).map(|node| &mut node.kind) else {
+            return;
+        };
+        let before = match inode {
+            Some(inode) => names.insert(entry.name.clone(), inode),
+            None => names.remove(&entry.name),
+        };
+        for (inode, step) in [(inode, 1), (before, -1)] {
+            if let Some(node) = inode.and_then(|inode| self.nodes.get_mut(&inode)) {
+                node.links = node.links.saturating_add_signed(step);
+            }
+        }
+    }
+
+    /// Removes what the root does not reach, and a directory's second name, as a file system's recovery does.
+    pub(super) fn prune(&mut self) {
+        let reached: Vec<(PathBuf, Inode)> = self
+            .walk()
+            .into_iter()
+            .map(|(path, inode, _)| (path, inode))
+            .collect();
+        let kept: BTreeSet<Inode> = reached.iter().map(|(_, inode)| *inode).chain([ROOT]).collect();
+        self.nodes.retain(|inode, _| kept.contains(inode));
+        for (inode, node) in &mut self.nodes {
+            node.links = u32::from(*inode == ROOT);
+            if let Kind::Folder(names) = &mut node.kind {
+                names.clear();
+            }
+        }
+        for (path, inode) in reached {
+            if let (Some(Ok(folder)), Some(name)) =
+                (path.parent().map(|above| self.find(above)), path.file_name())
+            {
+                self.set_entry(
+                    &Entry {
+                        folder,
+                        name: name.to_owned(),
+                    },
+                    Some(inode),
+                );
+            }
+        }
+    }
+
+    /// Resolves a path relative to the root.
+    pub(crate) fn find(&self, path: &Path) -> Result<Inode, Errno> {
+        path.iter()
+            .try_fold(ROOT, |folder, name| self.lookup(folder, name))
+    }
+
+    /// A path of an inode, relative to the root; `None` if it has no name.
+    pub(crate) fn path_of(&self, inode: Inode) -> Option<PathBuf> {
+        if inode == ROOT {
+            return Some(PathBuf::new());
+        }
+        self.walk()
+            .into_iter()
+            .find_map(|(path, found, _)| (found == inode).then_some(path))
+    }
+
+    /// Whether the root directory is empty.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.names(ROOT).is_ok_and(BTreeMap::is_empty)
+    }
+
+    /// Every name below the root, with its inode. A directory comes before its contents, and only once.
+    pub(crate) fn walk(&self) -> Vec<(PathBuf, Inode, &Node)> {
+        let (mut found, mut visited) = (Vec::new(), BTreeSet::new());
+        let mut open = vec![(PathBuf::new(), ROOT)];
+        while let Some((path, inode)) = open.pop() {
+            let Ok(node) = self.node(inode) else { continue };
+            if let Kind::Folder(names) = &node.kind {
+                if !visited.insert(inode) {
+                    continue;
+                }
+                open.extend(names.iter().rev().map(|(name, inode)| (path.join(name), *inode)));
+            }
+            if inode != ROOT {
+                found.push((path, inode, node));
+            }
+        }
+        found
+    }
+}

@@ -1,0 +1,271 @@
+//! File contents as sparse copy-on-write pages, shared by the visible and the durable version.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
+
+/// The page size in bytes.
+pub(crate) const PAGE: usize = 4096;
+/// The sector size in bytes. A disk writes a sector atomically.
+const SECTOR: usize = 512;
+
+/// A file's contents. Missing pages read as zeros.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Pages {
+    length: u64,
+    pages: BTreeMap<u64, Arc<Page>>,
+    /// The pages that were allocated in advance, as disjoint ranges.
+    reserved: Vec<Range<u64>>,
+}
+
+#[derive(Clone, Debug)]
+struct Page {
+    bytes: [u8; PAGE],
+    hash: OnceLock<u64>,
+}
+
+impl PartialEq for Pages {
+    fn eq(&self, other: &Pages) -> bool {
+        let mut numbers = self.page_numbers().chain(other.page_numbers());
+        self.length == other.length && numbers.all(|number| self.page(number) == other.page(number))
+    }
+}
+
+impl Hash for Pages {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        hasher.write_u64(self.length);
+        for (number, page) in &self.pages {
+            let hash = || {
+                let mut hasher = DefaultHasher::new();
+                hasher.write(&page.bytes);
+                hasher.finish()
+            };
+            (number, page.hash.get_or_init(hash)).hash(hasher);
+        }
+    }
+}
+
+impl Pages {
+    pub(crate) fn length(&self) -> u64 {
+        self.length
+    }
+
+    /// The length without trailing zeros.
+    pub(crate) fn used(&self) -> u64 {
+        let last = |(number, page): (&u64, &Arc<Page>)| {
+            let last = page.bytes.iter().rposition(|byte| *byte != 0)?;
+            Some(number * PAGE as u64 + last as u64 + 1)
+        };
+        self.pages.iter().rev().find_map(last).unwrap_or(0)
+    }
+
+    /// The number of allocated bytes.
+    pub(crate) fn allocated(&self) -> u64 {
+        let reserved: u64 = self.reserved.iter().map(|range| range.end - range.start).sum();
+        let both: usize = self
+            .reserved
+            .iter()
+            .map(|range| self.pages.range(range.clone()).count())
+            .sum();
+        (reserved + (self.pages.len() - both) as u64) * PAGE as u64
+    }
+
+    /// Allocates pages without writing them.
+    pub(super) fn reserve(&mut self, mut pages: Range<u64>) {
+        self.reserved.retain(|range| {
+            let is_apart = range.end < pages.start || pages.end < range.start;
+            if !is_apart {
+                pages = pages.start.min(range.start)..pages.end.max(range.end);
+            }
+            is_apart
+        });
+        self.reserved.push(pages);
+    }
+
+    fn release(&mut self, pages: Range<u64>) {
+        let rest = |range: &Range<u64>| {
+            [
+                range.start..range.end.min(pages.start),
+                range.start.max(pages.end)..range.end,
+            ]
+        };
+        self.reserved = self
+            .reserved
+            .iter()
+            .flat_map(rest)
+            .filter(|range| !range.is_empty())
+            .collect();
+    }
+
+    /// Whether this page has been written.
+    pub(super) fn has(&self, number: u64) -> bool {
+        self.pages.contains_key(&number)
+    }
+
+    /// The bytes of a page, regardless of the file's length.
+    pub(super) fn page(&self, number: u64) -> &[u8; PAGE] {
+        self.pages.get(&number).map_or(&[0; PAGE], |page| &page.bytes)
+    }
+
+    fn page_mut(&mut self, number: u64) -> &mut [u8; PAGE] {
+        let zeros = || {
+            Arc::new(Page {
+                bytes: [0; PAGE],
+                hash: OnceLock::new(),
+            })
+        };
+        let page = Arc::make_mut(self.pages.entry(number).or_insert_with(zeros));
+        page.hash.take();
+        &mut page.bytes
+    }
+
+    /// The numbers of the pages that a write of `length` bytes at `offset` touches.
+    pub(crate) fn touched(offset: u64, length: usize) -> Range<u64> {
+        if length == 0 {
+            return 0..0;
+        }
+        let page = PAGE as u64;
+        offset / page..(offset + length as u64).div_ceil(page)
+    }
+
+    /// The numbers of the pages that have been written.
+    pub(super) fn page_numbers(&self) -> impl Iterator<Item = u64> {
+        self.pages.keys().copied()
+    }
+
+    /// The number of pages that this write would have to allocate.
+    pub(crate) fn missing(&self, offset: u64, length: usize) -> u64 {
+        Pages::touched(offset, length)
+            .filter(|number| !self.has(*number) && !self.reserved.iter().any(|range| range.contains(number)))
+            .count() as u64
+    }
+
+    pub(crate) fn read(&self, offset: u64, length: usize) -> Vec<u8> {
+        let end = self.length.min(offset.saturating_add(length as u64));
+        let mut bytes = vec![0; end.saturating_sub(offset) as usize];
+        for number in Pages::touched(offset, bytes.len()) {
+            let Some(page) = self.pages.get(&number) else {
+                continue;
+            };
+            let start = number * PAGE as u64;
+            let (from, to) = (start.max(offset), (start + PAGE as u64).min(end));
+            bytes[(from - offset) as usize..(to - offset) as usize]
+                .copy_from_slice(&page.bytes[(from - start) as usize..(to - start) as usize]);
+        }
+        bytes
+    }
+
+    pub(crate) fn write(&mut self, offset: u64, bytes: &[u8]) {
+        let end = offset + bytes.len() as u64;
+        for number in Pages::touched(offset, bytes.len()) {
+            let start = number * PAGE as u64;
+            let (from, to) = (start.max(offset), (start + PAGE as u64).min(end));
+            self.page_mut(number)[(from - start) as usize..(to - start) as usize]
+                .copy_from_slice(&bytes[(from - offset) as usize..(to - offset) as usize]);
+        }
+        self.length = self.length.max(end);
+    }
+
+    /// Truncates the file, or extends it with zeros.
+    pub(crate) fn resize(&mut self, length: u64) {
+        if length < self.length {
+            let keep = length.div_ceil(PAGE as u64);
+            self.pages.split_off(&keep);
+            self.release(keep..u64::MAX);
+            let (last, within) = (length / PAGE as u64, (length % PAGE as u64) as usize);
+            if self.has(last) {
+                self.page_mut(last)[within..].fill(0);
+            }
+        }
+        self.length = length;
+    }
+
+    /// Zeroes a range without changing the length.
+    pub(crate) fn punch(&mut self, offset: u64, length: u64) {
+        let end = offset.saturating_add(length).min(self.length).max(offset);
+        for number in Pages::touched(offset, end.saturating_sub(offset) as usize) {
+            let start = number * PAGE as u64;
+            let (from, to) = (start.max(offset), (start + PAGE as u64).min(end));
+            if to - from == PAGE as u64 {
+                self.pages.remove(&number);
+            } else if self.has(number) {
+                self.page_mut(number)[(from - start) as usize..(to - start) as usize].fill(0);
+            }
+        }
+        self.release(offset.div_ceil(PAGE as u64)..end / PAGE as u64);
+    }
+
+    /// Copies one page from another version of the file, and extends this one to at least `end` bytes.
+    pub(super) fn adopt(&mut self, number: u64, from: &Pages, end: u64) {
+        match from.pages.get(&number) {
+            Some(page) => self.pages.insert(number, Arc::clone(page)),
+            None => self.pages.remove(&number),
+        };
+        self.length = self.length.max(end);
+    }
+
+    /// The offsets of the sectors in which one page differs from another version of the file.
+    pub(super) fn differing_sectors(&self, number: u64, other: &Pages) -> Vec<usize> {
+        let differs =
+            |at: &usize| self.page(number)[*at..at + SECTOR] != other.page(number)[*at..at + SECTOR];
+        (0..PAGE).step_by(SECTOR).filter(differs).collect()
+    }
+
+    /// Copies the sector at offset `at` of a page from another version of the file.
+    pub(super) fn adopt_sector(&mut self, number: u64, at: usize, from: &Pages) {
+        self.page_mut(number)[at..at + SECTOR].copy_from_slice(&from.page(number)[at..at + SECTOR]);
+    }
+
+    /// Flips the bit at this index, if the file is long enough.
+    pub(crate) fn flip(&mut self, bit: u64) {
+        if let [old] = self.read(bit / 8, 1)[..] {
+            self.write(bit / 8, &[old ^ (1 << (bit % 8))]);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::ChaCha8Rng;
+    use rand::{RngExt, SeedableRng};
+
+    use super::*;
+
+    #[test]
+    fn pages_do_what_a_plain_vector_does() {
+        for seed in 0..100 {
+            let mut rng = ChaCha8Rng::seed_from_u64(seed);
+            let (mut pages, mut plain) = (Pages::default(), Vec::<u8>::new());
+            for _ in 0..200 {
+                let offset = rng.random_range(0..20_000usize);
+                let length = rng.random_range(0..9_000usize);
+                match rng.random_range(0..4) {
+                    0 | 1 => {
+                        let byte = rng.random();
+                        if length > 0 && plain.len() < offset + length {
+                            plain.resize(offset + length, 0);
+                        }
+                        if length > 0 {
+                            plain[offset..offset + length].fill(byte);
+                            pages.write(offset as u64, &vec![byte; length]);
+                        }
+                    }
+                    2 => {
+                        plain.resize(offset, 0);
+                        pages.resize(offset as u64);
+                    }
+                    _ => {
+                        let end = (offset + length).min(plain.len());
+                        if offset < end {
+                            plain[offset..end].fill(0);
+                        }
+                        pages.punch(offset as u64, length as u64);
+                    }
+                }
+                assert_eq!(pages.length(), plain.len() as u64, "seed {seed}");
+                assert_eq!(pages.read(0, plain.len() + 10), plain, "seed {seed}");
+            }
+        }
+    }
+}

@@ -1,0 +1,298 @@
+//! The ordered log of a disk's calls, and its replay.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::Instant;
+
+use super::Rules;
+use super::call::{Call, Change, Entry, SyncScope};
+use super::image::{Image, Inode};
+use super::model::Model;
+use super::pages::PAGE;
+use super::states::Deviation;
+
+/// What a call costs in memory besides its data, in bytes.
+const CALL_BYTES: u64 = 256;
+
+/// Every call that changed a disk, in order.
+#[derive(Debug)]
+pub struct Trace {
+    start: Model,
+    calls: Vec<(Instant, Call)>,
+    /// The bytes that may still be recorded; `None` once a call did not fit.
+    room: Option<u64>,
+    pub(crate) unmodelled: BTreeSet<String>,
+}
+
+/// A call, in words.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TracedCall {
+    /// When it took effect.
+    pub at: Instant,
+    /// What it did, such as `write` or `rename`.
+    pub verb: &'static str,
+    /// The file or directory that it concerns.
+    pub inode: Option<u64>,
+    /// The path of that inode after the call, or its last path.
+    pub path: String,
+    /// The offset and length, the former name, or the like.
+    pub detail: String,
+    /// Whether it makes something durable.
+    pub is_sync: bool,
+    /// Whether it writes back a memory map. The process had made that change at an unknown, earlier time.
+    pub is_mapped: bool,
+    /// Whether it is the start of a write that the kernel has split, so that the next call is its rest.
+    pub is_split: bool,
+}
+
+impl Trace {
+    pub(crate) fn new(image: Image, rules: Rules, limit: u64) -> Trace {
+        Trace {
+            start: Model::new(image, rules),
+            calls: Vec::new(),
+            room: Some(limit),
+            unmodelled: BTreeSet::new(),
+        }
+    }
+
+    pub(crate) fn push(&mut self, call: Call, at: Instant) {
+        let data = if let Call::Write { data, .. } = &call {
+            data.len()
+        } else {
+            0
+        };
+        self.room = self
+            .room
+            .and_then(|room| room.checked_sub(CALL_BYTES + data as u64));
+        if self.room.is_some() {
+            self.calls.push((at, call));
+        }
+    }
+
+    /// Whether all calls fitted into the limit on recorded bytes.
+    pub fn is_complete(&self) -> bool {
+        self.room.is_some()
+    }
+
+    /// Sentences about the calls that the disk refused or could not see.
+    pub fn unmodelled(&self) -> impl Iterator<Item = &str> {
+        self.unmodelled.iter().map(String::as_str)
+    }
+
+    /// The disk before the first call.
+    pub fn replay(&self) -> Replay<'_> {
+        Replay {
+            trace: self,
+            model: self.start.clone(),
+        }
+    }
+
+    /// The calls in words. Call number 1 comes first.
+    pub fn describe(&self) -> Vec<TracedCall> {
+        let mut paths = Paths::of(&self.start.live);
+        let describe = |(place, (at, call)): (usize, &(Instant, Call))| {
+            let (verb, inode, detail) = paths.follow(call);
+            TracedCall {
+                at: *at,
+                verb,
+                inode,
+                path: inode.map(|inode| paths.get(inode)).unwrap_or_default(),
+                detail,
+                is_sync: matches!(
+                    call,
+                    Call::Sync { .. } | Call::SyncAll | Call::Commit | Call::WriteBack { .. }
+                ),
+                is_mapped: matches!(call, Call::Write { is_mapped: true, .. }),
+                is_split: self
+                    .calls
+                    .get(place + 1)
+                    .is_some_and(|(_, next)| is_split(call, next)),
+            }
+        };
+        self.calls.iter().enumerate().map(describe).collect()
+    }
+}
+
+/// FUSE sends the first page of a write separately if the write covers only the end of that page, and it is not cached.
+fn is_split(call: &Call, next: &Call) -> bool {
+    let (
+        Call::Write {
+            inode, offset, data, ..
+        },
+        Call::Write {
+            inode: other,
+            offset: rest,
+            ..
+        },
+    ) = (call, next)
+    else {
+        return false;
+    };
+    inode == other
+        && offset + data.len() as u64 == *rest
+        && rest.is_multiple_of(PAGE as u64)
+        && data.len() < PAGE
+}
+
+/// The latest name of each inode.
+struct Paths(BTreeMap<Inode, Entry>);
+
+impl Paths {
+    fn of(image: &Image) -> Paths {
+        let entries = image.nodes.keys().flat_map(|folder| {
+            let names = image.names(*folder).into_iter().flatten();
+            names.map(|(name, inode)| {
+                (
+                    *inode,
+                    Entry {
+                        folder: *folder,
+                        name: name.clone(),
+                    },
+                )
+            })
+        });
+        Paths(entries.collect())
+    }
+
+    fn get(&self, inode: Inode) -> String {
+        match self.0.get(&inode) {
+            Some(entry) => self.of_entry(entry),
+            None if inode == super::ROOT => ".".to_owned(),
+            None => "(unnamed)".to_owned(),
+        }
+    }
+
+    fn of_entry(&self, entry: &Entry) -> String {
+        let above = std::iter::successors(Some(entry), |entry| self.0.get(&entry.folder));
+        let names: Vec<_> = above.take(self.0.len() + 1).map(|entry| &entry.name).collect();
+        PathBuf::from_iter(names.into_iter().rev()).display().to_string()
+    }
+
+    /// Notes the names that `call` gives. Returns its verb, inode and detail.
+    fn follow(&mut self, call: &Call) -> (&'static str, Option<Inode>, String) {
+        let (verb, inode, detail) = match call {
+            Call::Create { inode, node, entry } => {
+                self.0.extend(entry.clone().map(|entry| (*inode, entry)));
+                (
+                    if node.is_folder() { "mkdir" } else { "create" },
+                    *inode,
+                    String::new(),
+                )
+            }
+            Call::Change(change) => {
+                let (verb, detail) = self.follow_change(change);
+                (verb, change.inode(), detail)
+            }
+            Call::Write {
+                inode, offset, data, ..
+            } => ("write", *inode, format!("{} bytes at {offset}", data.len())),
+            Call::Sync {
+                inode,
+                scope: SyncScope::All,
+                ..
+            } => ("fsync", *inode, String::new()),
+            Call::Sync {
+                inode,
+                scope: SyncScope::Data,
+                ..
+            } => ("fdatasync", *inode, String::new()),
+            Call::Sync {
+                inode,
+                scope: SyncScope::Pages(pages),
+                ..
+            } => (
+                "msync",
+                *inode,
+                format!("pages {} to {}", pages.start, pages.end - 1),
+            ),
+            Call::FailedSync { inode } => ("failed fsync", *inode, String::new()),
+            Call::WriteBack { inode } => ("write-back", *inode, "by the kernel".to_owned()),
+            Call::SyncAll => return ("syncfs", None, String::new()),
+            Call::Commit => return ("journal commit", None, "by the kernel".to_owned()),
+        };
+        (verb, Some(inode), detail)
+    }
+
+    fn follow_change(&mut self, change: &Change) -> (&'static str, String) {
+        match change {
+            Change::Link { entry, inode } => {
+                self.0.insert(*inode, entry.clone());
+                ("link", String::new())
+            }
+            Change::Unlink { entry, inode } => {
+                self.0.insert(*inode, entry.clone());
+                ("unlink", String::new())
+            }
+            Change::Rename {
+                from,
+                to,
+                inode,
+                other,
+                is_exchange,
+            } => {
+                self.0.insert(*inode, to.clone());
+                self.0
+                    .extend(other.filter(|_| *is_exchange).map(|other| (other, from.clone())));
+                (
+                    if *is_exchange { "exchange" } else { "rename" },
+                    format!("from {}", self.of_entry(from)),
+                )
+            }
+            Change::Resize { length, .. } => ("truncate", format!("to {length} bytes")),
+            Change::Punch { bytes, .. } => (
+                "punch",
+                format!("{} bytes at {}", bytes.end - bytes.start, bytes.start),
+            ),
+            Change::Reserve { pages, .. } => ("fallocate", format!("{} pages", pages.end - pages.start)),
+            Change::Attributes { .. } => ("setattr", String::new()),
+        }
+    }
+}
+
+/// A disk after the first calls of a [`Trace`]. Clones share their data.
+#[derive(Clone, Debug)]
+pub struct Replay<'a> {
+    trace: &'a Trace,
+    model: Model,
+}
+
+impl Replay<'_> {
+    /// Applies calls until `calls` of them have been applied, or the trace ends.
+    pub fn advance_to(&mut self, calls: usize) {
+        for (at, call) in self.trace.calls.iter().take(calls).skip(self.model.calls) {
+            self.model.apply(call, *at);
+        }
+    }
+
+    /// The deviations for the journal and for each dirty file. A state takes at most one from each list. The first of
+    /// each list loses the most.
+    pub fn choices(&self) -> Vec<Vec<Deviation>> {
+        self.model.choices()
+    }
+
+    /// The same state, with a deviation for each file that loses data because it needs a lost change of the journal.
+    pub fn explicit(&self, state: &[Deviation]) -> Vec<Deviation> {
+        self.model.explicit(state)
+    }
+
+    /// The contents of the disk in `state`.
+    pub fn image(&self, state: &[Deviation]) -> Image {
+        self.model.image(state)
+    }
+
+    /// The first call whose effect `deviation` loses.
+    pub fn first_lost_call(&self, deviation: Deviation) -> usize {
+        match deviation {
+            Deviation::JournalFrom { call } | Deviation::Change { call } => call,
+            Deviation::Data { inode } | Deviation::Tail { inode, .. } | Deviation::Page { inode, .. } => {
+                let pages = self.model.changed_pages(inode);
+                pages
+                    .iter()
+                    .map(|(_, dirty)| dirty.first)
+                    .min()
+                    .unwrap_or(self.model.calls)
+            }
+        }
+    }
+}
