@@ -34,6 +34,7 @@ pub mod client;
 pub mod cluster;
 mod compat;
 pub mod config;
+mod crash;
 pub mod generator;
 mod record;
 pub mod report;

@@ -19,10 +19,13 @@ use crate::campaign::matrix::MatrixArgs;
 use crate::campaign::reduce::ReduceArgs;
 use crate::campaign::scorecard::ScorecardArgs;
 use crate::campaign::soak::SoakArgs;
+use crate::client::embedded::HostArgs;
 use crate::cluster::kubernetes::IN_POD;
 use crate::config::{RunArgs, duration, latest};
+use crate::crash::CrashArgs;
 use crate::runner::bench::BenchArgs;
 use crate::serve::ServeArgs;
+use crate::system::embedded;
 
 /// The program's own help, which fits a terminal of 80 by 24 characters.
 const HELP: &str = "\
@@ -35,6 +38,7 @@ Start here:
   doctor  Test a system file against a live node
   run     Run a workload under faults, check the history and write a report
   hunt    Search over workloads and faults until a run is invalid
+  crash   Check a store after a power failure at each of its file-system calls
 
 More commands:
   Many runs:       soak, matrix, reduce
@@ -146,6 +150,18 @@ Examples:
   workloads hunt --bug snapshot-off-by-one   find a planted bug
   workloads hunt --workload append --nodes 3 --rate 300")]
     Hunt(Parsed<HuntFlags>),
+    /// Check a store after a power failure at each of its file-system calls
+    ///
+    /// Records a short load, then starts the store on each state that its disk could be left in.
+    #[command(after_help = "\
+Exit codes: 0 valid, 1 invalid, 2 unknown, 254 bad arguments or input, 255 the harness failed.
+
+Examples:
+  workloads crash --system ./mine.toml
+  workloads crash --bug no-fsync             find a planted bug
+  workloads crash --system etcd --nodes 3 --budget 10m
+  workloads crash --replay store/latest/findings/1")]
+    Crash(CrashArgs),
     /// Write a working system file to adapt to your store
     #[command(after_help = "\
 Examples:
@@ -160,6 +176,15 @@ Examples:
     /// The runner that `run --cluster kubernetes` starts in a pod
     #[command(hide = true, name = IN_POD)]
     InPod,
+    /// The process that passes requests to the program of an embedded store
+    #[command(hide = true, name = embedded::HOST)]
+    EmbeddedHost(HostArgs),
+    /// The client program that sends requests to that process
+    #[command(hide = true, name = embedded::RELAY)]
+    EmbeddedRelay {
+        /// The address of that process
+        address: std::net::SocketAddr,
+    },
     /// A process in a pod of a campaign's Job
     #[command(hide = true)]
     JobPod {

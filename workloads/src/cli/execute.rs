@@ -14,8 +14,10 @@ use crate::campaign::kubernetes::serve_job_pod;
 use crate::campaign::matrix::Matrix;
 use crate::campaign::reduce::Failing;
 use crate::campaign::{controls, scorecard, soak};
+use crate::client::embedded;
 use crate::cluster::kubernetes::Order;
 use crate::config::{RunArgs, RunOptions, Settings};
+use crate::crash::Crash;
 use crate::system::SystemSpec;
 use crate::{runner, serve};
 
@@ -97,6 +99,7 @@ fn execute(command: Command) -> Result<u8, Failure> {
             let matrix = Matrix::with_options(&args, &options).map_err(Input)?;
             matrix.run(&args).map_err(Failure::of_run)
         }
+        Command::Crash(args) => Crash::new(args).map_err(Input)?.run().map_err(Harness),
         Command::Reduce(args) => Failing::open(&args)
             .map_err(Input)?
             .reduce(&args)
@@ -116,6 +119,8 @@ fn execute(command: Command) -> Result<u8, Failure> {
         Command::Bench(args) => runner::bench::run(&args).map_err(Harness),
         Command::List => Ok(print(list::text())),
         Command::Completion { shell } => Ok(print(completion::script(shell))),
+        Command::EmbeddedHost(args) => embedded::host(&args).map_err(Harness),
+        Command::EmbeddedRelay { address } => embedded::relay(address).map(success).map_err(Harness),
         Command::InPod => in_pod().map(success).map_err(Input),
         Command::JobPod { words } => {
             let line = ["workloads", "job-pod"]

@@ -30,6 +30,8 @@ enum Template {
     Program,
     /// The sample store in a Docker Compose project
     Compose,
+    /// A library that the client program opens itself: SQLite in Python
+    Embedded,
 }
 
 impl Template {
@@ -45,6 +47,10 @@ impl Template {
                 system_file!("program", "lab.toml", "program.toml"),
                 ("client.py", include_str!("../../templates/client.py")),
                 SAMPLE_STORE,
+            ],
+            Self::Embedded => &[
+                system_file!("embedded", "embedded.toml"),
+                ("client.py", include_str!("../../templates/embedded.py")),
             ],
             Self::Compose => &[
                 system_file!("http", "compose.toml", "http.toml"),
@@ -88,5 +94,8 @@ pub(super) fn write(args: &InitArgs) -> Result<()> {
         doctor += &format!(" --cluster compose --compose-file {}", typed("compose.yml"));
     }
     nemesis::say!("next: {doctor}");
+    if let Template::Embedded = args.template {
+        nemesis::say!("then: workloads crash --system {}", typed(SYSTEM_FILE));
+    }
     Ok(())
 }

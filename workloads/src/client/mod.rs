@@ -7,6 +7,7 @@
 //! system file defines the requests of each operation and the meaning of their responses.
 
 mod action;
+pub(crate) mod embedded;
 pub(crate) mod grpc;
 mod http;
 mod key_space;

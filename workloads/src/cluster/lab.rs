@@ -177,10 +177,15 @@ impl Cluster {
 }
 
 /// What the node at `place` runs.
-fn spec(plan: &LabSpec<'_>, deployment: &Deployment, place: usize) -> Result<(NodeSpec, NodeExtras)> {
+pub(super) fn spec(
+    plan: &LabSpec<'_>,
+    deployment: &Deployment,
+    place: usize,
+) -> Result<(NodeSpec, NodeExtras)> {
     let (dir, bound) = create_node_dir(plan, deployment, place)?;
     let mut extras = NodeExtras::default();
     extras.prepare_within = plan.start.system.ready_within();
+    extras.disk_rules = plan.start.system.defaults.disk;
     for part in parts(plan, deployment, place, &bound) {
         let fill = |(name, value): (&String, &Template)| (name.into(), value.fill(&part.bound).into());
         let mut env: Vec<(OsString, OsString)> = plan
@@ -271,13 +276,13 @@ fn parts<'a>(
 }
 
 /// The port for requests to a node: that of the clients, or on a node without clients that of its first role.
-fn port(plan: &LabSpec<'_>, deployment: &Deployment, place: usize) -> u16 {
+pub(super) fn port(plan: &LabSpec<'_>, deployment: &Deployment, place: usize) -> u16 {
     let of_role = deployment.roles_at(place).find_map(|role| role.port);
     (of_role.filter(|_| !deployment.serves_clients(place))).unwrap_or(plan.start.system.node.port)
 }
 
 /// What must be waited for besides `[ready]`.
-fn roles(plan: &LabSpec<'_>, deployment: &Deployment) -> Result<Roles> {
+pub(super) fn roles(plan: &LabSpec<'_>, deployment: &Deployment) -> Result<Roles> {
     let mut roles = Roles::default();
     for place in 0..plan.start.nodes {
         let (id, address) = (NodeId::numbered(place + 1), lab::address_of(place));

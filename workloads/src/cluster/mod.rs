@@ -19,6 +19,7 @@ mod programs;
 mod provisioner;
 mod released;
 mod replicas;
+mod restartable;
 mod roles;
 mod shell;
 mod spec;
@@ -48,6 +49,7 @@ use provisioner::Provisioned;
 pub(crate) use provisioner::{Provisioner, StartPlan};
 pub use released::LabPlan;
 pub use replicas::{ReplicaState, divergences};
+pub(crate) use restartable::Restartable;
 pub(crate) use spec::ClusterSpec;
 
 use crate::client::grpc::Grpc;

@@ -19,7 +19,7 @@ use super::{ClusterKind, RunArgs};
 use crate::analysis::SKIPPED;
 use crate::cluster::ClusterSpec;
 use crate::cluster::kubernetes::pod_deletion;
-use crate::system::{Bindings, Deployment, DriverKind, System, SystemSpec, nearest};
+use crate::system::{Bindings, Deployment, DriverKind, Durability, System, SystemSpec, nearest};
 
 /// The default faults. A run uses those that its cluster supports, together with those of the system file. In
 /// measurements, these catch the most planted bugs in the least time (docs/validation.md). They target leaders, and are
@@ -179,6 +179,8 @@ fn no_power_failure(system: &SystemSpec, cluster: ClusterKind) -> Option<String>
         "stdin-json nodes have no simulated disk"
     } else if cluster == ClusterKind::Docker {
         "containers do not lose unsynced writes when killed"
+    } else if system.defaults.durability != Durability::Acknowledged {
+        "`durability` allows it to lose acknowledged writes; `workloads crash` checks that promise"
     } else if !system.uses_disk() {
         "[node] does not use {data}, so no data is on the simulated disk"
     } else {

@@ -139,6 +139,9 @@ impl Settings {
             args.nodes = system.sizes()[0];
         }
         let args = &args;
+        if system.is_embedded() && (args.nodes > 1 || !matches!(spec, ClusterSpec::Lab(_))) {
+            bail!("an embedded store is one process in the lab: remove --nodes, --cluster and --endpoints");
+        }
         if !options.placement.is_own() {
             (system.deployment.require_fit(&system.node, args.nodes.into())).map_err(anyhow::Error::msg)?;
         }

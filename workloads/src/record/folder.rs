@@ -52,6 +52,15 @@ impl RunDir {
         Ok(dir)
     }
 
+    /// The directory of an earlier run, given its absolute path.
+    pub(crate) fn existing(path: &Path) -> Self {
+        let root = path.ancestors().nth(2).unwrap_or(path);
+        Self {
+            root: root.to_owned(),
+            path: path.to_owned(),
+        }
+    }
+
     /// The directory's absolute path.
     #[must_use]
     pub fn path(&self) -> &Path {

@@ -33,7 +33,7 @@ const MEMBER_PLACEHOLDERS: &[&str] = &["node", "address", "index", "index0", "po
 const REQUEST_PLACEHOLDERS: &[&str] = &["url", "node", "node_url", "address"];
 /// The operations that workloads ask for.
 const OPERATIONS: &[&str] = &[
-    "get", "set", "cas", "create", "delete", "append", "txn", "watch", "grant", "lock", "revoke",
+    "get", "set", "cas", "create", "delete", "append", "txn", "watch", "grant", "lock", "revoke", "maintain",
 ];
 
 /// Checks `[replica]`.

@@ -16,6 +16,8 @@ mod custom_fault;
 mod deployment;
 #[cfg(test)]
 mod documented;
+mod durability;
+pub(crate) mod embedded;
 mod error_code;
 mod external;
 mod grpc;
@@ -41,6 +43,7 @@ mod template;
 
 pub(crate) use custom_fault::CustomKind;
 pub(crate) use deployment::Deployment;
+pub(crate) use durability::Durability;
 pub(crate) use error_code::{ErrorCode, is_elsewhere, is_lost, is_reply, reply_status};
 pub(crate) use external::{CommandTemplate, ExternalFaults, FaultCommands};
 pub(crate) use grpc::marks_rpc;
@@ -58,7 +61,7 @@ pub(crate) use range::WEEK;
 pub use rules::{Answer, Outcome, OutcomeKind, Rule, StatusPattern};
 pub(crate) use rules::{Ruling, classify};
 pub(crate) use shell::quoted;
-pub(crate) use shipped::client_files;
+pub(crate) use shipped::{HELPER, client_files};
 pub(crate) use spec::{CONSISTENCY_MODEL, Revisions, SystemSpec};
 use spec::{RawSystem, RawVariant};
 pub(crate) use stream::Change;

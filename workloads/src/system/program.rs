@@ -26,6 +26,7 @@ const OPERATIONS: &[&str] = &[
     "setup",
     "leader",
     "replica",
+    "maintain",
 ];
 /// The placeholders of `command` and `env`, besides the params.
 const PLACEHOLDERS: &[&str] = &["here", "address", "host", "port", "addresses", "node", "nodes"];
@@ -101,6 +102,10 @@ fn check_replaced(system: &System) -> Result<(), Problem> {
 }
 
 impl ClientProgram {
+    pub(super) fn lists(&self, operation: &str) -> bool {
+        self.operations.iter().any(|name| name == operation)
+    }
+
     fn check(&self, system: &System) -> Result<(), Problem> {
         if self.command.is_empty() {
             return Err(Problem::new("client", "command", "`command` must name a program"));

@@ -105,7 +105,7 @@ pub(super) fn text(name: &str) -> Option<&'static str> {
 }
 
 /// The Python helper, which every client program can import.
-const HELPER: (&str, &str) = (
+pub(crate) const HELPER: (&str, &str) = (
     "ordeal_client.py",
     include_str!("../../../clients/python/ordeal_client.py"),
 );

@@ -10,6 +10,7 @@ mod ci;
 mod clients;
 mod command_line;
 mod compose;
+mod crash;
 mod databases;
 mod deployment;
 mod docs;

@@ -5,6 +5,7 @@
 //! `summary.rs` reports. Every run is an ordinary `workloads run`, so a finding reproduces without the hunt.
 
 mod args;
+mod crash;
 mod experiment;
 mod faults;
 mod load;
@@ -37,6 +38,7 @@ use super::{
 };
 use crate::config::Settings;
 use crate::record::folder::write_whole;
+use crash::CrashStage;
 use experiment::{Entry, Experiment, Faults};
 use observe::{Behaviours, Observation};
 use search::Search;
@@ -60,6 +62,8 @@ pub struct Hunt {
     args: HuntArgs,
     space: Space,
     store: PathBuf,
+    /// The command line of the `crash` stage, if the hunt has one.
+    crash: Option<Vec<String>>,
     /// With `--on kubernetes`, the pods that search instead of this process.
     pub(crate) pods: Option<Pods>,
 }
@@ -69,6 +73,7 @@ impl Hunt {
     pub(crate) fn new(args: HuntArgs, typed: &Flags, store: PathBuf) -> Result<Self> {
         let space = Space::new(typed, &args)?;
         Ok(Self {
+            crash: crash::arguments(&args, typed, &space.config),
             args,
             space,
             store,
@@ -89,6 +94,13 @@ impl Hunt {
         let (attempts, store) = (Attempts::new()?, out.join("runs"));
         let mut session = Session::new(self, &out, journal);
         session.announce();
+        if let Some(arguments) = self
+            .crash
+            .as_ref()
+            .filter(|_| session.journal.entries().is_empty())
+        {
+            CrashStage::run(arguments, &attempts, &out)?;
+        }
         let executor = Executor {
             attempts: &attempts,
             store: &store,
@@ -148,6 +160,7 @@ impl Hunt {
             })?;
         let path = out.join("trials.jsonl");
         if self.args.fresh {
+            CrashStage::discard(&out);
             Journal::<Entry>::begin_anew(&path)?;
         }
         let mut journal = Journal::<Entry>::open(&path, &edition)?;
@@ -288,7 +301,8 @@ impl<'a> Session<'a> {
             true => BROKEN_AT_FIRST,
             false => BROKEN_IN_A_ROW,
         };
-        let is_over = !args.keep_going && past.iter().any(Entry::is_finding)
+        let has_crashed = CrashStage::read(self.out).is_some_and(|stage| !stage.findings.is_empty());
+        let is_over = !args.keep_going && (has_crashed || past.iter().any(Entry::is_finding))
             || args.runs.is_some_and(|runs| past.len() >= runs as usize);
         (is_over.then_some(End::Finished)).or((self.broken >= limit).then_some(End::Broken))
     }

@@ -7,6 +7,7 @@ use nemesis::FaultSpec;
 use serde::Serialize;
 
 use super::args::HuntArgs;
+use super::crash::CrashStage;
 use super::experiment::{Entry, Experiment, Scenario};
 use super::observe::{Behaviours, Kind};
 use super::space::Space;
@@ -70,6 +71,8 @@ pub(super) struct Summary<'a> {
     budget_s: f64,
     finding: Option<Finding>,
     pub(super) findings: Vec<Finding>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    crash: Option<CrashStage>,
     tally: Tally,
     operations: u64,
     workloads: BTreeMap<String, usize>,
@@ -111,7 +114,13 @@ impl<'a> Summary<'a> {
         let invalid = (1..).zip(past).filter(|(_, entry)| entry.is_finding());
         let findings: Vec<Finding> = invalid.map(|(run, entry)| Finding::of(run, entry, out)).collect();
         let (verdict, sentence) = verdict(past, !space.sizes[0].all().is_empty(), end);
+        let crash = CrashStage::read(out);
+        let (verdict, sentence) = match crash.as_ref().and_then(CrashStage::sentence) {
+            Some(found) if findings.is_empty() => (Outcome::Invalid, found),
+            _ => (verdict, sentence),
+        };
         Self {
+            crash,
             system,
             seed: args.seed,
             verdict,
@@ -161,6 +170,10 @@ impl<'a> Summary<'a> {
             .map(|millis| format!("{:.1} s", millis as f64 / 1e3));
         let mut facts = vec![
             ("Runs", self.tally.line()),
+            (
+                "Crash states",
+                self.crash.as_ref().map(CrashStage::line).unwrap_or_default(),
+            ),
             ("Operations", count(self.operations)),
             ("Workloads", list(&self.workloads)),
             ("Scenarios", list(&self.scenarios)),

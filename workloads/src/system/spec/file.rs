@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use nemesis::disk::Rules;
 use serde::{Deserialize, Serialize};
 
 use super::SystemSpec;
@@ -14,8 +15,8 @@ use crate::system::program::ClientProgram;
 use crate::system::role::Role;
 use crate::system::scope::Scope;
 use crate::system::{
-    Clients, DriverKind, DurationRange, LeaderProbe, Login, Operation, Ready, StateProbe, System, Values,
-    Variant, requests,
+    Clients, DriverKind, Durability, DurationRange, LeaderProbe, Login, Operation, Ready, StateProbe, System,
+    Values, Variant, requests,
 };
 
 /// The param that holds the name of the model that a run is checked against, in a file that sets `consistency`.
@@ -27,6 +28,9 @@ pub(crate) struct RunDefaults {
     pub(crate) consistency: Option<String>,
     pub(crate) fault_duration: Option<DurationRange>,
     pub(crate) recovery: Option<DurationRange>,
+    pub(crate) durability: Durability,
+    /// The rules of the simulated disk.
+    pub(crate) disk: Rules,
 }
 
 /// The values of `revisions`: the scope within which revisions are unique and increasing.
@@ -57,12 +61,13 @@ pub(crate) enum Driver {
     Program,
     Grpc,
     Grpcs,
+    Embedded,
 }
 
 impl From<Driver> for DriverKind {
     fn from(driver: Driver) -> Self {
         match driver {
-            Driver::Http | Driver::Program | Driver::Grpc => Self::Http,
+            Driver::Http | Driver::Program | Driver::Grpc | Driver::Embedded => Self::Http,
             Driver::Https | Driver::Grpcs => Self::Https,
             Driver::Redis => Self::Redis,
             Driver::Postgres => Self::Postgres,
@@ -93,6 +98,10 @@ pub(in crate::system) struct RawSystem {
     consistency: Option<String>,
     fault_duration: Option<DurationRange>,
     recovery: Option<DurationRange>,
+    #[serde(default)]
+    durability: Durability,
+    #[serde(default)]
+    disk: Rules,
     #[serde(default)]
     scope: Scope,
     #[serde(default)]
@@ -134,6 +143,8 @@ pub(in crate::system) struct RawVariant {
     consistency: Option<String>,
     fault_duration: Option<DurationRange>,
     recovery: Option<DurationRange>,
+    durability: Option<Durability>,
+    disk: Option<Rules>,
     scope: Option<Scope>,
     #[serde(default)]
     params: BTreeMap<String, String>,
@@ -160,6 +171,8 @@ impl From<RawSystem> for SystemSpec {
                 consistency: variant.consistency.clone().or_else(|| raw.consistency.clone()),
                 fault_duration: variant.fault_duration.or(raw.fault_duration),
                 recovery: variant.recovery.or(raw.recovery),
+                durability: variant.durability.unwrap_or(raw.durability),
+                disk: variant.disk.unwrap_or(raw.disk),
             };
             (defaults, variant.scope.as_ref().unwrap_or(&raw.scope).clone())
         };
@@ -172,6 +185,8 @@ impl From<RawSystem> for SystemSpec {
                 consistency: raw.consistency,
                 fault_duration: raw.fault_duration,
                 recovery: raw.recovery,
+                durability: raw.durability,
+                disk: raw.disk,
             },
             scope: raw.scope,
             external: raw.external,

@@ -14,7 +14,7 @@ use super::grpc::{self, Protos};
 use super::problem::{self, Problem};
 use super::program::{self, ClientProgram};
 use super::scope::Scope;
-use super::{DriverKind, Operation, System, SystemError, check, shipped};
+use super::{DriverKind, Operation, System, SystemError, check, embedded, shipped};
 pub(crate) use file::{CONSISTENCY_MODEL, Revisions};
 use file::{Driver, RunDefaults};
 pub(super) use file::{RawSystem, RawVariant};
@@ -101,7 +101,11 @@ impl SystemSpec {
 
     /// Checks every section, and adds the tables that a client program stands for.
     fn check(&mut self) -> Result<(), Problem> {
-        let (system, is_program) = (&mut self.base, self.protocol == Driver::Program);
+        if self.is_embedded() {
+            embedded::deploy(&mut self.base, &self.deployment, self.client.as_mut())?;
+        }
+        let is_program = matches!(self.protocol, Driver::Program | Driver::Embedded);
+        let system = &mut self.base;
         program::check(system, is_program, self.client.as_ref())?;
         let mut faults = self.deployment.faults.iter();
         if is_program
@@ -165,6 +169,11 @@ impl SystemSpec {
             is_piped: false,
             variant_settings: BTreeMap::new(),
         }
+    }
+
+    /// Whether the store is a library that its client program opens.
+    pub(crate) fn is_embedded(&self) -> bool {
+        self.protocol == Driver::Embedded
     }
 
     /// Whether any process of a node is given the node's disk.

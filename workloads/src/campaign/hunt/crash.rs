@@ -1,0 +1,101 @@
+//! The first stage of a hunt on a single node: `workloads crash`, with a share of the budget.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Result;
+use serde::{Deserialize, Serialize};
+
+use super::args::{Flags, HuntArgs};
+use crate::campaign::{Attempts, bound};
+use crate::config::{ClusterKind, Settings};
+use crate::crash::{RESULTS, unsupported};
+
+/// The stage gets one part in this many of the budget, within these limits. It is skipped if that is too short.
+const SHARE: u32 = 5;
+const LIMITS: (Duration, Duration) = (Duration::from_secs(6), Duration::from_secs(60));
+/// Its results directory, in that of the hunt.
+const FOLDER: &str = "crash";
+
+/// The part of `crash.json` that a hunt reports.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct CrashStage {
+    headline: String,
+    states_checked: u64,
+    pub(super) findings: Vec<CrashFinding>,
+    #[serde(default)]
+    report: PathBuf,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct CrashFinding {
+    cause: String,
+    folder: PathBuf,
+}
+
+/// The command line of the stage, unless the system or the user's flags rule it out.
+pub(super) fn arguments(args: &HuntArgs, typed: &Flags, config: &Settings) -> Option<Vec<String>> {
+    let budget = (args.budget / SHARE).min(LIMITS.1);
+    let is_narrowed = args.runs.is_some()
+        || ["nemesis", "workload"]
+            .iter()
+            .any(|flag| typed.contains_key(*flag))
+        || args
+            .except
+            .iter()
+            .any(|name| name == "power-failure" || name == "torn-write");
+    let is_single = config.nodes == 1 && config.cluster == ClusterKind::Lab && !config.placement.is_own();
+    if is_narrowed || !is_single || budget < LIMITS.0 || unsupported(&config.system).is_some() {
+        return None;
+    }
+    // As in the hunt's runs, the store has been created before any fault.
+    let flags = [
+        "crash".to_owned(),
+        "--skip-creation".to_owned(),
+        "--nodes=1".to_owned(),
+        format!("--system={}", config.system_name),
+        format!("--seed={}", args.seed),
+        format!("--budget={}s", budget.as_secs()),
+    ];
+    Some(
+        flags
+            .into_iter()
+            .chain(config.bug.iter().map(|bug| format!("--bug={bug}")))
+            .collect(),
+    )
+}
+
+impl CrashStage {
+    /// Runs the stage. If it reaches no verdict, the hunt's runs will show why.
+    pub(super) fn run(arguments: &[String], attempts: &Attempts, out: &Path) -> Result<()> {
+        let ran = attempts.run(arguments, &out.join(FOLDER), bound(LIMITS.1, LIMITS.1), |_| ())?;
+        let outcome = Self::read(out).map_or(ran.last_words, |stage| stage.line());
+        nemesis::say!("  a power failure at each call: {outcome}");
+        Ok(())
+    }
+
+    /// The results of the stage of the hunt in `out`, if it had one.
+    pub(super) fn read(out: &Path) -> Option<Self> {
+        let folder = out.join(FOLDER).join("latest").canonicalize().ok()?;
+        let stage: Self = serde_json::from_slice(&std::fs::read(folder.join(RESULTS)).ok()?).ok()?;
+        Some(Self {
+            report: folder.join("report.html"),
+            ..stage
+        })
+    }
+
+    pub(super) fn discard(out: &Path) {
+        // It may not exist.
+        let _ = std::fs::remove_dir_all(out.join(FOLDER));
+    }
+
+    /// The hunt's verdict, if the stage has a finding.
+    pub(super) fn sentence(&self) -> Option<String> {
+        let first = self.findings.first()?;
+        Some(format!("INVALID: {}; see {}", first.cause, self.report.display()))
+    }
+
+    pub(super) fn line(&self) -> String {
+        format!("{} ({} states)", self.headline, self.states_checked)
+    }
+}

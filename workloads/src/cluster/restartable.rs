@@ -1,0 +1,245 @@
+//! A cluster in the lab that has no nemesis, and is started again and again on other data. Each thread can have one.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use nemesis::disk::{Image, Trace};
+use nemesis::lab::{self, Lab, LabHandle, LabOptions, NodeExtras, NodeSpec};
+use nemesis::{Backend, NodeId, NodeState};
+
+use super::lab::{DATA, LabSpec, port, roles, spec, stops};
+use super::shell::Script;
+use super::{LOG_LINES, Member, READY_EVERY, STOPPING, ask_to_stop, binary, programs};
+use crate::client::Client;
+use crate::client::embedded::{FORKS, python_script};
+use crate::client::grpc::Grpc;
+use crate::client::program::Programs;
+use crate::system::embedded;
+
+/// The log of a node, in its directory.
+const LOG: &str = "node.log";
+
+/// What the nodes run, and how one thread reaches them.
+pub(crate) struct Restartable {
+    specs: Vec<(NodeSpec, NodeExtras)>,
+    /// The nodes that serve clients.
+    pub(crate) members: Vec<Member>,
+    pub(crate) client: Client,
+    after_start: Vec<(NodeId, Script)>,
+    stops: Vec<Vec<String>>,
+    programs: Option<Arc<Programs>>,
+    handle: Option<LabHandle>,
+    lab: Option<Lab>,
+}
+
+impl Restartable {
+    /// Writes the nodes' directories, and starts nothing. Requests time out after `timeout`.
+    pub(crate) fn new(plan: &LabSpec<'_>, timeout: Duration) -> Result<Self> {
+        let (system, nodes) = (plan.start.system, plan.start.nodes);
+        let deployment = &system.deployment;
+        let mut specs = (0..nodes)
+            .map(|place| spec(plan, deployment, place))
+            .collect::<Result<Vec<_>>>()?;
+        specs.iter_mut().for_each(|(spec, _)| spec.forward.clear());
+        let member = |place| Member {
+            id: NodeId::numbered(place + 1),
+            address: lab::address_of(place).to_string(),
+            client: (lab::address_of(place), port(plan, deployment, place)).into(),
+            host: None,
+            log: None,
+        };
+        let members: Vec<Member> = (0..nodes)
+            .filter(|place| deployment.serves_clients(*place))
+            .map(member)
+            .collect();
+        let programs = programs::prepare(system, &members, plan.start.dir, None)?;
+        let grpc = system
+            .rpcs()
+            .next()
+            .map(|_| Grpc::new(binary::drivers()?, system))
+            .transpose()?;
+        let client = match &programs {
+            Some(programs) => Client::of_programs(programs.clone(), system, timeout)?,
+            None => Client::speaking(system.driver, system.login.clone(), timeout)?.with_grpc(grpc.as_ref()),
+        };
+        Ok(Self {
+            specs,
+            members,
+            client,
+            after_start: roles(plan, deployment)?.after_start.into_inner(),
+            stops: stops(plan, deployment)?,
+            programs,
+            handle: None,
+            lab: None,
+        })
+    }
+
+    /// Starts the nodes for the first time, on disks that each record up to `limit` bytes. From now on it belongs to the
+    /// calling thread. Returns what each node's directory holds besides its data and its log.
+    pub(crate) fn start_recording(&mut self, handle: &LabHandle, limit: u64) -> Result<Vec<Image>> {
+        let handle = handle.isolate_thread(&[]).context("cannot create namespaces")?;
+        self.specs
+            .iter_mut()
+            .for_each(|(_, extras)| extras.record_limit = Some(limit));
+        let options = LabOptions {
+            simulated_disks: true,
+            ..LabOptions::default()
+        };
+        self.lab = Some(Lab::start_with(handle, &options, self.specs.clone())?);
+        // A node that is starting may remove a file while its directory is read.
+        let load = |dir: &PathBuf| Image::load(dir, &[DATA, LOG]).or_else(|_| Image::load(dir, &[DATA, LOG]));
+        Ok(self.dirs().iter().map(load).collect::<Result<_, _>>()?)
+    }
+
+    /// Runs the `after_start` commands, each until it succeeds.
+    pub(crate) async fn run_after_start(&self, within: Duration) -> Result<()> {
+        for (node, script) in &self.after_start {
+            let deadline = Instant::now() + within;
+            while let Err(why) = script.run(within).await {
+                if Instant::now() > deadline {
+                    bail!("`after_start` of node {node} did not succeed within {within:?}: {why}");
+                }
+                tokio::time::sleep(READY_EVERY).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// The calls of each node's disk.
+    pub(crate) fn take_traces(&self) -> Vec<Trace> {
+        let lab = self.lab.iter();
+        lab.flat_map(|lab| lab.nodes().iter().filter_map(|node| lab.take_trace(node)))
+            .collect()
+    }
+
+    /// Gives the calling thread its own copy of the nodes' directories, in memory, for [`Self::start_on`].
+    pub(crate) fn isolate(&mut self, handle: &LabHandle) -> Result<()> {
+        self.handle = Some(
+            handle
+                .isolate_thread(&self.dirs())
+                .context("cannot create namespaces")?,
+        );
+        self.specs
+            .iter_mut()
+            .for_each(|(_, extras)| extras.prepare.clear());
+        Ok(())
+    }
+
+    /// Whether the store is embedded in a program that a fork server can run.
+    pub(crate) fn can_fork(&self) -> bool {
+        let args = &self.specs[0].0.args;
+        let program = args
+            .iter()
+            .position(|word| word == "--")
+            .map(|place| &args[place + 1..]);
+        args.first().is_some_and(|first| first == embedded::HOST) && program.and_then(python_script).is_some()
+    }
+
+    /// Replaces the nodes' data. No process may have it open.
+    pub(crate) fn replace_data(&self, data: &[Image]) -> Result<()> {
+        let mut each = self.specs.iter().zip(data);
+        each.try_for_each(|((spec, _), data)| data.save(&spec.data))
+            .context("cannot write a state of the disk to memory")
+    }
+
+    /// Starts the nodes with these directories and these data in them, under a fork server if `forks` is set.
+    pub(crate) fn start_on(&mut self, dirs: &[Image], data: &[Image], forks: bool) -> Result<()> {
+        self.kill()?;
+        for ((spec, _), dir) in self.specs.iter().zip(dirs) {
+            dir.save(&spec.dir)?;
+            if forks {
+                std::fs::write(spec.dir.join(FORKS), "")?;
+            }
+        }
+        self.replace_data(data)?;
+        match self.handle.take() {
+            Some(handle) => {
+                self.lab = Some(Lab::start_with(
+                    handle,
+                    &LabOptions::default(),
+                    self.specs.clone(),
+                )?);
+            }
+            None => self.start()?,
+        }
+        Ok(())
+    }
+
+    /// Starts the nodes again. The client gets new connections.
+    pub(crate) fn start(&mut self) -> Result<()> {
+        self.client = self.client.afresh()?;
+        (self.lab.iter())
+            .try_for_each(|lab| lab.nodes().iter().try_for_each(|node| lab.backend().start(node)))?;
+        Ok(())
+    }
+
+    pub(crate) fn kill(&self) -> Result<()> {
+        (self.lab.iter())
+            .try_for_each(|lab| lab.nodes().iter().try_for_each(|node| lab.backend().kill(node)))?;
+        Ok(())
+    }
+
+    /// Asks the nodes to stop, with `stop` of `[node]` and SIGTERM, and then kills them.
+    pub(crate) fn shut_down(&self) -> Result<()> {
+        ask_to_stop(&self.stops);
+        if let Some(lab) = &self.lab {
+            lab.nodes().iter().for_each(|node| lab.terminate(node, STOPPING));
+        }
+        self.kill()
+    }
+
+    /// How the first node that has exited did so, with the last line of its log.
+    pub(crate) fn exit(&self) -> Option<String> {
+        let lab = self.lab.as_ref()?;
+        lab.nodes().iter().find_map(|node| {
+            let Ok(NodeState::Dead { status, .. }) = lab.state(node) else {
+                return None;
+            };
+            let who = if lab.nodes().len() == 1 {
+                "it".to_owned()
+            } else {
+                format!("node {node}")
+            };
+            let how = status.map(|status| format!(" with {status}")).unwrap_or_default();
+            let last = lab
+                .log_tail(node, LOG_LINES)
+                .into_iter()
+                .rfind(|line| !line.trim().is_empty());
+            let last = last
+                .map(|line| format!("; its last log line: {:.300}", line.trim()))
+                .unwrap_or_default();
+            Some(format!("{who} exited{how}{last}"))
+        })
+    }
+
+    /// The last lines of each node's log.
+    pub(crate) fn logs(&self, lines: usize) -> String {
+        let of = |lab: &Lab, node: &NodeId| -> String {
+            lab.log_tail(node, lines)
+                .iter()
+                .map(|line| format!("{node} | {line}\n"))
+                .collect()
+        };
+        self.lab
+            .iter()
+            .flat_map(|lab| lab.nodes().iter().map(move |node| of(lab, node)))
+            .collect()
+    }
+
+    pub(crate) fn nodes(&self) -> usize {
+        self.specs.len()
+    }
+
+    fn dirs(&self) -> Vec<PathBuf> {
+        self.specs.iter().map(|(spec, _)| spec.dir.clone()).collect()
+    }
+}
+
+impl Drop for Restartable {
+    fn drop(&mut self) {
+        self.lab.iter().for_each(Lab::stop);
+        self.programs.iter().for_each(|programs| programs.stop());
+    }
+}

@@ -1,0 +1,286 @@
+//! Words the cause of a minimal failing state, and decides which failures have the same one.
+
+use std::collections::BTreeSet;
+
+use nemesis::disk::{Deviation, TracedCall};
+use serde::Serialize;
+
+use super::timeline::{Disks, Loss, Timeline};
+
+/// The event that makes a loss harmful.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trigger {
+    /// A write is acknowledged after this call.
+    Acknowledgement(usize),
+    Call(usize),
+}
+
+/// What a file lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Lost {
+    /// All of its unsynced data.
+    Data,
+    /// A part of its unsynced data.
+    Torn,
+    /// A change of its name, length or attributes.
+    Metadata,
+}
+
+/// One loss of a failing state.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(super) struct LostFile {
+    /// The node's number, from 1.
+    pub(super) node: usize,
+    pub(super) path: String,
+    pub(super) lost: Lost,
+    /// The first call whose effect is lost.
+    pub(super) first_call: usize,
+    /// Whether no call of the whole load syncs this file.
+    pub(super) never_synced: bool,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Cause {
+    pub(super) state: Vec<Loss>,
+    /// The point at which `state` is kept.
+    pub(super) point: usize,
+    pub(super) files: Vec<LostFile>,
+    pub(super) sentence: String,
+    /// Whether no write had been acknowledged.
+    pub(super) is_early: bool,
+    pub(super) kill_is_enough: bool,
+    /// The call after which the state is harmful.
+    pub(super) harmful_from: usize,
+    /// The call that ends the window by making a loss impossible, if there is one.
+    pub(super) durable_at: Option<usize>,
+    /// The kind of the trigger.
+    before: Option<String>,
+}
+
+/// What the failures of one bug have in common.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Group {
+    files: BTreeSet<(String, Lost)>,
+    before: Option<String>,
+    is_early: bool,
+}
+
+impl Cause {
+    /// `state` is minimal and fails on `disks`.
+    pub(super) fn new(
+        timeline: &Timeline<'_>,
+        disks: &Disks<'_>,
+        state: Vec<Loss>,
+        trigger: Option<Trigger>,
+    ) -> Self {
+        let is_early = |point| timeline.past(point).acknowledged == 0;
+        let harmful_from = match trigger {
+            Some(Trigger::Acknowledgement(call) | Trigger::Call(call)) => call,
+            None => disks.point,
+        };
+        let point = if is_early(harmful_from) == is_early(disks.point) {
+            harmful_from
+        } else {
+            disks.point
+        };
+        let files: Vec<LostFile> = state
+            .iter()
+            .map(|loss| lost_file(timeline, disks, *loss, harmful_from))
+            .collect();
+        // A kill keeps what the process has changed in a memory map, which the disk sees only later.
+        let mapped = timeline.calls[point..]
+            .iter()
+            .map(|(_, call)| call)
+            .find(|call| call.is_mapped);
+        let sentence = match trigger {
+            None => torn_sentence(timeline, &state, &files, point),
+            Some(trigger) if state.is_empty() => kill_sentence(timeline, trigger, mapped),
+            Some(trigger) => unsynced_sentence(timeline, &files, trigger),
+        };
+        Self {
+            before: trigger.map(|trigger| match trigger {
+                Trigger::Acknowledgement(_) => String::new(),
+                // The calls that depend on a file vary more than the bug does.
+                Trigger::Call(_) if !state.is_empty() => "a call".to_owned(),
+                Trigger::Call(call) => pattern(&timeline.call(call).path),
+            }),
+            kill_is_enough: state.is_empty() && mapped.is_none(),
+            is_early: is_early(point),
+            durable_at: durable_at(timeline, &state, &files, disks.point),
+            state,
+            point,
+            files,
+            sentence,
+            harmful_from,
+        }
+    }
+
+    pub(super) fn group(&self) -> Group {
+        let files = self
+            .files
+            .iter()
+            .map(|file| (pattern(&file.path), file.lost))
+            .collect();
+        Group {
+            files,
+            before: self.before.clone(),
+            is_early: self.is_early,
+        }
+    }
+
+    /// Whether this is the failure `early`, which has lasted beyond the first acknowledgement.
+    pub(super) fn continues(&self, early: &Self) -> bool {
+        self.files == early.files && self.harmful_from == early.harmful_from
+    }
+}
+
+fn lost_file(timeline: &Timeline<'_>, disks: &Disks<'_>, loss: Loss, point: usize) -> LostFile {
+    let first_call = timeline.first_lost_call(disks, loss);
+    let first = timeline.call(first_call);
+    let on_node = |calls| {
+        Vec::from_iter(
+            timeline.calls[..calls]
+                .iter()
+                .filter(|(node, _)| *node == loss.node)
+                .map(|(_, call)| call),
+        )
+    };
+    let (lost, named) = match loss.deviation.inode() {
+        None => (Lost::Metadata, None),
+        inode => (
+            if loss.is_torn() { Lost::Torn } else { Lost::Data },
+            on_node(point).into_iter().rfind(|call| call.inode == inode),
+        ),
+    };
+    let syncs_it = |call: &&TracedCall| call.is_sync && (call.inode == first.inode || call.verb == "syncfs");
+    LostFile {
+        node: loss.node + 1,
+        path: named.unwrap_or(first).path.clone(),
+        lost,
+        first_call,
+        never_synced: lost != Lost::Metadata && !on_node(timeline.calls.len()).iter().any(syncs_it),
+    }
+}
+
+/// The first sync after `point` that makes one of the losses impossible.
+fn durable_at(timeline: &Timeline<'_>, state: &[Loss], files: &[LostFile], point: usize) -> Option<usize> {
+    let mut syncs = (point + 1..=timeline.calls.len())
+        .filter(|number| timeline.call(*number).is_sync && !state.is_empty());
+    syncs.find(|number| {
+        let disks = timeline.at(*number);
+        let choices = disks.choices().concat();
+        let remains = |(loss, file): (&Loss, &LostFile)| {
+            choices.contains(loss) && timeline.first_lost_call(&disks, *loss) == file.first_call
+        };
+        !state.iter().zip(files).all(remains)
+    })
+}
+
+/// A call without its number, such as "rename `db` from tmp".
+pub(super) fn describe(call: &TracedCall) -> String {
+    let path = (!call.path.is_empty()).then(|| format!("`{}`", call.path));
+    let words = [
+        Some(call.verb.to_owned()),
+        path,
+        Some(call.detail.clone()).filter(|detail| !detail.is_empty()),
+    ];
+    Vec::from_iter(words.into_iter().flatten()).join(" ")
+}
+
+/// A file's path, with its node if there are several.
+fn name(timeline: &Timeline<'_>, file: &LostFile) -> String {
+    let node = if timeline.nodes() > 1 {
+        format!(" of n{}", file.node)
+    } else {
+        String::new()
+    };
+    format!("`{}`{node}", file.path)
+}
+
+/// What must be durable: a file, or the call that changed its name.
+fn subject(timeline: &Timeline<'_>, file: &LostFile) -> String {
+    if file.lost == Lost::Metadata {
+        format!(
+            "the {} of {} (call {})",
+            timeline.call(file.first_call).verb,
+            name(timeline, file),
+            file.first_call
+        )
+    } else {
+        name(timeline, file)
+    }
+}
+
+fn unsynced_sentence(timeline: &Timeline<'_>, files: &[LostFile], trigger: Trigger) -> String {
+    let subjects = Vec::from_iter(files.iter().map(|file| subject(timeline, file))).join(" or ");
+    match trigger {
+        Trigger::Acknowledgement(call) => {
+            format!("{subjects} must be durable before the write is acknowledged (call {call})")
+        }
+        Trigger::Call(call) => format!(
+            "{subjects} must be durable before call {call} ({})",
+            describe(timeline.call(call))
+        ),
+    }
+}
+
+fn torn_sentence(timeline: &Timeline<'_>, state: &[Loss], files: &[LostFile], point: usize) -> String {
+    let clause = |(loss, file): (&Loss, &LostFile)| match loss.deviation {
+        Deviation::Tail { page, .. } => format!(
+            "{} keeps its unsynced writes only up to byte {}",
+            name(timeline, file),
+            page * 4096
+        ),
+        Deviation::Page { page, .. } => format!(
+            "{} keeps its old page at byte {} among newer ones",
+            name(timeline, file),
+            page * 4096
+        ),
+        _ => format!("{} is not durable", subject(timeline, file)),
+    };
+    let clauses = Vec::from_iter(state.iter().zip(files).map(clause)).join(", and ");
+    format!("recovery must cope with a torn write: {clauses} (call {point})")
+}
+
+fn kill_sentence(timeline: &Timeline<'_>, trigger: Trigger, mapped: Option<&TracedCall>) -> String {
+    let unless = mapped
+        .map(|call| format!("; changes in the memory map of `{}` may be missing", call.path))
+        .unwrap_or_default();
+    match trigger {
+        Trigger::Acknowledgement(call) => {
+            format!("a write must reach a file before it is acknowledged (call {call}){unless}")
+        }
+        Trigger::Call(call) => format!(
+            "recovery must cope with a crash right after call {call} ({}){unless}",
+            describe(timeline.call(call))
+        ),
+    }
+}
+
+/// A path in which `*` replaces each number, hash or id.
+fn pattern(path: &str) -> String {
+    let words = path.split_inclusive(|letter: char| !letter.is_ascii_alphanumeric());
+    let general = |word: &str| {
+        let stem = word.trim_end_matches(|letter: char| !letter.is_ascii_alphanumeric());
+        let is_id = stem.contains(|letter: char| letter.is_ascii_digit());
+        let prefix = stem.trim_end_matches(|letter: char| letter.is_ascii_digit());
+        let is_numbered = prefix.chars().all(|letter| letter.is_ascii_alphabetic())
+            && !stem.chars().all(|letter| letter.is_ascii_hexdigit());
+        match (is_id, is_numbered) {
+            (false, _) => word.to_owned(),
+            (true, true) => format!("{prefix}*{}", &word[stem.len()..]),
+            (true, false) => format!("*{}", &word[stem.len()..]),
+        }
+    };
+    words.map(general).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn numbers_and_ids_do_not_distinguish_files() {
+        let patterns = ["wal/000012.log", "seg7.dat", "snap-00a3f1.db", "db-wal"].map(super::pattern);
+        assert_eq!(patterns, ["wal/*.log", "seg*.dat", "snap-*.db", "db-wal"]);
+    }
+}

@@ -1,0 +1,427 @@
+//! Checks the states of a recording on several threads, and reduces each failure to its cause.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow};
+use nemesis::disk::{Deviation, Image};
+use parking_lot::Mutex;
+use rand::SeedableRng;
+use rand::rngs::ChaCha8Rng;
+use rand::seq::SliceRandom;
+
+use super::cause::{Cause, Group, Trigger};
+use super::rounds::{self, COUNTLESS, Round};
+use super::store::{Recovery, Start, Store};
+use super::timeline::{Disks, Loss, Timeline};
+use super::workload::{Symptom, Violation, Workload};
+use crate::system::SystemSpec;
+
+/// A start may take this multiple of the longest start of the recording, plus [`START_MARGIN`].
+const START_FACTOR: u32 = 4;
+const START_MARGIN: Duration = Duration::from_secs(1);
+/// A store that has timed out gets this much more time, before it is believed to hang.
+const HANG_MARGIN: Duration = Duration::from_secs(10);
+/// The lines of each node's log that a finding keeps.
+const LOG_LINES: usize = 100;
+
+/// The failures that have one cause.
+pub(super) struct Finding {
+    /// The cause of the failure that is kept.
+    pub(super) cause: Cause,
+    pub(super) violation: Violation,
+    pub(super) images: Vec<Image>,
+    pub(super) log: String,
+    /// When it was found.
+    pub(super) after: Duration,
+    /// The number of failing states.
+    pub(super) states: u64,
+    pub(super) symptoms: BTreeSet<Symptom>,
+}
+
+/// What an exploration is given.
+pub(super) struct Plan<'a> {
+    pub(super) timeline: &'a Timeline<'a>,
+    pub(super) system: &'a SystemSpec,
+    pub(super) workload: &'a dyn Workload,
+    pub(super) first_point: usize,
+    pub(super) seed: u64,
+    pub(super) started: Instant,
+    pub(super) deadline: Instant,
+    pub(super) interrupted: &'a AtomicBool,
+}
+
+/// What it found.
+pub(super) struct Explored {
+    pub(super) findings: Vec<Finding>,
+    pub(super) checked: u64,
+    /// The number of states, up to [`COUNTLESS`].
+    pub(super) total: u64,
+    /// The number of distinct states, on each of which the store was started.
+    pub(super) opened: usize,
+    /// The points that were checked at all, and the number of points.
+    pub(super) points: (usize, usize),
+    /// The failures that did not recur on the same state.
+    pub(super) unconfirmed: Vec<Violation>,
+}
+
+/// The store's recovery from one image, or an error of the harness.
+type Cached = Arc<OnceLock<Result<Arc<Recovery>, String>>>;
+
+/// The state that the threads share.
+pub(super) struct Explorer<'a> {
+    plan: Plan<'a>,
+    /// The points, shuffled so that a short budget samples the whole load.
+    points: Vec<usize>,
+    /// The next pair of a round and a point.
+    next: AtomicUsize,
+    /// By the digests of the images. One image can be right at one point and wrong at the next, so verdicts are not kept.
+    recoveries: Mutex<HashMap<Vec<u64>, Cached>>,
+    /// Few recoveries differ, and each holds large values.
+    distinct: Mutex<HashSet<Arc<Recovery>>>,
+    findings: Mutex<BTreeMap<Group, Finding>>,
+    unconfirmed: Mutex<Vec<Violation>>,
+    checked: AtomicU64,
+    checked_points: AtomicUsize,
+    /// How the store is started, except to confirm a failure.
+    start: OnceLock<Start>,
+    hangs: AtomicBool,
+    failed: AtomicBool,
+}
+
+/// How long each start may take when a failure is confirmed or replayed.
+pub(super) fn generous_limit(startup: Duration) -> Duration {
+    startup * START_FACTOR + START_MARGIN + HANG_MARGIN
+}
+
+impl<'a> Explorer<'a> {
+    pub(super) fn new(plan: Plan<'a>) -> Self {
+        let all = plan.first_point..=plan.timeline.calls.len();
+        let mut points: Vec<usize> = all
+            .filter(|point| !plan.timeline.is_within_a_write(*point))
+            .collect();
+        points.shuffle(&mut ChaCha8Rng::seed_from_u64(plan.seed));
+        Self {
+            plan,
+            points,
+            next: AtomicUsize::new(0),
+            recoveries: Mutex::default(),
+            distinct: Mutex::default(),
+            findings: Mutex::default(),
+            unconfirmed: Mutex::default(),
+            checked: AtomicU64::new(0),
+            checked_points: AtomicUsize::new(0),
+            start: OnceLock::new(),
+            hangs: AtomicBool::new(false),
+            failed: AtomicBool::new(false),
+        }
+    }
+
+    /// Checks states until none is left or the time is up. An error stops the other threads too.
+    pub(super) fn work(&self, store: &mut Store<'_>) -> Result<()> {
+        while !self.is_over() {
+            let next = self.next.fetch_add(1, Relaxed);
+            let Some(round) = Round::ALL.get(next / self.points.len()) else {
+                break;
+            };
+            // Combinations would mostly repeat what has been found.
+            if *round >= Round::SomeCombinations && !self.findings.lock().is_empty() {
+                break;
+            }
+            let disks = self.plan.timeline.at(self.points[next % self.points.len()]);
+            self.check_round(store, &disks, *round)
+                .inspect_err(|_| self.failed.store(true, Relaxed))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn finish(self) -> Explored {
+        let count = |point: &usize| rounds::count(&self.choices(&self.plan.timeline.at(*point)));
+        let total = self
+            .points
+            .iter()
+            .map(count)
+            .fold(0, |sum: u64, count| (sum + count).min(COUNTLESS));
+        let mut findings: Vec<Finding> = self.findings.into_inner().into_values().collect();
+        let later: Vec<Cause> = findings
+            .iter()
+            .map(|finding| finding.cause.clone())
+            .filter(|cause| !cause.is_early)
+            .collect();
+        findings.retain(|finding| {
+            !finding.cause.is_early || !later.iter().any(|cause| cause.continues(&finding.cause))
+        });
+        findings.sort_by_key(|finding| (finding.cause.is_early, finding.cause.point));
+        Explored {
+            findings,
+            checked: self.checked.into_inner(),
+            total,
+            opened: self.recoveries.into_inner().len(),
+            points: (self.checked_points.into_inner(), self.points.len()),
+            unconfirmed: self.unconfirmed.into_inner(),
+        }
+    }
+
+    fn is_over(&self) -> bool {
+        Instant::now() > self.plan.deadline || self.is_stopped()
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.plan.interrupted.load(Relaxed) || self.failed.load(Relaxed)
+    }
+
+    /// The losses that `except` of `[scope]` allows.
+    fn choices(&self, disks: &Disks<'_>) -> Vec<Vec<Loss>> {
+        let mut choices = disks.choices();
+        for list in &mut choices {
+            list.retain(|loss| !covers(&self.plan.system.scope.except, *loss));
+        }
+        choices.retain(|list| !list.is_empty());
+        choices
+    }
+
+    fn check_round(&self, store: &mut Store<'_>, disks: &Disks<'_>, round: Round) -> Result<()> {
+        let choices = self.choices(disks);
+        for state in round.states(&choices).take_while(|_| !self.is_over()) {
+            // A state adds nothing if a simpler one has failed at this point.
+            if let [loss, ..] = state[..]
+                && (self.fails(store, disks, &[])?
+                    || state.len() == 1 && loss.is_torn() && self.fails(store, disks, &[whole(loss)])?)
+            {
+                continue;
+            }
+            let violation = self.check(store, disks, &state, disks.point)?;
+            self.checked.fetch_add(1, Relaxed);
+            self.checked_points
+                .fetch_add(usize::from(state.is_empty()), Relaxed);
+            if let Some(violation) = violation {
+                self.diagnose(store, disks, &state, violation.symptom)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn fails(&self, store: &mut Store<'_>, disks: &Disks<'_>, state: &[Loss]) -> Result<bool> {
+        Ok(self.check(store, disks, state, disks.point)?.is_some())
+    }
+
+    /// Checks a state against the writes until `point`.
+    fn check(
+        &self,
+        store: &mut Store<'_>,
+        disks: &Disks<'_>,
+        state: &[Loss],
+        point: usize,
+    ) -> Result<Option<Violation>> {
+        let images = disks.images(state);
+        let cached = self
+            .recoveries
+            .lock()
+            .entry(digests(&images))
+            .or_default()
+            .clone();
+        let recovery =
+            cached.get_or_init(|| self.recover(store, &images).map_err(|error| format!("{error:#}")));
+        Ok(self.judge(
+            recovery.as_ref().map_err(|error| anyhow!("{error}"))?,
+            state,
+            point,
+        ))
+    }
+
+    fn judge(&self, recovery: &Recovery, state: &[Loss], point: usize) -> Option<Violation> {
+        let Plan {
+            timeline,
+            system,
+            workload,
+            ..
+        } = self.plan;
+        let needs_operator = state.iter().any(|loss| covers(&system.scope.no_recovery, *loss));
+        let violation = recovery.check(workload, timeline.past(point), system.defaults.durability);
+        violation.filter(|violation| !(needs_operator && violation.symptom == Symptom::DoesNotOpen))
+    }
+
+    fn recover(&self, store: &mut Store<'_>, images: &[Image]) -> Result<Arc<Recovery>> {
+        let recording = self.plan.timeline.recording;
+        let startup = recording.load.startup;
+        let start = *self.start.get_or_init(|| self.choose_start(store));
+        let mut recovery = store.recover(
+            &recording.dirs,
+            images,
+            startup * START_FACTOR + START_MARGIN,
+            start,
+        )?;
+        if recovery.timed_out() && !self.hangs.load(Relaxed) {
+            recovery = store.recover(&recording.dirs, images, generous_limit(startup), Start::Fresh)?;
+            self.hangs.fetch_or(recovery.timed_out(), Relaxed);
+        }
+        let mut distinct = self.distinct.lock();
+        let recovery = distinct
+            .get(&recovery)
+            .cloned()
+            .unwrap_or_else(|| Arc::new(recovery));
+        distinct.insert(recovery.clone());
+        Ok(recovery)
+    }
+
+    /// A program is forked only if it then recovers the first and the last state as it does in a fresh process.
+    fn choose_start(&self, store: &mut Store<'_>) -> Start {
+        let timeline = self.plan.timeline;
+        let (dirs, limit) = (
+            &timeline.recording.dirs,
+            timeline.recording.load.startup * START_FACTOR + START_MARGIN,
+        );
+        let states = [0, timeline.calls.len()].map(|point| timeline.at(point).images(&[]));
+        let can_fork = store.cluster.can_fork();
+        let mut recover = |start| {
+            states
+                .each_ref()
+                .map(|images| store.recover(dirs, images, limit, start).ok())
+        };
+        if can_fork && recover(Start::Fresh) == recover(Start::Forked) {
+            Start::Forked
+        } else {
+            Start::Fresh
+        }
+    }
+
+    /// Adds a failing state to the finding of its cause. The first state of a finding is confirmed by another recovery.
+    fn diagnose(
+        &self,
+        store: &mut Store<'_>,
+        disks: &Disks<'_>,
+        state: &[Loss],
+        symptom: Symptom,
+    ) -> Result<()> {
+        let timeline = self.plan.timeline;
+        let state = self.minimise(store, disks, state)?;
+        let trigger = self.trigger(store, disks, &state)?;
+        let cause = Cause::new(timeline, disks, state, trigger);
+        let group = cause.group();
+        if !self.findings.lock().contains_key(&group) {
+            let images = timeline.at(cause.point).images(&cause.state);
+            let limit = generous_limit(timeline.recording.load.startup);
+            let recovery = store.recover(&timeline.recording.dirs, &images, limit, Start::Fresh)?;
+            let Some(violation) = self.judge(&recovery, &cause.state, cause.point) else {
+                let first = self.check(store, &timeline.at(cause.point), &cause.state, cause.point)?;
+                self.unconfirmed.lock().extend(first);
+                self.recoveries
+                    .lock()
+                    .insert(digests(&images), Arc::new(OnceLock::from(Ok(Arc::new(recovery)))));
+                return Ok(());
+            };
+            let (log, after) = (store.cluster.logs(LOG_LINES), self.plan.started.elapsed());
+            let symptoms = BTreeSet::from([violation.symptom]);
+            self.findings.lock().entry(group.clone()).or_insert_with(|| {
+                nemesis::say!("{:>6.1} s  {}", after.as_secs_f64(), cause.sentence);
+                Finding {
+                    cause,
+                    violation,
+                    images,
+                    log,
+                    after,
+                    states: 0,
+                    symptoms,
+                }
+            });
+        }
+        self.findings.lock().entry(group).and_modify(|finding| {
+            finding.states += 1;
+            finding.symptoms.insert(symptom);
+        });
+        Ok(())
+    }
+
+    /// A failing state from which no loss can be removed. It loses as little of a journal as it can, and tears a file
+    /// only if losing all of its unsynced data is harmless.
+    fn minimise(&self, store: &mut Store<'_>, disks: &Disks<'_>, state: &[Loss]) -> Result<Vec<Loss>> {
+        let (mut state, choices) = (disks.explicit(state), self.choices(disks));
+        // The journal goes first: while its loss remains, so does that of the data which depends on it.
+        state.sort_by_key(|loss| loss.deviation.inode().is_some());
+        'smaller: loop {
+            let without = (0..state.len()).map(|place| (place, None));
+            let replaced = state.iter().enumerate().flat_map(|(place, loss)| {
+                simpler(*loss, &choices)
+                    .into_iter()
+                    .map(move |simpler| (place, Some(simpler)))
+            });
+            for (place, replacement) in Vec::from_iter(without.chain(replaced)) {
+                let mut candidate = state.clone();
+                candidate.splice(place..=place, replacement);
+                if self.fails(store, disks, &candidate)? {
+                    state = candidate;
+                    continue 'smaller;
+                }
+            }
+            return Ok(state);
+        }
+    }
+
+    /// The event from which on `state` fails. `None` for a torn file, which fails whenever it can be torn like that.
+    fn trigger(&self, store: &mut Store<'_>, disks: &Disks<'_>, state: &[Loss]) -> Result<Option<Trigger>> {
+        if state.iter().any(|loss| loss.is_torn()) {
+            return Ok(None);
+        }
+        let timeline = self.plan.timeline;
+        let lost = state
+            .iter()
+            .map(|loss| timeline.first_lost_call(disks, *loss))
+            .max();
+        // `state` fails at `last`. It does not at `first - 1`, or has lost nothing there. The steps back double until
+        // one passes, so that the search stays within this failure.
+        let (mut first, mut last, mut step) = (lost.unwrap_or(0), disks.point, 1);
+        while first < last {
+            let middle = last.saturating_sub(step).max(first.midpoint(last));
+            if self.fails(store, &timeline.at(middle), state)? {
+                (last, step) = (middle, step * 2);
+            } else {
+                first = middle + 1;
+            }
+        }
+        let was_harmless = last == 0 || self.check(store, &timeline.at(last), state, last - 1)?.is_none();
+        Ok(Some(if was_harmless {
+            Trigger::Acknowledgement(last)
+        } else {
+            Trigger::Call(last)
+        }))
+    }
+}
+
+fn digests(images: &[Image]) -> Vec<u64> {
+    images.iter().map(Image::digest).collect()
+}
+
+/// Whether one of these `faults` is what it takes to cause `loss`.
+fn covers(faults: &[String], loss: Loss) -> bool {
+    faults
+        .iter()
+        .any(|fault| fault == "power-failure" || fault == "torn-write" && loss.is_torn())
+}
+
+/// The loss of all unsynced data of the same file.
+fn whole(loss: Loss) -> Loss {
+    Loss {
+        deviation: loss
+            .deviation
+            .inode()
+            .map_or(loss.deviation, |inode| Deviation::Data { inode }),
+        ..loss
+    }
+}
+
+/// The losses that would be a better explanation than `loss`, the best first.
+fn simpler(loss: Loss, choices: &[Vec<Loss>]) -> Vec<Loss> {
+    match loss.deviation {
+        Deviation::JournalFrom { call } => {
+            let is_later = |other: &Loss| {
+                other.node == loss.node
+                    && matches!(other.deviation, Deviation::JournalFrom { call: later } if later > call)
+            };
+            choices.iter().flatten().rev().copied().filter(is_later).collect()
+        }
+        _ if loss.is_torn() => vec![whole(loss)],
+        _ => Vec::new(),
+    }
+}

@@ -1,0 +1,121 @@
+//! The order in which the states of a point are checked. Each state belongs to exactly one round.
+
+use super::timeline::Loss;
+
+/// The combinations of each point that are checked before the rest of any.
+const SAMPLE: u64 = 8;
+/// A prime that spreads consecutive numbers over all combinations.
+const STRIDE: u128 = (1 << 61) - 1;
+/// Larger numbers of states are not counted. It is below [`STRIDE`], so that is coprime to every count.
+pub(super) const COUNTLESS: u64 = 1 << 60;
+
+/// A kind of state. Each round visits every point before the next begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Round {
+    /// Everything unsynced is lost, or nothing.
+    Extremes,
+    /// One file loses all of its unsynced data, or the journal its end.
+    Whole,
+    /// One file is torn near its start, its middle or its end.
+    SomeTears,
+    OtherTears,
+    /// Several losses.
+    SomeCombinations,
+    OtherCombinations,
+}
+
+impl Round {
+    pub(super) const ALL: [Self; 6] = [
+        Self::Extremes,
+        Self::Whole,
+        Self::SomeTears,
+        Self::OtherTears,
+        Self::SomeCombinations,
+        Self::OtherCombinations,
+    ];
+
+    /// Its states, among those that take at most one loss from each list of `choices`.
+    pub(super) fn states(self, choices: &[Vec<Loss>]) -> Box<dyn Iterator<Item = Vec<Loss>> + '_> {
+        let everything: Vec<Loss> = choices.iter().map(|list| list[0]).collect();
+        let total = count(choices);
+        let range = match self {
+            Self::Extremes => {
+                return Box::new([Vec::new(), everything].into_iter().take(total.min(2) as usize));
+            }
+            Self::Whole | Self::SomeTears | Self::OtherTears => {
+                let singles = choices.iter().flat_map(move |list| {
+                    (0..list.len())
+                        .filter(move |place| round_of(list, *place) == self)
+                        .map(|place| vec![list[place]])
+                });
+                return Box::new(singles.filter(move |state| *state != everything));
+            }
+            _ if choices.len() < 2 => 0..0,
+            Self::SomeCombinations => 0..total.min(SAMPLE),
+            Self::OtherCombinations => SAMPLE..total,
+        };
+        let combinations = range.map(move |number| {
+            combination(choices, (u128::from(number) * STRIDE % u128::from(total)) as u64)
+        });
+        Box::new(combinations.filter(move |state| state.len() > 1 && *state != everything))
+    }
+}
+
+/// The round of the state that has only this loss.
+fn round_of(list: &[Loss], place: usize) -> Round {
+    let last = list.len() - 1;
+    if !list[place].is_torn() {
+        Round::Whole
+    } else if [1, last / 4, last / 2, last / 2 + 1, last].contains(&place) {
+        Round::SomeTears
+    } else {
+        Round::OtherTears
+    }
+}
+
+/// The number of states, up to [`COUNTLESS`].
+pub(super) fn count(choices: &[Vec<Loss>]) -> u64 {
+    choices
+        .iter()
+        .fold(1u64, |count, list| count.saturating_mul(list.len() as u64 + 1))
+        .min(COUNTLESS)
+}
+
+/// The state whose digits, one for each list, make up `number`. Zero is no loss.
+fn combination(choices: &[Vec<Loss>], mut number: u64) -> Vec<Loss> {
+    let digit = |list: &Vec<Loss>| {
+        let base = list.len() as u64 + 1;
+        let digit = number % base;
+        number /= base;
+        digit.checked_sub(1).map(|place| list[place as usize])
+    };
+    choices.iter().filter_map(digit).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use nemesis::disk::Deviation;
+
+    use super::*;
+
+    #[test]
+    fn the_rounds_together_visit_every_state_once() {
+        for sizes in [&[][..], &[1], &[9], &[1, 1], &[3, 12, 2]] {
+            let list = |(inode, size): (u64, &u64)| {
+                let tails = (1..*size).map(|page| Deviation::Tail { inode, page });
+                [Deviation::Data { inode }]
+                    .into_iter()
+                    .chain(tails)
+                    .map(|deviation| Loss { node: 0, deviation })
+                    .collect()
+            };
+            let choices: Vec<Vec<Loss>> = (1..).zip(sizes).map(list).collect();
+            let states = Round::ALL.iter().flat_map(|round| round.states(&choices));
+            let states: Vec<String> = states.map(|state| format!("{state:?}")).collect();
+            assert_eq!(states.len() as u64, count(&choices), "{sizes:?}");
+            assert_eq!(BTreeSet::from_iter(&states).len(), states.len(), "{sizes:?}");
+        }
+    }
+}

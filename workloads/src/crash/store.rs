@@ -1,0 +1,303 @@
+//! Talks to a store that has just started: waits for it, reads it and writes to it.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use checker::history::Value;
+use nemesis::disk::Image;
+use tokio::runtime::Runtime;
+
+use super::workload::{Past, Symptom, Violation, Workload};
+use crate::client::embedded::{NOT_RUNNING, RESET};
+use crate::cluster::Restartable;
+use crate::generator::Invocation;
+use crate::system::{Clients, Durability, Outcome, SystemSpec};
+
+/// The shortest and the longest pause between two attempts.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
+
+/// Why a store could not be used.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct Unusable {
+    pub(super) why: String,
+    /// Whether it was still running when the time was up.
+    pub(super) timed_out: bool,
+}
+
+/// What a store made of one state of its disks.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct Recovery {
+    /// What it held.
+    pub(super) first: Result<Vec<Value>, Unusable>,
+    /// What it held after further writes, a kill and another start.
+    pub(super) again: Result<Vec<Value>, Unusable>,
+}
+
+impl Recovery {
+    pub(super) fn timed_out(&self) -> bool {
+        self.again.as_ref().is_err_and(|unusable| unusable.timed_out)
+    }
+
+    pub(super) fn check(
+        &self,
+        workload: &dyn Workload,
+        past: Past<'_>,
+        promise: Durability,
+    ) -> Option<Violation> {
+        let unusable = |what: &str, unusable: &Unusable| Violation {
+            symptom: Symptom::DoesNotOpen,
+            text: format!("the store {what}: {}", unusable.why),
+        };
+        let first = match &self.first {
+            Ok(first) => first,
+            Err(why) => return Some(unusable("does not open", why)),
+        };
+        workload
+            .check(past, first, promise)
+            .or_else(|| match &self.again {
+                Err(why) => Some(unusable(
+                    "opens, but not for further writes, a kill and another start",
+                    why,
+                )),
+                Ok(again) => workload
+                    .check_again(first, again, promise)
+                    .map(|violation| Violation {
+                        text: format!(
+                            "after the recovery, further writes and a kill, {}",
+                            violation.text
+                        ),
+                        ..violation
+                    }),
+            })
+    }
+}
+
+/// One thread's copy of the system under test.
+pub(super) struct Store<'a> {
+    pub(super) cluster: Restartable,
+    system: &'a SystemSpec,
+    workload: &'a dyn Workload,
+    pub(super) runtime: Runtime,
+    /// The member that gets the next request.
+    place: usize,
+    /// Whether a fork server is running, without the program.
+    is_parked: bool,
+}
+
+/// How the store's process is started.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Start {
+    Fresh,
+    /// From a process that has already imported its libraries.
+    Forked,
+}
+
+/// A request.
+#[derive(Clone, Copy)]
+enum Request<'a> {
+    /// To the member at this place.
+    Ready(usize),
+    Setup,
+    /// An operation that may be repeated whatever its outcome.
+    Idempotent(&'a Invocation),
+}
+
+impl<'a> Store<'a> {
+    pub(super) fn new(
+        cluster: Restartable,
+        system: &'a SystemSpec,
+        workload: &'a dyn Workload,
+    ) -> Result<Self> {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        Ok(Self {
+            cluster,
+            system,
+            workload,
+            runtime,
+            place: 0,
+            is_parked: false,
+        })
+    }
+
+    /// Starts the store on `data` and reads it; then writes, kills it, starts it and reads it again. Each start may take
+    /// `limit`. `dirs` are the nodes' other files.
+    pub(super) fn recover(
+        &mut self,
+        dirs: &[Image],
+        data: &[Image],
+        limit: Duration,
+        start: Start,
+    ) -> Result<Recovery> {
+        if self.is_parked && start == Start::Forked {
+            self.cluster.replace_data(data)?;
+        } else {
+            self.cluster.start_on(dirs, data, start == Start::Forked)?;
+        }
+        let first = self.open(limit);
+        let deadline = Instant::now() + limit;
+        let writes = self.workload.further_writes();
+        let written = first.clone().and_then(|_| {
+            writes
+                .iter()
+                .try_for_each(|write| self.send(Request::Idempotent(write), deadline).map(drop))
+        });
+        self.kill(start, written.as_ref().err(), limit)?;
+        let again = match written {
+            Ok(()) => self.cluster.start().map(|()| self.open(limit))?,
+            Err(unusable) => Err(unusable),
+        };
+        self.kill(start, again.as_ref().err(), limit)?;
+        Ok(Recovery { first, again })
+    }
+
+    /// Kills the store, but keeps a fork server that still responds.
+    fn kill(&mut self, start: Start, failure: Option<&Unusable>, limit: Duration) -> Result<()> {
+        let reset = Invocation::new(RESET, "", Value::Nil);
+        self.is_parked = start == Start::Forked
+            && failure.is_none_or(|unusable| !unusable.timed_out)
+            && self
+                .attempt(Request::Idempotent(&reset), Instant::now() + limit)
+                .is_some_and(|result| result.is_ok());
+        if self.is_parked {
+            Ok(())
+        } else {
+            self.cluster.kill()
+        }
+    }
+
+    /// Waits until every node is ready and `[setup]` has succeeded.
+    pub(super) fn set_up(&mut self, limit: Duration) -> Result<(), Unusable> {
+        let deadline = Instant::now() + limit;
+        self.await_ready(deadline)?;
+        self.send(Request::Setup, deadline).map(drop)
+    }
+
+    /// Waits until the store serves, and reads it.
+    pub(super) fn open(&mut self, limit: Duration) -> Result<Vec<Value>, Unusable> {
+        let deadline = Instant::now() + limit;
+        self.await_ready(deadline)?;
+        if self.cluster.members.len() > 1 {
+            // A replica may lag, so the reads go to a node that has accepted a write.
+            self.send(
+                Request::Idempotent(&Invocation::new("set", "probe", Value::Int(1))),
+                deadline,
+            )?;
+        }
+        let reads = self.workload.reads();
+        reads
+            .iter()
+            .map(|read| self.send(Request::Idempotent(read), deadline))
+            .collect()
+    }
+
+    fn await_ready(&mut self, deadline: Instant) -> Result<(), Unusable> {
+        self.place = 0;
+        (0..self.cluster.members.len())
+            .try_for_each(|place| self.send(Request::Ready(place), deadline).map(drop))
+    }
+
+    /// Sends a write once to each node, until one does not refuse it.
+    pub(super) fn write(&mut self, write: &Invocation) -> Outcome {
+        let mut attempts = self.cluster.members.len();
+        loop {
+            let address = self.cluster.members[self.place].client;
+            let outcome = self
+                .runtime
+                .block_on(self.cluster.client.invoke(self.system, address, write));
+            attempts -= 1;
+            if !matches!(outcome, Outcome::Fail { .. }) {
+                return outcome;
+            }
+            self.next_node();
+            if attempts == 0 {
+                return outcome;
+            }
+        }
+    }
+
+    fn next_node(&mut self) {
+        if self.system.clients == Clients::All {
+            self.place = (self.place + 1) % self.cluster.members.len();
+        }
+    }
+
+    /// Repeats a request until it succeeds, a node exits or the time is up.
+    fn send(&mut self, request: Request<'_>, deadline: Instant) -> Result<Value, Unusable> {
+        let (started, mut last, mut is_set_up) = (Instant::now(), "no response".to_owned(), false);
+        loop {
+            let error = match self.attempt(request, deadline) {
+                Some(Ok(value)) => return Ok(value),
+                Some(Err(error)) => Some(error),
+                None => None,
+            };
+            if let Some(why) = self.cluster.exit() {
+                return Err(Unusable {
+                    why,
+                    timed_out: false,
+                });
+            }
+            let Some(error) = error.filter(|_| Instant::now() < deadline) else {
+                return Err(Unusable {
+                    why: format!("it did not serve in time: {last}"),
+                    timed_out: true,
+                });
+            };
+            // The crash may have come before `[setup]` was durable.
+            let needs_setup =
+                matches!(request, Request::Idempotent(_)) && self.system.setup.is_some() && !is_set_up;
+            if needs_setup {
+                is_set_up = self
+                    .attempt(Request::Setup, deadline)
+                    .is_some_and(|result| result.is_ok());
+            }
+            // A library has nothing to wait for.
+            if self.system.is_embedded() && !error.contains(NOT_RUNNING) && !(needs_setup && is_set_up) {
+                return Err(Unusable {
+                    why: error,
+                    timed_out: false,
+                });
+            }
+            last = error;
+            if !matches!(request, Request::Ready(_)) {
+                self.next_node();
+            }
+            std::thread::sleep((started.elapsed() / 8).clamp(PAUSES.0, PAUSES.1));
+        }
+    }
+
+    /// The result of one attempt; `None` if the time is up first.
+    fn attempt(&self, request: Request<'_>, deadline: Instant) -> Option<Result<Value, String>> {
+        let (client, system, members) = (&self.cluster.client, self.system, &self.cluster.members);
+        let address = members[self.place].client;
+        let exchange = async {
+            match (request, &system.setup) {
+                (Request::Ready(place), _) => {
+                    let ready = client.is_ready(system, members[place].client).await;
+                    ready.map_err(|error| error.unwrap_or("nothing is listening".to_owned()))?;
+                }
+                (Request::Setup, Some(setup)) => {
+                    client
+                        .set_up(system, setup, address, self.cluster.nodes())
+                        .await?;
+                }
+                (Request::Setup, None) => {}
+                (Request::Idempotent(operation), _) => {
+                    match client.invoke(system, address, operation).await {
+                        Outcome::Ok { value, .. } => return Ok(value.unwrap_or_default()),
+                        Outcome::Fail { error } | Outcome::Info { error } => {
+                            return Err(format!("`{}` failed: {error}", operation.f));
+                        }
+                        Outcome::Mismatch { .. } => {
+                            return Err(format!("`{}` failed: mismatch", operation.f));
+                        }
+                    }
+                }
+            }
+            Ok(Value::Nil)
+        };
+        self.runtime
+            .block_on(async { tokio::time::timeout_at(deadline.into(), exchange).await.ok() })
+    }
+}

@@ -1,0 +1,75 @@
+//! What an exploration needs from a workload: a short load, and a judgement of what a store recovered.
+
+use checker::history::Value;
+use serde::Serialize;
+
+use crate::generator::Invocation;
+use crate::system::Durability;
+
+/// One step of the recorded load. One client performs them in order.
+#[derive(Debug, Clone)]
+pub(super) enum Step {
+    /// An operation that changes the store.
+    Write(Invocation),
+    /// A checkpoint, compaction or flush, if the system has `maintain`.
+    Maintain,
+    /// The store is shut down and started again.
+    Reopen,
+    /// The store is killed and started again.
+    Kill,
+}
+
+/// The writes until a crash.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Past<'a> {
+    /// Those that were sent and not refused, in order.
+    pub(super) writes: &'a [Invocation],
+    /// How many of them were acknowledged.
+    pub(super) acknowledged: usize,
+}
+
+/// How a store broke its promise.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Symptom {
+    /// It exits, hangs or returns errors.
+    DoesNotOpen,
+    /// It is in an earlier state than it had acknowledged.
+    LostWrite,
+    /// It is in a state that it was never in.
+    WrongData,
+}
+
+impl Symptom {
+    pub(super) fn label(self) -> &'static str {
+        match self {
+            Self::DoesNotOpen => "does not open",
+            Self::LostWrite => "lost write",
+            Self::WrongData => "wrong data",
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Violation {
+    pub(super) symptom: Symptom,
+    /// What the store did, as a clause.
+    pub(super) text: String,
+}
+
+/// A load and its oracle. The values that it is given are the results of its `reads`, in their order.
+pub(super) trait Workload: Sync {
+    fn steps(&self) -> Vec<Step>;
+
+    /// The operations that observe the whole state.
+    fn reads(&self) -> Vec<Invocation>;
+
+    /// The operations that follow a recovery. Each may be sent more than once.
+    fn further_writes(&self) -> Vec<Invocation>;
+
+    /// Checks what a store recovered after `past`.
+    fn check(&self, past: Past<'_>, recovered: &[Value], promise: Durability) -> Option<Violation>;
+
+    /// Checks what a store holds that had `recovered`, acknowledged the further writes, and was killed.
+    fn check_again(&self, recovered: &[Value], again: &[Value], promise: Durability) -> Option<Violation>;
+}

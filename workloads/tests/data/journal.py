@@ -1,0 +1,51 @@
+"""An embedded store with a log of JSON lines and a snapshot: `journal.py DIR BUG`."""
+
+import ctypes
+import json
+import os
+import sys
+
+from ordeal_client import Client, serve
+
+os.chdir(sys.argv[1])
+bug = sys.argv[2]
+state = {}
+if os.path.exists("snapshot"):
+    with open("snapshot") as snapshot:
+        state = json.load(snapshot)
+log = os.open("log", os.O_RDWR | os.O_CREAT | os.O_APPEND)
+text = os.read(log, 1 << 24)
+whole = text[: text.rfind(b"\n") + 1]
+for line in whole.splitlines():
+    state.update(json.loads(line))
+if whole != text and bug != "torn-tail":
+    os.ftruncate(log, len(whole))
+
+
+class Journal(Client):
+    def ready(self):
+        return True
+
+    def get(self, key):
+        return state.get(key)
+
+    def set(self, key, value):
+        state[key] = value
+        if bug == "buffered":
+            return
+        os.write(log, json.dumps({key: value}).encode() + b"\n")
+        if bug != "no-sync":
+            ctypes.CDLL(None).syncfs(log)
+
+    def other(self, request):
+        print("maintained")
+        with open("snapshot.tmp", "w") as new:
+            json.dump(state, new)
+            new.flush()
+            if bug != "unsynced-snapshot":
+                os.fsync(new.fileno())
+        os.rename("snapshot.tmp", "snapshot")
+        os.ftruncate(log, 0)
+
+
+serve(Journal())
