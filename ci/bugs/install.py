@@ -1,4 +1,4 @@
-"""Installs versions of stores side by side, from Debian or conda-forge. Needs no root."""
+"""Installs versions of stores side by side, from Debian, conda-forge or PyPI. Needs no root."""
 
 import fcntl
 import os
@@ -18,6 +18,7 @@ SUITES = {
     "testing": ["debian testing"],
 }
 DEBIAN_PROGRAMS = ("usr/bin", "usr/sbin", "usr/lib/postgresql/*/bin")
+MODULES = "usr/lib/python3/dist-packages"
 # Written last, so a folder without it is an interrupted installation.
 VERSIONS = "versions.txt"
 
@@ -36,8 +37,8 @@ class Build:
     @staticmethod
     def parse(text: str) -> "Build":
         source, *packages = text.split() or [""]
-        if source not in ("conda", *SUITES) or not packages:
-            raise InstallError(f"`{text}` must be one of conda, {', '.join(SUITES)}, followed by packages")
+        if source not in ("conda", "pypi", *SUITES) or not packages:
+            raise InstallError(f"`{text}` must be one of conda, pypi, {', '.join(SUITES)}, followed by packages")
         return Build(source, tuple(packages))
 
     def __str__(self) -> str:
@@ -58,10 +59,14 @@ class Installed:
         return (self.folder / VERSIONS).read_text().splitlines()[0]
 
     def environment(self, jars: tuple[str, ...]) -> dict[str, str]:
-        """The environment in which this version's programs and Java archives come first."""
+        """The environment in which this version's programs, Python modules and Java archives come first."""
         folders = [str(folder) for pattern in ("bin", *DEBIAN_PROGRAMS) for folder in self.folder.glob(pattern)]
         classpath = os.pathsep.join(str(self.folder / "usr/share/java" / jar) for jar in jars)
-        return {**os.environ, "CLASSPATH": classpath, "PATH": os.pathsep.join([*folders, os.environ["PATH"]])}
+        env = {**os.environ, "CLASSPATH": classpath, "PATH": os.pathsep.join([*folders, os.environ["PATH"]])}
+        if (self.folder / MODULES).exists():
+            env["PYTHONPATH"] = str(self.folder / MODULES)
+            env["LD_LIBRARY_PATH"] = os.pathsep.join(map(str, self.folder.glob("usr/lib/*-gnu")))
+        return env
 
 
 def output_of(*command: str | Path, cwd: Path | None = None) -> str:
@@ -79,6 +84,11 @@ def from_conda(build: Build, folder: Path) -> list[str]:
     )
     installed = dict(record.stem.rsplit("-", 2)[:2] for record in (folder / "conda-meta").glob("*.json"))
     return [f"{name} {installed[name]}" for name in (re.split("[=<>]", package)[0] for package in build.packages)]
+
+
+def from_pypi(build: Build, folder: Path) -> list[str]:
+    output_of("python3", "-m", "pip", "install", "--only-binary=:all:", "--target", folder / MODULES, *build.packages)
+    return [package.replace("==", " ") for package in build.packages]
 
 
 def from_debian(build: Build, folder: Path) -> list[str]:
@@ -143,6 +153,6 @@ def install(build: Build, cache: Path) -> Installed:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (folder / VERSIONS).exists():
             shutil.rmtree(folder, ignore_errors=True)
-            versions = (from_conda if build.source == "conda" else from_debian)(build, folder)
+            versions = {"conda": from_conda, "pypi": from_pypi}.get(build.source, from_debian)(build, folder)
             (folder / VERSIONS).write_text("\n".join(versions) + "\n")
     return Installed(folder)
