@@ -124,7 +124,11 @@ impl Cause {
             .collect();
         Group {
             files,
-            before: self.before.clone(),
+            // A file that is never synced is one bug, whatever depends on it.
+            before: self
+                .before
+                .clone()
+                .filter(|_| !self.files.iter().any(|file| file.never_synced)),
             is_early: self.is_early,
         }
     }
@@ -259,7 +263,7 @@ fn kill_sentence(timeline: &Timeline<'_>, trigger: Trigger, mapped: Option<&Trac
 }
 
 /// A path in which `*` replaces each number, hash or id.
-fn pattern(path: &str) -> String {
+pub(super) fn pattern(path: &str) -> String {
     let words = path.split_inclusive(|letter: char| !letter.is_ascii_alphanumeric());
     let general = |word: &str| {
         let stem = word.trim_end_matches(|letter: char| !letter.is_ascii_alphanumeric());

@@ -8,9 +8,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 use nemesis::disk::{Deviation, Image};
 use parking_lot::Mutex;
-use rand::SeedableRng;
-use rand::rngs::ChaCha8Rng;
-use rand::seq::SliceRandom;
 
 use super::cause::{Cause, Group, Trigger};
 use super::rounds::{self, COUNTLESS, Round};
@@ -73,9 +70,8 @@ type Cached = Arc<OnceLock<Result<Arc<Recovery>, String>>>;
 /// The state that the threads share.
 pub(super) struct Explorer<'a> {
     plan: Plan<'a>,
-    /// The points, shuffled so that a short budget samples the whole load.
     points: Vec<usize>,
-    /// The next pair of a round and a point.
+    /// The next pair of a pass and a point.
     next: AtomicUsize,
     /// By the digests of the images. One image can be right at one point and wrong at the next, so verdicts are not kept.
     recoveries: Mutex<HashMap<Vec<u64>, Cached>>,
@@ -98,11 +94,7 @@ pub(super) fn generous_limit(startup: Duration) -> Duration {
 
 impl<'a> Explorer<'a> {
     pub(super) fn new(plan: Plan<'a>) -> Self {
-        let all = plan.first_point..=plan.timeline.calls.len();
-        let mut points: Vec<usize> = all
-            .filter(|point| !plan.timeline.is_within_a_write(*point))
-            .collect();
-        points.shuffle(&mut ChaCha8Rng::seed_from_u64(plan.seed));
+        let points = rounds::points(plan.timeline, plan.first_point, plan.seed);
         Self {
             plan,
             points,
@@ -123,15 +115,17 @@ impl<'a> Explorer<'a> {
     pub(super) fn work(&self, store: &mut Store<'_>) -> Result<()> {
         while !self.is_over() {
             let next = self.next.fetch_add(1, Relaxed);
-            let Some(round) = Round::ALL.get(next / self.points.len()) else {
+            let Some(rounds) = Round::PASSES.get(next / self.points.len()) else {
                 break;
             };
             // Combinations would mostly repeat what has been found.
-            if *round >= Round::SomeCombinations && !self.findings.lock().is_empty() {
+            if rounds[0] >= Round::SomeCombinations && !self.findings.lock().is_empty() {
                 break;
             }
             let disks = self.plan.timeline.at(self.points[next % self.points.len()]);
-            self.check_round(store, &disks, *round)
+            rounds
+                .iter()
+                .try_for_each(|round| self.check_round(store, &disks, *round))
                 .inspect_err(|_| self.failed.store(true, Relaxed))?;
         }
         Ok(())

@@ -70,7 +70,7 @@ pub(crate) struct CrashArgs {
     /// Leave out the states before the first acknowledged write
     #[arg(long)]
     skip_creation: bool,
-    /// States to check at once. Default: one for each processor
+    /// States to check at once. Default: one for each processor, or two for a server
     #[arg(long, value_name = "N")]
     jobs: Option<NonZeroUsize>,
     /// Run kvnode with this planted bug (see `list`)
@@ -256,11 +256,10 @@ impl Crash {
             deadline,
             interrupted,
         });
-        let jobs = self
-            .args
-            .jobs
-            .or(std::thread::available_parallelism().ok())
-            .map_or(1, usize::from);
+        // A server spends much of its start waiting, for an election or the like.
+        let usual = std::thread::available_parallelism().map_or(1, usize::from)
+            * if system.is_embedded() { 1 } else { 2 };
+        let jobs = self.args.jobs.map_or(usual, usize::from);
         let stores = (0..jobs)
             .map(|_| self.store(dir, binary))
             .collect::<Result<Vec<_>>>()?;

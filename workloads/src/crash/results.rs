@@ -15,8 +15,8 @@ use super::workload::Symptom;
 use crate::report::count;
 use crate::system::{Durability, SystemSpec, quoted};
 
-/// A pass needs this many crash points, unless the load has fewer.
-const FEWEST_POINTS: usize = 10;
+/// A pass needs this many distinct states, unless every state was checked.
+const FEWEST_STATES: usize = 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -231,7 +231,7 @@ impl FindingResult {
 
 /// Why the absence of findings is not a pass.
 fn doubt(context: &Context<'_>, explored: &Explored) -> Option<String> {
-    let (load, (checked, points)) = (&context.timeline.recording.load, explored.points);
+    let (load, opened) = (&context.timeline.recording.load, explored.opened);
     let mut unconfirmed = explored.unconfirmed.iter();
     Some(if let Some(failure) = &load.failure {
         format!("the load ended early: {failure}")
@@ -241,8 +241,8 @@ fn doubt(context: &Context<'_>, explored: &Explored) -> Option<String> {
         format!("once, but not again on the same state, {}", violation.text)
     } else if context.is_interrupted {
         "the exploration was interrupted".to_owned()
-    } else if checked < points.min(FEWEST_POINTS) {
-        format!("only {checked} of {points} crash points were checked; increase --budget")
+    } else if opened < FEWEST_STATES && explored.checked < explored.total {
+        format!("only {opened} distinct states were checked; increase --budget")
     } else {
         return None;
     })

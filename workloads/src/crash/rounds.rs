@@ -1,6 +1,13 @@
-//! The order in which the states of a point are checked. Each state belongs to exactly one round.
+//! The order in which the points, and the states of each, are checked. Each state belongs to exactly one round.
 
-use super::timeline::Loss;
+use std::collections::HashMap;
+
+use rand::SeedableRng;
+use rand::rngs::ChaCha8Rng;
+use rand::seq::SliceRandom;
+
+use super::cause::pattern;
+use super::timeline::{Loss, Timeline};
 
 /// The combinations of each point that are checked before the rest of any.
 const SAMPLE: u64 = 8;
@@ -9,7 +16,7 @@ const STRIDE: u128 = (1 << 61) - 1;
 /// Larger numbers of states are not counted. It is below [`STRIDE`], so that is coprime to every count.
 pub(super) const COUNTLESS: u64 = 1 << 60;
 
-/// A kind of state. Each round visits every point before the next begins.
+/// A kind of state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Round {
     /// Everything unsynced is lost, or nothing.
@@ -25,13 +32,12 @@ pub(super) enum Round {
 }
 
 impl Round {
-    pub(super) const ALL: [Self; 6] = [
-        Self::Extremes,
-        Self::Whole,
-        Self::SomeTears,
-        Self::OtherTears,
-        Self::SomeCombinations,
-        Self::OtherCombinations,
+    /// The rounds of each pass over the points.
+    pub(super) const PASSES: [&[Self]; 4] = [
+        &[Self::Extremes, Self::Whole, Self::SomeTears],
+        &[Self::OtherTears],
+        &[Self::SomeCombinations],
+        &[Self::OtherCombinations],
     ];
 
     /// Its states, among those that take at most one loss from each list of `choices`.
@@ -59,6 +65,38 @@ impl Round {
         });
         Box::new(combinations.filter(move |state| state.len() > 1 && *state != everything))
     }
+}
+
+/// The points from `first` on, ordered so that the situations take turns. A short budget then meets the rare ones too.
+///
+/// A situation is the calls before and after a point, whether a write is acknowledged there, and whether a file can tear.
+/// Those in which a write is acknowledged, or a sync is about to end a window, get three turns for one of the others.
+pub(super) fn points(timeline: &Timeline<'_>, first: usize, seed: u64) -> Vec<usize> {
+    let call = |number: usize| timeline.calls.get(number.checked_sub(1)?).map(|(_, call)| call);
+    let all = first..=timeline.calls.len();
+    let mut points: Vec<usize> = all.filter(|point| !timeline.is_within_a_write(*point)).collect();
+    points.shuffle(&mut ChaCha8Rng::seed_from_u64(seed));
+    let mut met: HashMap<_, usize> = HashMap::new();
+    points.sort_by_cached_key(|point| {
+        let around =
+            [*point, point + 1].map(|number| call(number).map(|call| (call.verb, pattern(&call.path))));
+        let is_acknowledged = timeline.acknowledged.contains(point);
+        let can_tear = timeline
+            .at(*point)
+            .choices()
+            .iter()
+            .flatten()
+            .any(|loss| loss.is_torn());
+        let count = met.entry((around, is_acknowledged, can_tear)).or_default();
+        *count += 1;
+        let is_decisive = is_acknowledged || call(point + 1).is_some_and(|next| next.is_sync);
+        (
+            *count * if is_decisive { 1 } else { 3 },
+            timeline.past(*point).acknowledged == 0,
+            !can_tear,
+        )
+    });
+    points
 }
 
 /// The round of the state that has only this loss.
@@ -112,7 +150,10 @@ mod tests {
                     .collect()
             };
             let choices: Vec<Vec<Loss>> = (1..).zip(sizes).map(list).collect();
-            let states = Round::ALL.iter().flat_map(|round| round.states(&choices));
+            let states = Round::PASSES
+                .concat()
+                .into_iter()
+                .flat_map(|round| round.states(&choices));
             let states: Vec<String> = states.map(|state| format!("{state:?}")).collect();
             assert_eq!(states.len() as u64, count(&choices), "{sizes:?}");
             assert_eq!(BTreeSet::from_iter(&states).len(), states.len(), "{sizes:?}");
