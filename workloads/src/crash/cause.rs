@@ -25,6 +25,8 @@ pub(super) enum Lost {
     Torn,
     /// A change of its name, length or attributes.
     Metadata,
+    /// Nothing: the store was killed between two calls, the first of which concerns this file.
+    Nothing,
 }
 
 /// One loss of a failing state.
@@ -54,16 +56,16 @@ pub(super) struct Cause {
     pub(super) harmful_from: usize,
     /// The call that ends the window by making a loss impossible, if there is one.
     pub(super) durable_at: Option<usize>,
-    /// The kind of the trigger.
-    before: Option<String>,
+    is_before_acknowledgement: bool,
 }
 
 /// What the failures of one bug have in common.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Group {
     files: BTreeSet<(String, Lost)>,
-    before: Option<String>,
+    is_before_acknowledgement: bool,
     is_early: bool,
+    is_delayed: bool,
 }
 
 impl Cause {
@@ -84,10 +86,19 @@ impl Cause {
         } else {
             disks.point
         };
-        let files: Vec<LostFile> = state
+        let mut files: Vec<LostFile> = state
             .iter()
             .map(|loss| lost_file(timeline, disks, *loss, harmful_from))
             .collect();
+        if let (Some(Trigger::Call(call)), []) = (trigger, &state[..]) {
+            files.push(LostFile {
+                node: timeline.calls[call - 1].0 + 1,
+                path: timeline.call(call).path.clone(),
+                lost: Lost::Nothing,
+                first_call: call,
+                never_synced: false,
+            });
+        }
         // A kill keeps what the process has changed in a memory map, which the disk sees only later.
         let mapped = timeline.calls[point..]
             .iter()
@@ -99,12 +110,7 @@ impl Cause {
             Some(trigger) => unsynced_sentence(timeline, &files, trigger),
         };
         Self {
-            before: trigger.map(|trigger| match trigger {
-                Trigger::Acknowledgement(_) => String::new(),
-                // The calls that depend on a file vary more than the bug does.
-                Trigger::Call(_) if !state.is_empty() => "a call".to_owned(),
-                Trigger::Call(call) => pattern(&timeline.call(call).path),
-            }),
+            is_before_acknowledgement: matches!(trigger, Some(Trigger::Acknowledgement(_))),
             kill_is_enough: state.is_empty() && mapped.is_none(),
             is_early: is_early(point),
             durable_at: durable_at(timeline, &state, &files, disks.point),
@@ -116,26 +122,39 @@ impl Cause {
         }
     }
 
-    pub(super) fn group(&self) -> Group {
-        let files = self
-            .files
-            .iter()
-            .map(|file| (pattern(&file.path), file.lost))
-            .collect();
+    /// `is_delayed` is that of the state's violation.
+    pub(super) fn group(&self, is_delayed: bool) -> Group {
+        let has = |condition: fn(&LostFile) -> bool| self.files.iter().any(condition);
         Group {
-            files,
+            files: self.patterns().collect(),
             // A file that is never synced is one bug, whatever depends on it.
-            before: self
-                .before
-                .clone()
-                .filter(|_| !self.files.iter().any(|file| file.never_synced)),
+            is_before_acknowledgement: self.is_before_acknowledgement && !has(|file| file.never_synced),
             is_early: self.is_early,
+            // Misreading an incomplete file is one bug, and appending to it another.
+            is_delayed: is_delayed && has(|file| matches!(file.lost, Lost::Torn | Lost::Nothing)),
         }
+    }
+
+    fn patterns(&self) -> impl Iterator<Item = (String, Lost)> {
+        self.files.iter().map(|file| (pattern(&file.path), file.lost))
+    }
+
+    /// Whether a kill alone leaves incomplete the file that `other` needs a power failure for.
+    pub(super) fn is_milder_than(&self, other: &Self) -> bool {
+        let files = [self, other].map(|cause| Vec::from_iter(cause.patterns()));
+        let ([(path, Lost::Nothing)], [(other_path, lost)]) = (&files[0][..], &files[1][..]) else {
+            return false;
+        };
+        let is_incomplete = *lost == Lost::Torn || *lost == Lost::Data && other.is_early;
+        path == other_path && is_incomplete && self.is_early == other.is_early
     }
 
     /// Whether this is the failure `early`, which has lasted beyond the first acknowledgement.
     pub(super) fn continues(&self, early: &Self) -> bool {
-        self.files == early.files && self.harmful_from == early.harmful_from
+        !self.is_early
+            && early.is_early
+            && self.files == early.files
+            && self.harmful_from == early.harmful_from
     }
 }
 

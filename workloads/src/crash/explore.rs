@@ -138,16 +138,7 @@ impl<'a> Explorer<'a> {
             .iter()
             .map(count)
             .fold(0, |sum: u64, count| (sum + count).min(COUNTLESS));
-        let mut findings: Vec<Finding> = self.findings.into_inner().into_values().collect();
-        let later: Vec<Cause> = findings
-            .iter()
-            .map(|finding| finding.cause.clone())
-            .filter(|cause| !cause.is_early)
-            .collect();
-        findings.retain(|finding| {
-            !finding.cause.is_early || !later.iter().any(|cause| cause.continues(&finding.cause))
-        });
-        findings.sort_by_key(|finding| (finding.cause.is_early, finding.cause.point));
+        let findings = merged(self.findings.into_inner().into_values().collect());
         Explored {
             findings,
             checked: self.checked.into_inner(),
@@ -292,8 +283,9 @@ impl<'a> Explorer<'a> {
         let timeline = self.plan.timeline;
         let state = self.minimise(store, disks, state)?;
         let trigger = self.trigger(store, disks, &state)?;
+        let violation = self.check(store, disks, &state, disks.point)?;
         let cause = Cause::new(timeline, disks, state, trigger);
-        let group = cause.group();
+        let group = cause.group(violation.is_some_and(|violation| violation.is_delayed));
         if !self.findings.lock().contains_key(&group) {
             let images = timeline.at(cause.point).images(&cause.state);
             let limit = generous_limit(timeline.recording.load.startup);
@@ -381,6 +373,28 @@ impl<'a> Explorer<'a> {
             Trigger::Call(last)
         }))
     }
+}
+
+/// Joins the findings that are one bug although their groups differ, and sorts them.
+fn merged(mut findings: Vec<Finding>) -> Vec<Finding> {
+    let includes = |one: &Finding, other: &Finding| {
+        let effect = |finding: &Finding| (finding.violation.symptom, finding.violation.is_delayed);
+        one.cause.continues(&other.cause)
+            || one.cause.is_milder_than(&other.cause) && effect(one) == effect(other)
+    };
+    for place in (0..findings.len()).rev() {
+        let other = findings.remove(place);
+        match findings.iter_mut().find(|one| includes(one, &other)) {
+            Some(one) => {
+                one.states += other.states;
+                one.after = one.after.min(other.after);
+                one.symptoms.extend(other.symptoms);
+            }
+            None => findings.push(other),
+        }
+    }
+    findings.sort_by_key(|finding| (finding.cause.is_early, finding.cause.point));
+    findings
 }
 
 fn digests(images: &[Image]) -> Vec<u64> {

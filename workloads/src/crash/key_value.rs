@@ -166,6 +166,7 @@ fn check_from(
     let differing = differing
         .map(|(key, (found, expected))| format!("{key} is {} instead of {}", show(found), show(expected)));
     Some(Violation {
+        is_delayed: false,
         symptom,
         text: format!("{summary}: {}", Vec::from_iter(differing.take(3)).join(", ")),
     })

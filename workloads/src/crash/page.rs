@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::ops::RangeInclusive;
 
-use super::cause::describe;
+use super::cause::{Lost, LostFile, describe};
 use super::results::{FindingResult, Results};
 use super::timeline::Timeline;
 use crate::report::{Escaped, STYLE, document};
@@ -119,9 +119,13 @@ fn prose(text: &str) -> String {
     text.split('`').enumerate().map(part).collect()
 }
 
+fn lost_files(finding: &FindingResult) -> impl Iterator<Item = &LostFile> {
+    finding.files.iter().filter(|file| file.lost != Lost::Nothing)
+}
+
 /// From the first lost call to the call that makes it durable.
 fn window(timeline: &Timeline<'_>, finding: &FindingResult) -> RangeInclusive<usize> {
-    let first = finding.files.iter().map(|file| file.first_call).min();
+    let first = lost_files(finding).map(|file| file.first_call).min();
     first.unwrap_or(finding.call)
         ..=finding
             .durable_at
@@ -145,7 +149,7 @@ fn shown(timeline: &Timeline<'_>, finding: &FindingResult) -> Vec<usize> {
 
 fn is_lost(timeline: &Timeline<'_>, finding: &FindingResult, number: usize) -> bool {
     let (node, call) = &timeline.calls[number - 1];
-    finding.files.iter().any(|file| {
+    lost_files(finding).any(|file| {
         let first = timeline.call(file.first_call);
         let is_later_write = first.verb == "write" && call.verb == "write" && call.inode == first.inode;
         file.node == node + 1

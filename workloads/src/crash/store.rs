@@ -46,6 +46,7 @@ impl Recovery {
     ) -> Option<Violation> {
         let unusable = |what: &str, unusable: &Unusable| Violation {
             symptom: Symptom::DoesNotOpen,
+            is_delayed: self.first.is_ok(),
             text: format!("the store {what}: {}", unusable.why),
         };
         let first = match &self.first {
@@ -63,9 +64,10 @@ impl Recovery {
                     .check_again(first, again, promise)
                     .map(|violation| Violation {
                         text: format!(
-                            "after the recovery, further writes and a kill, {}",
+                            "the store recovers, but after further writes and a kill, {}",
                             violation.text
                         ),
+                        is_delayed: true,
                         ..violation
                     }),
             })

@@ -55,6 +55,8 @@ pub(super) struct Violation {
     pub(super) symptom: Symptom,
     /// What the store did, as a clause.
     pub(super) text: String,
+    /// Whether it showed only after the further writes.
+    pub(super) is_delayed: bool,
 }
 
 /// A load and its oracle. The values that it is given are the results of its `reads`, in their order.
