@@ -32,7 +32,7 @@ class Subject:
         return Subject(Build.parse(fields["install"]) if "install" in fields else None, fields["system"])
 
     def __str__(self) -> str:
-        return " ".join(filter(None, [self.build and self.build.packages[0], Path(self.system).name]))
+        return " ".join(filter(None, [self.build.packages[0] if self.build else "", Path(self.system).name]))
 
     def results(self, settings: Settings, seed: int, is_fresh: bool) -> Json:
         """The contents of crash.json, from an earlier exploration with the same budget if there is one."""

@@ -38,6 +38,8 @@ pub struct TracedCall {
     pub path: String,
     /// The offset and length, the former name, or the like.
     pub detail: String,
+    /// The number of bytes that it writes.
+    pub bytes: usize,
     /// Whether it makes something durable.
     pub is_sync: bool,
     /// Whether it writes back a memory map. The process had made that change at an unknown, earlier time.
@@ -99,6 +101,11 @@ impl Trace {
                 inode,
                 path: inode.map(|inode| paths.get(inode)).unwrap_or_default(),
                 detail,
+                bytes: if let Call::Write { data, .. } = call {
+                    data.len()
+                } else {
+                    0
+                },
                 is_sync: matches!(
                     call,
                     Call::Sync { .. } | Call::SyncAll | Call::Commit | Call::WriteBack { .. }

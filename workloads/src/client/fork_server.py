@@ -1,7 +1,7 @@
 """Runs the Python program of an embedded store many times, and imports its libraries only once.
 
-`fork_server.py SCRIPT [ARGUMENT...]` passes requests to a forked copy of itself that runs the script. The request `reset`
-kills that copy, and the next request forks another. It exits when a copy does.
+`fork_server.py SCRIPT [ARGUMENT...]` passes requests to a forked copy of itself that runs the script. The request
+`reset` kills that copy, and the next request forks another. It exits when a copy does.
 """
 
 import contextlib

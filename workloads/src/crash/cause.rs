@@ -7,6 +7,9 @@ use serde::Serialize;
 
 use super::timeline::{Disks, Loss, Timeline};
 
+/// The size of the disk's pages, in bytes.
+pub(super) const PAGE: usize = 4096;
+
 /// The event that makes a loss harmful.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Trigger {
@@ -253,12 +256,12 @@ fn torn_sentence(timeline: &Timeline<'_>, state: &[Loss], files: &[LostFile], po
         Deviation::Tail { page, .. } => format!(
             "{} keeps its unsynced writes only up to byte {}",
             name(timeline, file),
-            page * 4096
+            page * PAGE as u64
         ),
         Deviation::Page { page, .. } => format!(
             "{} keeps its old page at byte {} among newer ones",
             name(timeline, file),
-            page * 4096
+            page * PAGE as u64
         ),
         _ => format!("{} is not durable", subject(timeline, file)),
     };

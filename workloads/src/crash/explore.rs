@@ -17,7 +17,7 @@ use super::workload::{Symptom, Violation, Workload};
 use crate::system::SystemSpec;
 
 /// A start may take this multiple of the longest start of the recording, plus [`START_MARGIN`].
-const START_FACTOR: u32 = 4;
+const START_FACTOR: u32 = 3;
 const START_MARGIN: Duration = Duration::from_secs(1);
 /// A store that has timed out gets this much more time, before it is believed to hang.
 const HANG_MARGIN: Duration = Duration::from_secs(10);
@@ -132,12 +132,13 @@ impl<'a> Explorer<'a> {
     }
 
     pub(super) fn finish(self) -> Explored {
-        let count = |point: &usize| rounds::count(&self.choices(&self.plan.timeline.at(*point)));
-        let total = self
-            .points
-            .iter()
-            .map(count)
-            .fold(0, |sum: u64, count| (sum + count).min(COUNTLESS));
+        let (mut disks, mut total) = (self.plan.timeline.at(0), 0);
+        for point in BTreeSet::from_iter(&self.points) {
+            if total < COUNTLESS {
+                self.plan.timeline.advance(&mut disks, *point);
+                total = COUNTLESS.min(total + rounds::count(&self.choices(&disks)));
+            }
+        }
         let findings = merged(self.findings.into_inner().into_values().collect());
         Explored {
             findings,
@@ -181,7 +182,9 @@ impl<'a> Explorer<'a> {
             self.checked.fetch_add(1, Relaxed);
             self.checked_points
                 .fetch_add(usize::from(state.is_empty()), Relaxed);
-            if let Some(violation) = violation {
+            // A diagnosis needs further starts, so only the first may outlast the budget.
+            let is_late = self.is_over() && !self.findings.lock().is_empty();
+            if let Some(violation) = violation.filter(|_| !is_late) {
                 self.diagnose(store, disks, &state, violation.symptom)?;
             }
         }
@@ -326,6 +329,21 @@ impl<'a> Explorer<'a> {
         let (mut state, choices) = (disks.explicit(state), self.choices(disks));
         // The journal goes first: while its loss remains, so does that of the data which depends on it.
         state.sort_by_key(|loss| loss.deviation.inode().is_some());
+        let only_data = &state[state.partition_point(|loss| loss.deviation.inode().is_none())..];
+        if self.fails(store, disks, only_data)? {
+            state = only_data.to_vec();
+        }
+        // Halving keeps the number of starts small where many files are dirty.
+        let mut size = state.len() / 2;
+        while size > 1 {
+            for start in (0..state.len()).step_by(size).rev() {
+                let candidate = [&state[..start], &state[state.len().min(start + size)..]].concat();
+                if self.fails(store, disks, &candidate)? {
+                    state = candidate;
+                }
+            }
+            size /= 2;
+        }
         'smaller: loop {
             let without = (0..state.len()).map(|place| (place, None));
             let replaced = state.iter().enumerate().flat_map(|(place, loss)| {

@@ -55,7 +55,7 @@ pub(crate) struct CrashArgs {
     /// Built-in system or system file, with an optional :VARIANT. Default: kvnode, or that of the replayed finding
     #[arg(long, value_name = "NAME|FILE")]
     system: Option<String>,
-    /// Time for recording the load and checking states
+    /// Time for checking states, after the load has been recorded
     #[arg(long, default_value = "1m", value_parser = duration, value_name = "TIME")]
     budget: Duration,
     /// Number of nodes, which all lose power at the same instant. Default: the fewest that the system allows
@@ -245,7 +245,7 @@ impl Crash {
             .first()
             .filter(|_| self.args.skip_creation)
             .map_or(0, |point| *point);
-        let (seed, deadline) = (self.args.seed, started + self.args.budget);
+        let (seed, deadline) = (self.args.seed, Instant::now() + self.args.budget);
         let explorer = Explorer::new(Plan {
             timeline,
             system,

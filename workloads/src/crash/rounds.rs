@@ -6,11 +6,13 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::SliceRandom;
 
-use super::cause::pattern;
+use super::cause::{PAGE, pattern};
 use super::timeline::{Loss, Timeline};
 
 /// The combinations of each point that are checked before the rest of any.
 const SAMPLE: u64 = 8;
+/// The files of each point whose losses are checked in the first pass: the newest ones.
+const FIRST_FILES: usize = 5;
 /// A prime that spreads consecutive numbers over all combinations.
 const STRIDE: u128 = (1 << 61) - 1;
 /// Larger numbers of states are not counted. It is below [`STRIDE`], so that is coprime to every count.
@@ -25,7 +27,8 @@ pub(super) enum Round {
     Whole,
     /// One file is torn near its start, its middle or its end.
     SomeTears,
-    OtherTears,
+    /// The remaining states with one loss.
+    OtherSingles,
     /// Several losses.
     SomeCombinations,
     OtherCombinations,
@@ -35,7 +38,7 @@ impl Round {
     /// The rounds of each pass over the points.
     pub(super) const PASSES: [&[Self]; 4] = [
         &[Self::Extremes, Self::Whole, Self::SomeTears],
-        &[Self::OtherTears],
+        &[Self::OtherSingles],
         &[Self::SomeCombinations],
         &[Self::OtherCombinations],
     ];
@@ -48,11 +51,12 @@ impl Round {
             Self::Extremes => {
                 return Box::new([Vec::new(), everything].into_iter().take(total.min(2) as usize));
             }
-            Self::Whole | Self::SomeTears | Self::OtherTears => {
-                let singles = choices.iter().flat_map(move |list| {
-                    (0..list.len())
-                        .filter(move |place| round_of(list, *place) == self)
-                        .map(|place| vec![list[place]])
+            Self::Whole | Self::SomeTears | Self::OtherSingles => {
+                let singles = choices.iter().enumerate().flat_map(move |(number, list)| {
+                    let is_first = number == 0 || number + FIRST_FILES >= choices.len();
+                    let places =
+                        (0..list.len()).filter(move |place| round_of(list, *place, is_first) == self);
+                    places.map(|place| vec![list[place]])
                 });
                 return Box::new(singles.filter(move |state| *state != everything));
             }
@@ -81,12 +85,12 @@ pub(super) fn points(timeline: &Timeline<'_>, first: usize, seed: u64) -> Vec<us
         let around =
             [*point, point + 1].map(|number| call(number).map(|call| (call.verb, pattern(&call.path))));
         let is_acknowledged = timeline.acknowledged.contains(point);
-        let can_tear = timeline
-            .at(*point)
-            .choices()
-            .iter()
-            .flatten()
-            .any(|loss| loss.is_torn());
+        let latest = (point.saturating_sub(1)..=*point).filter_map(call);
+        let can_tear = latest
+            .filter(|call| call.bytes > 0)
+            .map(|call| call.bytes.div_ceil(PAGE))
+            .sum::<usize>()
+            > 1;
         let count = met.entry((around, is_acknowledged, can_tear)).or_default();
         *count += 1;
         let is_decisive = is_acknowledged || call(point + 1).is_some_and(|next| next.is_sync);
@@ -99,15 +103,15 @@ pub(super) fn points(timeline: &Timeline<'_>, first: usize, seed: u64) -> Vec<us
     points
 }
 
-/// The round of the state that has only this loss.
-fn round_of(list: &[Loss], place: usize) -> Round {
+/// The round of the state that has only this loss. `is_first` says whether its list has a part in the first pass.
+fn round_of(list: &[Loss], place: usize, is_first: bool) -> Round {
     let last = list.len() - 1;
-    if !list[place].is_torn() {
-        Round::Whole
-    } else if [1, last / 4, last / 2, last / 2 + 1, last].contains(&place) {
+    if !is_first || ![0, 1, last / 4, last / 2, last / 2 + 1, last].contains(&place) {
+        Round::OtherSingles
+    } else if list[place].is_torn() {
         Round::SomeTears
     } else {
-        Round::OtherTears
+        Round::Whole
     }
 }
 
@@ -140,7 +144,7 @@ mod tests {
 
     #[test]
     fn the_rounds_together_visit_every_state_once() {
-        for sizes in [&[][..], &[1], &[9], &[1, 1], &[3, 12, 2]] {
+        for sizes in [&[][..], &[1], &[9], &[1, 1], &[3, 12, 2], &[1; 8]] {
             let list = |(inode, size): (u64, &u64)| {
                 let tails = (1..*size).map(|page| Deviation::Tail { inode, page });
                 [Deviation::Data { inode }]

@@ -77,10 +77,16 @@ impl<'a> Timeline<'a> {
     pub(super) fn at(&self, point: usize) -> Disks<'a> {
         let mut disks =
             self.checkpoints[self.checkpoints.partition_point(|disks| disks.point <= point) - 1].clone();
+        self.advance(&mut disks, point);
+        disks
+    }
+
+    /// Moves `disks` on to a later point.
+    pub(super) fn advance(&self, disks: &mut Disks<'_>, point: usize) {
         for (replay, numbers) in disks.replays.iter_mut().zip(&self.numbers) {
             replay.advance_to(numbers.partition_point(|number| *number <= point));
         }
-        Disks { point, ..disks }
+        disks.point = point;
     }
 
     /// The writes until the last moment of `point`.
