@@ -32,6 +32,8 @@ enum Template {
     Compose,
     /// A booking service with a database, and a rule of its own in Python
     Model,
+    /// A library that the client program opens itself: SQLite in Python
+    Embedded,
 }
 
 impl Template {
@@ -52,6 +54,10 @@ impl Template {
                 (SYSTEM_FILE, include_str!("../../templates/model/system.toml")),
                 ("booking.py", include_str!("../../../clients/python/booking.py")),
                 ("service.py", include_str!("../../templates/model/service.py")),
+            ],
+            Self::Embedded => &[
+                system_file!("embedded", "embedded.toml"),
+                ("client.py", include_str!("../../templates/embedded.py")),
             ],
             Self::Compose => &[
                 system_file!("http", "compose.toml", "http.toml"),
@@ -95,5 +101,8 @@ pub(super) fn write(args: &InitArgs) -> Result<()> {
         doctor += &format!(" --cluster compose --compose-file {}", typed("compose.yml"));
     }
     nemesis::say!("next: {doctor}");
+    if let Template::Embedded = args.template {
+        nemesis::say!("then: workloads crash --system {}", typed(SYSTEM_FILE));
+    }
     Ok(())
 }

@@ -21,6 +21,7 @@ mod provisioner;
 mod proxies;
 mod released;
 mod replicas;
+mod restartable;
 mod roles;
 mod shell;
 mod spec;
@@ -51,6 +52,7 @@ use provisioner::Provisioned;
 pub(crate) use provisioner::{Provisioner, StartPlan};
 pub use released::LabPlan;
 pub use replicas::{ReplicaState, divergences};
+pub(crate) use restartable::Restartable;
 pub(crate) use spec::ClusterSpec;
 
 use crate::client::grpc::Grpc;

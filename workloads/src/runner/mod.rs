@@ -47,7 +47,7 @@ use tokio::sync::watch;
 pub(crate) use analyze::analyze_with;
 pub use analyze::{analyze, last_line};
 
-use crate::analysis::consistency::Consistency;
+use crate::analysis::consistency::{self, Consistency};
 use crate::analysis::{
     DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, Plan, Violated, revision_order,
 };
@@ -651,14 +651,14 @@ impl Run<'_> {
         for (name, value) in config.workload.header {
             header.other.insert((*name).to_owned(), (*value).into());
         }
-        if let Some(name) = &self.config.consistency {
-            (header.other).insert(
-                crate::analysis::consistency::HEADER_FIELD.to_owned(),
-                name.as_str().into(),
-            );
-        }
-        if let Ok(Consistency::Queue(promise)) = Consistency::named(config.consistency.as_deref()) {
-            (header.other).insert(QueuePromise::HEADER_FIELD.to_owned(), promise.to_string().into());
+        match (Consistency::named(config.consistency.as_deref()), &config.consistency) {
+            (Ok(Consistency::Queue(promise)), _) => {
+                (header.other).insert(QueuePromise::HEADER_FIELD.to_owned(), promise.to_string().into());
+            }
+            (_, Some(name)) => {
+                (header.other).insert(consistency::HEADER_FIELD.to_owned(), name.as_str().into());
+            }
+            (_, None) => {}
         }
         if let Some(own) = &config.own {
             header

@@ -16,6 +16,8 @@ mod custom_fault;
 mod deployment;
 #[cfg(test)]
 mod documented;
+mod durability;
+pub(crate) mod embedded;
 mod error_code;
 mod external;
 mod grpc;
@@ -43,6 +45,7 @@ mod workloads;
 
 pub(crate) use custom_fault::CustomKind;
 pub(crate) use deployment::{Dependency, Deployment};
+pub(crate) use durability::Durability;
 pub(crate) use error_code::{ErrorCode, is_elsewhere, is_lost, is_reply, reply_status};
 pub(crate) use external::{CommandTemplate, ExternalFaults, FaultCommands};
 pub(crate) use grpc::marks_rpc;
@@ -61,7 +64,7 @@ pub(crate) use range::WEEK;
 pub use rules::{Answer, Outcome, OutcomeKind, Rule, StatusPattern};
 pub(crate) use rules::{Ruling, VERBATIM, classify};
 pub(crate) use shell::quoted;
-pub(crate) use shipped::client_files;
+pub(crate) use shipped::{HELPER, client_files};
 pub(crate) use spec::{CONSISTENCY_MODEL, Revisions, SystemSpec};
 use spec::{RawSystem, RawVariant};
 pub(crate) use stream::Change;

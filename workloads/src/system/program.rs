@@ -30,6 +30,7 @@ const OPERATIONS: &[&str] = &[
     "add-member",
     "remove-member",
     "transfer-leader",
+    "maintain",
 ];
 /// The placeholders of `command` and `env`, besides the params.
 const PLACEHOLDERS: &[&str] = &["here", "address", "host", "port", "addresses", "node", "nodes"];

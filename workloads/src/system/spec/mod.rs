@@ -16,7 +16,7 @@ use super::problem::{self, Problem};
 use super::program::{self, ClientProgram};
 use super::scope::Scope;
 use super::workloads::WorkloadProgram;
-use super::{DriverKind, Operation, System, SystemError, check, shipped};
+use super::{DriverKind, Operation, System, SystemError, check, embedded, shipped};
 pub(crate) use file::{CONSISTENCY_MODEL, Revisions};
 use file::{Driver, RunDefaults};
 pub(super) use file::{RawSystem, RawVariant};
@@ -105,7 +105,11 @@ impl SystemSpec {
 
     /// Checks every section, and adds the tables that a client program stands for.
     fn check(&mut self) -> Result<(), Problem> {
-        let (system, is_program) = (&mut self.base, self.protocol == Driver::Program);
+        if self.is_embedded() {
+            embedded::deploy(&mut self.base, &self.deployment, self.client.as_mut())?;
+        }
+        let is_program = matches!(self.protocol, Driver::Program | Driver::Embedded);
+        let system = &mut self.base;
         let has_workloads = !self.workloads.is_empty();
         program::check(system, is_program, self.client.as_ref(), has_workloads)?;
         for (name, workload) in &self.workloads {
@@ -211,6 +215,11 @@ impl SystemSpec {
     /// Whether the file has a way to transfer the leadership.
     pub(crate) fn can_transfer(&self) -> bool {
         self.requests.transfer.is_some() || self.has_member_call(MemberCall::Transfer)
+    }
+
+    /// Whether the store is a library that its client program opens.
+    pub(crate) fn is_embedded(&self) -> bool {
+        self.protocol == Driver::Embedded
     }
 
     /// Whether any process of a node is given the node's disk.

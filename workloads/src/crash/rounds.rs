@@ -1,0 +1,166 @@
+//! The order in which the points, and the states of each, are checked. Each state belongs to exactly one round.
+
+use std::collections::HashMap;
+
+use rand::SeedableRng;
+use rand::rngs::ChaCha8Rng;
+use rand::seq::SliceRandom;
+
+use super::cause::{PAGE, pattern};
+use super::timeline::{Loss, Timeline};
+
+/// The combinations of each point that are checked before the rest of any.
+const SAMPLE: u64 = 8;
+/// The files of each point whose losses are checked in the first pass: the newest ones.
+const FIRST_FILES: usize = 5;
+/// A prime that spreads consecutive numbers over all combinations.
+const STRIDE: u128 = (1 << 61) - 1;
+/// Larger numbers of states are not counted. It is below [`STRIDE`], so that is coprime to every count.
+pub(super) const COUNTLESS: u64 = 1 << 60;
+
+/// A kind of state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Round {
+    /// Everything unsynced is lost, or nothing.
+    Extremes,
+    /// One file loses all of its unsynced data, or the journal its end.
+    Whole,
+    /// One file is torn near its start, its middle or its end.
+    SomeTears,
+    /// The remaining states with one loss.
+    OtherSingles,
+    /// Several losses.
+    SomeCombinations,
+    OtherCombinations,
+}
+
+impl Round {
+    /// The rounds of each pass over the points.
+    pub(super) const PASSES: [&[Self]; 4] = [
+        &[Self::Extremes, Self::Whole, Self::SomeTears],
+        &[Self::OtherSingles],
+        &[Self::SomeCombinations],
+        &[Self::OtherCombinations],
+    ];
+
+    /// Its states, among those that take at most one loss from each list of `choices`.
+    pub(super) fn states(self, choices: &[Vec<Loss>]) -> Box<dyn Iterator<Item = Vec<Loss>> + '_> {
+        let everything: Vec<Loss> = choices.iter().map(|list| list[0]).collect();
+        let total = count(choices);
+        let range = match self {
+            Self::Extremes => {
+                return Box::new([Vec::new(), everything].into_iter().take(total.min(2) as usize));
+            }
+            Self::Whole | Self::SomeTears | Self::OtherSingles => {
+                let singles = choices.iter().enumerate().flat_map(move |(number, list)| {
+                    let is_first = number == 0 || number + FIRST_FILES >= choices.len();
+                    let places =
+                        (0..list.len()).filter(move |place| round_of(list, *place, is_first) == self);
+                    places.map(|place| vec![list[place]])
+                });
+                return Box::new(singles.filter(move |state| *state != everything));
+            }
+            _ if choices.len() < 2 => 0..0,
+            Self::SomeCombinations => 0..total.min(SAMPLE),
+            Self::OtherCombinations => SAMPLE..total,
+        };
+        let combinations = range.map(move |number| {
+            combination(choices, (u128::from(number) * STRIDE % u128::from(total)) as u64)
+        });
+        Box::new(combinations.filter(move |state| state.len() > 1 && *state != everything))
+    }
+}
+
+/// The points from `first` on, ordered so that the situations take turns. A short budget then meets the rare ones too.
+///
+/// A situation is the calls before and after a point, whether a write is acknowledged there, and whether a file can tear.
+/// Those in which a write is acknowledged, or a sync is about to end a window, get three turns for one of the others.
+pub(super) fn points(timeline: &Timeline<'_>, first: usize, seed: u64) -> Vec<usize> {
+    let call = |number: usize| timeline.calls.get(number.checked_sub(1)?).map(|(_, call)| call);
+    let all = first..=timeline.calls.len();
+    let mut points: Vec<usize> = all.filter(|point| !timeline.is_within_a_write(*point)).collect();
+    points.shuffle(&mut ChaCha8Rng::seed_from_u64(seed));
+    let mut met: HashMap<_, usize> = HashMap::new();
+    points.sort_by_cached_key(|point| {
+        let around =
+            [*point, point + 1].map(|number| call(number).map(|call| (call.verb, pattern(&call.path))));
+        let is_acknowledged = timeline.acknowledged.contains(point);
+        let latest = (point.saturating_sub(1)..=*point).filter_map(call);
+        let can_tear = latest
+            .filter(|call| call.bytes > 0)
+            .map(|call| call.bytes.div_ceil(PAGE))
+            .sum::<usize>()
+            > 1;
+        let count = met.entry((around, is_acknowledged, can_tear)).or_default();
+        *count += 1;
+        let is_decisive = is_acknowledged || call(point + 1).is_some_and(|next| next.is_sync);
+        (
+            *count * if is_decisive { 1 } else { 3 },
+            timeline.past(*point).acknowledged == 0,
+            !can_tear,
+        )
+    });
+    points
+}
+
+/// The round of the state that has only this loss. `is_first` says whether its list has a part in the first pass.
+fn round_of(list: &[Loss], place: usize, is_first: bool) -> Round {
+    let last = list.len() - 1;
+    if !is_first || ![0, 1, last / 4, last / 2, last / 2 + 1, last].contains(&place) {
+        Round::OtherSingles
+    } else if list[place].is_torn() {
+        Round::SomeTears
+    } else {
+        Round::Whole
+    }
+}
+
+/// The number of states, up to [`COUNTLESS`].
+pub(super) fn count(choices: &[Vec<Loss>]) -> u64 {
+    choices
+        .iter()
+        .fold(1u64, |count, list| count.saturating_mul(list.len() as u64 + 1))
+        .min(COUNTLESS)
+}
+
+/// The state whose digits, one for each list, make up `number`. Zero is no loss.
+fn combination(choices: &[Vec<Loss>], mut number: u64) -> Vec<Loss> {
+    let digit = |list: &Vec<Loss>| {
+        let base = list.len() as u64 + 1;
+        let digit = number % base;
+        number /= base;
+        digit.checked_sub(1).map(|place| list[place as usize])
+    };
+    choices.iter().filter_map(digit).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use nemesis::disk::Deviation;
+
+    use super::*;
+
+    #[test]
+    fn the_rounds_together_visit_every_state_once() {
+        for sizes in [&[][..], &[1], &[9], &[1, 1], &[3, 12, 2], &[1; 8]] {
+            let list = |(inode, size): (u64, &u64)| {
+                let tails = (1..*size).map(|page| Deviation::Tail { inode, page });
+                [Deviation::Data { inode }]
+                    .into_iter()
+                    .chain(tails)
+                    .map(|deviation| Loss { node: 0, deviation })
+                    .collect()
+            };
+            let choices: Vec<Vec<Loss>> = (1..).zip(sizes).map(list).collect();
+            let states = Round::PASSES
+                .concat()
+                .into_iter()
+                .flat_map(|round| round.states(&choices));
+            let states: Vec<String> = states.map(|state| format!("{state:?}")).collect();
+            assert_eq!(states.len() as u64, count(&choices), "{sizes:?}");
+            assert_eq!(BTreeSet::from_iter(&states).len(), states.len(), "{sizes:?}");
+        }
+    }
+}
