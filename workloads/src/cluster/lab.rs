@@ -241,7 +241,11 @@ fn processes(
 }
 
 /// What the node at `place` runs.
-fn spec(plan: &LabSpec<'_>, deployment: &Deployment, place: usize) -> Result<(NodeSpec, NodeExtras)> {
+pub(super) fn spec(
+    plan: &LabSpec<'_>,
+    deployment: &Deployment,
+    place: usize,
+) -> Result<(NodeSpec, NodeExtras)> {
     let (dir, bound) = create_node_dir(plan, deployment, place)?;
     let mut extras = processes(plan, deployment, place, &dir, &bound)?;
     for program in upgrades(plan.start.system)? {

@@ -114,6 +114,7 @@ impl Workload for KeyValue {
         check_from(
             recovered.to_vec(),
             Past {
+                results: &[],
                 writes,
                 acknowledged: writes.len(),
             },
@@ -236,6 +237,7 @@ mod tests {
         let symptom = |state: &[Value], promise| {
             load.check(
                 Past {
+                    results: &[],
                     writes: &writes,
                     acknowledged: 4,
                 },

@@ -7,6 +7,7 @@
 mod cause;
 mod explore;
 mod key_value;
+mod own;
 mod page;
 mod record;
 mod results;
@@ -36,10 +37,12 @@ use crate::runner::last_line;
 use crate::runner::signals::TerminationSignals;
 use crate::system::planted_bugs::Bug;
 use crate::system::{DriverKind, SystemSpec};
+use crate::workload::OwnWorkload;
 use explore::{Explorer, Plan};
 use key_value::KeyValue;
+use own::Own;
 use results::Results;
-use saved::Saved;
+use saved::{Saved, SavedWorkload};
 use store::{Start, Store};
 use timeline::Timeline;
 use workload::{Past, Workload};
@@ -55,6 +58,9 @@ pub(crate) struct CrashArgs {
     /// Built-in system or system file, with an optional :VARIANT. Default: kvnode, or that of the replayed finding
     #[arg(long, value_name = "NAME|FILE")]
     system: Option<String>,
+    /// A workload of the system file. Default: sets, appends and transactions on a few keys, or else the file's first
+    #[arg(long, value_name = "NAME")]
+    workload: Option<String>,
     /// Time for checking states, after the load has been recorded
     #[arg(long, default_value = "1m", value_parser = duration, value_name = "TIME")]
     budget: Duration,
@@ -77,7 +83,7 @@ pub(crate) struct CrashArgs {
     #[arg(long, value_parser = Bug::typed, value_name = "NAME")]
     bug: Option<&'static Bug>,
     /// Start the store on the state in this finding's folder, and check it again
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["budget", "nodes", "seed", "disk", "skip_creation", "jobs"])]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["workload", "budget", "nodes", "seed", "disk", "skip_creation", "jobs"])]
     replay: Option<PathBuf>,
     /// Results directory
     #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
@@ -93,6 +99,8 @@ pub(crate) struct Crash {
     bug: Option<String>,
     nodes: usize,
     workload: Box<dyn Workload>,
+    /// The name and seed of `workload`, if it is the user's own.
+    own: Option<SavedWorkload>,
     /// The finding to replay, and its folder.
     saved: Option<(Saved, PathBuf)>,
 }
@@ -105,6 +113,12 @@ pub(crate) fn unsupported(system: &SystemSpec) -> Option<String> {
             "system {name} keeps no files in {{data}}, so a power failure has nothing to lose"
         ));
     }
+    lacks_key_values(system).filter(|_| system.workloads.is_empty())
+}
+
+/// Why `system` cannot run the built-in load, if it cannot.
+fn lacks_key_values(system: &SystemSpec) -> Option<String> {
+    let name = &system.name;
     let missing = ["get", "set"]
         .into_iter()
         .find(|f| !system.operation.contains_key(*f));
@@ -163,7 +177,22 @@ impl Crash {
             "--bug works only with kvnode, not with {}",
             system.name
         );
-        let workload = Box::new(KeyValue::new(&system, args.seed));
+        let first_own = || lacks_key_values(&system).and(system.workloads.keys().next().cloned());
+        let own = match replayed {
+            Some(saved) => saved.workload.clone(),
+            None => (args.workload.clone().or_else(first_own)).map(|name| SavedWorkload {
+                name,
+                seed: args.seed,
+            }),
+        };
+        let workload: Box<dyn Workload> = match &own {
+            Some(SavedWorkload { name, seed }) => {
+                let program = OwnWorkload::examine(crate::workload::Workload::own(name), &system, *seed)?;
+                let missing = || format!("the file of system {} has no [workload.{name}]", system.name);
+                Box::new(Own::new(program.with_context(missing)?, &system, *seed)?)
+            }
+            None => Box::new(KeyValue::new(&system, args.seed)),
+        };
         Ok(Self {
             args,
             system,
@@ -171,6 +200,7 @@ impl Crash {
             bug,
             nodes,
             workload,
+            own,
             saved,
         })
     }
@@ -217,7 +247,11 @@ impl Crash {
             net: Net::Auto,
             host_port: None,
         };
-        Store::new(Restartable::new(&plan, TIMEOUT)?, &self.system, &*self.workload)
+        let mut cluster = Restartable::new(&plan, TIMEOUT)?;
+        if let Some(reads) = self.workload.own_reads() {
+            cluster.client = cluster.client.clone().verbatim(Some(reads));
+        }
+        Store::new(cluster, &self.system, &*self.workload)
     }
 
     fn explore(&self, dir: &RunDir, binary: &Binary, handle: &LabHandle) -> Result<u8> {
@@ -226,6 +260,7 @@ impl Crash {
         let recording = std::thread::scope(|scope| {
             join(scope.spawn(|| record::record(store, system, workload, handle)))
         })?;
+        workload.require_success()?;
         let timeline = &Timeline::new(&recording);
         write_whole(&dir.join("calls.txt"), page::calls(timeline).as_bytes())?;
         ensure!(
@@ -277,6 +312,7 @@ impl Crash {
             threads.into_iter().try_for_each(join)
         })?;
         let explored = explorer.finish();
+        workload.require_success()?;
 
         for (place, finding) in explored.findings.iter().enumerate() {
             Saved::write(
@@ -285,6 +321,7 @@ impl Crash {
                 timeline,
                 &self.system_name,
                 self.bug.as_deref(),
+                self.own.clone(),
             )?;
         }
         let (seconds, is_interrupted) = (
@@ -343,10 +380,12 @@ impl Crash {
             Past {
                 writes: &saved.writes(),
                 acknowledged: saved.acknowledged,
+                results: &saved.results(),
             },
             self.system.defaults.durability,
         );
         let violation = recovery.check(&*self.workload, past, promise);
+        self.workload.require_success()?;
         match &violation {
             Some(violation) => nemesis::say!("{logs}invalid: {}", violation.text),
             None => nemesis::say!("{logs}valid: in this state, the store {}", promise.promise()),

@@ -35,6 +35,8 @@ pub(super) struct Load {
     pub(super) sent: Vec<Instant>,
     /// When each was acknowledged. The last may not have been.
     pub(super) acknowledged: Vec<Instant>,
+    /// What each acknowledged write returned.
+    pub(super) results: Vec<Value>,
     /// The longest that the store took to start and be read.
     pub(super) startup: Duration,
     /// Why it ended before its last step, if the store failed.
@@ -91,6 +93,7 @@ impl Load {
         Past {
             writes: &self.writes,
             acknowledged: self.acknowledged.len(),
+            results: &self.results,
         }
     }
 
@@ -132,7 +135,10 @@ impl Load {
     fn write(&mut self, write: Invocation, store: &mut Store<'_>) {
         let (sent, f) = (Instant::now(), write.f);
         match store.write(&write) {
-            Outcome::Ok { .. } => self.acknowledged.push(Instant::now()),
+            Outcome::Ok { value, .. } => {
+                self.acknowledged.push(Instant::now());
+                self.results.push(value.unwrap_or_default());
+            }
             Outcome::Info { error } => {
                 self.failure = Some(format!("the outcome of a `{f}` is unknown: {error}"));
             }

@@ -31,6 +31,18 @@ pub(super) struct Saved {
     pub(super) startup: Span,
     writes: Vec<SavedWrite>,
     pub(super) acknowledged: usize,
+    /// The user's own workload, if that was the load.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) workload: Option<SavedWorkload>,
+    /// What the acknowledged writes returned.
+    #[serde(default)]
+    results: Vec<serde_json::Value>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct SavedWorkload {
+    pub(super) name: String,
+    pub(super) seed: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -48,6 +60,7 @@ impl Saved {
         timeline: &super::timeline::Timeline<'_>,
         system: &str,
         bug: Option<&str>,
+        workload: Option<SavedWorkload>,
     ) -> Result<()> {
         let (past, recording) = (timeline.past(finding.cause.point), timeline.recording);
         let write = |write: &Invocation| SavedWrite {
@@ -64,6 +77,13 @@ impl Saved {
             startup: Span::from_millis(recording.load.startup.as_millis() as u64),
             writes: past.writes.iter().map(write).collect(),
             acknowledged: past.acknowledged,
+            workload,
+            results: past
+                .results
+                .iter()
+                .take(past.acknowledged)
+                .map(Value::to_json)
+                .collect(),
         };
         for (part, images) in PARTS.into_iter().zip([&finding.images, &recording.dirs]) {
             for (place, image) in images.iter().enumerate() {
@@ -109,6 +129,10 @@ impl Saved {
             )
         };
         self.writes.iter().map(write).collect()
+    }
+
+    pub(super) fn results(&self) -> Vec<Value> {
+        self.results.iter().cloned().map(Value::from).collect()
     }
 
     /// The nodes' data, and their other files.

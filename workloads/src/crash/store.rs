@@ -180,7 +180,7 @@ impl<'a> Store<'a> {
     pub(super) fn open(&mut self, limit: Duration) -> Result<Vec<Value>, Unusable> {
         let deadline = Instant::now() + limit;
         self.await_ready(deadline)?;
-        if self.cluster.members.len() > 1 {
+        if self.cluster.members.len() > 1 && self.workload.own_reads().is_none() {
             // A replica may lag, so the reads go to a node that has accepted a write.
             self.send(
                 Request::Idempotent(&Invocation::new("set", "probe", Value::Int(1))),

@@ -92,6 +92,7 @@ impl<'a> Timeline<'a> {
     /// The writes until the last moment of `point`.
     pub(super) fn past(&self, point: usize) -> Past<'a> {
         Past {
+            results: &self.recording.load.results,
             writes: &self.recording.load.writes[..self.sent.partition_point(|sent| *sent <= point)],
             acknowledged: self
                 .acknowledged

@@ -1,5 +1,7 @@
 //! What an exploration needs from a workload: a short load, and a judgement of what a store recovered.
 
+use std::sync::Arc;
+
 use checker::history::Value;
 use serde::Serialize;
 
@@ -26,6 +28,8 @@ pub(super) struct Past<'a> {
     pub(super) writes: &'a [Invocation],
     /// How many of them were acknowledged.
     pub(super) acknowledged: usize,
+    /// What at least those returned.
+    pub(super) results: &'a [Value],
 }
 
 /// How a store broke its promise.
@@ -74,4 +78,14 @@ pub(super) trait Workload: Sync {
 
     /// Checks what a store holds that had `recovered`, acknowledged the further writes, and was killed.
     fn check_again(&self, recovered: &[Value], again: &[Value], promise: Durability) -> Option<Violation>;
+
+    /// The read-only functions, if the operations are a user's own.
+    fn own_reads(&self) -> Option<Arc<[&'static str]>> {
+        None
+    }
+
+    /// Fails if any check could not be made. Its result was then `None`, and means nothing.
+    fn require_success(&self) -> anyhow::Result<()> {
+        Ok(())
+    }
 }

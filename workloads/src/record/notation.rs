@@ -12,7 +12,7 @@ pub(crate) const READS: &str = "reads";
 /// The field of an invocation that says whether it is a write, where the name of its function does not.
 pub(crate) const IS_WRITE: &str = "write?";
 /// Jepsen's mark of the operations after the final heal.
-const IS_FINAL: &str = "final?";
+pub(crate) const IS_FINAL: &str = "final?";
 
 #[derive(Debug)]
 pub(super) struct Notation {

@@ -651,7 +651,10 @@ impl Run<'_> {
         for (name, value) in config.workload.header {
             header.other.insert((*name).to_owned(), (*value).into());
         }
-        match (Consistency::named(config.consistency.as_deref()), &config.consistency) {
+        match (
+            Consistency::named(config.consistency.as_deref()),
+            &config.consistency,
+        ) {
             (Ok(Consistency::Queue(promise)), _) => {
                 (header.other).insert(QueuePromise::HEADER_FIELD.to_owned(), promise.to_string().into());
             }

@@ -40,7 +40,7 @@ use std::fmt;
 use checker::history::Value;
 
 pub(crate) use broker::{BROKER, Drain};
-pub(crate) use own::OwnWorkload;
+pub(crate) use own::{OwnWorkload, invocation_of};
 pub use shape::reserve::{Reserved, reserve};
 pub use shape::timing::{Phase, Timing};
 pub use shape::weigh::{Weighed, weigh};

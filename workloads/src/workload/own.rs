@@ -60,6 +60,15 @@ fn interned(name: &str) -> &'static str {
     })
 }
 
+/// The invocation of an operation that a program generated.
+pub(crate) fn invocation_of(generated: Generated) -> Invocation {
+    Invocation::new(
+        interned(&generated.f),
+        generated.key.unwrap_or_default(),
+        generated.value,
+    )
+}
+
 /// The program of a workload, and what it said about itself.
 #[derive(Debug)]
 pub(crate) struct OwnWorkload {
@@ -160,9 +169,7 @@ impl OwnLoad {
         let generated = generated
             .map_err(|error| failure.set(error.to_string()))
             .unwrap_or_default();
-        let invocation =
-            |it: Generated| Invocation::new(interned(&it.f), it.key.unwrap_or_default(), it.value);
-        generated.into_iter().map(invocation).collect()
+        generated.into_iter().map(invocation_of).collect()
     }
 }
 

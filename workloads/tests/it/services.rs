@@ -235,3 +235,17 @@ fn members_change_through_the_driver_and_the_shell() {
     );
     assert!(results(dir.path())["conduct"]["member_changes"].as_u64() > Some(0));
 }
+
+#[test]
+fn crash_checks_each_state_with_a_workload_of_the_users_own() {
+    let (dir, seats) = (folder(), SERVICES.replace("system.toml", "seats.toml"));
+    let crash = |variant: &str| format!("crash --system {seats}{variant} --skip-creation --budget 4s");
+    expect(dir.path(), &crash(""), 0);
+    let out = expect(dir.path(), &crash(":normal"), 1);
+    assert!(
+        out.contains("has lost the last") && out.contains("the show's guests were"),
+        "{out}"
+    );
+    let finding = dir.path().join("store/latest/findings/1");
+    expect(dir.path(), &format!("crash --replay {}", finding.display()), 1);
+}

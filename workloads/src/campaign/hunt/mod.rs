@@ -7,8 +7,8 @@
 mod args;
 mod avoid;
 mod chain;
-mod executed;
 mod crash;
+mod executed;
 mod experiment;
 mod faults;
 mod load;
