@@ -163,7 +163,7 @@ fn a_lost_group_is_restored_from_a_backup_while_the_other_serves() {
     new.start(1);
     eventually("the restored node responds", || new.status(1));
     load.rolled_back(HIGH, Some(&value_in(&backup, "g2", HIGH)), || {
-        must(&one, &recover)
+        must(&one, &recover);
     });
     load.serves(HIGH);
     must(&one, &recover);
