@@ -11,8 +11,7 @@ use std::path::{Path, PathBuf};
 use nix::libc;
 use nix::sys::stat::{Mode, SFlag, mknod};
 
-use super::call::Entry;
-use super::image::{Image, Inode, Kind, Node, ROOT};
+use super::image::{Entry, Image, Inode, Kind, Node, ROOT};
 use super::pages::{PAGE, Pages};
 
 /// The kernel's limit on the value of an extended attribute, and on a list of their names.

@@ -1,13 +1,13 @@
-//! One version of a disk's contents: a tree of inodes.
+//! One version of a disk's contents: a tree of inodes, and the changes that a journal makes to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 
-use super::call::{Change, Entry};
 use super::pages::{PAGE, Pages};
 
 /// An inode number.
@@ -71,6 +71,80 @@ impl Node {
 
     pub(crate) fn is_folder(&self) -> bool {
         matches!(self.kind, Kind::Folder(_))
+    }
+}
+
+/// A name in a directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Entry {
+    pub(crate) folder: Inode,
+    pub(crate) name: OsString,
+}
+
+/// A journaled change. Each is atomic.
+#[derive(Clone, Debug)]
+pub(crate) enum Change {
+    Link {
+        entry: Entry,
+        inode: Inode,
+    },
+    Unlink {
+        entry: Entry,
+        inode: Inode,
+    },
+    /// `other` is the inode that `to` had named. With `is_exchange` it moves to `from`.
+    Rename {
+        from: Entry,
+        to: Entry,
+        inode: Inode,
+        other: Option<Inode>,
+        is_exchange: bool,
+    },
+    Resize {
+        inode: Inode,
+        length: u64,
+    },
+    /// Zeroes a range of bytes.
+    Punch {
+        inode: Inode,
+        bytes: Range<u64>,
+    },
+    /// Allocates pages without writing them.
+    Reserve {
+        inode: Inode,
+        pages: Range<u64>,
+    },
+    Attributes {
+        inode: Inode,
+        attributes: Attributes,
+    },
+}
+
+impl Change {
+    /// The inode that it names or changes.
+    pub(super) fn inode(&self) -> Inode {
+        let (Self::Link { inode, .. }
+        | Self::Unlink { inode, .. }
+        | Self::Rename { inode, .. }
+        | Self::Resize { inode, .. }
+        | Self::Punch { inode, .. }
+        | Self::Reserve { inode, .. }
+        | Self::Attributes { inode, .. }) = self;
+        *inode
+    }
+
+    /// The directories whose entries it changes.
+    pub(crate) fn folders(&self) -> Vec<Inode> {
+        match self {
+            Self::Link { entry, .. } | Self::Unlink { entry, .. } => vec![entry.folder],
+            Self::Rename { from, to, .. } => vec![from.folder, to.folder],
+            _ => Vec::new(),
+        }
+    }
+
+    /// Whether it changes the contents of its file.
+    pub(super) fn changes_contents(&self) -> bool {
+        matches!(self, Self::Resize { .. } | Self::Punch { .. })
     }
 }
 

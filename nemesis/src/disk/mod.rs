@@ -27,9 +27,9 @@ mod trace;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use call::{Call, Change, Entry, SyncScope};
+pub(crate) use call::{Call, SyncScope};
 pub use image::Image;
-pub(crate) use image::{Inode, Kind, Node, ROOT};
+pub(crate) use image::{Change, Entry, Inode, Kind, Node, ROOT};
 pub(crate) use model::Model;
 pub(crate) use pages::{PAGE, Pages};
 pub use states::Deviation;

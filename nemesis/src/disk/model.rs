@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use rand::RngExt;
 
 use super::Rules;
-use super::call::{Call, Change, SyncScope};
-use super::image::{Image, Inode, Kind, Node};
+use super::call::{Call, SyncScope};
+use super::image::{Change, Image, Inode, Kind, Node};
 use super::pages::{PAGE, Pages};
 
 /// The age at which ext4 commits its journal. xfs waits longer.

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use super::Rules;
-use super::call::{Call, Change, Entry, SyncScope};
-use super::image::{Image, Inode};
+use super::call::{Call, SyncScope};
+use super::image::{Change, Entry, Image, Inode};
 use super::model::Model;
 use super::pages::PAGE;
 use super::states::Deviation;

@@ -20,11 +20,12 @@ use nix::libc;
 use rand::RngExt;
 
 use super::gate::{self, Call as Gated};
-use super::syscalls::UNNAMED;
 use super::{Shared, State};
 use crate::disk::{Call, Change, Entry, Image, Inode, Kind, Node, PAGE, Pages, ROOT, SyncScope};
 use crate::fault::link::Probability;
 
+/// Creating a file whose name starts with this creates a file without a name.
+pub(super) const UNNAMED: &str = ".ordeal-tmpfile-";
 const NEVER_CACHED: Duration = Duration::ZERO;
 /// The reported disk size in pages: 64 GiB.
 const BLOCKS: u64 = 16 << 20;

@@ -16,11 +16,10 @@ use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 
 use super::Shared;
+use super::fs::UNNAMED;
 use super::gate::{self, Call};
 use crate::disk::{Inode, PAGE};
 
-/// Creating a file whose name starts with this creates a file without a name.
-pub(super) const UNNAMED: &str = ".ordeal-tmpfile-";
 /// The bit of `O_TMPFILE` that is not `O_DIRECTORY`.
 const TMPFILE: i32 = libc::O_TMPFILE & !libc::O_DIRECTORY;
 /// `AUDIT_ARCH_*` of this build. The calls of programs for other architectures are not seen.
