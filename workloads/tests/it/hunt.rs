@@ -180,12 +180,13 @@ fn a_failed_assertion_is_a_finding_even_if_a_restart_erases_it() {
 #[test]
 fn a_store_that_restarts_more_slowly_than_planned_gets_all_its_faults() {
     let dir = folder();
-    // It is slow only under a plan, so that the first run does not show it.
-    let script = "[ -e started ] && grep -q ^plan ../test.toml && sleep 2.5; touch started";
+    // Its first restarts are slow, and only under a plan, so that the earlier runs do not show it.
+    let script =
+        "echo >> starts; case $(wc -l < starts) in 2|3) grep -q ^plan ../test.toml && sleep 5;; esac";
     let system = after_script(dir.path(), script);
     let out = dir.path().join("hunt");
     let line = format!(
-        "hunt --system {system} {GENTLY} --nemesis kill-all --runs 2 --out {}",
+        "hunt --system {system} {GENTLY} --nemesis kill-all --runs 3 --out {}",
         out.display()
     );
     let text = exits(dir.path(), &line, 0);
@@ -205,7 +206,7 @@ fn a_store_that_restarts_more_slowly_than_planned_gets_all_its_faults() {
         last["observation"]["load_ms"].as_u64() > Some(planned_ms + 2000),
         "{text}"
     );
-    assert_eq!(result["tally"]["valid"], 2, "{text}");
+    assert_eq!(result["tally"]["valid"], 3, "{text}");
 }
 
 #[test]

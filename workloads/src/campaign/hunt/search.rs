@@ -29,10 +29,10 @@ const SCENARIOS: [(Scenario, f64); 21] = [
     (Scenario::Quiet, 2.0),
     (Scenario::Failover, 2.0),
     (Scenario::Outage, 3.0),
+    (Scenario::Membership, 2.0),
     (Scenario::Stragglers, 2.0),
     (Scenario::Lagging, 1.5),
     (Scenario::Relay, 2.0),
-    (Scenario::Membership, 2.0),
     (Scenario::Elections, 3.0),
     (Scenario::Clocks, 1.0),
     (Scenario::Damage, 3.0),
@@ -417,14 +417,11 @@ impl<'a> Search<'a> {
         let mut others = self.scenarios_by_need(random);
         others.retain(|scenario| styles(*scenario).contains(&style) && !due.contains(scenario));
         let due = due.into_iter().filter(|scenario| styles(*scenario)[0] == style);
-        let offers = (due.map(|scenario| (scenario, worthwhile.max(AGED)))).chain(
-            others
-                .repeat(4)
-                .into_iter()
-                .map(|scenario| (scenario, worthwhile)),
-        );
+        let offers = (due.map(|scenario| (scenario, true)))
+            .chain(others.repeat(4).into_iter().map(|scenario| (scenario, false)));
         let mut chain = Chain::new(&self.space.config.system, first);
-        for (scenario, wanted) in offers {
+        for (scenario, is_due) in offers {
+            let wanted = if is_due { worthwhile.max(AGED) } else { worthwhile };
             // A trigger may not fire, so it never has a cluster to itself.
             let is_gamble =
                 chain.count() == 1 && matches!(lead, Scenario::Triggered | Scenario::Interruptions);
@@ -438,7 +435,13 @@ impl<'a> Search<'a> {
                     steps,
                     length,
                 };
-                chain.offer(link, self.left.saturating_sub(pace.overhead));
+                // A scenario that only fills the time must not hold up the sweep.
+                let most = if varied || is_due || is_gamble {
+                    Duration::MAX
+                } else {
+                    wanted + SHORT
+                };
+                chain.offer(link, most.min(self.left.saturating_sub(pace.overhead)));
             }
         }
         chain

@@ -215,12 +215,19 @@ fn the_sweep_reaches_every_feature_and_operator_action() {
 #[test]
 fn the_sweep_leaves_time_for_a_second_round() {
     let hunt = hunt("").expect("the default");
-    let past = spend(&hunt, 2);
-    assert!(
-        !turns(&past, Scenario::Disks).is_empty(),
-        "the sweep's last scenario"
+    let first = spend(&hunt, 2).remove(0);
+    let (sweep, time) = Search::new(&hunt.space, &hunt.args, &[first], Duration::MAX).forecast();
+    for run in &sweep {
+        let scenarios = Vec::from_iter(run.scenarios_within(usize::MAX));
+        println!("{} {} {} {scenarios:?}", run.length, run.workload, run.nodes);
+    }
+    assert!(sweep.len() < 20, "{time:?}");
+    assert!(sweep.iter().any(|run| run.includes(Scenario::Disks)));
+    assert_eq!(
+        sweep.iter().filter(|run| run.includes(Scenario::Absence)).count(),
+        1
     );
-    assert_eq!(summary(&hunt, &past).shortfall(), None);
+    assert!(sweep.iter().all(|run| run.workload != "bank"));
     assert!(runs("", 150).iter().any(|it| it.experiment.workload == "bank"));
 }
 
@@ -413,8 +420,12 @@ fn the_seed_decides_the_runs() {
 
 #[test]
 fn a_hunt_that_tested_little_is_no_pass() {
-    // The first run counts as one without faults.
-    let all = runs("--nemesis kill-all", 7);
+    // Only the first run has no faults.
+    let mut all = runs("--nemesis kill-all", 60).split_off(1);
+    let quiet = all.remove(0);
+    all.retain(|entry| !entry.observation.faults.is_empty());
+    all.insert(0, quiet);
+    all[0].observation.faults.clear();
     let outcome = |verdicts: &str, end| {
         let mut past = all[..verdicts.len()].to_vec();
         for (entry, letter) in past.iter_mut().zip(verdicts.chars()) {
@@ -639,8 +650,12 @@ fn a_run_counts_without_the_faults_that_had_no_effect_but_not_with_other_doubts(
 #[test]
 fn a_workload_of_the_system_file_is_hunted_in() {
     let folder = tempfile::tempdir().expect("a folder");
+    let program = concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/python/booking.py");
+    let text = include_str!("../../../templates/model/system.toml").replace("{here}/booking.py", program);
+    let path = folder.path().join("system.toml");
+    fs::write(&path, text).expect("written");
     for flags in ["", "--workload seats"] {
-        let hunt = hunt(&format!("--system templates/model/system.toml {flags}")).expect(flags);
+        let hunt = hunt(&format!("--system {} {flags}", path.display())).expect(flags);
         for entry in simulate(&hunt, 3, |_| {}) {
             let config = hunt.configure(
                 &entry.experiment,
