@@ -5,6 +5,7 @@ mod deployment;
 use nemesis::plan::{FAULT_NAMES, faults_named};
 use nemesis::requests::Requests;
 
+use super::names::{NATIVE_OPERATIONS, OPERATIONS, is_built_in};
 use super::operation::{CallTemplate, Operation, REQUEST};
 use super::problem::{Problem, nearest};
 use super::rules::{self, Place, Rule};
@@ -31,37 +32,6 @@ const MEMBER_PLACEHOLDERS: &[&str] = &["node", "address", "index", "index0", "po
 
 /// Names of the placeholders in the requests that change the membership.
 const REQUEST_PLACEHOLDERS: &[&str] = &["url", "node", "node_url", "address"];
-/// The operations that workloads ask for.
-const OPERATIONS: &[&str] = &[
-    "get", "set", "cas", "create", "delete", "append", "txn", "watch", "grant", "lock", "revoke", "maintain",
-];
-
-/// The operations of sets, counters, queues, locks, id generators, brokers and logs.
-pub(super) const NATIVE_OPERATIONS: &[&str] = &[
-    "set-add",
-    "set-read",
-    "counter-add",
-    "counter-read",
-    "enqueue",
-    "dequeue",
-    "acquire",
-    "release",
-    "lock-read",
-    "generate",
-    "publish",
-    "receive",
-    "ack",
-    "depth",
-    "send",
-    "poll",
-];
-
-/// Whether Ordeal defines the meaning of this request.
-pub(super) fn is_built_in(name: &str) -> bool {
-    [OPERATIONS, NATIVE_OPERATIONS, &["setup", "replica"]]
-        .iter()
-        .any(|names| names.contains(&name))
-}
 
 /// Checks `[replica]`.
 pub(super) fn check_replica(system: &System, replica: &Operation, is_program: bool) -> Result<(), Problem> {

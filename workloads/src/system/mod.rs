@@ -24,6 +24,7 @@ mod grpc;
 mod login;
 mod member;
 mod membership;
+mod names;
 mod node;
 mod operation;
 mod parts;

@@ -118,7 +118,7 @@ impl ClientProgram {
         for template in self.command.iter().chain(self.env.values()) {
             super::check::known("client", template, &[PLACEHOLDERS, &params])?;
         }
-        let known = [OPERATIONS, super::check::NATIVE_OPERATIONS].concat();
+        let known = [OPERATIONS, super::names::NATIVE_OPERATIONS].concat();
         let is_unknown = |name: &&String| !has_workloads && !known.contains(&name.as_str());
         let Some(unknown) = self.operations.iter().find(is_unknown) else {
             return Ok(());

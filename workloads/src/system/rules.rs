@@ -467,7 +467,7 @@ fn can_mismatch(operation: &str) -> bool {
     matches!(
         operation,
         "cas" | "create" | "txn" | "lock" | "revoke" | "acquire" | "release"
-    ) || !super::check::is_built_in(operation)
+    ) || !super::names::is_built_in(operation)
 }
 
 /// Whether two values match. A number that was written as a string may be returned as a number, and vice versa.

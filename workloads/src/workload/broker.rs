@@ -221,6 +221,20 @@ mod tests {
     }
 
     #[test]
+    fn a_client_acknowledges_what_it_received_before_anything_else() {
+        let system = crate::system::System::find("kvnode").expect("built in");
+        let mut traffic = Traffic::new(&LoadOptions::for_system(&system, 1, 2, 10));
+        let context = |worker| Context::at(0, worker, 0);
+        let receive = Invocation::new("receive", "q1", Value::Nil);
+        traffic.update(context(0), &receive, &Outcome::told(Value::Int(7)));
+        traffic.update(context(1), &receive, &Outcome::told(Value::Nil));
+        let ack = at_once(context(0), Invocation::new("ack", "q1", Value::Int(7)));
+        assert_ne!(traffic.next(context(1)), ack);
+        assert_eq!(traffic.next_of(context(0), "publish"), ack);
+        assert_ne!(traffic.next(context(0)), ack);
+    }
+
+    #[test]
     fn a_queue_is_drained_only_after_it_was_quiet_with_no_message_held() {
         let mut drain = Drain::new(vec![Invocation::new("drain", "q0", Value::Nil)], Nanos(0));
         let (nothing, message) = (

@@ -344,7 +344,17 @@ mod tests {
 
     /// The workloads that draw each operation at random. The others follow a script for each key, and have their own tests.
     fn random_mixes() -> impl Iterator<Item = &'static Workload> {
-        all().filter(|workload| !["create", "lease", "watch-delete", "long-watch"].contains(&workload.name))
+        all().filter(|workload| {
+            ![
+                "create",
+                "lease",
+                "watch-delete",
+                "long-watch",
+                "broker",
+                "unique-ids",
+            ]
+            .contains(&workload.name)
+        })
     }
 
     #[test]

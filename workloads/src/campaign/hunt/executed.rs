@@ -111,7 +111,7 @@ mod tests {
             step(20, "kill-all"),
             step(30, "partition-one"),
         ];
-        executed[2].fault.trigger = Some(Trigger::new(Event::Rejoin).into());
+        executed[2].fault.trigger = Some(Trigger::new(Event::Rejoin));
         let suspect = |results| {
             let course = Executed::of(&planned, &executed, &results);
             assert_eq!((course.steps, course.unfired), (5, ["rejoin".to_owned()].into()));
