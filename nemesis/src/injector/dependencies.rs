@@ -46,6 +46,11 @@ impl Dependencies {
         }
     }
 
+    /// An operator's action can crash a node by itself, so an earlier outage no longer excuses an exit.
+    pub(super) fn note_action(&mut self) {
+        self.returned = None;
+    }
+
     pub(super) fn note_exit(&mut self, node: &NodeId, lacks_dependency: bool) {
         self.exits.remove(node);
         self.exits

@@ -567,6 +567,7 @@ impl Nemesis {
         // Detect crashes first, so that they are not mistaken for kills by this fault.
         self.notice_crashes();
         if let (FaultKind::Action { name, target }, None) = (&fault.kind, &fault.trigger) {
+            self.dependencies.note_action();
             return self.act(fault, name, target);
         }
         self.require_running(&fault.kind)?;

@@ -98,6 +98,8 @@ fn every_workload_runs_through_a_program() {
     assert!(all.len() >= 21, "{list}");
     // Membership changes do not go through clients.
     all.retain(|workload| !workload.is_about_members());
+    // These need operations that a key-value store lacks. `services.rs` runs them through another program.
+    all.retain(|workload| !["broker", "log", "unique-ids"].contains(&workload.name));
     for_each(&all, |workload| {
         let dir = folder();
         let flags = format!(
