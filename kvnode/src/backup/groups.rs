@@ -24,6 +24,8 @@ use crate::state::slots::SlotSet;
 /// How long to retry for a moment when no handover is in progress, and the pause between attempts.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(200);
+/// How long to wait for a group without slots before it is left out. It may be about to join or to elect a leader.
+const ABSENCE: Duration = Duration::from_secs(3);
 
 /// Opens the state of every group, retrying until their layouts are consistent. `open` takes a group's name.
 pub(super) async fn open_all<T, F>(
@@ -33,14 +35,17 @@ pub(super) async fn open_all<T, F>(
 where
     F: Future<Output = anyhow::Result<(Option<Layout>, T)>>,
 {
-    let deadline = clock::now() + TIMEOUT;
+    let begun = clock::now();
+    let deadline = begun + TIMEOUT;
     loop {
         let opened = join_all(names.iter().map(|name| open(Some(name.clone())))).await;
         // The first group holds the table, so it knows of added and removed groups first.
         if let Some(Ok((Some(layout), _))) = opened.first() {
             names.clone_from(&layout.groups);
         }
+        let is_whole = opened.iter().all(|group| matches!(group, Ok((Some(_), _))));
         match consistent(opened) {
+            Ok(_) if !is_whole && clock::now() < begun + ABSENCE => clock::sleep(PAUSE).await,
             Err(_) if clock::now() < deadline => clock::sleep(PAUSE).await,
             result => return result.context("cannot get a consistent state of all groups"),
         }

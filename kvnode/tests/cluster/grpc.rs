@@ -365,11 +365,22 @@ async fn without_a_quorum_the_status_says_whether_a_write_may_apply() {
     assert_eq!(health(&at_follower, "liveness").await, Ok(ServingStatus::Serving));
     assert_eq!(health(&at_follower, "other").await, Err(Code::NotFound));
     let hurried = at_follower.with("grpc-timeout", "500m");
-    let refused = hurried.error("Set", &set("refused", "v")).await;
-    assert_eq!(
-        (refused.code(), trailer(&refused, "x-ordeal-outcome")),
-        (Code::Aborted, "not_applied")
-    );
+    // If the node is descheduled during its last attempt, the deadline passes first and the outcome is rightly unknown.
+    let mut attempt = 0;
+    until("a write is refused", async || {
+        attempt += 1;
+        let error = hurried
+            .error("Set", &set(&format!("refused{attempt}"), "v"))
+            .await;
+        let outcome = (error.code(), trailer(&error, "x-ordeal-outcome"));
+        let is_refused = outcome == (Code::Aborted, "not_applied");
+        assert!(
+            is_refused || outcome == (Code::DeadlineExceeded, "unknown"),
+            "{error:?}"
+        );
+        is_refused
+    })
+    .await;
     let unread = hurried.error("Get", &get("k")).await;
     assert!(
         matches!(unread.code(), Code::Unavailable | Code::DeadlineExceeded),
@@ -377,7 +388,12 @@ async fn without_a_quorum_the_status_says_whether_a_write_may_apply() {
     );
 
     cluster.start_all();
-    assert_eq!(cluster.get(cluster.leader(), "/get?key=refused").status, 404);
+    assert_eq!(
+        cluster
+            .get(cluster.leader(), &format!("/get?key=refused{attempt}"))
+            .status,
+        404
+    );
 }
 
 async fn next_changes(watch: &mut Responses) -> (u64, Vec<(String, Option<String>)>) {
