@@ -43,7 +43,8 @@ where
         if let Some(Ok((Some(layout), _))) = opened.first() {
             names.clone_from(&layout.groups);
         }
-        let is_whole = opened.iter().all(|group| matches!(group, Ok((Some(_), _))));
+        let is_whole =
+            opened.len() == names.len() && opened.iter().all(|group| matches!(group, Ok((Some(_), _))));
         match consistent(opened) {
             Ok(_) if !is_whole && clock::now() < begun + ABSENCE => clock::sleep(PAUSE).await,
             Err(_) if clock::now() < deadline => clock::sleep(PAUSE).await,
