@@ -208,7 +208,8 @@ fn members_change_through_the_driver_and_the_shell() {
     let dir = folder();
     let tables = r#"
         [membership.members]
-        shell = "curl -sf --noproxy '*' http://{address}:{port}/cluster/members"
+        shell = """python3 -c "from http.client import *; c = HTTPConnection('{address}:{port}'); \
+            c.request('GET', '/cluster/members'); print(c.getresponse().read())" """
         [membership.add.request]
         method = "POST"
         path = "/cluster/members"
