@@ -59,6 +59,8 @@ pub(super) struct Cause {
     pub(super) harmful_from: usize,
     /// The call that ends the window by making a loss impossible, if there is one.
     pub(super) durable_at: Option<usize>,
+    /// Whether `state` is minimal. If not, some of `files` may be harmless.
+    pub(super) is_reduced: bool,
     is_before_acknowledgement: bool,
 }
 
@@ -122,6 +124,25 @@ impl Cause {
             files,
             sentence,
             harmful_from,
+            is_reduced: true,
+        }
+    }
+
+    /// `state` fails on `disks`, but there was no time to find out which of its losses matter, or since when.
+    pub(super) fn unreduced(timeline: &Timeline<'_>, disks: &Disks<'_>, state: Vec<Loss>) -> Self {
+        let cause = Self::new(timeline, disks, state, None);
+        let subjects = Vec::from_iter(cause.files.iter().map(|file| subject(timeline, file)));
+        let loss = match &subjects[..] {
+            [] => "nothing".to_owned(),
+            subjects => format!("what is unsynced of {}", subjects.join(", ")),
+        };
+        Self {
+            sentence: format!(
+                "cannot tell the cause without a larger --budget: the failing state, at call {}, loses {loss}",
+                cause.point
+            ),
+            is_reduced: false,
+            ..cause
         }
     }
 

@@ -21,6 +21,8 @@ const START_FACTOR: u32 = 3;
 const START_MARGIN: Duration = Duration::from_secs(1);
 /// A store that has timed out gets this much more time, before it is believed to hang.
 const HANG_MARGIN: Duration = Duration::from_secs(10);
+/// A failure may be reduced for at least this long after the budget has ended.
+const LEAST_OVERTIME: Duration = Duration::from_secs(20);
 /// The lines of each node's log that a finding keeps.
 const LOG_LINES: usize = 100;
 
@@ -71,6 +73,8 @@ type Cached = Arc<OnceLock<Result<Arc<Recovery>, String>>>;
 pub(super) struct Explorer<'a> {
     plan: Plan<'a>,
     points: Vec<usize>,
+    /// When the reduction of a failure stops. It needs many starts, each of which is slow if the store hangs.
+    reduce_until: Instant,
     /// The next pair of a pass and a point.
     next: AtomicUsize,
     /// By the digests of the images. One image can be right at one point and wrong at the next, so verdicts are not kept.
@@ -95,7 +99,9 @@ pub(super) fn generous_limit(startup: Duration) -> Duration {
 impl<'a> Explorer<'a> {
     pub(super) fn new(plan: Plan<'a>) -> Self {
         let points = rounds::points(plan.timeline, plan.first_point, plan.seed);
+        let budget = plan.deadline.saturating_duration_since(Instant::now());
         Self {
+            reduce_until: plan.deadline + budget.max(LEAST_OVERTIME),
             plan,
             points,
             next: AtomicUsize::new(0),
@@ -154,6 +160,10 @@ impl<'a> Explorer<'a> {
         Instant::now() > self.plan.deadline || self.is_stopped()
     }
 
+    fn may_reduce(&self) -> bool {
+        Instant::now() < self.reduce_until && !self.is_stopped()
+    }
+
     fn is_stopped(&self) -> bool {
         self.plan.interrupted.load(Relaxed) || self.failed.load(Relaxed)
     }
@@ -193,6 +203,11 @@ impl<'a> Explorer<'a> {
 
     fn fails(&self, store: &mut Store<'_>, disks: &Disks<'_>, state: &[Loss]) -> Result<bool> {
         Ok(self.check(store, disks, state, disks.point)?.is_some())
+    }
+
+    /// Whether a reduction can go on with this state. Once its time is up, no state is tried.
+    fn reduces_to(&self, store: &mut Store<'_>, disks: &Disks<'_>, state: &[Loss]) -> Result<bool> {
+        Ok(self.may_reduce() && self.fails(store, disks, state)?)
     }
 
     /// Checks a state against the writes until `point`.
@@ -287,7 +302,13 @@ impl<'a> Explorer<'a> {
         let state = self.minimise(store, disks, state)?;
         let trigger = self.trigger(store, disks, &state)?;
         let violation = self.check(store, disks, &state, disks.point)?;
-        let cause = Cause::new(timeline, disks, state, trigger);
+        let cause = if self.may_reduce() {
+            Cause::new(timeline, disks, state, trigger)
+        } else if self.findings.lock().is_empty() {
+            Cause::unreduced(timeline, disks, state)
+        } else {
+            return Ok(());
+        };
         let group = cause.group(violation.is_some_and(|violation| violation.is_delayed));
         if !self.findings.lock().contains_key(&group) {
             let images = timeline.at(cause.point).images(&cause.state);
@@ -330,7 +351,7 @@ impl<'a> Explorer<'a> {
         // The journal goes first: while its loss remains, so does that of the data which depends on it.
         state.sort_by_key(|loss| loss.deviation.inode().is_some());
         let only_data = &state[state.partition_point(|loss| loss.deviation.inode().is_none())..];
-        if self.fails(store, disks, only_data)? {
+        if self.reduces_to(store, disks, only_data)? {
             state = only_data.to_vec();
         }
         // Halving keeps the number of starts small where many files are dirty.
@@ -338,7 +359,7 @@ impl<'a> Explorer<'a> {
         while size > 1 {
             for start in (0..state.len()).step_by(size).rev() {
                 let candidate = [&state[..start], &state[state.len().min(start + size)..]].concat();
-                if self.fails(store, disks, &candidate)? {
+                if self.reduces_to(store, disks, &candidate)? {
                     state = candidate;
                 }
             }
@@ -354,7 +375,7 @@ impl<'a> Explorer<'a> {
             for (place, replacement) in Vec::from_iter(without.chain(replaced)) {
                 let mut candidate = state.clone();
                 candidate.splice(place..=place, replacement);
-                if self.fails(store, disks, &candidate)? {
+                if self.reduces_to(store, disks, &candidate)? {
                     state = candidate;
                     continue 'smaller;
                 }
@@ -378,7 +399,7 @@ impl<'a> Explorer<'a> {
         let (mut first, mut last, mut step) = (lost.unwrap_or(0), disks.point, 1);
         while first < last {
             let middle = last.saturating_sub(step).max(first.midpoint(last));
-            if self.fails(store, &timeline.at(middle), state)? {
+            if self.reduces_to(store, &timeline.at(middle), state)? {
                 (last, step) = (middle, step * 2);
             } else {
                 first = middle + 1;
@@ -395,6 +416,10 @@ impl<'a> Explorer<'a> {
 
 /// Joins the findings that are one bug although their groups differ, and sorts them.
 fn merged(mut findings: Vec<Finding>) -> Vec<Finding> {
+    // A failure that was not reduced may have the cause of any other.
+    findings.sort_by_key(|finding| !finding.cause.is_reduced);
+    let reduced = findings.partition_point(|finding| finding.cause.is_reduced);
+    findings.truncate(reduced.max(1));
     let includes = |one: &Finding, other: &Finding| {
         let effect = |finding: &Finding| (finding.violation.symptom, finding.violation.is_delayed);
         one.cause.continues(&other.cause)

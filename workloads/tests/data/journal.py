@@ -3,6 +3,7 @@
 import ctypes
 import json
 import os
+import signal
 import sys
 
 from ordeal_client import Client, serve
@@ -18,6 +19,8 @@ text = os.read(log, 1 << 24)
 whole = text[: text.rfind(b"\n") + 1]
 for line in whole.splitlines():
     state.update(json.loads(line))
+if whole != text and bug == "hangs":
+    signal.pause()
 if whole != text and bug != "torn-tail":
     os.ftruncate(log, len(whole))
 
