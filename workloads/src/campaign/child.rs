@@ -11,7 +11,7 @@ use nix::errno::Errno;
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::{Pid, getpid, getppid};
-use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader, Lines};
+use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader, Split};
 use tokio::process::Command;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
@@ -301,12 +301,12 @@ impl Attempts {
     }
 }
 
-/// The lines of a child's output, up to the end of the stream or the first invalid UTF-8.
-struct OutputLines<Pipe>(Option<Lines<BufReader<Pipe>>>);
+/// The lines of a child's output. Invalid UTF-8 is replaced.
+struct OutputLines<Pipe>(Option<Split<BufReader<Pipe>>>);
 
 impl<Pipe: AsyncRead + Unpin> OutputLines<Pipe> {
     fn new(pipe: Option<Pipe>) -> Self {
-        Self(pipe.map(|pipe| BufReader::new(pipe).lines()))
+        Self(pipe.map(|pipe| BufReader::new(pipe).split(b'\n')))
     }
 
     fn open(&self) -> bool {
@@ -316,9 +316,9 @@ impl<Pipe: AsyncRead + Unpin> OutputLines<Pipe> {
     /// The next non-empty line, or `None` at the end.
     async fn next(&mut self) -> Option<String> {
         loop {
-            match self.0.as_mut()?.next_line().await {
-                Ok(Some(line)) if line.trim().is_empty() => {}
-                Ok(Some(line)) => return Some(line),
+            match self.0.as_mut()?.next_segment().await {
+                Ok(Some(line)) if line.trim_ascii().is_empty() => {}
+                Ok(Some(line)) => return Some(String::from_utf8_lossy(line.trim_ascii_end()).into_owned()),
                 _ => self.0 = None,
             }
         }
@@ -328,6 +328,13 @@ impl<Pipe: AsyncRead + Unpin> OutputLines<Pipe> {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn output_continues_after_invalid_utf_8() {
+        let mut lines = OutputLines::new(Some(&b"a\xff\r\n\nb"[..]));
+        let read = [lines.next().await, lines.next().await, lines.next().await];
+        assert_eq!(read, [Some("a\u{fffd}".to_owned()), Some("b".to_owned()), None]);
+    }
     use std::os::unix::fs::PermissionsExt;
 
     /// A fake `workloads` that runs this shell script, with its arguments in `$@` and its results directory in

@@ -240,7 +240,7 @@ fn plans(args: &ScorecardArgs) -> Result<Vec<Plan>> {
     presets.sort_by_key(|preset| (preset.workload, preset.nemesis));
     presets.dedup();
     let mut plans = Vec::new();
-    for seed in (0..u64::from(seeds)).map(|more| args.first_seed + more) {
+    for seed in (0..u64::from(seeds)).map(|more| args.first_seed.wrapping_add(more)) {
         for against in &against {
             let plan = |bug, preset, seconds| Plan::new(*against, bug, preset, seed, seconds);
             match against {

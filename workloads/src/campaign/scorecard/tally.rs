@@ -122,7 +122,7 @@ pub(super) fn plans(count: u32, first_seed: u64, seconds: u64) -> Vec<Plan> {
     presets.sort_by_key(|preset| preset.map(|preset| (preset.workload, preset.nemesis)));
     presets.dedup();
     presets.insert(0, None);
-    let seeds = first_seed..;
+    let seeds = (0..).map(|more| first_seed.wrapping_add(more));
     let all = seeds.flat_map(|seed| presets.iter().map(move |preset| (seed, *preset)));
     all.take(count as usize)
         .map(|(seed, preset)| Plan::new(Against::Clean, None, preset, seed, seconds))
