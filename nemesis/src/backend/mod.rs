@@ -119,6 +119,12 @@ pub trait Backend: Send {
         None
     }
 
+    /// One sentence for each kind of call that the node's simulated disk has seen and does not model.
+    fn unmodelled_calls(&self, node: &NodeId) -> Vec<String> {
+        let _ = node;
+        Vec::new()
+    }
+
     /// Replaces the faults of the node's disk. An empty list heals it.
     ///
     /// # Errors

@@ -1,10 +1,13 @@
 //! Coverage: what a run tested, counted from its history.
 
+use std::collections::BTreeSet;
+
 use checker::history::{History, Nanos, Operation, Outcome, Value};
 use serde::Serialize;
 
 use super::events::{Entry, Isolation, Measurements, Note};
 use super::faults::{FaultLog, Interval};
+use super::lost_file::disk_losses;
 use super::numbers::{count, percent, seconds};
 use super::restarts::{pod_failovers, restarts};
 use super::{LOAD, Plan};
@@ -151,6 +154,13 @@ impl Coverage {
         coverage.startup_ms = coverage.measured.map(|it| it.startup_ms);
         coverage.recovery_ms = coverage.measured.and_then(|it| it.recovery_ms);
         coverage.summary = coverage.sentences();
+        let unmodelled = disk_losses(history)
+            .into_iter()
+            .flat_map(|(_, loss)| loss.unmodelled);
+        let lines = BTreeSet::from_iter(unmodelled).into_iter();
+        coverage
+            .summary
+            .extend(lines.map(|sentence| format!("Disk: {sentence}")));
         coverage
     }
 

@@ -17,6 +17,9 @@ pub(crate) struct DiskLoss {
     pub(crate) files: Vec<FileLoss>,
     /// How many more files there were.
     pub(crate) omitted: usize,
+    /// One sentence for each kind of call that the disk had seen and does not model.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) unmodelled: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -50,7 +53,7 @@ pub(crate) enum LossKind {
 
 impl DiskLoss {
     /// `start` is the zero of the run's clock.
-    pub(crate) fn new(node: &NodeId, files: &[LostFile], start: Instant) -> Self {
+    pub(crate) fn new(node: &NodeId, files: &[LostFile], unmodelled: &[String], start: Instant) -> Self {
         let on_clock = |at: Instant| {
             let (after, before) = (
                 at.saturating_duration_since(start),
@@ -84,6 +87,7 @@ impl DiskLoss {
             node: node.to_string(),
             omitted: files.len() - listed.len(),
             files: listed,
+            unmodelled: unmodelled.to_vec(),
         }
     }
 }

@@ -38,6 +38,8 @@ pub(super) struct Read<'a> {
     /// For a register, when the returned value had certainly been written. For a collection, when its newest element
     /// was invoked.
     as_of: Nanos,
+    /// It must show the writes that were acknowledged before this: its invocation, unless it reads only a queue's head.
+    horizon: Nanos,
 }
 
 /// The operations on one key, by invocation.
@@ -70,9 +72,7 @@ impl Key<'_> {
 
     pub(super) fn misses(&self, read: &Read<'_>, place: usize) -> bool {
         let write = &self.writes[place];
-        let is_due = write
-            .acknowledged_at()
-            .is_some_and(|at| at < read.operation.invoked_at());
+        let is_due = write.acknowledged_at().is_some_and(|at| at < read.horizon);
         is_due
             && !read.sources.contains(&place)
             && (self.is_collection || read.as_of <= write.operation.invoked_at())
@@ -147,14 +147,15 @@ impl Key<'_> {
     }
 }
 
-/// The keys of a history whose workload has registers or collections.
+/// The keys of a history whose workload has registers, collections or queues.
 pub(super) fn keys(history: &History) -> Vec<Key<'_>> {
     let model = history.header().model.as_deref().unwrap_or_default();
     let mut keys = Keys::default();
+    let mut dequeues: BTreeMap<Value, Vec<Operation<'_>>> = BTreeMap::new();
     for operation in history.operations() {
         let key = operation.key().unwrap_or_default();
         match (operation.f(), operation.input()) {
-            _ if matches!(model, "bank" | "counter" | "queue" | "lock") => break,
+            _ if matches!(model, "bank" | "counter" | "lock") => break,
             ("get" | "read", _) => match operation.output() {
                 Value::Map(values) if model == "monotonic" => {
                     values
@@ -165,7 +166,7 @@ pub(super) fn keys(history: &History) -> Vec<Key<'_>> {
             },
             ("set" | "write" | "put", value) => keys.write(operation, key, value, false),
             ("delete", _) => keys.write(operation, key, Value::Nil, false),
-            ("add", element) => keys.write(operation, key, element, true),
+            ("add" | "enqueue", element) => keys.write(operation, key, element, true),
             ("append", piece) if piece.as_str().is_some_and(|piece| piece.ends_with(',')) => {
                 keys.write(operation, key, piece, true);
             }
@@ -191,9 +192,13 @@ pub(super) fn keys(history: &History) -> Vec<Key<'_>> {
                 }
             }
             ("txn", steps) => keys.transaction(operation, steps),
+            ("dequeue", _) => dequeues.entry(key).or_default().push(operation),
             ("watch", _) => {}
             _ => drop(keys.opaque.insert(key)),
         }
+    }
+    for (key, dequeues) in dequeues {
+        keys.dequeues(&key, &dequeues);
     }
     let Keys { by_name, opaque } = keys;
     let known = by_name.into_iter().filter(|(name, _)| !opaque.contains(name));
@@ -237,7 +242,45 @@ impl<'a> Keys<'a> {
             replaces,
             sources: HashSet::new(),
             as_of: NEVER,
+            horizon: operation.invoked_at(),
         });
+    }
+
+    /// Takes each successful dequeue of a FIFO queue as a read of the elements that may have been taken by then.
+    ///
+    /// It misses any other element that is ahead of the one that it returns, or any other at all if it returns nothing.
+    fn dequeues(&mut self, key: &Value, dequeues: &[Operation<'a>]) {
+        let with_outcome = |outcome| {
+            dequeues
+                .iter()
+                .filter(move |dequeue| dequeue.outcome() == outcome)
+        };
+        let queue = self.by_name.entry(key.clone()).or_default();
+        let taken_at = |write: &Write<'_>| {
+            let taker = with_outcome(Outcome::Ok).find(|dequeue| dequeue.output() == write.value);
+            taker.map(|dequeue| dequeue.invoked_at())
+        };
+        let mut taken: Vec<Option<Nanos>> = queue.writes.iter().map(taken_at).collect();
+        // Each indeterminate dequeue may have taken one of the acknowledged elements that were never returned.
+        let untaken = (taken.iter_mut().zip(&queue.writes))
+            .filter(|(at, write)| at.is_none() && write.acknowledged_at().is_some());
+        for ((at, _), dequeue) in untaken.zip(with_outcome(Outcome::Info)) {
+            *at = Some(dequeue.invoked_at());
+        }
+        for &dequeue in with_outcome(Outcome::Ok) {
+            let is_taken = |(_, at): &(_, &Option<Nanos>)| at.is_some() && **at < dequeue.completed_at();
+            let elements = queue.writes.iter().zip(&taken).filter(is_taken);
+            let returned = queue.writes.iter().find(|write| write.value == dequeue.output());
+            let enqueued_at = returned.map_or(NEVER, |write| write.operation.invoked_at());
+            queue.reads.push(Read {
+                operation: dequeue,
+                value: Value::List(elements.map(|(write, _)| write.value.clone()).collect()),
+                replaces: false,
+                sources: HashSet::new(),
+                as_of: NEVER,
+                horizon: enqueued_at.min(dequeue.invoked_at()),
+            });
+        }
     }
 
     /// Takes the writes of a transaction, and its reads of keys that it had not written yet.

@@ -45,8 +45,8 @@ impl Watch {
         let watch = self.clone();
         nemesis.observe(move |record| watch.notice(record));
         let recorder = self.recorder.clone();
-        nemesis.observe_losses(move |node, files| {
-            let loss = DiskLoss::new(node, files, recorder.instant(Nanos(0)));
+        nemesis.observe_losses(move |node, files, unmodelled| {
+            let loss = DiskLoss::new(node, files, unmodelled, recorder.instant(Nanos(0)));
             Note::DiskLoss(loss).record(&recorder, "disk-loss");
         });
     }

@@ -200,6 +200,12 @@ impl Backend for LabBackend {
         self.lab.machine(node).ok()?.with_disk(Disk::lost_files)
     }
 
+    fn unmodelled_calls(&self, node: &NodeId) -> Vec<String> {
+        let machine = self.lab.machine(node).ok();
+        let calls = machine.and_then(|machine| machine.with_disk(Disk::unmodelled_calls));
+        calls.unwrap_or_default()
+    }
+
     fn damage(&mut self, node: &NodeId, damage: Damage, seed: u64) -> Result<Probe, BackendError> {
         self.damage_data(node, damage, None, seed)
     }

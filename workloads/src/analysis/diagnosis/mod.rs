@@ -199,6 +199,7 @@ impl<'a> Evidence<'a> {
             Some("bank") => "transfer",
             Some("counter" | "monotonic") => "increment",
             Some("set") => "add",
+            Some("queue") => "enqueue",
             Some("list-append" | "rw-register" | "long-fork") => "transaction",
             _ => "write",
         }
@@ -206,7 +207,8 @@ impl<'a> Evidence<'a> {
 
     fn diagnosis(&self, blame: Blame) -> Diagnosis {
         use CauseKind as Kind;
-        let is_write = |operation: &Operation<'_>| mutates(*operation);
+        // A dequeue changes its queue, but is never counted as lost.
+        let is_write = |operation: &Operation<'_>| mutates(*operation) && operation.f() != "dequeue";
         let writes = self.history.operations().filter(is_write);
         let acknowledged = writes.filter(|write| write.outcome() == Outcome::Ok).count() as u64;
         // With these bugs, writes can look missing although they were applied.
@@ -391,6 +393,15 @@ impl Diagnosis {
                 "The read adds up if {} {supposition}{later}",
                 describe(*first)
             ));
+        }
+        if let Discrepancy::Missing { for_good } = balance.discrepancy {
+            self.extent.push(match for_good {
+                Some(true) => format!("Lost for good: the last read does not match the {noun}s either"),
+                Some(false) => format!("Only hidden: the last read matches the {noun}s"),
+                None => {
+                    format!("Lost or hidden: indeterminate {noun}s may explain why the last read matches")
+                }
+            });
         }
     }
 }

@@ -413,8 +413,10 @@ fn a_bank_is_diagnosed_in_transfers() {
     assert_eq!(twice.headline.as_deref(), Some("One transfer was applied twice"));
     assert_eq!(twice.summary.class, "duplicate");
     bank("fail", [17, 23, 20], [17, 23, 20]).expect(CauseKind::FailedWriteApplied);
-    bank("ok", [20, 20, 20], [17, 23, 20]).expect(CauseKind::StaleRead);
-    bank("ok", [20, 20, 20], [20, 20, 20]).expect(CauseKind::DroppedWrite);
+    let hidden = bank("ok", [20, 20, 20], [17, 23, 20]).expect(CauseKind::StaleRead);
+    assert!(hidden.extent[1].starts_with("Only hidden"), "{hidden:?}");
+    let lost = bank("ok", [20, 20, 20], [20, 20, 20]).expect(CauseKind::DroppedWrite);
+    assert!(lost.extent[1].starts_with("Lost for good"), "{lost:?}");
     bank("ok", [17, 20, 20], [17, 23, 20]).expect(CauseKind::WeakIsolation);
     bank("ok", [17, 22, 21], [17, 22, 21]).expect(CauseKind::CannotTell);
 }
@@ -428,6 +430,48 @@ fn increments_after_a_restart_do_not_hide_those_that_it_lost() {
     run.operation(5100, "n1", ("read", "k"), Value::Null, ("ok", json!(1)));
     let headline = run.expect(CauseKind::BadRecovery).headline;
     assert_eq!(headline.as_deref(), Some("A read lacks 1 acknowledged increment"));
+}
+
+#[test]
+fn a_queue_counts_the_elements_that_no_dequeue_can_have_taken() {
+    let queue = |dequeues: &[(&str, Value)]| {
+        let mut run = Run::new("queue", 1);
+        for element in 1..=4 {
+            run.write(10 * element, "n1", "enqueue", "q", element.into());
+        }
+        run.stop("kill", &["n1"], (100, 200));
+        run.write(300, "n1", "enqueue", "q", 5.into());
+        for (at, outcome) in (400..).step_by(10).zip(dequeues) {
+            run.operation(at, "n1", ("dequeue", "q"), Value::Null, outcome.clone());
+        }
+        run
+    };
+    let took = |element: i64| ("ok", Value::from(element));
+    let lost = queue(&[took(1), took(5)]).expect(CauseKind::BadRecovery);
+    assert_eq!(
+        lost.headline.as_deref(),
+        Some("Lost 3 of 5 acknowledged enqueues")
+    );
+    let one_excused = queue(&[took(1), ("info", Value::Null), took(5)]).expect(CauseKind::BadRecovery);
+    assert_eq!(fates(&one_excused), [2, 0, 0, 0]);
+    let late = [took(1), took(2), took(3), ("ok", Value::Null), took(4), took(5)];
+    assert_eq!(fates(&queue(&late).expect(CauseKind::StaleRead)), [0, 0, 2, 0]);
+}
+
+#[test]
+fn calls_that_the_disk_does_not_model_are_in_the_summary_once() {
+    let mut run = Run::new("kv", 2);
+    for node in ["n1", "n2"] {
+        let unmodelled = ["`syncfs` has no effect"];
+        run.note(
+            10,
+            json!({"event": "disk-loss", "node": node, "files": [], "omitted": 0, "unmodelled": unmodelled}),
+        );
+    }
+    assert_eq!(
+        Coverage::of(&run.history()).summary()[4..],
+        ["Disk: `syncfs` has no effect"]
+    );
 }
 
 #[test]

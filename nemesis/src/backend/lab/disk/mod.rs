@@ -336,6 +336,11 @@ impl Disk {
         self.shared.state.lock().lost.clone()
     }
 
+    /// One sentence for each kind of call that is not modelled.
+    pub(crate) fn unmodelled_calls(&self) -> Vec<String> {
+        self.shared.state.lock().unmodelled.iter().cloned().collect()
+    }
+
     /// Replaces the active faults. A bit flip is instead applied immediately, leaves the active faults
     /// unchanged, and returns a description of the flipped locations.
     pub(crate) fn set_faults(
