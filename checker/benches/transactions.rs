@@ -43,13 +43,13 @@ fn fastest(history: &History, workload: Workload) -> (Duration, TransactionAnaly
 
 fn main() {
     // Cargo hands on `--bench`.
-    let told: Vec<u64> = std::env::args()
+    let requested: Vec<u64> = std::env::args()
         .filter_map(|argument| argument.parse().ok())
         .collect();
-    let sizes = if told.is_empty() {
+    let sizes = if requested.is_empty() {
         vec![1_000, 10_000, 100_000, 1_000_000]
     } else {
-        told
+        requested
     };
     println!(
         "{:<12} {:<20} {:>12} {:>10} {:>10} {:>8} {:>14}",

@@ -46,12 +46,12 @@ fn main() -> ExitCode {
 /// Formats a clap error as one line, without the usage text.
 fn one_line(error: &clap::Error) -> String {
     let text = error.to_string();
-    let told = text
+    let parts = text
         .lines()
         .map(str::trim)
         .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more information"))
         .filter(|line| !line.is_empty());
-    let line = told.collect::<Vec<_>>().join("; ");
+    let line = parts.collect::<Vec<_>>().join("; ");
     // Clap introduces a multi-line list with a colon, which needs no separator after it.
     line.trim_start_matches("error: ").replace(":; ", ": ")
 }
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_wrong_command_line_is_told_in_one_line() {
+    fn a_usage_error_is_reported_in_one_line() {
         for (typed, expected) in [
             ("checker chek x", "unrecognized subcommand 'chek'"),
             ("checker check", "were not provided: <"),

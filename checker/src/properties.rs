@@ -347,11 +347,11 @@ fn core_is_minimal(
         .copied()
         .filter(|&op| counts(history, domain, op))
         .collect();
-    let told: Vec<_> = core
+    let described: Vec<_> = core
         .iter()
         .map(|&op| (op, domain.call(history.operation(op), true)))
         .collect();
-    assert!(illegal(&core), "{context}: the core {told:?} is legal");
+    assert!(illegal(&core), "{context}: the core {described:?} is legal");
     for at in 0..core.len() {
         let mut less = core.clone();
         let weaker = less.remove(at);

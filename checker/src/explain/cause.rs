@@ -22,7 +22,7 @@ pub(super) enum Fate<'f, 'a> {
     /// Two nodes return different values after all writes have stopped.
     Apart(&'f Fact<'a>, &'f Fact<'a>),
     /// No later observation settles it.
-    Untold,
+    Unsettled,
 }
 
 /// What an observation shows about a value.
@@ -81,7 +81,7 @@ impl<'a> Facts<'a> {
                 last,
             },
             (_, Some((later, _))) => Fate::Outrun(later),
-            _ => Fate::Untold,
+            _ => Fate::Unsettled,
         }
     }
 

@@ -484,7 +484,7 @@ impl<'a> Explainer<'a> {
                 Anomaly::StaleRead,
                 format!("; {}: the response was stale", self.did(later)),
             ),
-            Fate::Shown(_) | Fate::Outrun(_) | Fate::Untold => (otherwise, String::new()),
+            Fate::Shown(_) | Fate::Outrun(_) | Fate::Unsettled => (otherwise, String::new()),
         }
     }
 

@@ -328,7 +328,7 @@ impl<'a> Explainer<'a> {
         let (anomaly, meaning) = match (fate, gap) {
             (Fate::Apart(one, other), _) => (Anomaly::Divergence, self.apart(one, other)),
             (Fate::Gone { looked, last }, _) => (Anomaly::LostWrite, self.gone(named, looked, last)),
-            (Fate::Shown(_) | Fate::Outrun(_) | Fate::Untold, Some(other)) => (
+            (Fate::Shown(_) | Fate::Outrun(_) | Fate::Unsettled, Some(other)) => (
                 Anomaly::Divergence,
                 format!(
                     "; but {}, where {named} comes before what was read here without it: the nodes applied \
@@ -339,8 +339,8 @@ impl<'a> Explainer<'a> {
             (Fate::Shown(later) | Fate::Outrun(later), None) => {
                 (Anomaly::StaleRead, self.shown(named, later))
             }
-            (Fate::Untold, None) if looked_before => (Anomaly::ReadsGoBackwards, String::new()),
-            (Fate::Untold, None) => (Anomaly::LostWrite, format!("; no client ever saw {named}")),
+            (Fate::Unsettled, None) if looked_before => (Anomaly::ReadsGoBackwards, String::new()),
+            (Fate::Unsettled, None) => (Anomaly::LostWrite, format!("; no client ever saw {named}")),
         };
         let longer = match fact.added {
             Some(_) => "",
@@ -386,7 +386,9 @@ impl<'a> Explainer<'a> {
                 match fate {
                     Fate::Apart(one, other) => (Anomaly::Divergence, self.apart(one, other)),
                     Fate::Gone { looked, last } => (Anomaly::LostWrite, self.gone(named(lost), looked, last)),
-                    Fate::Shown(_) | Fate::Outrun(_) | Fate::Untold => (Anomaly::Divergence, String::new()),
+                    Fate::Shown(_) | Fate::Outrun(_) | Fate::Unsettled => {
+                        (Anomaly::Divergence, String::new())
+                    }
                 }
             }
         };

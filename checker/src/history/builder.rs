@@ -8,7 +8,7 @@ use rustc_hash::FxHashMap;
 
 use super::operation::{Details, Margin, NEVER, NO_INDEX, OpId, Outcome, Record};
 use super::pool::{Pool, Word};
-use super::repeats::{Forbidden, Late, asked_late, forbidden, told_late};
+use super::repeats::{Forbidden, Late, forbidden, late_input, recover_request};
 use super::{
     Event, EventKind, Flaw, Form, Header, History, HistoryError, Name, Nanos, Place, Process, ProcessId,
     Value,
@@ -46,7 +46,7 @@ pub(crate) struct Builder {
     /// Per function: for writes, the mismatch between invocation and `ok` that the header's model forbids.
     forbidden: Vec<Option<Forbidden>>,
     /// Per function: whether the written value may appear only in the completion.
-    told_late: Vec<Late>,
+    late_inputs: Vec<Late>,
     /// The last operation that each process completed among the first `indexed` events of the current instant (the
     /// events that share the latest timestamp). It is filled lazily, because most instants have one event.
     completed_now: FxHashMap<ProcessId, OpId>,
@@ -128,7 +128,7 @@ impl Builder {
             unpooled: 0,
             open: OpenOperations::default(),
             forbidden: Vec::new(),
-            told_late: Vec::new(),
+            late_inputs: Vec::new(),
             completed_now: FxHashMap::default(),
             indexed: 0,
             last_index: None,
@@ -442,12 +442,12 @@ impl Builder {
         let error = self.error(event.error, event.line)?;
         let record = &mut self.history.records[id.0 as usize];
         if outcome != Outcome::Fail && event.value != Word::NIL {
-            let told_late = match self.told_late[usize::from(record.f)] {
+            let recovered = match self.late_inputs[usize::from(record.f)] {
                 Late::Never => None,
                 Late::Value => (record.input == Word::NIL).then_some(event.value),
-                Late::Steps => asked_late(&mut self.history.pool, record.input, event.value),
+                Late::Steps => recover_request(&mut self.history.pool, record.input, event.value),
             };
-            record.input = told_late.unwrap_or(record.input);
+            record.input = recovered.unwrap_or(record.input);
         }
         record.output = event.value;
         record.outcome = outcome;
@@ -462,7 +462,7 @@ impl Builder {
         }
         if event.rev.is_some() || event.current != Word::ABSENT {
             let details = self.details(id);
-            details.told_rev = event.rev;
+            details.reported_rev = event.rev;
             details.current = event.current;
         }
         if outcome != Outcome::Info {
@@ -577,7 +577,7 @@ impl Builder {
             let nothing = Details {
                 current: Word::ABSENT,
                 asked_rev: None,
-                told_rev: None,
+                reported_rev: None,
                 intended: None,
             };
             self.history.details.push(nothing);
@@ -593,10 +593,10 @@ impl Builder {
             let model = self.history.header.model.as_deref();
             self.forbidden.push(model.and_then(|model| forbidden(model, f)));
             let is_own = self.history.header.names_program();
-            self.told_late.push(if is_own {
+            self.late_inputs.push(if is_own {
                 Late::Never
             } else {
-                told_late(self.history.form, f)
+                late_input(self.history.form, f)
             });
             self.unpooled += f.len();
             self.history.functions.push(Name::from(f.to_owned()));

@@ -151,15 +151,15 @@ fn kind(event: &Event) -> String {
 }
 
 fn said(event: &Event) -> String {
-    let told = field(&event.value, "description").and_then(Value::as_str);
-    let told = told.map_or_else(
+    let description = field(&event.value, "description").and_then(Value::as_str);
+    let description = description.map_or_else(
         || match &event.value {
             Value::Nil => String::new(),
             other => other.to_string(),
         },
         str::to_owned,
     );
-    let mut text = format!("{} {told}", event.f).trim_end().to_owned();
+    let mut text = format!("{} {description}", event.f).trim_end().to_owned();
     if let Some((end, _)) = text.char_indices().nth(MOST_SAID) {
         text.truncate(end);
         text.push('…');
@@ -202,7 +202,7 @@ mod tests {
             nemesis(8, "stop-clock", Value::from("done")),
         ];
         let history = History::from_events(Header::default(), events).expect("valid");
-        let told: Vec<_> = faults(&history, |event| event.time.0)
+        let spans: Vec<_> = faults(&history, |event| event.time.0)
             .into_iter()
             .map(|fault| (fault.kind, fault.from, fault.to, fault.moment))
             .collect();
@@ -213,7 +213,7 @@ mod tests {
             ("clock", 50, Some(70), false),
         ];
         assert_eq!(
-            told,
+            spans,
             expected.map(|(kind, from, to, moment)| (kind.to_owned(), from, to, moment))
         );
     }

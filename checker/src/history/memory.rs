@@ -45,8 +45,8 @@ fn left_in_container() -> Option<u64> {
     let number = |file: PathBuf| fs::read_to_string(file).ok()?.trim().parse::<u64>().ok();
     let left = |group: &Path, limit: &str, used: &str| {
         let limit = number(group.join(limit))?;
-        let told = fs::read_to_string(group.join("memory.stat")).ok()?;
-        let used = told.lines().find_map(|line| line.strip_prefix(used))?;
+        let stat = fs::read_to_string(group.join("memory.stat")).ok()?;
+        let used = stat.lines().find_map(|line| line.strip_prefix(used))?;
         // The page cache is not counted, because the kernel reclaims it on demand.
         Some(limit.saturating_sub(used.trim().parse().ok()?))
     };

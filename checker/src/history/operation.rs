@@ -72,7 +72,7 @@ pub(crate) const NO_INDEX: u64 = u64::MAX;
 pub(crate) struct Details {
     pub(crate) current: Word,
     pub(crate) asked_rev: Option<i64>,
-    pub(crate) told_rev: Option<i64>,
+    pub(crate) reported_rev: Option<i64>,
     pub(crate) intended: Option<Nanos>,
 }
 
@@ -188,7 +188,7 @@ impl<'a> Operation<'a> {
 
     /// The revision in the completion.
     pub fn told_rev(self) -> Option<i64> {
-        self.details()?.told_rev
+        self.details()?.reported_rev
     }
 
     /// When an open-loop schedule meant it to start.

@@ -42,7 +42,7 @@ pub(super) enum Late {
 
 /// Some logs record the written value only in the completion. In Ordeal's format the invocation of a register write
 /// always has the value, so null there means a write of null.
-pub(super) fn told_late(form: Form, f: &str) -> Late {
+pub(super) fn late_input(form: Form, f: &str) -> Late {
     match f {
         "txn" => Late::Steps,
         f if form != Form::Ordeal && writes(f) => Late::Value,
@@ -52,7 +52,7 @@ pub(super) fn told_late(form: Form, f: &str) -> Late {
 
 /// If a transaction's invocation omits written values, rebuilds its request from the completion, with the read
 /// results removed.
-pub(super) fn asked_late(pool: &mut Pool, asked: Word, told: Word) -> Option<Word> {
+pub(super) fn recover_request(pool: &mut Pool, asked: Word, output: Word) -> Option<Word> {
     let reads = |f: &Value| matches!(f.as_str(), Some("r" | "read" | "get"));
     let is_open = |step: &Value| matches!(step.as_list(), Some([f, _, Value::Nil]) if !reads(f));
     let open = match pool.parts(asked) {
@@ -68,7 +68,7 @@ pub(super) fn asked_late(pool: &mut Pool, asked: Word, told: Word) -> Option<Wor
     if !open {
         return None;
     }
-    let steps = pool.value(told);
+    let steps = pool.value(output);
     let without_reads = steps.as_list()?.iter().map(|step| match step.as_list() {
         Some([f, key, ..]) if reads(f) => Value::List(vec![f.clone(), key.clone(), Value::Nil]),
         _ => step.clone(),
@@ -92,16 +92,16 @@ pub(crate) fn writes(f: &str) -> bool {
 }
 
 impl Forbidden {
-    /// Whether a completion with value `told` violates this restriction for an invocation with value `asked`.
+    /// Whether a completion with value `output` violates this restriction for an invocation with value `asked`.
     #[inline]
-    pub(super) fn is_done(self, pool: &Pool, asked: Word, told: Word) -> bool {
-        if asked == told || told == Word::NIL {
+    pub(super) fn is_done(self, pool: &Pool, asked: Word, output: Word) -> bool {
+        if asked == output || output == Word::NIL {
             return false;
         }
         // Equal lists of two may have different words.
-        let pairs = || pool.pair(asked).is_some() && pool.pair(told).is_some();
+        let pairs = || pool.pair(asked).is_some() && pool.pair(output).is_some();
         asked == Word::NIL
-            || self == Forbidden::Exchanging && pairs() && pool.value(asked) != pool.value(told)
+            || self == Forbidden::Exchanging && pairs() && pool.value(asked) != pool.value(output)
     }
 }
 
@@ -128,12 +128,12 @@ impl History {
     }
 
     /// The flaw for a completion whose value contradicts its invocation.
-    pub(super) fn other_value(&self, op: OpId, told: Word) -> Flaw {
+    pub(super) fn other_value(&self, op: OpId, output: Word) -> Flaw {
         let operation = self.operation(op);
         Flaw::CompletesAnother {
             process: operation.process().0,
             what: "value",
-            found: self.pool.value(told).to_string(),
+            found: self.pool.value(output).to_string(),
             invoked: operation.input().to_string(),
             open_line: operation.line(),
         }

@@ -47,7 +47,7 @@ mod tests {
         let one = Quantiles::of(vec![7]).expect("of one");
         assert_eq!((one.p50, one.p999, one.max), (7, 7, 7));
         let many = Quantiles::of((1..=1000).rev().collect()).expect("of many");
-        let told = (many.count, many.p50, many.p90, many.p99, many.p999, many.max);
-        assert_eq!(told, (1000, 500, 900, 990, 999, 1000));
+        let actual = (many.count, many.p50, many.p90, many.p99, many.p999, many.max);
+        assert_eq!(actual, (1000, 500, 900, 990, 999, 1000));
     }
 }

@@ -142,12 +142,12 @@ impl Excerpt<'_> {
                 each.flat_map(|(key, seen)| numbers(key, seen)).collect()
             }
             (ModelName::Monotonic, seen) => numbers(&key(), &seen),
-            (ModelName::Watch, Value::List(told)) if operation.f() == "watch" => {
+            (ModelName::Watch, Value::List(changes)) if operation.f() == "watch" => {
                 let change = |change: &Value| match change.as_list() {
                     Some([_, key, value]) => Some((key.clone(), value.clone())),
                     _ => None,
                 };
-                told.iter().filter_map(change).collect()
+                changes.iter().filter_map(change).collect()
             }
             (ModelName::Watch, seen) => {
                 let expected = operation.input().as_list().and_then(|pair| pair.first().cloned());

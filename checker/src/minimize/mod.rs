@@ -210,10 +210,10 @@ fn header(history: &History, options: &CheckOptions, analysis: &Analysis, found:
         ..Header::default()
     };
     for setting in ["queue", "total-amount", "untouched-balance", "unwritten"] {
-        let told = old.other.get(setting);
+        let value = old.other.get(setting);
         header
             .other
-            .extend(told.map(|told| (setting.to_owned(), told.clone())));
+            .extend(value.map(|value| (setting.to_owned(), value.clone())));
     }
     if let Some(total) = options.transactions.bank.total {
         header.other.insert("total-amount".to_owned(), total.into());

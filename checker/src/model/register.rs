@@ -118,8 +118,8 @@ impl Model for RegisterRules {
     }
 
     fn step(&self, (value, rev): &Versioned, operation: &Invocation) -> Option<Versioned> {
-        let told = match &operation.result {
-            Observed::Ok(_, told) => *told,
+        let reported_rev = match &operation.result {
+            Observed::Ok(_, reported_rev) => *reported_rev,
             Observed::Mismatch(_) | Observed::Unknown => None,
         };
         match &*operation.f {
@@ -127,10 +127,10 @@ impl Model for RegisterRules {
                 Observed::Ok(seen, _) if seen != value => None,
                 _ => Some((value.clone(), *rev)),
             },
-            "set" => Some((operation.input.clone(), told)),
-            "delete" => Some((Value::Nil, gone_at(told))),
-            "append" => Some((appended(value, &operation.input), told)),
-            _ => self.compare_and_set(value, *rev, operation, told),
+            "set" => Some((operation.input.clone(), reported_rev)),
+            "delete" => Some((Value::Nil, gone_at(reported_rev))),
+            "append" => Some((appended(value, &operation.input), reported_rev)),
+            _ => self.compare_and_set(value, *rev, operation, reported_rev),
         }
     }
 
@@ -168,18 +168,20 @@ impl RegisterRules {
         value: &Value,
         rev: Option<i64>,
         operation: &Invocation,
-        told: Option<i64>,
+        reported_rev: Option<i64>,
     ) -> Option<Versioned> {
         let pair = operation.input.as_list()?;
         let (expected, new) = (pair.first()?, pair.get(1)?);
         let matches = matches_expected(value, rev, expected, operation.asked_rev);
         match &operation.result {
             Observed::Mismatch(current) => {
-                let told_so = current.as_ref().is_none_or(|current| current == value);
-                (told_so && matches != Some(true)).then(|| (value.clone(), rev))
+                let current_matches = current.as_ref().is_none_or(|current| current == value);
+                (current_matches && matches != Some(true)).then(|| (value.clone(), rev))
             }
             // If the revision is unknown, the comparison may have gone either way. Assume that the write happens.
-            Observed::Ok(..) | Observed::Unknown => (matches != Some(false)).then(|| (new.clone(), told)),
+            Observed::Ok(..) | Observed::Unknown => {
+                (matches != Some(false)).then(|| (new.clone(), reported_rev))
+            }
         }
     }
 }
@@ -193,10 +195,12 @@ fn matches_expected(value: &Value, rev: Option<i64>, expected: &Value, asked: Op
     }
 }
 
-/// The revision to store after a delete that reported revision `told`. It is negated: stores disagree on the
+/// The revision to store after a delete that reported revision `reported`. It is negated: stores disagree on the
 /// revision of an absent key, but none of the key's earlier revisions can match any more.
-pub(crate) fn gone_at(told: Option<i64>) -> Option<i64> {
-    told.filter(|&told| told > 0).map(|told| -told)
+pub(crate) fn gone_at(reported: Option<i64>) -> Option<i64> {
+    reported
+        .filter(|&reported| reported > 0)
+        .map(|reported| -reported)
 }
 
 /// Whether a key with revision `rev` matches the requested revision, or `None` if that is unknown.

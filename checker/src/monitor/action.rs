@@ -36,7 +36,7 @@ pub(super) enum Action {
         to: State,
     },
     /// Appends `piece` to the string.
-    Appends { piece: Word, told: Option<i64> },
+    Appends { piece: Word, reported_rev: Option<i64> },
 }
 
 impl Action {
@@ -61,8 +61,8 @@ impl Action {
             Action::DiffersRevision { from, asked, current } => {
                 let right =
                     from.is_none_or(|from| from == state.value) && is_at(state.rev, asked) == Some(true);
-                let told_so = current.is_none_or(|current| current == state.value);
-                (!right && told_so).then_some(state)
+                let current_matches = current.is_none_or(|current| current == state.value);
+                (!right && current_matches).then_some(state)
             }
             Action::Writes(to) => Some(to),
             Action::Exchanges { from, asked, to } => {
@@ -70,11 +70,11 @@ impl Action {
                 let wrong = from.is_some_and(|from| from != state.value) || other_rev;
                 (!wrong).then_some(to)
             }
-            Action::Appends { piece, told } => {
+            Action::Appends { piece, reported_rev } => {
                 let text = appended(&pool.value(state.value), &pool.value(piece));
                 Some(State {
                     value: pool.add(text),
-                    rev: told,
+                    rev: reported_rev,
                 })
             }
         }
@@ -101,9 +101,9 @@ impl Action {
                 asked,
                 current: current.map(f),
             },
-            Action::Appends { piece, told } => Action::Appends {
+            Action::Appends { piece, reported_rev } => Action::Appends {
                 piece: f(piece),
-                told,
+                reported_rev,
             },
         }
     }
@@ -119,7 +119,7 @@ pub(super) fn action(history: &mut History, op: OpId, rules: &RegisterRules) -> 
     if failed && function != Function::Cas {
         return None;
     }
-    let told = if known {
+    let reported_rev = if known {
         history.operation(op).told_rev()
     } else {
         None
@@ -129,27 +129,27 @@ pub(super) fn action(history: &mut History, op: OpId, rules: &RegisterRules) -> 
         Function::Get => Action::Reads(history.pool.settled(record.output)),
         Function::Set => Action::Writes(State {
             value: history.pool.settled(record.input),
-            rev: told,
+            rev: reported_rev,
         }),
         Function::Delete => Action::Writes(State {
             value: Word::NIL,
-            rev: gone_at(told),
+            rev: gone_at(reported_rev),
         }),
         Function::Append => Action::Appends {
             piece: history.pool.settled(record.input),
-            told,
+            reported_rev,
         },
         Function::Cas => {
             if failed && !is_mismatch(history.operation(op), rules) {
                 return None;
             }
-            cas(history, op, &record, told)?
+            cas(history, op, &record, reported_rev)?
         }
     };
     Some((action, known))
 }
 
-fn cas(history: &mut History, op: OpId, record: &Record, told: Option<i64>) -> Option<Action> {
+fn cas(history: &mut History, op: OpId, record: &Record, reported_rev: Option<i64>) -> Option<Action> {
     let failed = record.outcome == Outcome::Fail;
     let operation = history.operation(op);
     let asked = operation.asked_rev();
@@ -166,7 +166,10 @@ fn cas(history: &mut History, op: OpId, record: &Record, told: Option<i64>) -> O
         return Some(if failed {
             Action::DiffersRevision { from, asked, current }
         } else {
-            let to = State { value: to, rev: told };
+            let to = State {
+                value: to,
+                rev: reported_rev,
+            };
             Action::Exchanges {
                 from,
                 asked: Some(asked),
@@ -181,7 +184,10 @@ fn cas(history: &mut History, op: OpId, record: &Record, told: Option<i64>) -> O
         (false, _) => Action::Exchanges {
             from: Some(from),
             asked: None,
-            to: State { value: to, rev: told },
+            to: State {
+                value: to,
+                rev: reported_rev,
+            },
         },
     })
 }

@@ -58,7 +58,7 @@ pub(super) struct Lane {
 #[derive(Clone, Copy, Debug, Default)]
 struct Revisions {
     asked: bool,
-    told: bool,
+    reported: bool,
 }
 
 /// A candidate anchor, adopted once enough events follow it.
@@ -171,7 +171,7 @@ impl Lane {
         if builder.history.records[op.0 as usize].details != NEVER {
             let operation = builder.history.operation(op);
             self.revisions.asked |= operation.asked_rev().is_some();
-            self.revisions.told |= operation.told_rev().is_some();
+            self.revisions.reported |= operation.told_rev().is_some();
         }
     }
 
@@ -641,7 +641,7 @@ impl Lane {
         match action(&mut builder.history, op, rules)? {
             (Action::Writes(to) | Action::Exchanges { to, .. }, true) => Some(to),
             // A read does not reveal the revision.
-            (Action::Reads(value), true) if !self.revisions.told => Some(State { value, rev: None }),
+            (Action::Reads(value), true) if !self.revisions.reported => Some(State { value, rev: None }),
             _ => None,
         }
     }

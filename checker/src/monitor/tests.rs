@@ -542,8 +542,8 @@ fn what_comes_after_the_end_of_the_question_changes_nothing() {
             assert_eq!(again.to_string(), refused.to_string());
             assert_eq!(monitor.look(), Status::Fine);
         }
-        let told = monitor.finish().expect_err("it was refused");
-        assert_eq!(told.to_string(), refused.to_string());
+        let error = monitor.finish().expect_err("it was refused");
+        assert_eq!(error.to_string(), refused.to_string());
     }
     // A well-formed invocation that the model does not support.
     let mut monitor = monitor_of("register", &forgetful(64));

@@ -78,14 +78,14 @@ impl Claim {
             None => asked.is_none(),
         };
         let witness = || {
-            let told = field("witness");
-            told.ok_or(ClaimError::NoResults(
+            let claimed = field("witness");
+            claimed.ok_or(ClaimError::NoResults(
                 "\"valid\" is true, but there is no \"witness\"",
             ))
         };
         let counterexample = || {
-            let told = field("counterexample");
-            told.ok_or(ClaimError::NoResults(
+            let claimed = field("counterexample");
+            claimed.ok_or(ClaimError::NoResults(
                 "\"valid\" is false, but there is no \"counterexample\"",
             ))
         };
@@ -117,11 +117,11 @@ impl Claim {
 
     /// Returns a fault if the claim's model, question or operation count does not match the history.
     pub(super) fn contradicts(&self, history: &History, model: ModelName) -> Option<Fault> {
-        let told = self.model.as_ref().and_then(Json::as_str);
-        if told != Some(model.as_str()) {
-            let told = told.unwrap_or("none");
+        let claimed = self.model.as_ref().and_then(Json::as_str);
+        if claimed != Some(model.as_str()) {
+            let claimed = claimed.unwrap_or("none");
             let problem = format!(
-                "the results use {told}, but the history's model is {model}; use --model {told} to override"
+                "the results use {claimed}, but the history's model is {model}; use --model {claimed} to override"
             );
             return Some(Fault::new("model", problem));
         }
@@ -133,15 +133,15 @@ impl Claim {
             return Some(Fault::new("question", problem));
         }
         let all = history.len() as u64;
-        let told = self.operations.as_ref().and_then(Json::as_u64);
+        let claimed = self.operations.as_ref().and_then(Json::as_u64);
         let fits = match self.streamed {
-            true => told.is_some_and(|told| told <= all),
-            false => told == Some(all),
+            true => claimed.is_some_and(|claimed| claimed <= all),
+            false => claimed == Some(all),
         };
         if !fits {
-            let told = self.operations.as_ref().unwrap_or(&Json::Null);
+            let claimed = self.operations.as_ref().unwrap_or(&Json::Null);
             let problem =
-                format!("{told}, but the history has {all}; the results may belong to another history");
+                format!("{claimed}, but the history has {all}; the results may belong to another history");
             return Some(Fault::new("operations", problem));
         }
         None
@@ -160,17 +160,18 @@ impl Claim {
 
     /// Checks that the claim's initial value and number of subhistories match those used for verification.
     pub(super) fn judged_as(&self, init: &Value, subhistories: usize) -> Result<(), Fault> {
-        let told = self.init.as_ref().unwrap_or(&Json::Null);
-        if !same(told, &init.to_json()) {
-            let problem =
-                format!("{told}, but the history's initial value is {init}; use --init {told} to override");
+        let claimed = self.init.as_ref().unwrap_or(&Json::Null);
+        if !same(claimed, &init.to_json()) {
+            let problem = format!(
+                "{claimed}, but the history's initial value is {init}; use --init {claimed} to override"
+            );
             return Err(Fault::new("init", problem));
         }
-        let told = self.subhistories.as_ref().unwrap_or(&Json::Null);
-        if !self.streamed && told.as_u64() != Some(subhistories as u64) {
+        let claimed = self.subhistories.as_ref().unwrap_or(&Json::Null);
+        if !self.streamed && claimed.as_u64() != Some(subhistories as u64) {
             return Err(Fault::new(
                 "subhistories",
-                format!("{told}, but there are {subhistories}"),
+                format!("{claimed}, but there are {subhistories}"),
             ));
         }
         Ok(())
@@ -187,9 +188,9 @@ impl Claim {
 fn of_file(mut documents: Vec<Json>, file: Option<&str>) -> Result<Json, ClaimError> {
     if documents.len() > 1 {
         let name = |path: &str| Path::new(path).file_name().map(ToOwned::to_owned);
-        let told = |document: &Json| document["file"].as_str().map(str::to_owned);
-        let is_path = |document: &Json| told(document).as_deref() == file;
-        let is_name = |document: &Json| told(document).and_then(|told| name(&told)) == file.and_then(name);
+        let file_of = |document: &Json| document["file"].as_str().map(str::to_owned);
+        let is_path = |document: &Json| file_of(document).as_deref() == file;
+        let is_name = |document: &Json| file_of(document).and_then(|path| name(&path)) == file.and_then(name);
         let file = file.unwrap_or("this one");
         match documents.iter().any(is_path) {
             true => documents.retain(is_path),
@@ -206,8 +207,8 @@ fn of_file(mut documents: Vec<Json>, file: Option<&str>) -> Result<Json, ClaimEr
 }
 
 /// Whether two JSON values represent the same history value.
-pub(super) fn same(told: &Json, truth: &Json) -> bool {
-    told == truth || Value::from(told.clone()) == Value::from(as_read(truth))
+pub(super) fn same(claimed: &Json, truth: &Json) -> bool {
+    claimed == truth || Value::from(claimed.clone()) == Value::from(as_read(truth))
 }
 
 /// Round-trips a value through JSON text, which may change the last digit of a float.

@@ -25,7 +25,7 @@ const LONG_COLLECTION: usize = 500;
 const MOST_RELAXED: usize = 4;
 
 /// A counterexample has no operations if none were requested or the checker had discarded most of them.
-pub(super) const UNTOLD: &str = "the counterexample names no operations, so there is nothing to check";
+pub(super) const NO_OPERATIONS: &str = "the counterexample names no operations, so there is nothing to check";
 
 /// Describes a counterexample, given its operations and whether they are minimal. Only a note depends on it.
 pub(super) type Describe<'a> = &'a dyn Fn(&Moments<'_>, &[OpId], bool) -> Counterexample;
@@ -75,7 +75,7 @@ pub(super) fn verify<D: Domain>(
 }
 
 /// Whether the counterexample lists no operations and does not claim to be minimal.
-pub(super) fn is_untold(found: &Json) -> bool {
+pub(super) fn lists_nothing(found: &Json) -> bool {
     found["operations"].as_array().is_some_and(Vec::is_empty) && found["minimal"] == false
 }
 
@@ -86,8 +86,8 @@ fn examine<D: Domain>(
     subhistories: &Subhistories,
     describe: Describe<'_>,
 ) -> Result<Proof, Fault> {
-    if is_untold(found) {
-        return Ok(Proof::Undecided(UNTOLD.to_owned()));
+    if lists_nothing(found) {
+        return Ok(Proof::Undecided(NO_OPERATIONS.to_owned()));
     }
     let listed = listed(found, history, domain)?;
     let needed = &listed.needed;
@@ -194,11 +194,11 @@ fn check_keys<D: Domain>(
 
 /// Looks the operations up in the history and compares every field.
 pub(super) fn listed<D: Domain>(found: &Json, history: &History, domain: &D) -> Result<Listed, Fault> {
-    let told = found["operations"]
+    let entries = found["operations"]
         .as_array()
         .ok_or_else(|| Fault::new("counterexample.operations", "is not a list"))?;
     let (mut listed, mut seen) = (Listed::default(), FxHashSet::default());
-    for (number, said) in told.iter().enumerate() {
+    for (number, said) in entries.iter().enumerate() {
         let place = |field: &str| format!("counterexample.operations[{number}].{field}");
         let id = said["id"].as_u64().and_then(|id| u32::try_from(id).ok());
         let id = id.filter(|&id| (id as usize) < history.len());
@@ -256,9 +256,9 @@ pub(super) fn check_ending(found: &Json, history: &History, needed: &[OpId]) -> 
         ("last_index", last.completed_index().unwrap_or(0)),
         ("last_time", last.completed_at().unwrap_or_default().0),
     ] {
-        let told = &found["prefix"][field];
-        if told.as_u64() != Some(truth) {
-            let problem = format!("is {told}, but the last of the operations completed at {truth}");
+        let claimed = &found["prefix"][field];
+        if claimed.as_u64() != Some(truth) {
+            let problem = format!("is {claimed}, but the last of the operations completed at {truth}");
             let place = format!("counterexample.prefix.{field}");
             return Err(Fault::at(history, last.id(), place, problem));
         }
@@ -314,9 +314,12 @@ pub(super) fn compare(
         ("node", operation.node().into()),
     ];
     for (field, truth) in fields {
-        let told = said.get(field).unwrap_or(&Json::Null);
-        if !same(told, &truth) {
-            return Err(fault(field, format!("is {told}, but the history says {truth}")));
+        let claimed = said.get(field).unwrap_or(&Json::Null);
+        if !same(claimed, &truth) {
+            return Err(fault(
+                field,
+                format!("is {claimed}, but the history says {truth}"),
+            ));
         }
     }
     Ok(())
@@ -324,11 +327,11 @@ pub(super) fn compare(
 
 /// Checks that a field of the counterexample equals `truth`.
 pub(super) fn check_field(found: &Json, field: &str, truth: &Json) -> Result<(), Fault> {
-    let told = &found[field];
-    match same(told, truth) {
+    let claimed = &found[field];
+    match same(claimed, truth) {
         true => Ok(()),
         false => {
-            let problem = format!("is {told}, but the history says {truth}");
+            let problem = format!("is {claimed}, but the history says {truth}");
             Err(Fault::new(format!("counterexample.{field}"), problem))
         }
     }
@@ -349,8 +352,8 @@ fn check_telling<D: Domain>(
     check_field(found, "key", &key.as_ref().map_or(Json::Null, Value::to_json))?;
     check_field(found, "init", &domain.init_value().to_json())?;
     let minimal = found["minimal"] == true;
-    let told = describe(moments, needed, minimal);
-    let truth = serde_json::to_value(&told).expect("a counterexample is JSON");
+    let rebuilt = describe(moments, needed, minimal);
+    let truth = serde_json::to_value(&rebuilt).expect("a counterexample is JSON");
     // A field that only the results have also counts as a difference.
     let objects = [&truth, found].into_iter().filter_map(Json::as_object);
     let names: BTreeSet<&String> = objects.flat_map(|object| object.keys()).collect();
@@ -363,7 +366,7 @@ fn check_telling<D: Domain>(
         format!(
             "the results word this differently ({}), which does not affect the proof; this version says: {}",
             others.join(", "),
-            told.sentence
+            rebuilt.sentence
         )
     }))
 }

@@ -258,7 +258,7 @@ mod tests {
         let illegal = [("a", "add", 1, 1), ("a", "read", 0, 5)];
         assert_eq!(
             looked_at(&illegal, Explain::Nothing),
-            Proof::Undecided(counterexample::UNTOLD.to_owned())
+            Proof::Undecided(counterexample::NO_OPERATIONS.to_owned())
         );
     }
 }

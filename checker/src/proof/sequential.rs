@@ -12,7 +12,7 @@ use hashbrown::HashSet;
 use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 use serde_json::Value as Json;
 
-use super::counterexample::{UNTOLD, check_ending, check_field, check_minimal, is_untold, listed};
+use super::counterexample::{NO_OPERATIONS, check_ending, check_field, check_minimal, listed, lists_nothing};
 use super::outcome::{Fault, Proof};
 use super::witness;
 use crate::history::{History, NEVER, OpId, Operation, ProcessId, Value, Word};
@@ -27,9 +27,9 @@ const BYTES: usize = 1 << 27;
 
 /// Checks that the witness is a single order of all operations that respects process order and replays
 /// correctly.
-pub(super) fn verify_witness<D: Domain>(told: &Json, history: &History, domain: &D) -> Proof {
-    let order = match told["orders"].as_array().map(Vec::as_slice) {
-        Some([]) => return Proof::Undecided(witness::UNTOLD.to_owned()),
+pub(super) fn verify_witness<D: Domain>(claimed: &Json, history: &History, domain: &D) -> Proof {
+    let order = match claimed["orders"].as_array().map(Vec::as_slice) {
+        Some([]) => return Proof::Undecided(witness::NO_ORDER.to_owned()),
         Some([whole]) if whole.get("key").is_none() => &whole["order"],
         _ => return Fault::new("witness.orders", "is not a single order of all operations").into(),
     };
@@ -57,8 +57,8 @@ pub(super) fn verify_counterexample<D: Domain>(found: &Json, history: &History, 
 }
 
 fn examine<D: Domain>(found: &Json, history: &History, domain: &D) -> Result<Proof, Fault> {
-    if is_untold(found) {
-        return Ok(Proof::Undecided(UNTOLD.to_owned()));
+    if lists_nothing(found) {
+        return Ok(Proof::Undecided(NO_OPERATIONS.to_owned()));
     }
     let needed = listed(found, history, domain)?.needed;
     let explained = |needed: &[OpId]| Programs::of(history, domain, needed).have_order(domain);

@@ -10,7 +10,7 @@ use crate::reference::{ReplayError, must_count, replay_on_values};
 use crate::verdict::Asked;
 
 /// A streamed check produces no linearization.
-pub(super) const UNTOLD: &str = "the results name no order of the operations, so there is nothing to check";
+pub(super) const NO_ORDER: &str = "the results name no order of the operations, so there is nothing to check";
 
 /// Checks that every subhistory has an order and that each order replays correctly.
 pub(super) fn verify<D: Domain>(
@@ -20,7 +20,7 @@ pub(super) fn verify<D: Domain>(
     subhistories: &Subhistories,
 ) -> Proof {
     if witness["orders"].as_array().is_some_and(Vec::is_empty) && !history.is_empty() {
-        return Proof::Undecided(UNTOLD.to_owned());
+        return Proof::Undecided(NO_ORDER.to_owned());
     }
     match orders(witness, history, domain, subhistories) {
         Ok(explained) => Proof::Holds {

@@ -225,15 +225,15 @@ fn apply(numbers: &mut Numbers, operation: &Running, random: &mut ChaCha8Rng) ->
         ("watch", _) => {
             let from = operation.input.as_map().and_then(|fields| fields[0].1.as_int());
             let after = from.expect("a revision") as usize + 1;
-            let mut told = Vec::new();
+            let mut changes = Vec::new();
             for rev in after..numbers.states.len() {
                 let key = numbers.written[rev - 1];
                 if !random.random_bool(numbers.broken / 4.0) {
                     let value = numbers.states[rev][&key];
-                    told.push(Value::List(vec![(rev as i64).into(), key.into(), value.into()]));
+                    changes.push(Value::List(vec![(rev as i64).into(), key.into(), value.into()]));
                 }
             }
-            (Value::List(told), None)
+            (Value::List(changes), None)
         }
         ("read", _) => {
             let seen = (0..3).map(|key| (Value::Int(key), numbers.seen(key, random)));
@@ -246,13 +246,13 @@ fn apply(numbers: &mut Numbers, operation: &Running, random: &mut ChaCha8Rng) ->
                     unreachable!("steps have three parts")
                 };
                 let number = key.as_int().expect("a key");
-                let told = if f.as_str() == Some("w") {
+                let result = if f.as_str() == Some("w") {
                     numbers.write(&[(number, value.as_int().expect("a number"))]);
                     value.clone()
                 } else {
                     numbers.seen(number, random)
                 };
-                done.push(Value::List(vec![f.clone(), key.clone(), told]));
+                done.push(Value::List(vec![f.clone(), key.clone(), result]));
             }
             (Value::List(done), None)
         }
@@ -327,7 +327,7 @@ fn of_numbers(model: ModelName, seed: u64) -> History {
 }
 
 #[test]
-fn stores_that_tell_their_order_are_judged_while_they_are_asked() {
+fn stores_that_report_revisions_are_checked_online() {
     for model in [
         ModelName::Bank,
         ModelName::LongFork,

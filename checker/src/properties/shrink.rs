@@ -184,8 +184,8 @@ fn what_fails_is_made_small() {
     };
     let less = smallest(&cut(&history), wrong);
     assert_eq!((less.len(), sets(&less)), (3, 3));
-    let told = corpus_file(&less);
-    assert_eq!(told.lines().filter(|line| line.contains("\"invoke\"")).count(), 3);
-    let again = History::read(told.as_bytes(), None, &crate::ReadOptions::default()).expect("a corpus file");
+    let text = corpus_file(&less);
+    assert_eq!(text.lines().filter(|line| line.contains("\"invoke\"")).count(), 3);
+    let again = History::read(text.as_bytes(), None, &crate::ReadOptions::default()).expect("a corpus file");
     assert_eq!(again.len(), 3);
 }

@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_and_packed_are_told_apart() {
+    fn plain_and_compressed_input_are_distinguished() {
         let text = b"one line\nand another\n".repeat(10_000);
         let zstd = compress_to_vec(&text[..], CompressionLevel::Fastest);
         for packed in [text.clone(), gzip(&text), zstd] {

@@ -445,12 +445,12 @@ impl Unseen {
                 ("set", input) if call.result != Observed::Unknown => Some(input.clone()),
                 _ => None,
             };
-            let told = match &call.result {
-                Observed::Ok(told, _) => Some(told.clone()),
-                Observed::Mismatch(told) => told.clone(),
+            let returned = match &call.result {
+                Observed::Ok(returned, _) => Some(returned.clone()),
+                Observed::Mismatch(returned) => returned.clone(),
                 Observed::Unknown => None,
             };
-            unseen.seen.extend(expected.into_iter().chain(told));
+            unseen.seen.extend(expected.into_iter().chain(returned));
         }
         if unseen.seen.contains(&Value::from(UNSEEN)) {
             (unseen.written, unseen.states) = (false, false);

@@ -185,7 +185,7 @@ class Lanes {
     if (this.all.length > MOST_AT_ONCE) this.all.sort((a, b) => bad.has(b) - bad.has(a));
     this.rowOf = new Map();
     this.all.forEach((lane, row) => {
-      // How many of each outcome there are up to a place: what fills a pixel is told without visiting it.
+      // Prefix counts of each outcome, so that a pixel is summarized without visiting its operations.
       lane.upTo = [OK, FAIL, INFO, MISMATCH].map(() => new Uint32Array(lane.size + 1));
       for (let i = 0; i < lane.size; i++) for (let o = 0; o < 4; o++) lane.upTo[o][i + 1] = lane.upTo[o][i] + (ops.outcome[lane.ops[i]] === o ? 1 : 0);
       this.rowOf.set(laneOf(lane.ops[0]), row);

@@ -123,7 +123,7 @@ class Drawing {
       const y = RULER + row * FAULT_ROW;
       pen.fillStyle = ink.paper;
       pen.fillRect(0, y, this.width, FAULT_ROW);
-      // Moments closer than their texts are told once.
+      // Instants whose labels would overlap get one label.
       let free = GUTTER;
       for (const fault of this.ops.meta.faults) {
         if (fault.kind !== kind) continue;
@@ -226,7 +226,7 @@ class Drawing {
         i++;
         continue;
       }
-      // Everything that begins within this pixel, told by its outcomes.
+      // Everything that begins within this pixel, summarized by outcome.
       const pixel = Math.floor(x);
       const next = Math.max(i + 1, Lanes.after(ops, lane, this.at(pixel + 1), i + 1));
       let kinds = 0;

@@ -168,9 +168,9 @@ impl Found {
     ) -> Result<(), RenderError> {
         let held = history.len();
         let another = |told: String| Err(RenderError::Another { told, held });
-        let fits = |told: usize| told == held || streamed && told < held;
-        if let Some(told) = operations.filter(|&told| !fits(told)) {
-            return another(format!("{told} operations"));
+        let fits = |count: usize| count == held || streamed && count < held;
+        if let Some(count) = operations.filter(|&count| !fits(count)) {
+            return another(format!("{count} operations"));
         }
         let named = self.core.iter().map(|core| core.id);
         let named = named.chain(self.cycle.iter().flat_map(|edge| [edge.from, edge.to]));

@@ -209,19 +209,19 @@ fn way_through<'h, D: Compile, T>(
     domain: &'h D,
     moments: &Moments<'h>,
     meter: &mut Meter<'_>,
-    told: impl FnOnce(&mut Problem<D::Compiled<'h>>, Way) -> T,
+    finish: impl FnOnce(&mut Problem<D::Compiled<'h>>, Way) -> T,
 ) -> Option<Option<T>> {
     if !meter.prepare(moments.packed().len() as u64 / MOMENTS_PER_MOVE) {
         return None;
     }
     let mut problem = domain.compile(history, moments);
     match unique_values::decide(&problem) {
-        Blocks::Legal(calls) => return Some(Some(told(&mut problem, Way::Blocks(calls)))),
+        Blocks::Legal(calls) => return Some(Some(finish(&mut problem, Way::Blocks(calls)))),
         Blocks::Illegal => return Some(None),
         Blocks::NotApplicable => {}
     }
     match dfs::search(&mut problem, meter) {
-        Answer::Legal(steps) => Some(Some(told(&mut problem, Way::Steps(steps)))),
+        Answer::Legal(steps) => Some(Some(finish(&mut problem, Way::Steps(steps)))),
         Answer::Illegal { .. } => Some(None),
         Answer::Exhausted { .. } => None,
     }

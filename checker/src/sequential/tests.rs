@@ -75,13 +75,13 @@ fn a_process_does_not_go_back() {
 
 /// A process continues after a write without a response, as in the histories of other tools.
 fn goes_on(seen: [i64; 3]) -> History {
-    let told = |process, kind, f, value| (process, kind, f, value);
+    let row = |process, kind, f, value| (process, kind, f, value);
     let mut events = vec![
-        told(0, EventKind::Invoke, "set", 1),
-        told(0, EventKind::Info, "set", 1),
+        row(0, EventKind::Invoke, "set", 1),
+        row(0, EventKind::Info, "set", 1),
     ];
     for (process, value) in [0, 0, 1].into_iter().zip(seen) {
-        events.extend([EventKind::Invoke, EventKind::Ok].map(|kind| told(process, kind, "get", value)));
+        events.extend([EventKind::Invoke, EventKind::Ok].map(|kind| row(process, kind, "get", value)));
     }
     let events = events
         .into_iter()
@@ -112,7 +112,7 @@ fn a_process_does_not_wait_for_what_got_no_answer() {
 /// Operations that share a timestamp may take effect in either order, independently for each key.
 #[test]
 fn what_is_in_order_for_each_key_may_be_in_none_for_all() {
-    let told = |time, process, kind, f, key: &str, value| {
+    let event_at = |time, process, kind, f, key: &str, value| {
         let said = value_of(f, kind, value);
         let mut event = Event::new(0, Nanos(time), ProcessId(process), kind, f, said);
         event.key = Some(Value::from(key));
@@ -129,7 +129,7 @@ fn what_is_in_order_for_each_key_may_be_in_none_for_all() {
         events.extend(
             (0..)
                 .zip(keys)
-                .map(|(process, key)| told(time, process, kind, f, key, 1)),
+                .map(|(process, key)| event_at(time, process, kind, f, key, 1)),
         );
     }
     for (index, event) in (0..).zip(&mut events) {
@@ -211,8 +211,8 @@ fn cas_of_many(processes: u64) -> History {
     let all = (0..processes).map(|process| (process, EventKind::Invoke, pair(process)));
     let answered = (0..processes / 4).map(|process| (process, EventKind::Ok, pair(process)));
     let last = [EventKind::Invoke, EventKind::Ok].map(|kind| (processes, kind, wrong.clone()));
-    let told = all.chain(last).chain(answered).zip(0..);
-    let events = told.map(|((process, kind, value), at)| {
+    let numbered = all.chain(last).chain(answered).zip(0..);
+    let events = numbered.map(|((process, kind, value), at)| {
         Event::new(at, Nanos(at), ProcessId(process), kind, "cas", value)
     });
     History::from_events(Header::for_model("cas-register"), events.collect()).expect("the events pair")
@@ -269,14 +269,14 @@ fn no_step_is_taken_when_the_time_is_over() {
 /// than any search, and must obey the same budget.
 #[test]
 fn what_every_order_must_keep_to_is_not_looked_for_beyond_the_limit() {
-    let told = |kind, from: u64, f: &'static str, value: fn(u64) -> Value| {
+    let batch = |kind, from: u64, f: &'static str, value: fn(u64) -> Value| {
         (from..from + 1500).map(move |process| (process, kind, f, value(process)))
     };
     let written = |process: u64| Value::Int(process as i64 + 1);
-    let events = told(EventKind::Invoke, 0, "set", written)
-        .chain(told(EventKind::Invoke, 1500, "get", |_| Value::Nil))
-        .chain(told(EventKind::Ok, 0, "set", written))
-        .chain(told(EventKind::Ok, 1500, "get", |_| Value::Nil));
+    let events = batch(EventKind::Invoke, 0, "set", written)
+        .chain(batch(EventKind::Invoke, 1500, "get", |_| Value::Nil))
+        .chain(batch(EventKind::Ok, 0, "set", written))
+        .chain(batch(EventKind::Ok, 1500, "get", |_| Value::Nil));
     let events = events
         .zip(0..)
         .map(|((process, kind, f, value), at)| Event::new(at, Nanos(at), ProcessId(process), kind, f, value));

@@ -154,7 +154,7 @@ impl TransactionAnalysis {
                 forbidden: forbidden(kind),
                 count: cases.count,
                 cases: cases
-                    .told
+                    .examples
                     .into_iter()
                     .map(|finding| Case::new(frame.history, finding, &said))
                     .collect(),

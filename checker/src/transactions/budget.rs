@@ -150,8 +150,8 @@ mod tests {
     /// output.
     fn one_by_one(model: ModelName, operations: impl Iterator<Item = (String, String, String)>) -> History {
         let mut text = format!("{{\"ordeal\":1,\"model\":\"{model}\"}}\n");
-        for (at, (fields, asked, told)) in operations.enumerate() {
-            for (index, kind, value) in [(2 * at, "invoke", asked), (2 * at + 1, "ok", told)] {
+        for (at, (fields, asked, output)) in operations.enumerate() {
+            for (index, kind, value) in [(2 * at, "invoke", asked), (2 * at + 1, "ok", output)] {
                 let _ = writeln!(
                     text,
                     r#"{{"index":{index},"time":{index},"process":0,"type":"{kind}",{fields},"value":{value}}}"#
@@ -173,7 +173,7 @@ mod tests {
             }
             .run()
         };
-        let triple = |fields: String, asked: &str, told: String| (fields, asked.to_owned(), told);
+        let triple = |fields: String, asked: &str, output: String| (fields, asked.to_owned(), output);
         let reads = (0..300).map(|_| triple(r#""f":"read""#.into(), "null", r#"{"0":4,"1":6}"#.into()));
         let groups = (0..300).map(|at| match at % 2 {
             0 => triple(
@@ -183,19 +183,19 @@ mod tests {
             ),
             _ => {
                 let asked = format!(r#"[["r",{},null],["r",{at},null]]"#, at - 1);
-                let told = format!(r#"[["r",{},1],["r",{at},null]]"#, at - 1);
-                triple(r#""f":"txn""#.into(), &asked, told)
+                let output = format!(r#"[["r",{},1],["r",{at},null]]"#, at - 1);
+                triple(r#""f":"txn""#.into(), &asked, output)
             }
         });
         let changes = (0..100).map(|at| {
             // The revision is part of the response.
-            let told = format!(r#"{at},"rev":{}"#, at + 1);
-            triple(r#""f":"set","key":"k""#.into(), &at.to_string(), told)
+            let output = format!(r#"{at},"rev":{}"#, at + 1);
+            triple(r#""f":"set","key":"k""#.into(), &at.to_string(), output)
         });
-        let told: Vec<String> = (0..100).map(|at| format!(r#"[{},"k",{at}]"#, at + 1)).collect();
+        let output: Vec<String> = (0..100).map(|at| format!(r#"[{},"k",{at}]"#, at + 1)).collect();
         let watches = (0..3).map(|_| {
-            let told = format!("[{}]", told.join(","));
-            triple(r#""f":"watch""#.into(), r#"{"from":0}"#, told)
+            let output = format!("[{}]", output.join(","));
+            triple(r#""f":"watch""#.into(), r#"{"from":0}"#, output)
         });
         let numbers = (0..300).map(|at| match at % 2 {
             0 => triple(r#""f":"inc","key":"k""#.into(), "null", (at / 2 + 1).to_string()),

@@ -44,7 +44,7 @@ pub(super) struct Findings {
 #[derive(Debug, Default)]
 pub(super) struct Cases {
     pub(super) count: usize,
-    pub(super) told: Vec<Finding>,
+    pub(super) examples: Vec<Finding>,
 }
 
 /// Maximum number of examples kept for each kind.
@@ -68,11 +68,11 @@ pub(super) fn all_of(ids: impl ExactSizeIterator<Item = OpId>) -> String {
 
 impl Findings {
     /// Counts a case, and keeps it as an example unless its kind has enough.
-    pub(super) fn add(&mut self, kind: AnomalyKind, tell: impl FnOnce() -> Finding) {
+    pub(super) fn add(&mut self, kind: AnomalyKind, describe: impl FnOnce() -> Finding) {
         let cases = self.kinds.entry(kind).or_default();
         cases.count += 1;
-        if cases.told.len() < MAX_EXAMPLES {
-            cases.told.push(tell());
+        if cases.examples.len() < MAX_EXAMPLES {
+            cases.examples.push(describe());
         }
     }
 

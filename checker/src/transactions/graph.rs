@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn time_and_processes_are_told_in_full() {
+    fn realtime_and_process_order_are_complete() {
         for seed in 0..100 {
             let history = TransactionSimulation {
                 seed,

@@ -17,8 +17,8 @@
 //! for (process, asked) in [(0, r#"[["r", "x", null], ["append", "y", 1]]"#), (1, r#"[["r", "y", null], ["append", "x", 2]]"#)] {
 //!     events.push(Event::new(process, Nanos(process), ProcessId(process), EventKind::Invoke, "txn", txn(asked)));
 //! }
-//! for (process, told) in [(0, r#"[["r", "x", []], ["append", "y", 1]]"#), (1, r#"[["r", "y", []], ["append", "x", 2]]"#)] {
-//!     events.push(Event::new(2 + process, Nanos(9), ProcessId(process), EventKind::Ok, "txn", txn(told)));
+//! for (process, output) in [(0, r#"[["r", "x", []], ["append", "y", 1]]"#), (1, r#"[["r", "y", []], ["append", "x", 2]]"#)] {
+//!     events.push(Event::new(2 + process, Nanos(9), ProcessId(process), EventKind::Ok, "txn", txn(output)));
 //! }
 //! let history = History::from_events(Header::for_model("list-append"), events).unwrap();
 //! let analysis = transactions::list_append(&history, &TransactionOptions::default()).unwrap();

@@ -315,13 +315,13 @@ impl<'a> Registers<'a> {
                     self.value(order.before, order.shown_by.0),
                     self.value(Version::Written(order.after), order.shown_by.1),
                 );
-                let told = match order.because {
+                let reason = match order.because {
                     Because::ReadThenWritten => {
                         format!("T{} read {before} and wrote {after}", order.shown_by.0.0)
                     }
                     _ => self.followed(order, &before, &after),
                 };
-                format!("{before} before {after}: {told}")
+                format!("{before} before {after}: {reason}")
             })
             .collect();
         let sentence = format!(

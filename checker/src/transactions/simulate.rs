@@ -411,8 +411,8 @@ impl Run<'_> {
         }
         let process = self.running[at].process;
         if committed {
-            let told = self.told(&ongoing);
-            self.event(process, EventKind::Ok, told);
+            let output = self.output_of(&ongoing);
+            self.event(process, EventKind::Ok, output);
         } else {
             self.event(
                 process,
@@ -422,7 +422,7 @@ impl Run<'_> {
         }
     }
 
-    fn told(&self, ongoing: &Ongoing) -> Value {
+    fn output_of(&self, ongoing: &Ongoing) -> Value {
         let steps = ongoing.steps.iter().zip(&ongoing.seen);
         Value::List(
             steps

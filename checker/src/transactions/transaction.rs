@@ -424,21 +424,21 @@ fn parts(step: Packed<'_>) -> Option<(Packed<'_>, Packed<'_>, Option<Packed<'_>>
 }
 
 /// Whether an `ok` repeats the invoked steps. If it omits one or writes another key, what the store did is unknown.
-fn is_filled_in(asked: Packed<'_>, told: Packed<'_>, form: Form) -> bool {
-    let (Some(asked), Some(told)) = (asked.elements(), told.elements()) else {
+fn is_filled_in(asked: Packed<'_>, output: Packed<'_>, form: Form) -> bool {
+    let (Some(asked), Some(output)) = (asked.elements(), output.elements()) else {
         return true;
     };
-    let alike = |(asked, told)| {
-        asked == told
+    let alike = |(asked, output)| {
+        asked == output
             || parts(asked)
-                .zip(parts(told))
-                .is_some_and(|((f, key, value), told)| {
+                .zip(parts(output))
+                .is_some_and(|((f, key, value), output)| {
                     let writes = kind_of(f, form) == Some(Kind::Write);
-                    (f, key) == (told.0, told.1) && (!writes || value.is_none() || value == told.2)
+                    (f, key) == (output.0, output.1) && (!writes || value.is_none() || value == output.2)
                 })
     };
     // Some recorders name the steps only in the completion.
-    asked.len() == 0 || asked.len() == told.len() && asked.iter().zip(told.iter()).all(alike)
+    asked.len() == 0 || asked.len() == output.len() && asked.iter().zip(output.iter()).all(alike)
 }
 
 #[derive(PartialEq, Eq)]

@@ -35,8 +35,8 @@ pub struct CheckOptions {
 impl CheckOptions {
     /// The initial value of every key in transactional models: from the options, else the header, else nil.
     pub(crate) fn init_of(&self, history: &History) -> Value {
-        let told = self.init.clone().or_else(|| history.header().init.clone());
-        told.unwrap_or_default()
+        let configured = self.init.clone().or_else(|| history.header().init.clone());
+        configured.unwrap_or_default()
     }
 
     /// The options for transactions, with the initial value.

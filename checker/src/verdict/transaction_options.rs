@@ -116,8 +116,8 @@ pub struct RegisterOptions {
 impl RegisterOptions {
     /// The value of every key before the run.
     pub(crate) fn init_of(&self, history: &History) -> Value {
-        let told = self.init.clone().or_else(|| history.header().init.clone());
-        told.unwrap_or_default()
+        let configured = self.init.clone().or_else(|| history.header().init.clone());
+        configured.unwrap_or_default()
     }
 }
 
@@ -132,13 +132,13 @@ pub enum Unwritten {
 
 impl Unwritten {
     /// The setting for this history: the caller's, else the header's, else the default for its format.
-    pub(crate) fn of(history: &History, told: Option<Unwritten>) -> Unwritten {
+    pub(crate) fn of(history: &History, configured: Option<Unwritten>) -> Unwritten {
         let header = history
             .header()
             .other
             .get("unwritten")
             .and_then(|said| said.as_str());
-        told.unwrap_or(match (header, history.form()) {
+        configured.unwrap_or(match (header, history.form()) {
             (Some("outside"), _) => Unwritten::Outside,
             (Some("garbage"), _) | (_, Form::Ordeal) => Unwritten::Garbage,
             _ => Unwritten::Outside,
@@ -146,8 +146,8 @@ impl Unwritten {
     }
 
     /// The setting as it is written to the header of a rewritten history.
-    pub(crate) fn said_of(history: &History, told: Option<Unwritten>) -> &'static str {
-        match Unwritten::of(history, told) {
+    pub(crate) fn said_of(history: &History, configured: Option<Unwritten>) -> &'static str {
+        match Unwritten::of(history, configured) {
             Unwritten::Garbage => "garbage",
             Unwritten::Outside => "outside",
         }

@@ -64,7 +64,7 @@ fn history(operations: &[Did]) -> History {
     History::from_events(Header::for_model("kv"), events.collect()).expect("a history")
 }
 
-fn told(operations: &[Did]) -> Counterexample {
+fn counterexample_of(operations: &[Did]) -> Counterexample {
     let history = history(operations);
     let analysis = check(&history, &CheckOptions::default()).expect("checked");
     // The proof verifier rebuilds the same explanation.
@@ -79,7 +79,7 @@ fn told(operations: &[Did]) -> Counterexample {
 
 /// Asserts the anomaly's name, and that the explanation contains `says`.
 fn is(operations: &[Did], anomaly: &str, says: &str) {
-    let found = told(operations);
+    let found = counterexample_of(operations);
     let name = serde_json::to_value(found.anomaly).expect("a name");
     assert_eq!(name, anomaly, "{}", found.sentence);
     assert!(found.sentence.contains(says), "{says}: {}", found.sentence);
@@ -228,7 +228,7 @@ fn a_cas_that_wrote_over_what_came_between_is_not_atomic() {
 }
 
 #[test]
-fn a_value_of_a_write_that_failed_is_told_from_one_that_nobody_asked_for() {
+fn a_value_of_a_failed_write_is_distinguished_from_one_never_written() {
     let failed = [
         Did(0, 1, "n1", "set", json!(4), fail()),
         get(2, 3, "n2", json!(4)),
@@ -300,13 +300,13 @@ fn a_text_that_lacks_a_piece_is_stale_lost_or_of_a_node_that_went_another_way() 
         get(6, 7, "n3", json!("1,2,")),
     ]);
     assert_eq!(
-        serde_json::to_value(told(&order).anomaly).expect("a name"),
+        serde_json::to_value(counterexample_of(&order).anomaly).expect("a name"),
         "divergence"
     );
 }
 
 #[test]
-fn a_read_text_that_shrinks_is_told_by_what_becomes_of_it() {
+fn a_read_string_that_shrinks_is_classified_by_what_becomes_of_it() {
     let unknown = || Did(0, 1, "n1", "append", json!("1,"), info());
     let back = [
         unknown(),

@@ -187,8 +187,8 @@ fn commands_that_judge_take_the_same_options() {
         let output = checker(&["follow", "--json", "--idle", "0", "-c", asked, &lines]);
         assert_eq!(output.status.code(), Some(code), "{asked}: {output:?}");
         let said = text(&output.stdout);
-        let told = serde_json::from_str::<serde_json::Value>(said).unwrap_or_default();
-        assert_eq!(told["file"].as_str(), (code != 254).then_some(&*lines), "{said}");
+        let json = serde_json::from_str::<serde_json::Value>(said).unwrap_or_default();
+        assert_eq!(json["file"].as_str(), (code != 254).then_some(&*lines), "{said}");
     }
 }
 
@@ -401,15 +401,15 @@ fn a_proof_is_checked_again() {
     let folder = tempfile::tempdir().expect("a folder for results");
     let results = folder.path().join("results.json").display().to_string();
     let illegal = own("stale-read.jsonl");
-    let told = checker(&["check", "--json", &illegal]);
-    std::fs::write(&results, &told.stdout).expect("results can be written");
+    let checked = checker(&["check", "--json", &illegal]);
+    std::fs::write(&results, &checked.stdout).expect("results can be written");
     let output = checker(&["verify-proof", &results, &illegal]);
     assert_eq!(
         text(&output.stdout),
         format!("holds\t{results}\tinvalid: no order explains the 3 operations\n")
     );
     assert_eq!(output.status.code(), Some(0));
-    let forged = text(&told.stdout).replace(
+    let forged = text(&checked.stdout).replace(
         "\"output\":4,\"invoked_at\":12310000000",
         "\"output\":6,\"invoked_at\":12310000000",
     );
@@ -435,12 +435,12 @@ fn a_proof_is_of_what_was_asked() {
     let stale = own("stale-read.jsonl");
     let folder = tempfile::tempdir().expect("a folder for results");
     let results = folder.path().join("results.json").display().to_string();
-    for (asked, other, told) in [
+    for (asked, other, verdict) in [
         ("sequential", "linearizable", "legal"),
         ("linearizable", "sequential", "illegal"),
     ] {
         let check = checker(&["check", "-q", "-c", asked, "-o", &results, &stale]);
-        assert_eq!(text(&check.stdout), format!("{told}\t{stale}\n"));
+        assert_eq!(text(&check.stdout), format!("{verdict}\t{stale}\n"));
         for (wanted, code) in [(&[][..], 0), (&["-c", asked], 0), (&["-c", other], 1)] {
             let output = checker(&[&["verify-proof", &results, &stale], wanted].concat());
             assert_eq!(
@@ -498,16 +498,16 @@ fn a_minimized_history_accuses_the_same_operation() {
         Some(0)
     );
     for path in [&whole, &small] {
-        let told = checker(&["check", path]);
-        let told = [told.stdout, told.stderr].concat();
-        let told = text(&told);
-        assert!(told.contains("process 0 read 1"), "{told}");
+        let printed = checker(&["check", path]);
+        let printed = [printed.stdout, printed.stderr].concat();
+        let printed = text(&printed);
+        assert!(printed.contains("process 0 read 1"), "{printed}");
     }
 }
 
 /// A process read another's two writes in reverse order, which is invalid only because of process order.
 #[test]
-fn what_breaks_the_order_of_processes_is_told_and_minimized_with_it() {
+fn a_process_order_violation_is_explained_and_minimized() {
     let mut history = "{\"ordeal\":1,\"model\":\"register\"}\n".to_owned();
     let steps = [
         (0, "set", 1),
@@ -536,31 +536,37 @@ fn what_breaks_the_order_of_processes_is_told_and_minimized_with_it() {
     let output = checker(&["check", "-c", "sequential", &small]);
     assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));
     let output = checker(&["explain", "-c", "sequential", &history]);
-    let told = text(&output.stdout);
-    assert!(!told.contains("any time") && !told.contains("whenever"), "{told}");
+    let printed = text(&output.stdout);
+    assert!(
+        !printed.contains("any time") && !printed.contains("whenever"),
+        "{printed}"
+    );
     for part in [
         "treated as indeterminate, in process order",
         "Omitted: 3 writes (the violation holds whether or not they took effect).",
     ] {
-        assert!(told.contains(part), "{told}");
+        assert!(printed.contains(part), "{printed}");
     }
 }
 
 #[test]
 fn a_violation_is_drawn_for_a_terminal() {
     let output = checker(&["explain", &own("stale-read.jsonl")]);
-    let told = text(&output.stdout);
+    let printed = text(&output.stdout);
     assert_eq!(output.status.code(), Some(1));
     assert!(
-        told.contains("  process 3    read k=4") && told.contains("|-"),
-        "{told}"
+        printed.contains("  process 3    read k=4") && printed.contains("|-"),
+        "{printed}"
     );
-    assert!(told.contains("each operation must precede the next"), "{told}");
     assert!(
-        told.contains("read 4 by process 3 cannot go next: the value is 5"),
-        "{told}"
+        printed.contains("each operation must precede the next"),
+        "{printed}"
     );
-    assert!(told.contains("partition"), "the fault is told: {told}");
+    assert!(
+        printed.contains("read 4 by process 3 cannot go next: the value is 5"),
+        "{printed}"
+    );
+    assert!(printed.contains("partition"), "the fault is told: {printed}");
     let legal = checker(&["explain", &own("cut-off.jsonl")]);
     assert_eq!(legal.status.code(), Some(0));
 }

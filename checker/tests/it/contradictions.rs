@@ -28,7 +28,7 @@ impl Model for Queue {
         }
         let first = state.pop_front();
         match &call.result {
-            Observed::Ok(told, _) => (first.unwrap_or_default() == *told).then_some(state),
+            Observed::Ok(returned, _) => (first.unwrap_or_default() == *returned).then_some(state),
             _ => Some(state),
         }
     }
@@ -48,9 +48,10 @@ impl Model for Set {
                 state.insert(call.input.clone());
                 Some(state)
             }
-            Observed::Ok(told, _) => {
-                let told: BTreeSet<Value> = told.as_list().unwrap_or_default().iter().cloned().collect();
-                (told == state).then_some(state)
+            Observed::Ok(returned, _) => {
+                let returned: BTreeSet<Value> =
+                    returned.as_list().unwrap_or_default().iter().cloned().collect();
+                (returned == state).then_some(state)
             }
             _ => Some(state),
         }
@@ -67,7 +68,7 @@ impl Model for Counter {
     fn step(&self, state: &i64, call: &Invocation) -> Option<i64> {
         match &call.result {
             _ if call.f == "add" => Some(state + call.input.as_int()?),
-            Observed::Ok(told, _) => (told.as_int() == Some(*state)).then_some(*state),
+            Observed::Ok(returned, _) => (returned.as_int() == Some(*state)).then_some(*state),
             _ => Some(*state),
         }
     }
@@ -191,7 +192,7 @@ fn searched(model: &str, history: &History) -> Verdict {
 fn what_shows_without_a_search_is_what_the_search_finds() {
     let cases: u64 = std::env::var("CHECKER_CASES").map_or(2000, |cases| cases.parse().expect("a number"));
     for model in ["queue", "set", "counter"] {
-        let (mut legal, mut told) = (0, 0);
+        let (mut legal, mut explained) = (0, 0);
         for seed in 1..=cases {
             let history = random_history(model, seed);
             let options = CheckOptions::default();
@@ -200,7 +201,7 @@ fn what_shows_without_a_search_is_what_the_search_finds() {
             match (&analysis.verdict, &expected) {
                 (Verdict::Linearizable(_), Verdict::Linearizable(_)) => legal += 1,
                 (Verdict::Illegal(found), Verdict::Illegal(_)) => {
-                    told += usize::from(!found.sentence.contains("explain"));
+                    explained += usize::from(!found.sentence.contains("explain"));
                 }
                 other => panic!("{model}, seed {seed}: {other:?}"),
             }
@@ -213,11 +214,11 @@ fn what_shows_without_a_search_is_what_the_search_finds() {
                 );
             }
         }
-        println!("{model}: {legal} legal, {told} told by their elements");
+        println!("{model}: {legal} legal, {explained} told by their elements");
         // With few cases, as when reproducing one, the proportions are too noisy to assert.
         assert!(
-            cases < 200 || legal > cases / 10 && told as u64 > cases / 10,
-            "{model}: {legal} legal, {told} told"
+            cases < 200 || legal > cases / 10 && explained as u64 > cases / 10,
+            "{model}: {legal} legal, {explained} told"
         );
     }
 }

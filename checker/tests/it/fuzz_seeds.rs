@@ -11,8 +11,8 @@ use rand::{Rng, RngExt, SeedableRng};
 
 /// A number from the environment, for longer runs (`CHECKER_CASES`) and to repeat one (`CHECKER_SEED`).
 fn setting(name: &str, default: u64) -> u64 {
-    let told = std::env::var(name).ok();
-    told.map_or(default, |told| told.parse().expect("a number"))
+    let value = std::env::var(name).ok();
+    value.map_or(default, |value| value.parse().expect("a number"))
 }
 
 #[test]

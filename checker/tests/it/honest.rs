@@ -17,12 +17,12 @@ type Question = fn(&History, &CheckOptions) -> Result<Analysis, CheckError>;
 fn did(model: &str, rng: &mut ChaCha8Rng) -> (&'static str, Json, Json) {
     let first = rng.random::<bool>();
     let (one, two) = (rng.random_range(0..3), rng.random_range(1..3));
-    let told = match one {
+    let output = match one {
         0 => Json::Null,
         _ => json!(one),
     };
     match (model, first) {
-        ("kv" | "register" | "cas-register", true) => ("get", Json::Null, told),
+        ("kv" | "register" | "cas-register", true) => ("get", Json::Null, output),
         ("kv" | "register" | "cas-register", false) if one == 0 => ("cas", json!([1, 2]), json!([1, 2])),
         ("kv" | "register" | "cas-register", false) => ("set", json!(two), json!(two)),
         ("set", true) => {
@@ -31,13 +31,13 @@ fn did(model: &str, rng: &mut ChaCha8Rng) -> (&'static str, Json, Json) {
         }
         ("counter", true) => ("read", Json::Null, json!(rng.random_range(0..4))),
         ("set" | "counter", false) => ("add", json!(two), json!(two)),
-        ("queue", true) => ("dequeue", Json::Null, told),
+        ("queue", true) => ("dequeue", Json::Null, output),
         ("queue", false) => ("enqueue", json!(two), json!(two)),
         ("lock", first) => (if first { "acquire" } else { "release" }, json!(two), json!(two)),
         ("multi-register", first) => {
             let (read, write) = if first { ("x", "y") } else { ("y", "x") };
             let steps = |seen: Json| json!([["read", read, seen], ["write", write, two]]);
-            ("txn", steps(Json::Null), steps(told))
+            ("txn", steps(Json::Null), steps(output))
         }
         (other, _) => panic!("{other}"),
     }
@@ -63,13 +63,13 @@ fn random(header: &Json, seed: u64) -> History {
         if left > 0 && !free.is_empty() && (open.is_empty() || rng.random()) {
             left -= 1;
             let process = free.swap_remove(rng.random_range(0..free.len()));
-            let (f, asked, told) = did(model, &mut rng);
+            let (f, asked, output) = did(model, &mut rng);
             let key = (model == "kv").then(|| Value::from(["a", "b"][rng.random_range(0..2)]));
             event(process, EventKind::Invoke, f, &asked, &key);
-            open.push((process, f, asked, told, key));
+            open.push((process, f, asked, output, key));
             continue;
         }
-        let (process, f, asked, told, key) = open.swap_remove(rng.random_range(0..open.len()));
+        let (process, f, asked, output, key) = open.swap_remove(rng.random_range(0..open.len()));
         match rng.random_range(0..8) {
             0 => {
                 event(process, EventKind::Info, f, &asked, &key);
@@ -81,7 +81,7 @@ fn random(header: &Json, seed: u64) -> History {
                 free.push(process);
             }
             _ => {
-                event(process, EventKind::Ok, f, &told, &key);
+                event(process, EventKind::Ok, f, &output, &key);
                 free.push(process);
             }
         }
@@ -238,8 +238,8 @@ fn every_command_and_form_is_accepted() {
                 arguments.extend(reading);
                 let proof = checker(&arguments);
                 let context = || {
-                    let told = std::fs::read_to_string(&results).expect("results");
-                    format!("{file} {asked:?}: {verdict:?}\n{proof:?}\n{told}")
+                    let written = std::fs::read_to_string(&results).expect("results");
+                    format!("{file} {asked:?}: {verdict:?}\n{proof:?}\n{written}")
                 };
                 let verdict = verdict.status.code().expect("a code");
                 codes[usize::try_from(verdict).expect("a verdict")] += 1;
@@ -301,8 +301,8 @@ fn an_answer_to_another_question_is_refused_where_one_is_insisted_on() {
     ];
     let lines: Vec<String> = lines.iter().map(ToString::to_string).collect();
     std::fs::write(&file, lines.join("\n")).expect("written");
-    let told = checker(&["check", "-c", "sequential", "-o", &results, &file]);
-    assert_eq!(told.status.code(), Some(0), "{told:?}");
+    let output = checker(&["check", "-c", "sequential", "-o", &results, &file]);
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
     for (insisting, code, says) in [
         (None, 0, "sequentially consistent"),
         (Some("sequential"), 0, "sequentially consistent"),

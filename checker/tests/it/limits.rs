@@ -11,10 +11,10 @@ use checker::history::{Event, EventKind, Header, History, Nanos, ProcessId, Valu
 use checker::{CheckOptions, Limit, Monitor, Verdict, check, sequential};
 
 /// An event: process, kind, function and value.
-type Told = (u64, EventKind, &'static str, Value);
+type Row = (u64, EventKind, &'static str, Value);
 
-fn history(header: Header, told: Vec<Told>) -> History {
-    let events = told
+fn history(header: Header, rows: Vec<Row>) -> History {
+    let events = rows
         .into_iter()
         .zip(0..)
         .map(|((process, kind, f, value), at)| Event::new(at, Nanos(at), ProcessId(process), kind, f, value));
@@ -22,23 +22,23 @@ fn history(header: Header, told: Vec<Told>) -> History {
 }
 
 /// `count` calls of `f` that stay open while the events in `meanwhile` happen, and complete at the end.
-fn among_open(count: u64, f: &'static str, input: impl Fn(u64) -> Value, meanwhile: Vec<Told>) -> Vec<Told> {
+fn among_open(count: u64, f: &'static str, input: impl Fn(u64) -> Value, meanwhile: Vec<Row>) -> Vec<Row> {
     let all = |kind| {
-        let told = (0..count).map(|process| (process, kind, f, input(process)));
-        told.collect::<Vec<_>>()
+        let rows = (0..count).map(|process| (process, kind, f, input(process)));
+        rows.collect::<Vec<_>>()
     };
     [all(EventKind::Invoke), meanwhile, all(EventKind::Ok)].concat()
 }
 
 /// Concurrent operations that return these results.
-fn together(first: u64, f: &'static str, answers: Vec<Value>) -> Vec<Told> {
+fn together(first: u64, f: &'static str, answers: Vec<Value>) -> Vec<Row> {
     let asked = (first..)
         .zip(&answers)
         .map(|(process, _)| (process, EventKind::Invoke, f, Value::Nil));
-    let told = (first..)
+    let completions = (first..)
         .zip(answers.clone())
         .map(|(process, answer)| (process, EventKind::Ok, f, answer));
-    asked.chain(told).collect()
+    asked.chain(completions).collect()
 }
 
 fn numbers(which: impl Iterator<Item = u64>) -> Value {
@@ -187,11 +187,11 @@ fn the_command_says_unknown_and_exits_2() {
             .output()
             .expect("the command runs");
         assert_eq!(output.status.code(), Some(2), "{limit:?}");
-        let (told, said) = (
+        let (stdout, said) = (
             String::from_utf8_lossy(&output.stdout),
             String::from_utf8_lossy(&output.stderr),
         );
-        assert!(told.starts_with("unknown\t"), "{told}");
+        assert!(stdout.starts_with("unknown\t"), "{stdout}");
         assert_eq!(said.lines().count(), 1, "{said}");
         assert!(said.contains(&format!("increase {}", limit[0])), "{said}");
     }
@@ -220,8 +220,8 @@ fn a_text_of_many_equal_pieces_is_put_together_in_one_go() {
 fn following_ends_in_time() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("growing.jsonl");
-    let told = [EventKind::Invoke, EventKind::Ok].map(|kind| (0, kind, "set", Value::Int(1)));
-    let history = history(Header::for_model("register"), told.to_vec());
+    let rows = [EventKind::Invoke, EventKind::Ok].map(|kind| (0, kind, "set", Value::Int(1)));
+    let history = history(Header::for_model("register"), rows.to_vec());
     let mut writer = checker::history::Writer::new(Vec::new(), history.header()).expect("memory");
     for event in history.events() {
         writer.write(&event).expect("memory");
@@ -293,7 +293,7 @@ fn long_sets_queues_and_registers_take_little_memory() {
         other: serde_json::Map::from_iter([("queue".to_owned(), "bag".into())]),
         ..Header::for_model("queue")
     };
-    for (header, told) in [
+    for (header, rows) in [
         (Header::for_model("set"), put("add", number).chain(read).collect()),
         (
             Header::for_model("queue"),
@@ -309,7 +309,7 @@ fn long_sets_queues_and_registers_take_little_memory() {
         ),
         (Header::for_model("multi-register"), put("txn", write).collect()),
     ] {
-        let history = history(header, told);
+        let history = history(header, rows);
         let options = CheckOptions {
             memory_limit: Some(200 << 20),
             ..CheckOptions::default()

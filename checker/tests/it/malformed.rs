@@ -71,7 +71,7 @@ fn pairs_that_do_not() {
 /// In these histories, the written value is ambiguous.
 #[test]
 fn writes_that_leave_open_what_was_written() {
-    for (model, f, asked, told) in [
+    for (model, f, asked, output) in [
         ("cas-register", "cas", "[5,\"a\"]", "[5,\"b\"]"),
         ("set", "add", "null", "6"),
         ("counter", "add", "null", "6"),
@@ -80,10 +80,10 @@ fn writes_that_leave_open_what_was_written() {
     ] {
         let spoken = |json: &str| json.replace(',', " ").replace('"', "").replace("null", "nil");
         refused(
-            &written(model, f, asked, told),
+            &written(model, f, asked, output),
             &format!(
                 "h:3: process 3 completes value {}, but invoked value {} on line 2",
-                spoken(told),
+                spoken(output),
                 spoken(asked)
             ),
         );
@@ -95,12 +95,12 @@ fn writes_that_leave_open_what_was_written() {
     );
 }
 
-fn written(model: &str, f: &str, asked: &str, told: &str) -> String {
+fn written(model: &str, f: &str, asked: &str, output: &str) -> String {
     let event = |kind: &str, value: &str| {
         format!("{{\"process\":3,\"type\":\"{kind}\",\"f\":\"{f}\",\"value\":{value}}}\n")
     };
     let header = format!("{{\"ordeal\":1,\"model\":\"{model}\"}}\n");
-    header + &event("invoke", asked) + &event("ok", told)
+    header + &event("invoke", asked) + &event("ok", output)
 }
 
 /// The invocation holds the written value. The completion may hold "OK", the new total or the previous value.
@@ -173,9 +173,9 @@ fn what_a_release_was_answered_decides_nothing() {
     for owner in ["null", "\"ann\""] {
         for answer in ["null", "\"OK\"", "1"] {
             let mut text = "{\"ordeal\":1,\"model\":\"lock\"}\n".to_owned();
-            for (f, value, told) in [("acquire", owner, "\"OK\""), ("release", "null", answer)] {
+            for (f, value, output) in [("acquire", owner, "\"OK\""), ("release", "null", answer)] {
                 text += &format!("{{\"process\":0,\"type\":\"invoke\",\"f\":\"{f}\",\"value\":{value}}}\n");
-                text += &format!("{{\"process\":0,\"type\":\"ok\",\"f\":\"{f}\",\"value\":{told}}}\n");
+                text += &format!("{{\"process\":0,\"type\":\"ok\",\"f\":\"{f}\",\"value\":{output}}}\n");
             }
             let history = History::read(text.as_bytes(), None, &ReadOptions::default()).expect("a history");
             let verdict = check(&history, &CheckOptions::default()).expect("judged");
@@ -380,9 +380,9 @@ fn lines_of_a_log() {
     let other = || (&b"WARN  \xff"[..]).chain(long()).chain(&b"\n"[..]);
     assert_eq!(operations(before.chain(other()).chain(after)), Ok(1));
     let bad = said(":invoke\t:write\t[5");
-    let told = operations(before.chain(other()).chain(after).chain(bad.as_bytes()));
-    let told = told.expect_err("not closed");
-    assert!(told.starts_with("h:4: "), "{told}");
+    let refused = operations(before.chain(other()).chain(after).chain(bad.as_bytes()));
+    let refused = refused.expect_err("not closed");
+    assert!(refused.starts_with("h:4: "), "{refused}");
     // An operation's line must not exceed the limit.
     let endless = (&b"INFO  jepsen.util - 1 :invoke :write "[..]).chain(long());
     assert_eq!(

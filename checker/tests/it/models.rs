@@ -430,7 +430,7 @@ fn queues_and_locks_begin_with_what_the_header_says() {
 }
 
 #[test]
-fn what_begins_with_nothing_is_not_told_otherwise() {
+fn a_model_that_starts_empty_rejects_another_initial_value() {
     for model in ["list-append", "long-fork", "bank", "watch", "monotonic"] {
         let judged = |init: &str| {
             let header = format!(r#"{{"ordeal":1,"model":"{model}","init":{init}}}"#);

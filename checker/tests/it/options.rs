@@ -85,8 +85,8 @@ fn all_keys_are_judged_if_that_is_asked_for() {
         [Value::from("a"), Value::from("c")]
     );
     assert!(judged(&text, &CheckOptions::default()).illegal_keys.is_empty());
-    let (told, code) = piped(&["check", "--all", "--json", "-"], &text);
-    assert!(told.contains(r#""illegal_keys":["a","c"]"#), "{told}");
+    let (stdout, code) = piped(&["check", "--all", "--json", "-"], &text);
+    assert!(stdout.contains(r#""illegal_keys":["a","c"]"#), "{stdout}");
     assert_eq!(code, Some(1));
     let mut command = Command::new(env!("CARGO_BIN_EXE_checker"));
     let folder = tempfile::tempdir().expect("a folder for a history");
@@ -119,22 +119,22 @@ fn threads_change_nothing_of_what_is_reported() {
         }
     }
     let text = history("kv", &lines);
-    let told = |threads, violations| {
+    let results_with = |threads, violations| {
         let options = CheckOptions {
             threads: Some(threads),
             violations,
             ..CheckOptions::default()
         };
-        let mut told = serde_json::to_value(judged(&text, &options)).expect("JSON");
-        told.as_object_mut().expect("an object").remove("seconds");
-        told
+        let mut json = serde_json::to_value(judged(&text, &options)).expect("JSON");
+        json.as_object_mut().expect("an object").remove("seconds");
+        json
     };
     for violations in [Violations::First, Violations::All] {
-        let alone = told(1, violations);
+        let alone = results_with(1, violations);
         assert_eq!(alone["valid"], false);
         for threads in [2, 3, 8] {
             for _ in 0..5 {
-                assert_eq!(told(threads, violations), alone, "{threads} threads");
+                assert_eq!(results_with(threads, violations), alone, "{threads} threads");
             }
         }
     }
@@ -236,8 +236,8 @@ fn functions_have_other_names() {
 /// Only top-level fields decide whether a line is a header.
 #[test]
 fn a_header_may_hold_any_word() {
-    let told = r#"{"ordeal":1,"model":"kv","store":{"type":"redis"}}"#;
-    let history = History::read(told.as_bytes(), None, &ReadOptions::default()).expect("a header");
+    let text = r#"{"ordeal":1,"model":"kv","store":{"type":"redis"}}"#;
+    let history = History::read(text.as_bytes(), None, &ReadOptions::default()).expect("a header");
     assert_eq!(history.header().model.as_deref(), Some("kv"));
     let event = r#"{"process":0,"type":"invoke","f":"set","value":{"ordeal":1}}"#;
     let history = History::read(event.as_bytes(), None, &ReadOptions::default()).expect("an event");

@@ -161,7 +161,7 @@ fn claims_less(what: &str, forged: &Json, results: &Json) -> bool {
 
 #[test]
 fn no_proof_holds_that_was_tampered_with() {
-    let (mut tried, mut retold) = (0, 0);
+    let (mut tried, mut reworded) = (0, 0);
     // Transactional models have their own tests.
     let of_transactions =
         |options: &CheckOptions| matches!(options.model, Some(ModelName::ListAppend | ModelName::Monotonic));
@@ -183,7 +183,7 @@ fn no_proof_holds_that_was_tampered_with() {
                         notes.iter().any(|note| note.ends_with(sentence)),
                         "{name}, {what}: {notes:?}"
                     );
-                    retold += 1;
+                    reworded += 1;
                 }
                 Ok(Proof::Holds { .. })
                     if claims_less(&what, &forged, &results) || reorders_alike(&name, &what) => {}
@@ -194,7 +194,7 @@ fn no_proof_holds_that_was_tampered_with() {
         }
     }
     assert!(tried > 1000, "only {tried} proofs were tampered with");
-    assert!(retold > 20, "only {retold} were told in other words");
+    assert!(reworded > 20, "only {reworded} were told in other words");
 }
 
 /// Removing an indeterminate operation from an order may leave a valid proof.

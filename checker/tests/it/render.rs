@@ -28,8 +28,8 @@ fn draw(folder: &Path, name: &str, simulation: &Simulation) -> PathBuf {
     }
     writer.into_inner().expect("written");
     let page = folder.join(format!("{name}.html"));
-    let told = [history.display().to_string(), page.display().to_string()];
-    assert_eq!(checker(&["render", &told[0], "-o", &told[1]]), 0);
+    let paths = [history.display().to_string(), page.display().to_string()];
+    assert_eq!(checker(&["render", &paths[0], "-o", &paths[1]]), 0);
     page
 }
 
@@ -220,9 +220,9 @@ fn recorded(browser: &Browser, folder: &Path) {
     let results = folder.join("recorded.json");
     fs::write(&results, judged.stdout).expect("written");
     let page = folder.join("recorded.html");
-    let (results, told) = (results.display().to_string(), page.display().to_string());
+    let (results, page_path) = (results.display().to_string(), page.display().to_string());
     assert_eq!(
-        checker(&["render", &history, "--results", &results, "-o", &told]),
+        checker(&["render", &history, "--results", &results, "-o", &page_path]),
         0
     );
     let script =
@@ -235,11 +235,11 @@ fn recorded(browser: &Browser, folder: &Path) {
     let other = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/corpus/stale-read.jsonl");
     let other = other.display().to_string();
     assert_eq!(
-        checker(&["render", &other, "--results", &results, "-o", &told]),
+        checker(&["render", &other, "--results", &results, "-o", &page_path]),
         254
     );
     assert_eq!(
-        checker(&["render", &other, "--results", &history, "-o", &told]),
+        checker(&["render", &other, "--results", &history, "-o", &page_path]),
         254
     );
 }

@@ -7,7 +7,7 @@ use rustc_hash::FxHashMap;
 
 use super::{Builder, RawEvent};
 use crate::history::pool::{Pool, Word};
-use crate::history::repeats::{asked_late, writes};
+use crate::history::repeats::{recover_request, writes};
 use crate::history::{
     Event, EventKind, Flaw, History, HistoryError, Nanos, OpId, Operation, Outcome, Process, ProcessId,
 };
@@ -88,7 +88,7 @@ pub(crate) fn request_of(pool: &mut Pool, f: &str, result: Word) -> Word {
         first.is_some_and(|step| step.len() == 3 && step[0].as_str() == Some("r"))
     };
     if f == "txn" || reads(f) && has_steps() {
-        return asked_late(pool, Word::NIL, result).unwrap_or(result);
+        return recover_request(pool, Word::NIL, result).unwrap_or(result);
     }
     if reads(f) { Word::NIL } else { result }
 }

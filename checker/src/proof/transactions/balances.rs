@@ -51,7 +51,7 @@ pub(super) fn agree(
                 sum[usize::from(amount > Amount::ZERO)] += amount;
             }
             // An unknown transfer makes every balance unknown.
-            Moved::Untold => return true,
+            Moved::Unknown => return true,
         }
     }
     least
@@ -63,7 +63,7 @@ pub(super) fn agree(
 enum Moved {
     Nothing,
     Some(Amount),
-    Untold,
+    Unknown,
 }
 
 fn moved(history: &History, id: OpId, account: &Value) -> Moved {
@@ -75,7 +75,7 @@ fn moved(history: &History, id: OpId, account: &Value) -> Moved {
             let steps = input.as_list().unwrap_or_default();
             match steps.iter().all(|step| f(step) == Some(true)) {
                 true => Moved::Nothing,
-                false => Moved::Untold,
+                false => Moved::Unknown,
             }
         }
         "transfer" => {
@@ -86,10 +86,10 @@ fn moved(history: &History, id: OpId, account: &Value) -> Moved {
                 .filter_map(|(field, value)| Some((field.as_str()?, value)))
                 .collect();
             let (Some(from), Some(to)) = (fields.get("from"), fields.get("to")) else {
-                return Moved::Untold;
+                return Moved::Unknown;
             };
             let Some(amount) = fields.get("amount").and_then(|amount| Amount::of(amount)) else {
-                return Moved::Untold;
+                return Moved::Unknown;
             };
             let here = |end: &Value| by_name(end.clone()) == *account;
             match (here(from), here(to)) {

@@ -11,7 +11,7 @@ use crate::proof::outcome::Fault;
 use crate::verdict::{AnomalyKind, Evidence, Relation, Shape, Unwritten};
 
 /// One case of an anomaly, as reported in the results.
-pub(super) struct Told<'a> {
+pub(super) struct ClaimedCase<'a> {
     /// Its path in the results.
     pub(super) place: String,
     pub(super) kind: AnomalyKind,
@@ -20,7 +20,7 @@ pub(super) struct Told<'a> {
     pub(super) named: Vec<OpId>,
 }
 
-impl<'a> Told<'a> {
+impl<'a> ClaimedCase<'a> {
     /// Parses a case and compares its transactions, found in the field `listed`, with the history.
     pub(super) fn read(
         case: &'a Json,
@@ -28,7 +28,7 @@ impl<'a> Told<'a> {
         place: &str,
         listed: &str,
         history: &crate::history::History,
-    ) -> Result<Told<'a>, Fault> {
+    ) -> Result<ClaimedCase<'a>, Fault> {
         let transactions = case[listed]
             .as_array()
             .ok_or_else(|| Fault::new(format!("{place}.{listed}"), "is not a list"))?;
@@ -47,7 +47,7 @@ impl<'a> Told<'a> {
             Json::Array(edges) => edges.as_slice(),
             _ => return Err(Fault::new(format!("{place}.cycle"), "is not a list")),
         };
-        Ok(Told {
+        Ok(ClaimedCase {
             place: place.to_owned(),
             kind,
             key: case.get("key").map(|key| Value::from(key.clone())),
@@ -73,13 +73,13 @@ pub(super) fn operation(id: &Json, of: usize) -> Option<OpId> {
 }
 
 /// Checks a case of lists or registers.
-pub(super) fn check(told: &Told<'_>, facts: &Facts<'_>) -> Result<(), Fault> {
-    if let AnomalyKind::Cycle(..) = told.kind {
-        return cycle(told, facts);
+pub(super) fn check(claimed: &ClaimedCase<'_>, facts: &Facts<'_>) -> Result<(), Fault> {
+    if let AnomalyKind::Cycle(..) = claimed.kind {
+        return cycle(claimed, facts);
     }
-    let key = told.about()?;
-    let named = &told.named;
-    let holds = match told.kind {
+    let key = claimed.about()?;
+    let named = &claimed.named;
+    let holds = match claimed.kind {
         AnomalyKind::GarbageRead => any(named, |id| garbage(facts, id, key)),
         AnomalyKind::DuplicateElements => any(named, |id| {
             facts.lists && facts.reads(id, key).any(|(_, read)| twice(facts.shown(read)))
@@ -101,16 +101,16 @@ pub(super) fn check(told: &Told<'_>, facts: &Facts<'_>) -> Result<(), Fault> {
         AnomalyKind::NonRepeatableRead => any(named, |id| unrepeated(facts, id, key)),
         AnomalyKind::LostUpdate => lost_update(facts, named, key),
         AnomalyKind::CyclicVersions => cyclic_versions(facts, named, key),
-        _ => return Err(told.fault(format!("{} is not an anomaly of this model", told.kind))),
+        _ => return Err(claimed.fault(format!("{} is not an anomaly of this model", claimed.kind))),
     };
     match holds {
         true => Ok(()),
         false => {
             let names: Vec<String> = named.iter().map(|id| format!("T{}", id.0)).collect();
-            Err(told.fault(format!(
+            Err(claimed.fault(format!(
                 "what {} did to key {key} does not show the anomaly {}",
                 names.join(", "),
-                told.kind
+                claimed.kind
             )))
         }
     }
@@ -122,18 +122,18 @@ fn any(ids: &[OpId], holds: impl Fn(OpId) -> bool) -> bool {
 
 /// Checks that every edge follows from its two transactions and the history, and that the edges form a cycle
 /// that implies the reported kind.
-fn cycle(told: &Told<'_>, facts: &Facts<'_>) -> Result<(), Fault> {
+fn cycle(claimed: &ClaimedCase<'_>, facts: &Facts<'_>) -> Result<(), Fault> {
     let mut edges = Vec::new();
     let count = facts.all.len();
-    for (number, edge) in told.cycle.iter().enumerate() {
-        let place = |field: &str| format!("{}.cycle[{number}].{field}", told.place);
+    for (number, edge) in claimed.cycle.iter().enumerate() {
+        let place = |field: &str| format!("{}.cycle[{number}].{field}", claimed.place);
         let end = |field: &str, edge: &Json| {
             operation(&edge[field], count)
-                .filter(|op| told.named.contains(op))
+                .filter(|op| claimed.named.contains(op))
                 .ok_or_else(|| Fault::new(place(field), "is not among the transactions that the case names"))
         };
         let (from, to) = (end("from", edge)?, end("to", edge)?);
-        let next = end("from", &told.cycle[(number + 1) % told.cycle.len()])?;
+        let next = end("from", &claimed.cycle[(number + 1) % claimed.cycle.len()])?;
         if next != to {
             let problem = "does not lead to where the next edge begins, so this is not a cycle";
             return Err(Fault::new(place("to"), problem));
@@ -148,23 +148,23 @@ fn cycle(told: &Told<'_>, facts: &Facts<'_>) -> Result<(), Fault> {
             Fault::at(
                 facts.history,
                 to,
-                format!("{}.cycle[{number}]", told.place),
+                format!("{}.cycle[{number}]", claimed.place),
                 problem,
             )
         })?;
         edges.push((relation, rests));
     }
     if edges.is_empty() {
-        return Err(told.fault("there is no cycle"));
+        return Err(claimed.fault("there is no cycle"));
     }
     let is = kind_of(&edges);
     // A cycle through an inferred order of versions is reported as G-single, although that order may also be certain.
-    let understated = matches!(told.kind, AnomalyKind::Cycle(Shape::GSingle, evidence)
+    let understated = matches!(claimed.kind, AnomalyKind::Cycle(Shape::GSingle, evidence)
         if !facts.lists
             && facts.criteria.orders_versions(evidence) == Some(false)
             && is.implies(AnomalyKind::Cycle(Shape::G1c, evidence)));
-    if !is.implies(told.kind) && !understated {
-        return Err(told.fault(format!("the cycle is a {is}, not a {}", told.kind)));
+    if !is.implies(claimed.kind) && !understated {
+        return Err(claimed.fault(format!("the cycle is a {is}, not a {}", claimed.kind)));
     }
     Ok(())
 }

@@ -291,7 +291,7 @@ impl<'a> Facts<'a> {
 /// The steps of a transaction, taken from its completion if available and otherwise from its invocation.
 fn steps(history: &History, id: OpId, lists: bool) -> Option<Vec<Step>> {
     let operation = history.operation(id);
-    let told = match operation.outcome() {
+    let recorded = match operation.outcome() {
         Outcome::Ok if !operation.output().is_nil() => operation.output(),
         _ => operation.input(),
     };
@@ -316,7 +316,7 @@ fn steps(history: &History, id: OpId, lists: bool) -> Option<Vec<Step>> {
             value,
         })
     };
-    told.as_list()?.iter().map(step).collect()
+    recorded.as_list()?.iter().map(step).collect()
 }
 
 /// Looks up an anomaly kind by name.

@@ -34,7 +34,7 @@ use crate::verdict::{
     AnomalyKind, Asked, CheckOptions, ConsistencyModel, Criteria, Evidence, ModelName, OwnAppends,
     TransactionOptions, boundary,
 };
-use cases::{Told, operation};
+use cases::{ClaimedCase, operation};
 use facts::Facts;
 use monotonic::Numbers;
 use watch::Streams;
@@ -54,19 +54,19 @@ pub(super) fn verify(
     }
     let mut options = options.transactions_of(history);
     if options.consistency_models.is_empty() {
-        match told_models(claim) {
+        match claimed_models(claim) {
             Ok(models) => options.consistency_models = models,
             Err(fault) => return Ok(fault.into()),
         }
     }
     let asked = serde_json::to_value(&options.consistency_models).unwrap_or_default();
-    let told = match (&claim.consistency_models, &claim.said) {
-        (Some(told), _) => told,
+    let claimed = match (&claim.consistency_models, &claim.said) {
+        (Some(claimed), _) => claimed,
         (None, Said::Anomalies(_)) => &Json::Null,
         (None, _) => &asked,
     };
-    if *told != asked && !matches!(claim.said, Said::Unknown) {
-        let problem = format!("{told}, but {asked} was requested; change --consistency-models to match");
+    if *claimed != asked && !matches!(claim.said, Said::Unknown) {
+        let problem = format!("{claimed}, but {asked} was requested; change --consistency-models to match");
         return Ok(Fault::new("consistency_models", problem).into());
     }
     // What is malformed is bad input, not a wrong proof.
@@ -85,7 +85,7 @@ pub(super) fn verify(
 }
 
 /// The consistency models that the results name, or a run's defaults if they name none.
-fn told_models(claim: &Claim) -> Result<Vec<ConsistencyModel>, Fault> {
+fn claimed_models(claim: &Claim) -> Result<Vec<ConsistencyModel>, Fault> {
     let place = "consistency_models";
     let names = match (&claim.consistency_models, &claim.said) {
         (None, Said::Anomalies(_)) => None,
@@ -132,9 +132,9 @@ impl Question<'_> {
                     let problem = format!("{kind} is allowed by the requested consistency models");
                     return Err(Fault::new("counterexample.anomaly", problem));
                 }
-                let told = Told::read(found, kind, "counterexample", "operations", self.history)?;
-                self.case(&told)?;
-                check_ending(found, self.history, &told.named)?;
+                let claimed = ClaimedCase::read(found, kind, "counterexample", "operations", self.history)?;
+                self.case(&claimed)?;
+                check_ending(found, self.history, &claimed.named)?;
                 Ok(self.illegal(kind, 1))
             }
             Said::Unknown | Said::Other(_) => Ok(Proof::Undecided(UNKNOWN.to_owned())),
@@ -159,8 +159,8 @@ impl Question<'_> {
             let cases = cases.ok_or_else(|| Fault::new(place("cases"), "there are none"))?;
             for (at, case) in cases.iter().enumerate() {
                 let here = place(&format!("cases[{at}]"));
-                let told = Told::read(case, kind, &here, "transactions", self.history)?;
-                self.case(&told)?;
+                let claimed = ClaimedCase::read(case, kind, &here, "transactions", self.history)?;
+                self.case(&claimed)?;
                 proven += 1;
             }
         }
@@ -193,25 +193,25 @@ impl Question<'_> {
         }
     }
 
-    fn case(&self, told: &Told<'_>) -> Result<(), Fault> {
+    fn case(&self, claimed: &ClaimedCase<'_>) -> Result<(), Fault> {
         match self.model {
-            ModelName::Watch => return Streams::of(self.history).check(told),
-            ModelName::Monotonic => return Numbers::of(self.history).check(told),
+            ModelName::Watch => return Streams::of(self.history).check(claimed),
+            ModelName::Monotonic => return Numbers::of(self.history).check(claimed),
             ModelName::Bank | ModelName::LongFork => {
-                return plain::check(told, self.history, self.model, self.options);
+                return plain::check(claimed, self.history, self.model, self.options);
             }
             _ => {}
         }
         let facts = self.facts()?;
-        match told.kind {
-            AnomalyKind::NoSerialOrder(respects) => orders::check(told, &facts, respects, false),
-            AnomalyKind::NoSnapshotOrder(respects) => orders::check(told, &facts, respects, true),
+        match claimed.kind {
+            AnomalyKind::NoSerialOrder(respects) => orders::check(claimed, &facts, respects, false),
+            AnomalyKind::NoSnapshotOrder(respects) => orders::check(claimed, &facts, respects, true),
             AnomalyKind::Cycle(..) | AnomalyKind::IncompatibleOrder | AnomalyKind::G1b
                 if self.criteria().own_appends() == OwnAppends::Pending =>
             {
-                cases::check(told, &facts.without_own_appends())
+                cases::check(claimed, &facts.without_own_appends())
             }
-            _ => cases::check(told, &facts),
+            _ => cases::check(claimed, &facts),
         }
     }
 
@@ -234,7 +234,7 @@ impl Question<'_> {
                 let streams = Streams::of(self.history);
                 match streams
                     .judge()
-                    .and_then(|told| Ok((told, streams.judge_orders()?)))
+                    .and_then(|changes| Ok((changes, streams.judge_orders()?)))
                 {
                     Ok((_, false)) => {
                         return Ok(Proof::Undecided(
@@ -242,7 +242,7 @@ impl Question<'_> {
                                 .to_owned(),
                         ));
                     }
-                    judged => Some((judged.map(|(told, _)| told), "changes reported")),
+                    judged => Some((judged.map(|(changes, _)| changes), "changes reported")),
                 }
             }
             ModelName::Monotonic => Some((Numbers::of(self.history).judge(), "increments and reads")),
@@ -281,16 +281,16 @@ impl Question<'_> {
         }
         let models = &self.options.consistency_models;
         let snapshots = match witness.and_then(|witness| witness.get("snapshots")) {
-            Some(told) => told
+            Some(claimed) => claimed
                 .as_bool()
                 .ok_or_else(|| Fault::new("witness.snapshots", "is neither true nor false"))?,
             None => false,
         };
         // If the results do not say what the order respects, require what the requested models need.
         let respects = match witness.and_then(|witness| witness.get("respects")) {
-            Some(told) => [Evidence::Data, Evidence::Process, Evidence::Realtime]
+            Some(claimed) => [Evidence::Data, Evidence::Process, Evidence::Realtime]
                 .into_iter()
-                .find(|evidence| Some(evidence.respected()) == told.as_str())
+                .find(|evidence| Some(evidence.respected()) == claimed.as_str())
                 .ok_or_else(|| Fault::new("witness.respects", "is not one of nothing, process, realtime"))?,
             None => [Evidence::Data, Evidence::Process]
                 .into_iter()

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
 
-use super::cases::Told;
+use super::cases::ClaimedCase;
 use crate::history::{History, NEVER, OpId, Outcome, ProcessId, Value, by_name};
 use crate::proof::outcome::Fault;
 use crate::verdict::{AnomalyKind, Evidence};
@@ -155,11 +155,11 @@ impl Numbers {
     }
 
     /// Checks a case by the operations that it names.
-    pub(super) fn check(&self, told: &Told<'_>) -> Result<(), Fault> {
+    pub(super) fn check(&self, claimed: &ClaimedCase<'_>) -> Result<(), Fault> {
         let named: Vec<&Shown> = self
             .shown
             .iter()
-            .filter(|shown| told.named.contains(&shown.by))
+            .filter(|shown| claimed.named.contains(&shown.by))
             .collect();
         let pair = |holds: &dyn Fn(&Shown, &Shown) -> bool| {
             named
@@ -167,22 +167,22 @@ impl Numbers {
                 .any(|one| named.iter().any(|other| one.by != other.by && holds(one, other)))
         };
         let is_none = || {
-            let problem = format!("these operations do not show the anomaly {}", told.kind);
-            Fault::new(told.place.clone(), problem)
+            let problem = format!("these operations do not show the anomaly {}", claimed.kind);
+            Fault::new(claimed.place.clone(), problem)
         };
         // Reads write nothing and writes touch one key, so any order of snapshots and commits implies a
         // serial order.
-        if let AnomalyKind::NoSerialOrder(respects) | AnomalyKind::NoSnapshotOrder(respects) = told.kind {
+        if let AnomalyKind::NoSerialOrder(respects) | AnomalyKind::NoSnapshotOrder(respects) = claimed.kind {
             return self.without_place(&named, respects).map(drop).ok_or_else(is_none);
         }
-        let key = told.key.clone().map(by_name);
-        let key = &key.ok_or_else(|| Fault::new(told.place.clone(), "names no key"))?;
+        let key = claimed.key.clone().map(by_name);
+        let key = &key.ok_or_else(|| Fault::new(claimed.place.clone(), "names no key"))?;
         let at = |shown: &Shown| shown.numbers.get(key).copied();
         let before = |one: &Shown, other: &Shown| {
             let turned = one.process == other.process && one.by < other.by;
             one.completed != NEVER && (turned || one.completed < other.invoked)
         };
-        let holds = match told.kind {
+        let holds = match claimed.kind {
             AnomalyKind::GarbageRead => named
                 .iter()
                 .any(|shown| at(shown).is_some_and(|number| self.is_garbage(key, number, shown))),
@@ -191,7 +191,7 @@ impl Numbers {
                 both && at(one).is_some() && at(one) == at(other)
             }),
             AnomalyKind::StaleRead | AnomalyKind::NonMonotonic => pair(&|one, other| {
-                let own = told.kind == AnomalyKind::StaleRead || one.process == other.process;
+                let own = claimed.kind == AnomalyKind::StaleRead || one.process == other.process;
                 let less = at(other) < at(one) || other.made.is_some() && at(other) == at(one);
                 own && before(one, other) && less && at(other).is_some()
             }),

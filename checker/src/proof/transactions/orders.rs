@@ -2,7 +2,7 @@
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::cases::Told;
+use super::cases::ClaimedCase;
 use super::facts::{Facts, Step};
 use crate::history::{OpId, Outcome, Value};
 use crate::proof::outcome::Fault;
@@ -15,16 +15,16 @@ const MOST: usize = 1_000_000;
 /// anything, so only reads of the initial value or of a named transaction's write count. In a list, only the
 /// elements that named transactions appended count.
 pub(super) fn check(
-    told: &Told<'_>,
+    claimed: &ClaimedCase<'_>,
     facts: &Facts<'_>,
     respects: Evidence,
     snapshots: bool,
 ) -> Result<(), Fault> {
-    let mut named = told.named.clone();
+    let mut named = claimed.named.clone();
     named.sort_unstable();
     named.dedup();
     for &id in &named {
-        let fault = |problem: String| Fault::at(facts.history, id, told.place.clone(), problem);
+        let fault = |problem: String| Fault::at(facts.history, id, claimed.place.clone(), problem);
         if !facts.happened(id) {
             return Err(fault(format!("T{} may not have happened", id.0)));
         }
@@ -40,11 +40,11 @@ pub(super) fn check(
     match orders.any(&mut stages, &FxHashMap::default()) {
         Some(false) => Ok(()),
         Some(true) => Err(Fault::new(
-            told.place.clone(),
+            claimed.place.clone(),
             "an order explains what these transactions read",
         )),
         None => Err(Fault::new(
-            told.place.clone(),
+            claimed.place.clone(),
             "there are too many transactions to try every order",
         )),
     }

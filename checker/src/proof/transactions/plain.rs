@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::balances;
-use super::cases::Told;
+use super::cases::ClaimedCase;
 use crate::history::{Amount, Form, History, OpId, Outcome, Value, by_name};
 use crate::proof::outcome::Fault;
 use crate::verdict::{AnomalyKind, ModelName, TransactionOptions};
@@ -31,7 +31,7 @@ fn read(history: &History, id: OpId) -> Option<Read> {
         let accounts = (0..).map(|account| by_name(Value::Int(account)));
         return Some(accounts.zip(vector.iter().cloned()).collect());
     }
-    let told = match output.is_nil() {
+    let recorded = match output.is_nil() {
         true => operation.input(),
         false => output,
     };
@@ -40,7 +40,7 @@ fn read(history: &History, id: OpId) -> Option<Read> {
         [f, key, value] if f.as_str() == Some("r") => Some((by_name(key.clone()), value.clone())),
         _ => None,
     };
-    told.as_list()?.iter().map(step).collect()
+    recorded.as_list()?.iter().map(step).collect()
 }
 
 fn reads(history: &History) -> impl Iterator<Item = (OpId, Read)> {
@@ -59,8 +59,8 @@ impl Untouched {
     /// Unless a requested model forbids stale reads, the balance applies to every read that returned nil.
     fn of(history: &History, options: &TransactionOptions) -> Untouched {
         let in_time = (options.consistency_models.iter()).any(|model| model.forbids(AnomalyKind::StaleRead));
-        let told = history.header().other.get("untouched-balance");
-        let balance = told.cloned().map(Value::from);
+        let setting = history.header().other.get("untouched-balance");
+        let balance = setting.cloned().map(Value::from);
         let balance = balance.filter(|balance| Amount::of(balance).is_some());
         let mut until = BTreeMap::new();
         let transfers = history
@@ -99,8 +99,8 @@ fn sum(read: &Read) -> Option<Amount> {
 
 /// The expected total, if the options or the header give one. Otherwise the first read determines it.
 fn total(history: &History, options: &TransactionOptions) -> Option<Amount> {
-    let told = options.bank.total.map(Amount::from);
-    told.or_else(|| Amount::in_header(history, "total-amount"))
+    let configured = options.bank.total.map(Amount::from);
+    configured.or_else(|| Amount::in_header(history, "total-amount"))
 }
 
 /// The lowest allowed balance, if there is one.
@@ -345,20 +345,20 @@ fn is_of(kind: AnomalyKind, model: ModelName) -> bool {
 
 /// Checks a case by the reads that it names.
 pub(super) fn check(
-    told: &Told<'_>,
+    claimed: &ClaimedCase<'_>,
     history: &History,
     model: ModelName,
     options: &TransactionOptions,
 ) -> Result<(), Fault> {
-    if !is_of(told.kind, model) {
-        let problem = format!("{} is not an anomaly of this model", told.kind);
-        return Err(Fault::new(told.place.clone(), problem));
+    if !is_of(claimed.kind, model) {
+        let problem = format!("{} is not an anomaly of this model", claimed.kind);
+        return Err(Fault::new(claimed.place.clone(), problem));
     }
     let untouched = Untouched::of(history, options);
     let filled = |&id: &OpId| Some(untouched.filled(history, id, read(history, id)?));
-    let named: Vec<Read> = told.named.iter().filter_map(filled).collect();
+    let named: Vec<Read> = claimed.named.iter().filter_map(filled).collect();
     let of_key = |holds: &dyn Fn(&Value) -> bool| {
-        let key = told.key.clone().map(by_name);
+        let key = claimed.key.clone().map(by_name);
         named
             .iter()
             .any(|read| key.as_ref().and_then(|key| read.get(key)).is_some_and(holds))
@@ -366,7 +366,7 @@ pub(super) fn check(
     let tolerance = Amount::tolerance(history);
     let unequal = |one: Amount, two: Amount| (one - two).abs() > tolerance;
     let differ = |one: &Read, two: &Read| one.keys().ne(two.keys());
-    let holds = match told.kind {
+    let holds = match claimed.kind {
         AnomalyKind::LongFork => pairs(&named, |one, two| {
             let only = |one: &Read, two: &Read| {
                 one.iter()
@@ -375,23 +375,23 @@ pub(super) fn check(
             !differ(one, two) && only(one, two) && only(two, one)
         }),
         AnomalyKind::StaleRead if model == ModelName::Bank => {
-            let key = told.key.clone().map(by_name).unwrap_or_default();
+            let key = claimed.key.clone().map(by_name).unwrap_or_default();
             let balance = |id: OpId, account: &Value| {
-                let read = told.named.contains(&id).then(|| filled(&id))??;
+                let read = claimed.named.contains(&id).then(|| filled(&id))??;
                 Amount::of(read.get(account)?)
             };
             !balances::agree(history, &key, lowest(options), tolerance, &balance)
         }
         AnomalyKind::StaleRead | AnomalyKind::NonMonotonic => {
-            let key = told.key.clone().map(by_name).unwrap_or_default();
-            let own = told.kind == AnomalyKind::NonMonotonic;
-            let ids = &told.named;
+            let key = claimed.key.clone().map(by_name).unwrap_or_default();
+            let own = claimed.kind == AnomalyKind::NonMonotonic;
+            let ids = &claimed.named;
             ids.iter()
                 .any(|&one| ids.iter().any(|&two| forgot(history, one, two, &key, own)))
         }
         // Every write of the key that did not fail must have begun too late, not only the named one.
-        AnomalyKind::RevisionOrder => told.named.iter().any(|&reader| {
-            let key = told.key.clone().map(by_name).unwrap_or_default();
+        AnomalyKind::RevisionOrder => claimed.named.iter().any(|&reader| {
+            let key = claimed.key.clone().map(by_name).unwrap_or_default();
             let shows = read(history, reader).is_some_and(|read| read.get(&key).is_some_and(|v| !v.is_nil()));
             let writers = history.operations().filter(|write| {
                 let wrote = written(history, write.id());
@@ -403,14 +403,14 @@ pub(super) fn check(
         }),
         AnomalyKind::G1a => {
             let failed = |id: &&OpId| history.operation(**id).outcome() == Outcome::Fail;
-            let writes = told.named.iter().filter(failed);
+            let writes = claimed.named.iter().filter(failed);
             let mut writes = writes.filter_map(|&id| written(history, id));
             writes.any(|(key, value)| named.iter().any(|read| read.get(&key) == Some(&value)))
         }
         AnomalyKind::GarbageRead => {
-            let writes = told.named.iter().filter_map(|&id| written(history, id));
+            let writes = claimed.named.iter().filter_map(|&id| written(history, id));
             let shown: Vec<Read> = writes.map(|write| Read::from([write])).collect();
-            let key = told.key.clone().map(by_name).unwrap_or_default();
+            let key = claimed.key.clone().map(by_name).unwrap_or_default();
             let value = |read: &Read| read.get(&key).filter(|value| !value.is_nil()).cloned();
             let others = [&named[..], &shown].concat();
             let is_read = named.iter().any(|read| value(read).is_some());
@@ -439,8 +439,8 @@ pub(super) fn check(
     match holds {
         true => Ok(()),
         false => {
-            let problem = format!("these transactions do not show the anomaly {}", told.kind);
-            Err(Fault::new(told.place.clone(), problem))
+            let problem = format!("these transactions do not show the anomaly {}", claimed.kind);
+            Err(Fault::new(claimed.place.clone(), problem))
         }
     }
 }

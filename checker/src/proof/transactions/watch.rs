@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::FxHashMap;
 
-use super::cases::Told;
+use super::cases::ClaimedCase;
 use crate::history::{History, NEVER, OpId, Operation, Outcome, Value};
 use crate::model::Function;
 use crate::proof::outcome::Fault;
@@ -30,7 +30,7 @@ struct Change {
 struct Watch {
     by: OpId,
     from: i64,
-    told: Vec<(i64, Value, Value)>,
+    changes: Vec<(i64, Value, Value)>,
 }
 
 /// What an operation shows of one key.
@@ -99,14 +99,14 @@ fn watch(operation: Operation<'_>) -> Option<Watch> {
     let input = operation.input();
     let named = |(name, _): &&(Value, Value)| name.as_str() == Some("from");
     let from = input.as_map()?.iter().find(named)?.1.as_int()?;
-    let change = |told: &Value| match told.as_list()? {
+    let change = |entry: &Value| match entry.as_list()? {
         [rev, key, value] => Some((rev.as_int()?, key.clone(), value.clone())),
         _ => None,
     };
     Some(Watch {
         by: operation.id(),
         from,
-        told: operation
+        changes: operation
             .output()
             .as_list()?
             .iter()
@@ -117,14 +117,14 @@ fn watch(operation: Operation<'_>) -> Option<Watch> {
 
 impl Watch {
     fn until(&self) -> i64 {
-        self.told
+        self.changes
             .iter()
             .fold(self.from, |until, (rev, ..)| until.max(*rev))
     }
 
     fn tells(&self, rev: i64, key: &Value) -> usize {
-        let same = |told: &&(i64, Value, Value)| told.0 == rev && told.1 == *key;
-        self.told.iter().filter(same).count()
+        let same = |entry: &&(i64, Value, Value)| entry.0 == rev && entry.1 == *key;
+        self.changes.iter().filter(same).count()
     }
 }
 
@@ -147,9 +147,9 @@ impl<'a> Streams<'a> {
                 }
             }
             if let Some(watch) = watch(operation) {
-                let told = watch.told.iter().cloned();
-                let told = told.map(|(rev, key, value)| Change { by, rev, key, value });
-                streams.changes.extend(told);
+                let reported = watch.changes.iter().cloned();
+                let reported = reported.map(|(rev, key, value)| Change { by, rev, key, value });
+                streams.changes.extend(reported);
                 streams.watches.insert(by, watch);
             }
         }
@@ -169,14 +169,14 @@ impl<'a> Streams<'a> {
     fn sights(&self, by: OpId) -> Vec<Sight> {
         let operation = self.history.operation(by);
         if let Some(watch) = self.watches.get(&by) {
-            let told = watch.told.iter().map(|(rev, key, _)| Sight {
+            let reported = watch.changes.iter().map(|(rev, key, _)| Sight {
                 by,
                 key: key.clone(),
                 rev: *rev,
                 writes: false,
                 late: true,
             });
-            return told.collect();
+            return reported.collect();
         }
         let key = operation.key().unwrap_or_default();
         let wrote = written(operation).filter(|_| operation.outcome() != Outcome::Fail);
@@ -188,7 +188,7 @@ impl<'a> Streams<'a> {
                 let written = (key.clone(), value);
                 let writer = self.writers.get(&written).map(|by| self.history.operation(*by));
                 match self.revisions.get(&written) {
-                    Some(told) => told.iter().copied().collect(),
+                    Some(revs) => revs.iter().copied().collect(),
                     None if !writes && writer.and_then(expected) == Some(Value::Nil) => vec![OLDEST],
                     None => Vec::new(),
                 }
@@ -224,7 +224,10 @@ impl<'a> Streams<'a> {
     /// Whether the watch shows a cas, among those that `counts` accepts, following a value other than the one
     /// it expected.
     fn is_mistaken(&self, watch: &Watch, key: &Value, counts: impl Fn(&OpId) -> bool) -> bool {
-        let mut of_key = watch.told.iter().filter(|(_, told, _)| told == key);
+        let mut of_key = watch
+            .changes
+            .iter()
+            .filter(|(_, changed_key, _)| changed_key == key);
         let Some((_, _, mut last)) = of_key.next().cloned() else {
             return false;
         };
@@ -276,14 +279,14 @@ impl<'a> Streams<'a> {
     }
 
     /// Checks a case by the operations that it names.
-    pub(super) fn check(&self, told: &Told<'_>) -> Result<(), Fault> {
-        let named = &told.named;
+    pub(super) fn check(&self, claimed: &ClaimedCase<'_>) -> Result<(), Fault> {
+        let named = &claimed.named;
         let watches = || named.iter().filter_map(|by| self.watches.get(by));
         let changes = || self.changes.iter().filter(|change| named.contains(&change.by));
         let pair = |holds: &dyn Fn(&Change, &Change) -> bool| {
             changes().any(|one| changes().any(|other| holds(one, other)))
         };
-        let about = |key: &Value| told.key.as_ref() == Some(key);
+        let about = |key: &Value| claimed.key.as_ref() == Some(key);
         let is_named = |by: &OpId| named.contains(by);
         // A write that came too late or failed is part of the anomaly, so the case must name it.
         let shown = |is_wrong: &dyn Fn(&Value, &Value, OpId) -> bool| {
@@ -291,9 +294,9 @@ impl<'a> Streams<'a> {
                 let writer = self.writers.get(&(key.clone(), value.clone()));
                 about(key) && writer.is_none_or(is_named) && is_wrong(key, value, by)
             };
-            let told = changes().filter(|change| self.watches.contains_key(&change.by));
-            let mut told = told.map(|change| wrong(&change.key, &change.value, change.by));
-            told.any(|wrong| wrong)
+            let reported = changes().filter(|change| self.watches.contains_key(&change.by));
+            let mut reported = reported.map(|change| wrong(&change.key, &change.value, change.by));
+            reported.any(|wrong| wrong)
                 || named.iter().any(|&by| {
                     let operation = self.history.operation(by);
                     let key = operation.key().unwrap_or_default();
@@ -309,14 +312,15 @@ impl<'a> Streams<'a> {
                 .into_iter()
                 .any(|later| sights.iter().any(|one| self.is_behind(one, later, across)))
         };
-        let holds = match told.kind {
+        let holds = match claimed.kind {
             AnomalyKind::WatchDisagreement => {
                 pair(&|one, other| {
                     about(&one.key)
                         && (one.rev, &one.key) == (other.rev, &other.key)
                         && one.value != other.value
                 }) || watches().any(|watch| {
-                    told.key
+                    claimed
+                        .key
                         .as_ref()
                         .is_some_and(|key| self.is_mistaken(watch, key, is_named))
                 }) || changes().any(|change| {
@@ -327,7 +331,7 @@ impl<'a> Streams<'a> {
             }
             AnomalyKind::WatchDuplicate => {
                 let again = |watch: &Watch| {
-                    let of_key = watch.told.iter().filter(|(_, key, _)| about(key));
+                    let of_key = watch.changes.iter().filter(|(_, key, _)| about(key));
                     let mut of_key = of_key;
                     of_key.any(|(rev, key, _)| *rev <= watch.from || watch.tells(*rev, key) > 1)
                 };
@@ -348,7 +352,7 @@ impl<'a> Streams<'a> {
             }),
             AnomalyKind::WatchOrder => watches().any(|watch| {
                 let mut last = watch.from;
-                watch.told.iter().any(|(rev, key, _)| {
+                watch.changes.iter().any(|(rev, key, _)| {
                     let back = *rev < last && about(key);
                     last = last.max(*rev);
                     back
@@ -357,34 +361,34 @@ impl<'a> Streams<'a> {
             AnomalyKind::GarbageRead => shown(&|key, value, _| self.is_garbage(key, value)),
             AnomalyKind::StaleRead => behind(false, false),
             AnomalyKind::RevisionOrder => {
-                behind(true, told.key.is_none()) || shown(&|key, value, by| self.is_early(key, value, by))
+                behind(true, claimed.key.is_none()) || shown(&|key, value, by| self.is_early(key, value, by))
             }
             AnomalyKind::NoSerialOrder(Evidence::Realtime)
             | AnomalyKind::NoSnapshotOrder(Evidence::Realtime) => {
-                let of_key = |&op: &OpId| self.history.operation(op).key() == told.key;
-                let of_all = told.key.is_none() && matches!(told.kind, AnomalyKind::NoSerialOrder(_));
+                let of_key = |&op: &OpId| self.history.operation(op).key() == claimed.key;
+                let of_all = claimed.key.is_none() && matches!(claimed.kind, AnomalyKind::NoSerialOrder(_));
                 named.iter().all(of_key) && self.is_no_register(named)
                     || of_all && self.has_order(|op| named.contains(&op)) == Some(false)
             }
             _ => false,
         };
-        match holds || self.implies(told) {
+        match holds || self.implies(claimed) {
             true => Ok(()),
             false => {
-                let problem = format!("these operations do not show the anomaly {}", told.kind);
-                Err(Fault::new(told.place.clone(), problem))
+                let problem = format!("these operations do not show the anomaly {}", claimed.kind);
+                Err(Fault::new(claimed.place.clone(), problem))
             }
         }
     }
 
     /// Whether a case follows from the revisions that must have preceded each of its operations.
-    fn implies(&self, told: &Told<'_>) -> bool {
+    fn implies(&self, claimed: &ClaimedCase<'_>) -> bool {
         let misplaced = |silence| {
-            let mut all = self.misplaced(|op| told.named.contains(&op), silence);
-            all.retain(|&(op, _)| told.key == Some(self.history.operation(op).key().unwrap_or_default()));
+            let mut all = self.misplaced(|op| claimed.named.contains(&op), silence);
+            all.retain(|&(op, _)| claimed.key == Some(self.history.operation(op).key().unwrap_or_default()));
             all
         };
-        match told.kind {
+        match claimed.kind {
             AnomalyKind::WatchGap => misplaced(Silence::Counts) != misplaced(Silence::Ignored),
             kind => misplaced(Silence::Ignored)
                 .iter()
@@ -413,7 +417,7 @@ impl<'a> Streams<'a> {
         if let Some(&(op, _)) = self.misplaced(|_| true, Silence::Counts).first() {
             return Err((op, "it fits nowhere in the order of revisions".to_owned()));
         }
-        Ok(self.watches.values().map(|watch| watch.told.len()).sum())
+        Ok(self.watches.values().map(|watch| watch.changes.len()).sum())
     }
 
     /// Checks that each cas directly follows the value that it expected, if that value's revision is known.
@@ -432,7 +436,7 @@ impl<'a> Streams<'a> {
                 expected => self
                     .revisions
                     .get(&(key.clone(), expected))
-                    .and_then(|told| told.first().copied()),
+                    .and_then(|revs| revs.first().copied()),
             };
             if at.is_some_and(|at| at >= rev || before.is_some_and(|before| before > at)) {
                 return Err((
@@ -445,27 +449,29 @@ impl<'a> Streams<'a> {
     }
 
     fn judge_watch(&self, watch: &Watch, known: &BTreeMap<(i64, &Value), &Value>) -> Result<(), String> {
-        let told: BTreeSet<(i64, &Value)> = watch.told.iter().map(|(rev, key, _)| (*rev, key)).collect();
-        if told.len() < watch.told.len() || told.first().is_some_and(|(rev, _)| *rev <= watch.from) {
+        let reported: BTreeSet<(i64, &Value)> =
+            watch.changes.iter().map(|(rev, key, _)| (*rev, key)).collect();
+        if reported.len() < watch.changes.len() || reported.first().is_some_and(|(rev, _)| *rev <= watch.from)
+        {
             return Err("it delivers a change twice".to_owned());
         }
-        if !watch.told.is_sorted_by_key(|(rev, ..)| *rev) {
+        if !watch.changes.is_sorted_by_key(|(rev, ..)| *rev) {
             return Err("it delivers changes out of order".to_owned());
         }
         let owed = known.range((watch.from.saturating_add(1), &Value::Nil)..);
         let missing = owed
             .map(|(place, _)| place)
             .take_while(|(rev, _)| *rev <= watch.until())
-            .find(|place| !told.contains(*place));
+            .find(|place| !reported.contains(*place));
         if let Some((rev, key)) = missing {
             return Err(format!("it skips revision {rev} of key {key}"));
         }
-        for (_, key, value) in &watch.told {
+        for (_, key, value) in &watch.changes {
             if self.is_baseless(key, value, watch.by) {
                 return Err(format!("no client had written {value} to key {key}"));
             }
         }
-        let keys: BTreeSet<&Value> = watch.told.iter().map(|(_, key, _)| key).collect();
+        let keys: BTreeSet<&Value> = watch.changes.iter().map(|(_, key, _)| key).collect();
         match keys
             .into_iter()
             .find(|key| self.is_mistaken(watch, key, |_| true))

@@ -194,7 +194,7 @@ impl<'h> Compiler<'h> {
         let known = complete && record.outcome != Outcome::Info;
         let need = if known { Need::Required } else { Need::Optional };
         let function = self.functions[usize::from(record.f)].expect("histories are validated first");
-        let told = if known { operation.told_rev() } else { None };
+        let reported_rev = if known { operation.told_rev() } else { None };
         if record.outcome == Outcome::Fail && (!known || function != Function::Cas) {
             return None;
         }
@@ -204,29 +204,29 @@ impl<'h> Compiler<'h> {
             Function::Set => {
                 self.grows = false;
                 let to = self.word(record.input);
-                self.written(to, told)
+                self.written(to, reported_rev)
             }
             Function::Delete => {
                 self.grows = false;
                 let to = self.word(Word::NIL);
-                self.written(to, gone_at(told))
+                self.written(to, gone_at(reported_rev))
             }
             Function::Append => {
                 let piece = self.piece(record.input);
                 match self.revisions {
-                    true => self.versioned(Versioned::Appends { piece, told }),
+                    true => self.versioned(Versioned::Appends { piece, reported_rev }),
                     false => Effect::Appends(piece),
                 }
             }
             Function::Cas => {
                 self.grows = false;
-                self.cas(operation, known, told)?
+                self.cas(operation, known, reported_rev)?
             }
         };
         Some((effect, need))
     }
 
-    fn cas(&mut self, operation: Operation<'_>, known: bool, told: Option<i64>) -> Option<Effect> {
+    fn cas(&mut self, operation: Operation<'_>, known: bool, reported_rev: Option<i64>) -> Option<Effect> {
         let record = operation.record();
         let asked = operation.asked_rev();
         // Only a cas by revision may leave out the expected value; histories are validated first.
@@ -254,7 +254,7 @@ impl<'h> Compiler<'h> {
                     from,
                     asked: Some(asked),
                     to,
-                    told,
+                    reported_rev,
                 })
             });
         }
@@ -270,15 +270,15 @@ impl<'h> Compiler<'h> {
                 from: Some(from),
                 asked: None,
                 to,
-                told,
+                reported_rev,
             }),
             (false, _) => Effect::Exchanges(from, to),
         })
     }
 
-    fn written(&mut self, to: StateId, told: Option<i64>) -> Effect {
+    fn written(&mut self, to: StateId, reported_rev: Option<i64>) -> Effect {
         match self.revisions {
-            true => self.versioned(Versioned::Writes(to, told)),
+            true => self.versioned(Versioned::Writes(to, reported_rev)),
             false => Effect::Writes(to),
         }
     }

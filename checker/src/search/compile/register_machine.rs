@@ -32,12 +32,12 @@ pub(super) enum Effect {
 pub(super) enum Versioned {
     /// Writes this value, with the reported revision if any.
     Writes(StateId, Option<i64>),
-    /// Writes `to` at revision `told`, if the value is `from` and the revision is `asked` (each only if given).
+    /// Writes `to` at revision `reported_rev`, if the value is `from` and the revision is `asked` (each only if given).
     Exchanges {
         from: Option<StateId>,
         asked: Option<i64>,
         to: StateId,
-        told: Option<i64>,
+        reported_rev: Option<i64>,
     },
     /// A failed cas: the revision is not `asked`, or the value is not `from` (if given). The value is `current`, if
     /// reported.
@@ -47,7 +47,7 @@ pub(super) enum Versioned {
         current: Option<StateId>,
     },
     /// Appends a piece, with the reported revision if any.
-    Appends { piece: u32, told: Option<i64> },
+    Appends { piece: u32, reported_rev: Option<i64> },
 }
 
 /// The register of one subhistory.
@@ -230,23 +230,23 @@ impl RegisterMachine {
                 unreachable!("where revisions are known {effect:?} has one")
             }
             Effect::Versioned(place) => match self.versioned[place as usize] {
-                Versioned::Writes(to, told) => (to, told),
+                Versioned::Writes(to, reported_rev) => (to, reported_rev),
                 Versioned::Exchanges {
                     from,
                     asked,
                     to,
-                    told,
+                    reported_rev,
                 } => {
                     let other_rev = asked.is_some_and(|asked| is_at(rev, asked) == Some(false));
                     let wrong = from.is_some_and(|from| from != value) || other_rev;
-                    (!wrong).then_some((to, told))?
+                    (!wrong).then_some((to, reported_rev))?
                 }
                 Versioned::Differs { from, asked, current } => {
                     let right = from.is_none_or(|from| from == value) && is_at(rev, asked) == Some(true);
-                    let told_so = current.is_none_or(|current| current == value);
-                    (!right && told_so).then_some((value, rev))?
+                    let current_matches = current.is_none_or(|current| current == value);
+                    (!right && current_matches).then_some((value, rev))?
                 }
-                Versioned::Appends { piece, told } => (self.append(value, piece), told),
+                Versioned::Appends { piece, reported_rev } => (self.append(value, piece), reported_rev),
             },
         };
         Some(

@@ -39,9 +39,9 @@ pub(in crate::transactions) fn paced(
     let mut findings = Findings::default();
     let tolerance = Amount::tolerance(history);
     let untouched = Untouched::of(history, options);
-    let told = bank.total.map(Amount::from);
-    let told = told.or_else(|| Amount::in_header(history, "total-amount"));
-    let mut total = told.map(|total| (total, None));
+    let configured = bank.total.map(Amount::from);
+    let configured = configured.or_else(|| Amount::in_header(history, "total-amount"));
+    let mut total = configured.map(|total| (total, None));
     let mut accounts: Option<(Vec<Value>, OpId)> = None;
     let flows = Flows::of(history);
     let mut origins = Origins {

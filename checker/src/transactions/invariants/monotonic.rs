@@ -146,13 +146,13 @@ impl<'a> Numbers<'a> {
                 "inc" => {}
                 "read" if happened => {
                     let output = operation.output();
-                    let told = match (operation.key(), output.as_map()) {
+                    let returned = match (operation.key(), output.as_map()) {
                         (Some(key), _) => vec![(key, output)],
                         (None, Some(entries)) => entries.to_vec(),
                         (None, None) => return Err(wrong(history, operation, &output)),
                     };
-                    let told = told.into_iter().map(|(key, value)| (by_name(key), value));
-                    let saw = told
+                    let returned = returned.into_iter().map(|(key, value)| (by_name(key), value));
+                    let saw = returned
                         .filter_map(|(key, value)| {
                             let number = numbers.number(operation, &key, &value)?;
                             Some((key, number))
@@ -178,13 +178,13 @@ impl<'a> Numbers<'a> {
     }
 
     /// Parses the value returned for a key. Records it as garbage and returns `None` if it is not a number.
-    fn number(&mut self, operation: Operation<'_>, key: &Value, told: &Value) -> Option<i64> {
-        let number = match told {
+    fn number(&mut self, operation: Operation<'_>, key: &Value, value: &Value) -> Option<i64> {
+        let number = match value {
             Value::Nil => Some(0),
-            told => told.as_int(),
+            value => value.as_int(),
         };
         if number.is_none() {
-            self.garbage.push((operation.id(), key.clone(), told.clone()));
+            self.garbage.push((operation.id(), key.clone(), value.clone()));
         }
         number
     }

@@ -109,7 +109,7 @@ pub(in crate::transactions) fn validate(history: &History) -> Result<(), History
 /// Describes an operation. A watch's changes are only counted, since there may be many.
 fn say(operation: Operation<'_>) -> String {
     match (operation.f(), operation.output().as_list()) {
-        ("watch", Some(told)) => format!("watch {}: {} changes", operation.input(), told.len()),
+        ("watch", Some(changes)) => format!("watch {}: {} changes", operation.input(), changes.len()),
         (f, _) => format!("{f} {}", operation.output()),
     }
 }
@@ -121,13 +121,13 @@ type Change = (i64, Value, Value);
 struct Watch {
     by: OpId,
     from: i64,
-    told: Vec<Change>,
+    changes: Vec<Change>,
 }
 
 impl Watch {
     /// The revision up to which the watch must be complete.
     fn until(&self) -> i64 {
-        self.told
+        self.changes
             .iter()
             .map(|(rev, ..)| *rev)
             .max()
@@ -227,7 +227,7 @@ fn watches(history: &History, pace: &mut Pace) -> Result<Vec<Watch>, HistoryErro
             let (_, from) = fields.iter().find(|(name, _)| name.as_str() == Some("from"))?;
             from.as_int()
         };
-        let change = |told: &Value| match told.as_list() {
+        let change = |entry: &Value| match entry.as_list() {
             Some([rev, key, value]) => Some((rev.as_int()?, key.clone(), value.clone())),
             _ => None,
         };
@@ -239,20 +239,20 @@ fn watches(history: &History, pace: &mut Pace) -> Result<Vec<Watch>, HistoryErro
                 &input,
             ));
         };
-        let told: Option<Vec<Change>> = output
+        let changes: Option<Vec<Change>> = output
             .as_list()
-            .and_then(|told| told.iter().map(change).collect());
-        let Some(told) = told else {
+            .and_then(|changes| changes.iter().map(change).collect());
+        let Some(changes) = changes else {
             let wanted = "changes, such as [[8, \"k1\", 3]]: revision, key and value of each";
             return Err(wrong(history, operation, wanted, &output));
         };
-        if !pace.goes_on(1 + told.len()) {
+        if !pace.goes_on(1 + changes.len()) {
             break;
         }
         watches.push(Watch {
             by: operation.id(),
             from,
-            told,
+            changes,
         });
     }
     Ok(watches)
@@ -262,22 +262,22 @@ impl Case<'_> {
     /// Collects all reported changes and finds contradictions between them. Like every pass, returns whether
     /// it finished within the limits.
     fn gather(&mut self, findings: &mut Findings, pace: &mut Pace) -> bool {
-        let mut told: Vec<(Change, OpId)> = Vec::new();
+        let mut reported: Vec<(Change, OpId)> = Vec::new();
         for (written, &by) in &self.writes {
             let operation = self.history.operation(by);
             if let (Outcome::Ok, Some(rev)) = (operation.outcome(), operation.told_rev()) {
-                told.push(((rev, written.0.clone(), written.1.clone()), by));
+                reported.push(((rev, written.0.clone(), written.1.clone()), by));
             }
         }
         // Sort, so that the output does not depend on hash order.
-        told.sort();
+        reported.sort();
         for watch in &self.watches {
-            if !pace.goes_on(watch.told.len()) {
+            if !pace.goes_on(watch.changes.len()) {
                 return false;
             }
-            told.extend(watch.told.iter().map(|change| (change.clone(), watch.by)));
+            reported.extend(watch.changes.iter().map(|change| (change.clone(), watch.by)));
         }
-        for ((rev, key, value), by) in told {
+        for ((rev, key, value), by) in reported {
             if !pace.goes_on(1) {
                 return false;
             }
@@ -304,7 +304,7 @@ impl Case<'_> {
                     let earlier = (other, key.clone(), value.clone());
                     let mut own = self.watches.iter().filter(|watch| watch.by == by);
                     // If one watch reported both revisions, it shows the anomaly alone.
-                    let (also, reporters) = match own.any(|watch| watch.told.contains(&earlier)) {
+                    let (also, reporters) = match own.any(|watch| watch.changes.contains(&earlier)) {
                         true => ("and".to_owned(), vec![by]),
                         false => (format!("T{} that it did so", reporter.0), vec![reporter, by]),
                     };
@@ -323,12 +323,13 @@ impl Case<'_> {
     /// Checks each watch on its own and against all known changes.
     fn streams(&self, findings: &mut Findings, pace: &mut Pace) -> bool {
         for watch in &self.watches {
-            if !pace.goes_on(1 + 2 * watch.told.len()) || !self.sequence(watch, findings, pace) {
+            if !pace.goes_on(1 + 2 * watch.changes.len()) || !self.sequence(watch, findings, pace) {
                 return false;
             }
             self.causes(watch, findings);
-            let mut told: Vec<(i64, &Value)> = watch.told.iter().map(|(rev, key, _)| (*rev, key)).collect();
-            told.sort_unstable();
+            let mut reported: Vec<(i64, &Value)> =
+                watch.changes.iter().map(|(rev, key, _)| (*rev, key)).collect();
+            reported.sort_unstable();
             let range = (watch.from.saturating_add(1), Value::Nil)..;
             let until = watch.until();
             let owed = self
@@ -339,7 +340,7 @@ impl Case<'_> {
                 if !pace.goes_on(1) {
                     return false;
                 }
-                if told.binary_search(&(*rev, key)).is_err() {
+                if reported.binary_search(&(*rev, key)).is_err() {
                     findings.add(AnomalyKind::WatchGap, || {
                         let sentence = format!(
                             "T{} watched from revision {} and reported changes up to {until}, but not that \
@@ -360,8 +361,8 @@ impl Case<'_> {
         let mut last = watch.from;
         // One watch can repeat thousands of changes. It gives one example of a kind, so that other watches are shown too.
         let mut reported = BTreeSet::new();
-        for (place, (rev, key, value)) in watch.told.iter().enumerate() {
-            let earlier = watch.told[..place].iter().rev();
+        for (place, (rev, key, value)) in watch.changes.iter().enumerate() {
+            let earlier = watch.changes[..place].iter().rev();
             let mut looked_at = 1;
             let again = earlier
                 .take_while(|(earlier, ..)| earlier >= rev)
@@ -402,12 +403,12 @@ impl Case<'_> {
 
     /// Checks that every change comes from a write, and that each cas follows the value that it expected.
     fn causes(&self, watch: &Watch, findings: &mut Findings) {
-        let told = self.history.operation(watch.by);
+        let watch_op = self.history.operation(watch.by);
         let mut before: FxHashMap<&Value, &Value> = FxHashMap::default();
-        for (rev, key, value) in &watch.told {
+        for (rev, key, value) in &watch.changes {
             let cause = self.writes.get(&(key.clone(), value.clone()));
             let write = cause.map(|by| self.history.operation(*by));
-            let garbage = baseless(told, write);
+            let garbage = baseless(watch_op, write);
             let involved = || cause.into_iter().copied().chain([watch.by]).collect();
             if let Some((kind, why)) = garbage {
                 findings.add(kind, || {
@@ -539,19 +540,19 @@ impl Case<'_> {
             }
         }
         for watch in &self.watches {
-            if !pace.goes_on(1 + watch.told.len()) {
+            if !pace.goes_on(1 + watch.changes.len()) {
                 return false;
             }
             let mut last: BTreeMap<&Value, i64> = BTreeMap::new();
-            for (rev, key, _) in &watch.told {
+            for (rev, key, _) in &watch.changes {
                 let at = last.entry(key).or_insert(*rev);
                 *at = (*at).max(*rev);
             }
             // A watch may lag, but the changes that it reported have happened.
-            let told = last.into_iter().map(|(key, rev)| {
+            let latest = last.into_iter().map(|(key, rev)| {
                 Seen::new(self.history.operation(watch.by), key.clone(), rev, false).telling()
             });
-            seen.extend(told);
+            seen.extend(latest);
         }
         Passed::check(&seen, |earlier, later| {
             let (kind, what) = match later.writes {
@@ -559,7 +560,7 @@ impl Case<'_> {
                 false => (AnomalyKind::StaleRead, "saw what was written"),
             };
             findings.add(kind, || {
-                let told = |at: i64| match at {
+                let position = |at: i64| match at {
                     NOTHING => "before anything was written".to_owned(),
                     FIRST => "before all other writes, by a cas from null".to_owned(),
                     rev => format!("at revision {rev}"),
@@ -569,9 +570,9 @@ impl Case<'_> {
                      what was written {}",
                     later.by.0,
                     later.key,
-                    told(later.at),
+                    position(later.at),
                     earlier.by.0,
-                    told(earlier.at),
+                    position(earlier.at),
                 );
                 Finding::new(Some(later.key.clone()), sentence, vec![earlier.by, later.by])
             });
@@ -640,8 +641,8 @@ impl Case<'_> {
 
     /// Why the history is inconclusive about watches, if it is.
     fn doubt(&self) -> Option<String> {
-        let told: usize = self.watches.iter().map(|watch| watch.told.len()).sum();
-        if told == 0 {
+        let reported: usize = self.watches.iter().map(|watch| watch.changes.len()).sum();
+        if reported == 0 {
             return Some("no watch delivered any change".to_owned());
         }
         let mut spans: Vec<(i64, i64)> = self.watches.iter().map(|w| (w.from, w.until())).collect();

@@ -136,10 +136,10 @@ fn keys_go_into_values_and_come_out_again() {
         assert_eq!(gist(&again), gist(&history), "seed {}", simulation.seed);
         assert_eq!(word(&again, &plain), verdict, "seed {}", simulation.seed);
         let (_, bare) = written.split_once('\n').expect("a header and more");
-        let told = ReadOptions {
+        let read_options = ReadOptions {
             tuples: Tuples::Independent,
         };
-        let again = History::read(bare.as_bytes(), None, &told).expect("a history");
+        let again = History::read(bare.as_bytes(), None, &read_options).expect("a history");
         assert_eq!(gist(&again), gist(&history), "seed {}", simulation.seed);
         verdicts.push(verdict);
     }
@@ -287,7 +287,7 @@ fn a_key_value_log_is_what_porcupine_reads() {
 /// In that format, every value is a string and every key starts as the empty string.
 #[test]
 fn a_key_value_log_refuses_what_it_would_say_otherwise() {
-    let told = |init: &str, values: &[&str]| {
+    let convert = |init: &str, values: &[&str]| {
         let mut lines = format!("{{\"ordeal\":1,\"model\":\"kv\",\"init\":{init}}}\n");
         for value in values {
             for kind in ["invoke", "ok"] {
@@ -301,7 +301,7 @@ fn a_key_value_log_refuses_what_it_would_say_otherwise() {
         written.map_err(|problem| problem.to_string())
     };
     for init in ["null", "\"\""] {
-        assert_eq!(told(init, &["1", "2"]), Ok(()));
+        assert_eq!(convert(init, &["1", "2"]), Ok(()));
     }
     for (init, values, why) in [
         ("\"a\"", &[][..], "the initial value \"a\""),
@@ -309,7 +309,7 @@ fn a_key_value_log_refuses_what_it_would_say_otherwise() {
         ("null", &["1", "\"1\""], "value \"1\" as well as 1"),
         ("null", &["\"\""], "value \"\" as well as null"),
     ] {
-        let refused = told(init, values).expect_err("another history");
+        let refused = convert(init, values).expect_err("another history");
         assert!(refused.contains(why), "{refused}");
     }
 }

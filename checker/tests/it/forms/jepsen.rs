@@ -93,14 +93,14 @@ fn a_read_that_asks_for_a_key_gives_the_form_away() {
 fn registers_with_keys_begin_as_they_show() {
     let one_by_one = |steps: &[(&str, &str, &str, &str)]| {
         let mut lines = String::new();
-        for (f, key, asked, told) in steps {
-            for (kind, value) in [("invoke", asked), ("ok", told)] {
+        for (f, key, asked, output) in steps {
+            for (kind, value) in [("invoke", asked), ("ok", output)] {
                 lines += &format!("{{:process 0, :type :{kind}, :f :{f}, :key {key}, :value {value}}}\n");
             }
         }
         judged(&lines).1
     };
-    let read = |key, told| ("read", key, "nil", told);
+    let read = |key, output| ("read", key, "nil", output);
     let write = ("write", ":x", "5", "5");
     // Another key was never written.
     assert_eq!(one_by_one(&[write, read(":x", "5"), read(":y", "nil")]), "legal");
@@ -113,7 +113,7 @@ fn registers_with_keys_begin_as_they_show() {
         "legal"
     );
     assert_eq!(one_by_one(&[read(":x", "0"), write, read(":x", "0")]), "illegal");
-    let get = |told| ("get", "\"0\"", "nil", told);
+    let get = |output| ("get", "\"0\"", "nil", output);
     let append = ("append", "\"0\"", "\"a\"", "\"a\"");
     assert_eq!(one_by_one(&[get("\"\""), append, get("\"a\"")]), "legal");
     assert_eq!(one_by_one(&[append, get("\"\"")]), "illegal");

@@ -181,7 +181,7 @@ fn interrupt(child: &Child) {
 }
 
 #[test]
-fn whoever_ends_following_is_told_what_is_known() {
+fn an_interrupted_follow_reports_what_is_known() {
     let folder = tempfile::tempdir().expect("a folder");
     let place = folder.path().join("growing.jsonl");
     let lines = fs::read_to_string(own("stale-read.jsonl")).expect("a history");
@@ -205,18 +205,18 @@ fn whoever_ends_following_is_told_what_is_known() {
     wait("it never looked out for Ctrl-C", looks_out);
     interrupt(&follow);
     let mut said = String::new();
-    let mut told = String::new();
+    let mut stdout = String::new();
     let (out, error) = (follow.stdout.take(), follow.stderr.take());
-    out.expect("piped").read_to_string(&mut told).expect("text");
+    out.expect("piped").read_to_string(&mut stdout).expect("text");
     error.expect("piped").read_to_string(&mut said).expect("text");
     assert_eq!(follow.wait().expect("it ends").code(), Some(2), "{said}");
-    assert_eq!(told, format!("unknown\t{}\n", place.display()));
+    assert_eq!(stdout, format!("unknown\t{}\n", place.display()));
     assert!(said.contains("stopped before a verdict was reached"), "{said}");
 }
 
 /// A detected violation is reported even if the user interrupts its explanation.
 #[test]
-fn whoever_ends_the_explanation_of_a_violation_is_told_of_it() {
+fn an_interrupted_explanation_still_reports_the_violation() {
     let folder = tempfile::tempdir().expect("a folder");
     let place = folder.path().join("long.jsonl");
     let path = place.display().to_string();
@@ -246,12 +246,12 @@ fn whoever_ends_the_explanation_of_a_violation_is_told_of_it() {
     };
     wait("it never noticed the violation", explains);
     interrupt(&follow);
-    let (mut told, mut said) = (String::new(), String::new());
+    let (mut stdout, mut said) = (String::new(), String::new());
     let (out, error) = (follow.stdout.take(), follow.stderr.take());
-    out.expect("piped").read_to_string(&mut told).expect("text");
+    out.expect("piped").read_to_string(&mut stdout).expect("text");
     error.expect("piped").read_to_string(&mut said).expect("text");
     assert_eq!(follow.wait().expect("it ends").code(), Some(1), "{said}");
-    assert_eq!(told, format!("illegal\t{path}\n"));
+    assert_eq!(stdout, format!("illegal\t{path}\n"));
     assert!(said.starts_with(&format!("{path}: ")), "{said}");
 }
 

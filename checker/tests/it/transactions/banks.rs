@@ -162,7 +162,7 @@ fn a_lost_transfer_is_shown_with_what_explains_it() {
         let value = json!({"from": 0, "to": 1, "amount": amount});
         (None, "transfer", value, json!(null))
     };
-    let history = told(&[read(10), transfer(2), read(8), transfer(5), read(8)]);
+    let history = history_of(&[read(10), transfer(2), read(8), transfer(5), read(8)]);
     let analysis = bank(&history, &options()).expect("a bank");
     let sentence = analysis.sentence.as_deref().unwrap_or_default();
     assert_eq!(
@@ -202,7 +202,7 @@ type Line = (
 );
 
 /// Operations one after another.
-fn told(lines: &[Line]) -> History {
+fn history_of(lines: &[Line]) -> History {
     let mut events = Vec::new();
     for (key, f, asked, answer) in lines {
         for (kind, value) in [(EventKind::Invoke, asked), (EventKind::Ok, answer)] {
@@ -218,7 +218,7 @@ fn told(lines: &[Line]) -> History {
 
 /// The verdicts under one model that respects real time and one that does not.
 fn said(lines: &[Line]) -> [Validity; 2] {
-    let history = told(lines);
+    let history = history_of(lines);
     [
         ConsistencyModel::StrictSerializable,
         ConsistencyModel::Serializable,
@@ -247,7 +247,7 @@ fn no_account_begins_with_less_than_nothing() {
         (5, false, Validity::True),
         (3, true, Validity::True),
     ] {
-        let history = told(&[paid.clone(), read(zero)]);
+        let history = history_of(&[paid.clone(), read(zero)]);
         let mut options = options();
         options.bank.allow_negative_balances = overdrawn;
         let analysis = bank(&history, &options).expect("a bank");

@@ -39,13 +39,13 @@ fn a_stale_read_is_illegal_where_strictness_was_promised() {
 }
 
 #[test]
-fn everything_is_told_as_json() {
+fn everything_is_reported_as_json() {
     let (output, _) = checker(STALE, &["--json", "--quiet"]);
-    let told: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert_eq!(told["valid"], false);
-    assert_eq!(told["model"], "list-append");
-    assert_eq!(told["anomaly_types"], serde_json::json!(["G-single-realtime"]));
-    assert_eq!(told["anomalies"][0]["cases"][0]["cycle"][0]["relation"], "rw");
+    let parsed: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(parsed["valid"], false);
+    assert_eq!(parsed["model"], "list-append");
+    assert_eq!(parsed["anomaly_types"], serde_json::json!(["G-single-realtime"]));
+    assert_eq!(parsed["anomalies"][0]["cases"][0]["cycle"][0]["relation"], "rw");
     assert!(output.stderr.is_empty(), "{output:?}");
 }
 
@@ -62,9 +62,9 @@ fn results_go_to_a_file_and_are_proven_from_there() {
             String::from_utf8_lossy(&output.stdout),
             format!("{word}\t{file}\n")
         );
-        let told: serde_json::Value =
+        let parsed: serde_json::Value =
             serde_json::from_str(&std::fs::read_to_string(&results).unwrap()).unwrap();
-        assert_eq!(told["valid"], code == 0);
+        assert_eq!(parsed["valid"], code == 0);
         let again = place("again.edn");
         std::fs::write(&again, history).unwrap();
         let proof = Command::new(env!("CARGO_BIN_EXE_checker"))

@@ -7,10 +7,13 @@ use checker::transactions::{
 };
 use checker::{CheckOptions, ModelName, Verdict, check, model_of};
 
-fn one(f: &'static str, asked: &str, told: &str) -> History {
+fn one(f: &'static str, asked: &str, output: &str) -> History {
     let value = |text: &str| Value::from(serde_json::from_str::<serde_json::Value>(text).unwrap());
     let event = |index, kind, text| Event::new(index, Nanos(index), ProcessId(0), kind, f, value(text));
-    let events = vec![event(0, EventKind::Invoke, asked), event(1, EventKind::Ok, told)];
+    let events = vec![
+        event(0, EventKind::Invoke, asked),
+        event(1, EventKind::Ok, output),
+    ];
     History::from_events(Header::default(), events).unwrap()
 }
 
@@ -118,7 +121,7 @@ fn every_model_is_known_by_both_names() {
 }
 
 #[test]
-fn models_are_told_by_what_transactions_do() {
+fn models_are_inferred_from_what_transactions_do() {
     let model = |history: &History| model_of(history, &CheckOptions::default()).ok();
     let text = r#"[["r", 1, null], ["append", 1, 2]]"#;
     assert_eq!(model(&one("txn", text, text)), Some(ModelName::ListAppend));
@@ -221,11 +224,11 @@ fn accounts_must_add_up() {
         ["unexpected-key"]
     );
     assert_eq!(kinds(&[r#"{"0": 7, "1": null}"#], &plain), ["nil-balance"]);
-    let mut told = TransactionOptions::default();
-    told.bank.total = Some(11);
-    told.bank.allow_negative_balances = true;
-    assert_eq!(kinds(&[r#"{"0": 7, "1": 3}"#], &told), ["wrong-total"]);
-    assert!(kinds(&[r#"{"0": 12, "1": -1}"#], &told).is_empty());
+    let mut configured = TransactionOptions::default();
+    configured.bank.total = Some(11);
+    configured.bank.allow_negative_balances = true;
+    assert_eq!(kinds(&[r#"{"0": 7, "1": 3}"#], &configured), ["wrong-total"]);
+    assert!(kinds(&[r#"{"0": 12, "1": -1}"#], &configured).is_empty());
 }
 
 #[test]

@@ -4,7 +4,7 @@ use checker::history::History;
 use checker::{Anomaly, CheckOptions, ReadOptions, Verdict, check, minimize};
 
 /// Builds a serial history from lines of `process f key value -> value`. `-` means no key.
-fn told(header: &str, lines: &str) -> History {
+fn history_of(header: &str, lines: &str) -> History {
     let mut text = header.to_owned() + "\n";
     for line in lines.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let [process, f, key, values] = line.splitn(4, ' ').collect::<Vec<_>>()[..] else {
@@ -48,7 +48,7 @@ const LISTS: &str = r#"{"ordeal":1,"model":"list-append"}"#;
 
 #[test]
 fn the_writers_of_what_was_read_are_kept() {
-    let stale = told(
+    let stale = history_of(
         LISTS,
         r#"
         0 txn - [["append","y",7]] -> [["append","y",7]]
@@ -73,7 +73,7 @@ fn whoever_shows_the_order_of_writes_is_kept() {
         1 txn - [["append","x",2],["append","y",2]] -> [["append","x",2],["append","y",2]]
         2 txn - [["r","x",null],["r","y",null]] -> [["r","x",[1,2]],["r","y",[2,1]]]
     "#;
-    assert_eq!(left(&told(LISTS, &lines)), 3);
+    assert_eq!(left(&history_of(LISTS, &lines)), 3);
 }
 
 #[test]
@@ -105,6 +105,6 @@ fn every_model_keeps_what_it_must_know_to_find_the_same() {
         (r#""watch""#, watches, 3),
     ] {
         let header = format!(r#"{{"ordeal":1,"model":{model}}}"#);
-        assert_eq!(left(&told(&header, lines)), kept, "{header}");
+        assert_eq!(left(&history_of(&header, lines)), kept, "{header}");
     }
 }

@@ -20,9 +20,10 @@ mod weaker;
 
 /// A number from the environment, for longer runs (`CHECKER_CASES`) and to repeat one (`CHECKER_SEED`).
 fn setting(name: &str, default: u64) -> u64 {
-    let told = std::env::var(name).ok();
-    told.map_or(default, |told| {
-        told.parse()
-            .unwrap_or_else(|_| panic!("{name} is a number, not {told}"))
+    let value = std::env::var(name).ok();
+    value.map_or(default, |value| {
+        value
+            .parse()
+            .unwrap_or_else(|_| panic!("{name} is a number, not {value}"))
     })
 }

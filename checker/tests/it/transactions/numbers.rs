@@ -219,7 +219,7 @@ fn processes_that_turn_around_within_one_instant_keep_their_order() {
 }
 
 #[test]
-fn a_cycle_is_told_step_by_step_and_neither_verdict_can_be_forged() {
+fn a_cycle_is_explained_step_by_step_and_neither_verdict_can_be_forged() {
     let with_revision = |rev: i64| {
         let script = format!(
             "{PRELUDE}10..50 inc a null -> ok 1 rev {rev}\n20..25 inc b null -> ok 1 rev 8\n30..35 read a null -> ok 0"

@@ -258,7 +258,7 @@ fn results_of_another_history_hold_only_if_they_are_true_of_it() {
 }
 
 /// The results in the format common to all models, as a run and `checker follow` write them.
-fn told(history: &History, options: &TransactionOptions) -> Json {
+fn results_of(history: &History, options: &TransactionOptions) -> Json {
     let options = CheckOptions {
         transactions: options.clone(),
         ..CheckOptions::default()
@@ -270,7 +270,7 @@ fn told(history: &History, options: &TransactionOptions) -> Json {
 fn a_violation_does_not_end_with_what_got_no_answer() {
     let history = script::history("list-append", "0-9 info append x 1\n1-2 r x [1]\n3-4 r x []\n");
     let options = TransactionOptions::default();
-    let results = told(&history, &options);
+    let results = results_of(&history, &options);
     let found = &results["counterexample"];
     assert_eq!(found["operations"].as_array().unwrap().len(), 3, "{results}");
     assert_eq!(found["prefix"], json!({"last_index": 4, "last_time": 4}));
@@ -286,7 +286,7 @@ fn results_are_held_to_the_consistency_models_that_they_name() {
         consistency_models: vec![model],
         ..TransactionOptions::default()
     };
-    let results = told(&history, &asked(ConsistencyModel::Serializable));
+    let results = results_of(&history, &asked(ConsistencyModel::Serializable));
     assert_eq!(results["valid"], true, "{results}");
     let unasked = TransactionOptions {
         consistency_models: Vec::new(),
@@ -308,7 +308,7 @@ fn results_are_held_to_the_consistency_models_that_they_name() {
 
 /// Each order of the two blind writes closes a cycle, but not the same one.
 #[test]
-fn what_no_order_explains_is_told_with_few_transactions() {
+fn what_no_order_explains_is_reported_with_few_transactions() {
     let history = script::history(
         "rw-register",
         "0-9 w x 1; r y nil\n0-9 w x 2; r z nil\n0-9 r x 1; w y 1\n0-9 r x 2; w z 1\n0-9 w u 5\n0-9 r x 1; r z 1; r y nil\n",
@@ -321,7 +321,7 @@ fn what_no_order_explains_is_told_with_few_transactions() {
 
 /// T1's read shows that it overwrote T0's write, and so does the order of process 1.
 #[test]
-fn a_cycle_is_told_as_no_weaker_one_than_it_is() {
+fn a_cycle_is_not_reported_as_a_weaker_anomaly() {
     let history = script::history(
         "rw-register",
         "0-14 p1 w x 1; r x 4\n9-18 p2 r x 1; w x 3\n16-23 p1 r x 3; w x 4\n",

@@ -13,7 +13,7 @@ use super::script;
 
 const LINE: &str = "---\n";
 
-fn told(analysis: &TransactionAnalysis) -> String {
+fn report_of(analysis: &TransactionAnalysis) -> String {
     let mut out = String::new();
     let valid = serde_json::to_value(analysis.valid).unwrap();
     writeln!(out, "valid: {valid}").unwrap();
@@ -84,11 +84,11 @@ fn run(text: &str) -> String {
         "rw-register" => rw_register(&history, &options),
         other => panic!("no scenario of {other}"),
     };
-    told(&analysis.unwrap())
+    report_of(&analysis.unwrap())
 }
 
 #[test]
-fn scenarios_are_told_as_written() {
+fn scenarios_are_reported_as_written() {
     let folder = folder();
     let update = std::env::var_os("UPDATE_SCENARIOS").is_some();
     let scenarios = all();

@@ -31,7 +31,7 @@ pub(crate) fn history(model: &str, script: &str) -> History {
             }
         }
         let steps = steps.join(" ");
-        let (asked, told) = (transaction(&steps, false), transaction(&steps, true));
+        let (asked, output) = (transaction(&steps, false), transaction(&steps, true));
         events.push((
             begin.parse().unwrap(),
             false,
@@ -40,7 +40,7 @@ pub(crate) fn history(model: &str, script: &str) -> History {
             asked.clone(),
         ));
         if end != "?" {
-            let value = if kind == EventKind::Ok { told } else { asked };
+            let value = if kind == EventKind::Ok { output } else { asked };
             events.push((end.parse().unwrap(), true, process, kind, value));
         }
     }
@@ -54,12 +54,16 @@ pub(crate) fn history(model: &str, script: &str) -> History {
     History::from_events(Header::for_model(model), events.collect()).unwrap()
 }
 
-fn transaction(steps: &str, told: bool) -> Value {
+fn transaction(steps: &str, with_results: bool) -> Value {
     let steps = steps.split(';').map(|step| {
         let mut parts = step.trim().splitn(3, ' ');
         let (f, key) = (parts.next().unwrap(), parts.next().unwrap());
         let value = parts.next().map_or(Value::Nil, value);
-        let value = if f == "r" && !told { Value::Nil } else { value };
+        let value = if f == "r" && !with_results {
+            Value::Nil
+        } else {
+            value
+        };
         Value::List(vec![Value::from(f), Value::from(key), value])
     });
     Value::List(steps.collect())

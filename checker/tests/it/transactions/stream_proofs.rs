@@ -52,7 +52,7 @@ fn proof(results: &Json, history: &History) -> Proof {
 }
 
 /// An operation as it appears in results.
-fn told(operation: Operation<'_>) -> Json {
+fn to_json(operation: Operation<'_>) -> Json {
     json!({
         "id": operation.id().0,
         "index": operation.invoked_index(),
@@ -121,7 +121,7 @@ fn no_accusation_of_a_legal_history_holds() {
             for key in [json!("a"), json!("b"), Json::Null] {
                 let mut forged = results.clone();
                 forged["valid"] = json!(false);
-                let listed: Vec<Json> = ids.iter().map(|&at| told(operations[at])).collect();
+                let listed: Vec<Json> = ids.iter().map(|&at| to_json(operations[at])).collect();
                 forged["counterexample"] =
                     json!({ "anomaly": kind, "operations": listed, "sentence": "it is" });
                 if !key.is_null() {

@@ -15,14 +15,14 @@ pub(crate) fn history(model: &str, operations: &str) -> History {
         });
         let (span, rest) = line.split_once(' ').expect("a span");
         let (from, to) = span.split_once("..").expect("from..to");
-        let (asked, told) = rest.split_once(" -> ").expect("what came back");
+        let (asked, completion) = rest.split_once(" -> ").expect("what came back");
         let [f, key, input] = asked.splitn(3, ' ').collect::<Vec<_>>()[..] else {
             panic!("f key input, not {asked}")
         };
-        let (told, rev) = told
+        let (completion, rev) = completion
             .split_once(" rev ")
-            .map_or((told, None), |(told, rev)| (told, Some(rev)));
-        let (outcome, output) = told.split_once(' ').expect("an outcome and a value");
+            .map_or((completion, None), |(completion, rev)| (completion, Some(rev)));
+        let (outcome, output) = completion.split_once(' ').expect("an outcome and a value");
         let key = if key == "-" {
             String::new()
         } else {

@@ -37,7 +37,7 @@ enum Deed {
     },
     Watch {
         from: i64,
-        told: Vec<Change>,
+        reported: Vec<Change>,
     },
 }
 
@@ -97,8 +97,8 @@ fn simulate(seed: u64) -> Vec<Op> {
             }
             _ => {
                 let from = rng.random_range(0..=turn / 2) * STRIDE;
-                let told = feed.iter().copied().filter(|change| change.0 > from).collect();
-                Deed::Watch { from, told }
+                let reported = feed.iter().copied().filter(|change| change.0 > from).collect();
+                Deed::Watch { from, reported }
             }
         };
         let early = if rng.random_bool(0.1) { 100 } else { overlap };
@@ -130,12 +130,12 @@ fn script(ops: &[Op]) -> String {
                 let input = json!([expects, value]);
                 format!(r#"cas {} {input} -> fail {input},"error":"mismatch""#, KEYS[*key])
             }
-            Deed::Watch { from, told } => {
-                let told: Vec<_> = told
+            Deed::Watch { from, reported } => {
+                let reported: Vec<_> = reported
                     .iter()
                     .map(|&(rev, key, value)| (rev, KEYS[key], value))
                     .collect();
-                format!("watch - {} -> ok {}", json!({ "from": from }), json!(told))
+                format!("watch - {} -> ok {}", json!({ "from": from }), json!(reported))
             }
         };
         format!("{}..{} {said}\n", op.begin, op.end.unwrap_or(op.begin + 1))
@@ -146,19 +146,19 @@ fn script(ops: &[Op]) -> String {
 /// The lowest revision above `last` that a write can have had.
 fn revision(all: &[Op], value: i64, answered: Option<i64>, last: i64) -> Option<i64> {
     let watches = all.iter().filter_map(|op| match &op.deed {
-        Deed::Watch { from, told } => Some((*from, told)),
+        Deed::Watch { from, reported } => Some((*from, reported)),
         _ => None,
     });
-    let told = watches
+    let reported = watches
         .clone()
-        .flat_map(|(_, told)| told)
+        .flat_map(|(_, reported)| reported)
         .find(|change| change.2 == value);
     let is_watched = |rev| {
         watches
             .clone()
-            .any(|(from, told)| from < rev && told.iter().any(|change| change.0 >= rev))
+            .any(|(from, reported)| from < rev && reported.iter().any(|change| change.0 >= rev))
     };
-    match answered.or(told.map(|change| change.0)) {
+    match answered.or(reported.map(|change| change.0)) {
         Some(rev) => (rev > last).then_some(rev),
         None => (last + 1..).find(|&rev| !is_watched(rev)),
     }
@@ -179,8 +179,8 @@ fn explains(all: &[Op], left: &[&Op], log: &[Change]) -> bool {
         match op.deed {
             Deed::Get { key, found } => holds(key) == found && explains(all, &rest, log),
             Deed::Mismatch { key, expects, .. } => holds(key) != expects && explains(all, &rest, log),
-            Deed::Watch { ref told, .. } => {
-                told.iter().all(|change| log.contains(change)) && explains(all, &rest, log)
+            Deed::Watch { ref reported, .. } => {
+                reported.iter().all(|change| log.contains(change)) && explains(all, &rest, log)
             }
             Deed::Write {
                 key,
@@ -296,13 +296,13 @@ fn a_write_without_a_revision_needs_one_place_for_all_keys() {
 /// A gap, which these models allow, does not hide the violation.
 #[test]
 fn a_key_that_is_no_register_is_illegal_wherever_time_counts() {
-    for told in [r#"[[7,"b",1],[8,"a",2]]"#, r#"[[8,"a",2]]"#] {
+    for reported in [r#"[[7,"b",1],[8,"a",2]]"#, r#"[[8,"a",2]]"#] {
         let script = format!(
             r#"{}
             51..52 set c 1 -> ok 1
             53..54 set c 2 -> ok 2
             55..56 get c null -> ok 1
-            60..70 watch - {{"from":5}} -> ok {told}"#,
+            60..70 watch - {{"from":5}} -> ok {reported}"#,
             streams::WRITES
         );
         let history = streams::history("watch", &script);
@@ -312,10 +312,10 @@ fn a_key_that_is_no_register_is_illegal_wherever_time_counts() {
         };
         let timed = under(ConsistencyModel::StrongSnapshotIsolation);
         let analysis = watch(&history, &timed).expect("watches");
-        assert_eq!(analysis.valid, Validity::False, "{told}");
+        assert_eq!(analysis.valid, Validity::False, "{reported}");
         proof::proven(&history, "watch", &timed, &analysis, true);
         let timeless = watch(&history, &under(ConsistencyModel::Serializable)).expect("watches");
-        assert_ne!(timeless.valid, Validity::False, "{told}");
+        assert_ne!(timeless.valid, Validity::False, "{reported}");
     }
 }
 

@@ -26,7 +26,7 @@ struct Implied<'s> {
     /// The value written, by key and revision.
     changes: FxHashMap<&'s Value, BTreeMap<i64, &'s Value>>,
     /// The revisions of writes.
-    told: FxHashMap<OpId, i64>,
+    write_revs: FxHashMap<OpId, i64>,
     /// The revision range of each watch, sorted.
     watched: Vec<(i64, i64)>,
     /// The operations known to have taken effect, each with the highest revision known to exist at that
@@ -117,13 +117,16 @@ impl Streams<'_> {
     /// Whether every value that the operation found or wrote has a reported revision.
     fn is_placed(&self, operation: Operation<'_>) -> bool {
         let key = operation.key().unwrap_or_default();
-        let is_told = |value: Value| value.is_nil() || self.revisions.contains_key(&(key.clone(), value));
+        let has_revision =
+            |value: Value| value.is_nil() || self.revisions.contains_key(&(key.clone(), value));
         let values = [saw(operation), expected(operation), written(operation)];
         operation.asked_rev().is_none()
             && match operation.outcome() {
                 Outcome::Fail if !operation.record().mismatched => true,
-                Outcome::Fail => saw(operation) != expected(operation) && saw(operation).is_some_and(is_told),
-                Outcome::Ok | Outcome::Info => values.into_iter().flatten().all(is_told),
+                Outcome::Fail => {
+                    saw(operation) != expected(operation) && saw(operation).is_some_and(has_revision)
+                }
+                Outcome::Ok | Outcome::Info => values.into_iter().flatten().all(has_revision),
             }
     }
 }
@@ -133,7 +136,7 @@ impl<'s> Implied<'s> {
         let mut implied = Implied {
             streams,
             changes: FxHashMap::default(),
-            told: FxHashMap::default(),
+            write_revs: FxHashMap::default(),
             watched: Vec::new(),
             reached: FxHashMap::default(),
             changed: true,
@@ -147,7 +150,7 @@ impl<'s> Implied<'s> {
                 .insert(change.rev, &change.value);
             implied.reach(change.by, Some(change.rev));
             if let Some(&writer) = streams.writers.get(&(change.key.clone(), change.value.clone())) {
-                implied.told.insert(writer, change.rev);
+                implied.write_revs.insert(writer, change.rev);
                 implied.reach(writer, Some(change.rev));
             }
         }
@@ -179,14 +182,14 @@ impl<'s> Implied<'s> {
                 if wrote
                     .then_some(op)
                     .or(source)
-                    .is_some_and(|left| !self.told.contains_key(&left))
+                    .is_some_and(|left| !self.write_revs.contains_key(&left))
                 {
                     *replaced = self.reached(op).max(*replaced);
                 }
                 continue;
             }
             self.begins(operation, made);
-            let found_at = source.and_then(|source| self.told.get(&source).copied());
+            let found_at = source.and_then(|source| self.write_revs.get(&source).copied());
             if self.has_happened(operation) && found_at.is_some() && found_at <= *replaced {
                 self.wrong.insert((op, AnomalyKind::StaleRead));
             }
@@ -241,7 +244,7 @@ impl<'s> Implied<'s> {
             self.wrong.insert((op, AnomalyKind::GarbageRead));
         }
         let mut before = made.max(source.and_then(|source| self.reached(source)));
-        if let Some(&own) = self.told.get(&op) {
+        if let Some(&own) = self.write_revs.get(&op) {
             if before >= Some(own) {
                 self.wrong.insert((op, AnomalyKind::RevisionOrder));
             }
@@ -258,8 +261,8 @@ impl<'s> Implied<'s> {
         let last = before.and_then(|rev| self.changes.get(&key)?.range(..=rev).next_back());
         let other = last.filter(|(_, value)| found.as_ref().is_some_and(|found| found != **value));
         let other = other.map(|(rev, _)| *rev);
-        match source.map(|source| (source, self.told.get(&source).copied())) {
-            Some((untold, None)) => self.reach(untold, other),
+        match source.map(|source| (source, self.write_revs.get(&source).copied())) {
+            Some((unreported, None)) => self.reach(unreported, other),
             Some((_, rev)) if rev >= other => {}
             None if other.is_none() || found != Some(Value::Nil) => {}
             _ => drop(self.wrong.insert((op, AnomalyKind::StaleRead))),

@@ -210,7 +210,7 @@ impl<'s> Trial<'s> {
         if let Some(watch) = streams.watches.get(&op) {
             let next = self.revisions.get(store.made);
             return watch
-                .told
+                .changes
                 .last()
                 .zip(next)
                 .is_none_or(|((last, ..), next)| last < next);

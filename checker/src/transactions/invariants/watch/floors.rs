@@ -54,7 +54,7 @@ struct Floor {
 #[derive(Clone, Copy)]
 enum Reason {
     /// This operation reported the revision.
-    Told(OpId),
+    Reported(OpId),
     /// Rule 1.
     After(FloorId),
     /// Rule 2.
@@ -96,7 +96,7 @@ enum Clash {
 struct Passed {
     highest: Option<FloorId>,
     /// By key, the highest floor at which it held a value without a reported revision.
-    untold: FxHashMap<Value, FloorId>,
+    unreported: FxHashMap<Value, FloorId>,
 }
 
 /// What an operation did to its key, if it certainly took effect.
@@ -167,14 +167,14 @@ impl<'c> Floors<'c> {
             floors.put(Floor {
                 op,
                 rev: *rev,
-                reason: Reason::Told(*reporter),
+                reason: Reason::Reported(*reporter),
             });
         }
-        for watch in case.watches.iter().filter(|watch| !watch.told.is_empty()) {
+        for watch in case.watches.iter().filter(|watch| !watch.changes.is_empty()) {
             floors.put(Floor {
                 op: watch.by,
                 rev: watch.until(),
-                reason: Reason::Told(watch.by),
+                reason: Reason::Reported(watch.by),
             });
         }
         floors.note_accesses();
@@ -186,7 +186,7 @@ impl<'c> Floors<'c> {
     fn note_accesses(&mut self) {
         let history = self.case.history;
         for operation in history.operations() {
-            if operation.outcome() != Outcome::Info || self.told(operation.id()).is_some() {
+            if operation.outcome() != Outcome::Info || self.reported_rev(operation.id()).is_some() {
                 self.accesses[operation.id().0 as usize] = Access::of(self.case, operation);
             }
         }
@@ -213,11 +213,11 @@ impl<'c> Floors<'c> {
     }
 
     /// The reported revision of an operation, if any, and the operation that reported it.
-    fn told(&self, op: OpId) -> Option<(i64, OpId)> {
+    fn reported_rev(&self, op: OpId) -> Option<(i64, OpId)> {
         match self.all[self.of[op.0 as usize]?.0] {
             Floor {
                 rev,
-                reason: Reason::Told(reporter),
+                reason: Reason::Reported(reporter),
                 ..
             } => Some((rev, reporter)),
             _ => None,
@@ -257,11 +257,11 @@ impl<'c> Floors<'c> {
         }
         if let Some(access) = self.access(op)
             && let Some(shown) = access.writes.then_some(op).or(access.source)
-            && self.told(shown).is_none()
-            && self.rev(floor) > self.rev(passed.untold.get(&access.key).copied())
+            && self.reported_rev(shown).is_none()
+            && self.rev(floor) > self.rev(passed.unreported.get(&access.key).copied())
         {
             passed
-                .untold
+                .unreported
                 .extend(floor.map(|floor| (access.key.clone(), floor)));
         }
     }
@@ -275,8 +275,8 @@ impl<'c> Floors<'c> {
         if source.is_none() && access.found.as_ref().is_some_and(|found| !found.is_nil()) {
             return Err(Clash::Baseless(op));
         }
-        if let Some((rev, reporter)) = source.and_then(|source| self.told(source))
-            && let Some(&other) = passed.untold.get(&access.key)
+        if let Some((rev, reporter)) = source.and_then(|source| self.reported_rev(source))
+            && let Some(&other) = passed.unreported.get(&access.key)
             && self.all[other.0].rev >= rev
         {
             let floor = Floor {
@@ -300,8 +300,8 @@ impl<'c> Floors<'c> {
     fn raise_sources(&mut self, mut op: OpId) -> Result<(), Clash> {
         while let Some((floor, rev, reporter)) = self.other_change(op) {
             let source = self.access(op).and_then(|access| access.source);
-            let untold = source.filter(|&source| self.told(source).is_none());
-            op = untold.ok_or(Clash::Stale { floor, rev, reporter })?;
+            let unreported = source.filter(|&source| self.reported_rev(source).is_none());
+            op = unreported.ok_or(Clash::Stale { floor, rev, reporter })?;
             if self.rev(self.of[op.0 as usize]) >= Some(rev) {
                 break;
             }
@@ -320,17 +320,19 @@ impl<'c> Floors<'c> {
         let (access, floor) = (self.access(op)?, self.of[op.0 as usize]?);
         let changes = self.changes.get(&access.key)?;
         let made = changes.partition_point(|&(rev, ..)| rev <= self.all[floor.0].rev);
-        let own = usize::from(self.told(op).is_some());
+        let own = usize::from(self.reported_rev(op).is_some());
         let &(rev, value, reporter) = changes[..made - own].last()?;
         // The floor may still be below the write that was found, and an older change cannot have overwritten
         // that.
-        let found_at = access.source.and_then(|source| Some(self.told(source)?.0));
+        let found_at = access
+            .source
+            .and_then(|source| Some(self.reported_rev(source)?.0));
         (value != access.found.as_ref()? && found_at < Some(rev)).then_some((floor, rev, reporter))
     }
 
     fn raise(&mut self, op: OpId, rev: i64, reason: Reason) -> Result<(), Clash> {
         let floor = Floor { op, rev, reason };
-        if self.told(op).is_some_and(|(own, _)| own <= rev) {
+        if self.reported_rev(op).is_some_and(|(own, _)| own <= rev) {
             return Err(Clash::Late(floor));
         }
         if Some(rev) <= self.rev(self.of[op.0 as usize]) {
@@ -358,7 +360,7 @@ impl<'c> Floors<'c> {
 
     /// The floor of an unreported write, and the furthest-reaching watch that covers that floor.
     fn silent_watch(&self, op: OpId) -> Option<(FloorId, Span)> {
-        let floor = self.of[op.0 as usize].filter(|_| self.told(op).is_none())?;
+        let floor = self.of[op.0 as usize].filter(|_| self.reported_rev(op).is_none())?;
         let rev = self.all[floor.0].rev;
         let &span = self.spans[..self.spans.partition_point(|span| span.from <= rev)].last()?;
         (self.access(op)?.writes && rev < span.until).then_some((floor, span))
@@ -381,7 +383,9 @@ impl Floors<'_> {
         let (mut kind, last, rev, reporter, but) = match clash {
             Clash::Baseless(op) => return (AnomalyKind::GarbageRead, self.baseless(op)),
             Clash::Late(floor) => {
-                let (rev, reporter) = self.told(floor.op).expect("only a told revision can be reached");
+                let (rev, reporter) = self
+                    .reported_rev(floor.op)
+                    .expect("only a told revision can be reached");
                 (
                     AnomalyKind::RevisionOrder,
                     floor,
@@ -405,7 +409,7 @@ impl Floors<'_> {
         for floor in &chain {
             named.extend(self.witnesses(floor.op));
             match floor.reason {
-                Reason::Told(by) | Reason::Outlasted(_, by) => named.push(by),
+                Reason::Reported(by) | Reason::Outlasted(_, by) => named.push(by),
                 Reason::Unwatched(_, span) => {
                     named.push(span.by);
                     kind = AnomalyKind::WatchGap;
@@ -414,13 +418,17 @@ impl Floors<'_> {
             }
         }
         if matches!(clash, Clash::Stale { .. }) {
-            named.extend(access.source.and_then(|source| Some(self.told(source)?.1)));
+            named.extend(
+                access
+                    .source
+                    .and_then(|source| Some(self.reported_rev(source)?.1)),
+            );
         }
         let steps: Vec<String> = chain.iter().map(|&floor| self.step(floor)).collect();
         let sentence = format!(
             "{}; but {but} revision {rev}{}",
             steps.join("; "),
-            as_told(last.op, reporter)
+            attribution(last.op, reporter)
         );
         named.sort_unstable();
         named.dedup();
@@ -443,7 +451,7 @@ impl Floors<'_> {
     fn witnesses(&self, op: OpId) -> Vec<OpId> {
         let next = |&op: &OpId| {
             let reporter = self
-                .told(op)
+                .reported_rev(op)
                 .map(|(_, reporter)| reporter)
                 .filter(|&reporter| reporter != op);
             reporter.or(self.access(op)?.shown_by)
@@ -457,7 +465,7 @@ impl Floors<'_> {
         loop {
             chain.push(floor);
             let below = match floor.reason {
-                Reason::Told(_) => break,
+                Reason::Reported(_) => break,
                 Reason::After(below) | Reason::Found(below) => below,
                 Reason::Outlasted(below, _) => {
                     needed = floor.rev;
@@ -491,7 +499,9 @@ impl Floors<'_> {
             None => format!("T{} ({} {} of key {key})", op.0, operation.f(), operation.input()),
         };
         match reason {
-            Reason::Told(reporter) => format!("{who} took effect at revision {rev}{}", as_told(op, reporter)),
+            Reason::Reported(reporter) => {
+                format!("{who} took effect at revision {rev}{}", attribution(op, reporter))
+            }
             Reason::After(below) => format!("{who} began after T{} had completed", self.all[below.0].op.0),
             Reason::Found(below) => format!("{who} found what T{} wrote", self.all[below.0].op.0),
             Reason::Outlasted(_, reporter) => {
@@ -509,7 +519,7 @@ impl Floors<'_> {
     }
 }
 
-fn as_told(op: OpId, reporter: OpId) -> String {
+fn attribution(op: OpId, reporter: OpId) -> String {
     match op == reporter {
         true => String::new(),
         false => format!(", as T{} reports", reporter.0),

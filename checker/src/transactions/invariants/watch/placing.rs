@@ -89,11 +89,11 @@ fn say(case: &Case<'_>, op: OpId) -> String {
         operation.f(),
         operation.input(),
     );
-    let told = case
+    let reported = case
         .revisions
         .iter()
         .find(|(written, _)| case.writes[*written] == op);
-    let did = match (Access::of(case, operation), told) {
+    let did = match (Access::of(case, operation), reported) {
         (_, Some((_, (rev, _)))) => format!("took effect at revision {rev}"),
         (Some(Access { writes: true, .. }), _) => "has no known revision".to_owned(),
         (
@@ -207,11 +207,11 @@ impl Part {
         let watches = case
             .watches
             .iter()
-            .filter(|watch| counts(&watch.by) && !watch.told.is_empty());
+            .filter(|watch| counts(&watch.by) && !watch.changes.is_empty());
         for watch in watches.clone() {
-            pace.goes_on(watch.told.len()).then_some(())?;
+            pace.goes_on(watch.changes.len()).then_some(())?;
             let completed = case.history.operation(watch.by).record().completed;
-            for (rev, key, value) in &watch.told {
+            for (rev, key, value) in &watch.changes {
                 if let Some(step) = self.steps.get_mut(&case.writes[&(key.clone(), value.clone())]) {
                     step.rev = Some(*rev);
                     step.by = Some(step.by.map_or(completed, |by| by.min(completed)));
