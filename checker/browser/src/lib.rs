@@ -226,8 +226,9 @@ impl Browser {
     pub fn console(&self) -> Vec<String> {
         let entries = self.tell("se/log", &json!({ "type": "browser" }));
         let entries = entries.as_array().expect("a list of entries");
-        let said = entries.iter().map(|entry| &entry["message"]);
-        said.map(|text| text.as_str().unwrap_or_default().to_owned())
+        let messages = entries.iter().map(|entry| &entry["message"]);
+        messages
+            .map(|text| text.as_str().unwrap_or_default().to_owned())
             .collect()
     }
 

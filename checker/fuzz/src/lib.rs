@@ -57,10 +57,10 @@ pub fn line(bytes: &[u8]) {
     }
 }
 
-fn one_line(said: &str) {
+fn one_line(message: &str) {
     assert!(
-        !said.trim().is_empty() && !said.contains('\n'),
-        "{said:?} is not one line"
+        !message.trim().is_empty() && !message.contains('\n'),
+        "{message:?} is not one line"
     );
 }
 

@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::broker::explain_findings;
 use super::conventions::{Choice, implied_checker, is_eventual_counter};
-use super::input::{Reading, Unsaid, about};
+use super::input::{Assumptions, Reading, about};
 use super::limits::{Limits, in_order};
 use super::measures::{self, Question};
 use super::output::{Output, explain_verdict, failed, json_line, printed, spare, verdict_line};
@@ -27,7 +27,7 @@ use super::{INTERNAL, complain, explain, hints, refuse, warn};
 #[derive(Debug, Args)]
 pub(crate) struct Check {
     #[command(flatten)]
-    unsaid: Unsaid,
+    assumptions: Assumptions,
     /// The property to check. Default: linearizable, unless the model or the operations imply another.
     #[arg(
         long,
@@ -89,7 +89,7 @@ impl Check {
             } else {
                 Violations::First
             },
-            ..self.limits.of(self.unsaid.options())
+            ..self.limits.of(self.assumptions.options())
         };
         let mut results = match self.output.as_deref().map(Results::create).transpose() {
             Ok(results) => results,
@@ -136,7 +136,7 @@ impl Check {
         if self.program.are_given() && (self.checker.is_some() || !self.forbidden.kinds().is_empty()) {
             return Err("--program checks the history itself; remove --checker and --anomalies".to_owned());
         }
-        match (self.checker, self.unsaid.rules.model) {
+        match (self.checker, self.assumptions.rules.model) {
             (Some(given), Some(Choice::Checker(implied))) if given != implied => {
                 Err("this --model selects a checker itself; remove --checker".to_owned())
             }
@@ -157,7 +157,7 @@ impl Check {
         let Some((name, models)) = question.measures() else {
             return Ok(());
         };
-        let has_rules = self.unsaid.rules.init.is_some() || self.unsaid.cas_fail.is_some();
+        let has_rules = self.assumptions.rules.init.is_some() || self.assumptions.cas_fail.is_some();
         if has_rules && question != Question::StaleBound {
             return Err(format!("--init and --cas-fail do not apply to --checker {name}"));
         }
@@ -173,7 +173,10 @@ impl Check {
                  a single pass"
             ));
         }
-        match (self.unsaid.rules.model.and_then(Choice::model), models.first()) {
+        match (
+            self.assumptions.rules.model.and_then(Choice::model),
+            models.first(),
+        ) {
             (Some(model), Some(first)) if !models.contains(&model) => Err(format!(
                 "--checker {name} applies to model {first}, not to {model}"
             )),
@@ -187,7 +190,7 @@ impl Check {
             return self.judge_stream(file, options);
         }
         let history = match self.reading.open_within(file, options.memory_limit) {
-            Ok(history) => self.unsaid.apply(history)?,
+            Ok(history) => self.assumptions.apply(history)?,
             Err(unread) => return unread.into_unknown().map(|it| Report::of(Judged::Operations(it))),
         };
         if let Some(analysis) = self.program.check(&history, options)? {
@@ -201,7 +204,7 @@ impl Check {
                 .extend(warnings.map(|warning| warning.to_string()));
             return Ok(report);
         }
-        let implied = || implied_checker(self.unsaid.rules.model, &history);
+        let implied = || implied_checker(self.assumptions.rules.model, &history);
         let question = self
             .checker
             .or_else(implied)
@@ -236,7 +239,7 @@ impl Check {
 
     /// Maelstrom's checker for a counter with final reads, unless an option asks for something else.
     fn eventual_counter(&self, history: &History) -> Option<Question> {
-        let rules = &self.unsaid.rules;
+        let rules = &self.assumptions.rules;
         if rules.model.is_some()
             || rules.init.is_some()
             || self.transactions.are_given()
@@ -251,7 +254,7 @@ impl Check {
     }
 
     fn judge_stream(&self, file: &Path, options: &CheckOptions) -> Result<Report, String> {
-        self.unsaid.rules.model.map(Choice::online).transpose()?;
+        self.assumptions.rules.model.map(Choice::online).transpose()?;
         let analysis = Monitor::stream_with(file, |header| {
             let mut options = options.clone();
             if let Some(model) = options.model.or_else(|| header.model.as_deref()?.parse().ok()) {
@@ -263,7 +266,7 @@ impl Check {
         });
         let analysis = analysis.map_err(|error| error.to_string())?;
         let model: ModelName = analysis.model.parse()?;
-        let fits = self.unsaid.rules.fit(model);
+        let fits = self.assumptions.rules.fit(model);
         fits.map_err(|problem| format!("{}: {problem}", file.display()))?;
         let empty = (analysis.operations == 0).then(|| Warning::NoOperations.to_string());
         Ok(Report {

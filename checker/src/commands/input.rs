@@ -85,7 +85,7 @@ impl Rules {
 
 /// Options that supply what a history may leave unspecified.
 #[derive(Debug, Args)]
-pub(crate) struct Unsaid {
+pub(crate) struct Assumptions {
     #[command(flatten)]
     pub(crate) rules: Rules,
     /// How to read a failed cas without an error field in an imported history: `mismatch` (it saw another
@@ -100,7 +100,7 @@ pub(crate) struct Unsaid {
     conventions: Conventions,
 }
 
-impl Unsaid {
+impl Assumptions {
     pub(crate) fn options(&self) -> CheckOptions {
         CheckOptions {
             model: self.rules.model.and_then(Choice::model),
@@ -159,7 +159,7 @@ impl Unsaid {
 #[derive(Debug, Args)]
 pub(crate) struct Input {
     #[command(flatten)]
-    unsaid: Unsaid,
+    assumptions: Assumptions,
     #[command(flatten)]
     reading: Reading,
     /// The history, in any supported format, optionally compressed (gzip, zstd), or a run's folder; - is standard input.
@@ -173,11 +173,11 @@ impl Input {
     }
 
     fn open_within(&self, memory_limit: Option<u64>) -> Result<History, String> {
-        if let Some(Choice::Checker(_)) = self.unsaid.rules.model {
+        if let Some(Choice::Checker(_)) = self.assumptions.rules.model {
             return Err("this --model is available only in `checker check`".to_owned());
         }
         let history = self.reading.open_within(&self.file, memory_limit);
-        self.unsaid.apply(history.map_err(Unread::into_message)?)
+        self.assumptions.apply(history.map_err(Unread::into_message)?)
     }
 
     /// Opens the history, after checking that `output` would not overwrite it.
@@ -187,7 +187,7 @@ impl Input {
     }
 
     pub(crate) fn options(&self) -> CheckOptions {
-        self.unsaid.options()
+        self.assumptions.options()
     }
 }
 

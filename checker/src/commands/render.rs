@@ -30,7 +30,7 @@ pub(crate) struct Render {
 const JUDGING: [&str; 6] = [
     "ProgramFlags",
     "Rules",
-    "Unsaid",
+    "Assumptions",
     "Conventions",
     "Limits",
     "Flags",

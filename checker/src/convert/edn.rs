@@ -19,10 +19,10 @@ pub(crate) fn write(history: Explicit, target: Target, out: impl Write) -> Resul
     let mut out = BufWriter::with_capacity(1 << 16, out);
     match target {
         Target::KeyValueLog => {
-            let mut said = Said::by(&header)?;
-            said.grows = events.iter().any(|event| &*event.f == "append");
+            let mut table = StringTable::by(&header)?;
+            table.grows = events.iter().any(|event| &*event.f == "append");
             for event in &events {
-                key_value_line(&mut out, event, &mut said)?;
+                key_value_line(&mut out, event, &mut table)?;
             }
         }
         Target::EdnVector => {
@@ -153,7 +153,7 @@ fn value(out: &mut impl Write, what: &Value) -> io::Result<()> {
         Value::Float(Real(number)) if number.is_finite() => write!(out, "{number:?}"),
         Value::Float(_) => out.write_all(b"##NaN"),
         Value::Big(digits) => write!(out, "{digits}N"),
-        Value::Str(said) => text(out, said),
+        Value::Str(string) => text(out, string),
         Value::List(elements) => {
             out.write_all(b"[")?;
             for (at, element) in elements.iter().enumerate() {
@@ -181,8 +181,8 @@ fn entries(out: &mut impl Write, map: &[(Value, Value)], keywords: bool) -> io::
     out.write_all(b"}")
 }
 
-fn text(out: &mut impl Write, said: &str) -> io::Result<()> {
-    out.write_all(edn_string(said).as_bytes())
+fn text(out: &mut impl Write, string: &str) -> io::Result<()> {
+    out.write_all(edn_string(string).as_bytes())
 }
 
 /// A string as an EDN literal, with its quotes.
@@ -206,7 +206,7 @@ pub fn edn_string(text: &str) -> String {
 
 /// Writes one event in Porcupine's key-value log format, which has only successful gets, puts and appends of
 /// strings. A missing key reads as the empty string.
-fn key_value_line(out: &mut impl Write, event: &Event, said: &mut Said) -> Result<(), ConvertError> {
+fn key_value_line(out: &mut impl Write, event: &Event, table: &mut StringTable) -> Result<(), ConvertError> {
     let Process::Client(process) = event.process else {
         return Ok(());
     };
@@ -228,7 +228,7 @@ fn key_value_line(out: &mut impl Write, event: &Event, said: &mut Said) -> Resul
             event.kind.as_str()
         )));
     }
-    said.key(event.key.as_ref()).map_err(unsayable)?;
+    table.key(event.key.as_ref()).map_err(unsayable)?;
     // Inputs come from invocations, and read results from completions.
     if f == "append" && event.kind == EventKind::Invoke && bare(&event.value).is_empty() {
         return Err(unsayable(
@@ -236,7 +236,7 @@ fn key_value_line(out: &mut impl Write, event: &Event, said: &mut Said) -> Resul
         ));
     }
     if f != "append" && (f == "get") == (event.kind == EventKind::Ok) {
-        said.value(&event.value).map_err(unsayable)?;
+        table.value(&event.value).map_err(unsayable)?;
     }
     write!(
         out,
@@ -257,16 +257,16 @@ fn key_value_line(out: &mut impl Write, event: &Event, said: &mut Said) -> Resul
 /// Maps each string in a key-value log to its source value. Two values must not share a string, because that
 /// would change the history.
 #[derive(Default)]
-struct Said {
+struct StringTable {
     keys: FxHashMap<String, Option<Value>>,
     values: FxHashMap<String, Value>,
     /// Whether the history has appends. Then every value must already be a string.
     grows: bool,
 }
 
-impl Said {
+impl StringTable {
     /// The format implies that every key starts as the empty string, so any other initial value is rejected.
-    fn by(header: &Header) -> Result<Said, ConvertError> {
+    fn by(header: &Header) -> Result<StringTable, ConvertError> {
         let init = header.init.clone().unwrap_or_default();
         if !bare(&init).is_empty() {
             return Err(ConvertError::Unsayable(format!(
@@ -275,9 +275,9 @@ impl Said {
                 init.json_text()
             )));
         }
-        let mut said = Said::default();
-        said.values.insert(String::new(), init);
-        Ok(said)
+        let mut table = StringTable::default();
+        table.values.insert(String::new(), init);
+        Ok(table)
     }
 
     fn key(&mut self, key: Option<&Value>) -> Result<(), String> {
@@ -319,7 +319,7 @@ fn both(what: &str, one: &Value, other: &Value) -> String {
 fn bare(value: &Value) -> String {
     match value {
         Value::Nil => String::new(),
-        Value::Str(said) => said.to_string(),
+        Value::Str(string) => string.to_string(),
         other => other.json_text(),
     }
 }

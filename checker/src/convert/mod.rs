@@ -84,8 +84,8 @@ impl Explicit {
         header.model = Some(model.as_str().to_owned());
         header.init = Some(settled_init(history, options, model));
         if model == ModelName::RwRegister {
-            let said = Unwritten::said_of(history, options.transactions.registers.unwritten);
-            header.other.insert("unwritten".to_owned(), said.into());
+            let unwritten = Unwritten::name_of(history, options.transactions.registers.unwritten);
+            header.other.insert("unwritten".to_owned(), unwritten.into());
         }
         let mut events = history.events();
         if history.form() != Form::Ordeal {

@@ -140,7 +140,7 @@ impl<'h, D: Domain> Explainer<'_, 'h, D> {
         let mut did: Vec<String> = self.core().take(MOST_NAMED).map(|one| self.did(one)).collect();
         did.extend((self.story.core.len() > MOST_NAMED).then(|| "so on".to_owned()));
         let mut what = did.join(", and ");
-        let times_said = match times {
+        let how_often = match times {
             0 => {
                 what.extend((role(last) == Role::Drain).then(|| format!(", with {value}")));
                 return self.unheard_of(&what, "enqueued", value);
@@ -150,7 +150,7 @@ impl<'h, D: Domain> Explainer<'_, 'h, D> {
         };
         let sources = self.inserts().filter(|enqueue| enqueue.input() == *value);
         let sources = sources.filter(|&enqueue| !precedes(last, enqueue));
-        let sentence = format!("{what}, but {value} had been enqueued {times_said} by then");
+        let sentence = format!("{what}, but {value} had been enqueued {how_often} by then");
         explanation(sentence, Anomaly::NoOrder, sources.map(Operation::id).collect())
     }
 

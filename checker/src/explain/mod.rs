@@ -342,11 +342,11 @@ pub(crate) struct Story<'a> {
 fn show<D: Domain>(history: &History, domain: &D, op: OpId, weakened: bool) -> CoreOperation {
     let operation = history.operation(op);
     let weakened = weakened && operation.record().completed != NEVER;
-    CoreOperation::of(operation, weakened, said(domain, operation))
+    CoreOperation::of(operation, weakened, describe_operation(domain, operation))
 }
 
 /// A human-readable description of an operation.
-pub(crate) fn said<D: Domain>(domain: &D, operation: Operation<'_>) -> String {
+pub(crate) fn describe_operation<D: Domain>(domain: &D, operation: Operation<'_>) -> String {
     if domain.has_own_terms() {
         return own_terms(operation);
     }

@@ -74,14 +74,14 @@ fn rejection<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Opt
     Some((standstill.demanded, reasons))
 }
 
-/// The counterexample for a violation that was found without a search. `said` describes an operation.
+/// The counterexample for a violation that was found without a search. `describe` describes an operation.
 pub(crate) fn reported(
     history: &History,
     anomaly: Anomaly,
     sentence: String,
     key: Option<Value>,
     involved: &[OpId],
-    said: impl Fn(Operation<'_>) -> String,
+    describe: impl Fn(Operation<'_>) -> String,
 ) -> Counterexample {
     let mut involved = involved.to_vec();
     involved.sort_unstable();
@@ -97,7 +97,7 @@ pub(crate) fn reported(
         key,
         init: Value::Nil,
         operations: operations()
-            .map(|op| CoreOperation::of(op, false, said(op)))
+            .map(|op| CoreOperation::of(op, false, describe(op)))
             .collect(),
         prefix: Prefix {
             last_index: last.as_ref().map_or(0, end),

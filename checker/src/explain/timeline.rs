@@ -6,7 +6,7 @@ use crate::verdict::{CoreOperation, Counterexample};
 /// The maximum width of the bars, in characters.
 const WIDTH: usize = 64;
 /// The maximum length of the description beside a bar, in characters.
-const SAID: usize = 36;
+const MAX_LABEL: usize = 36;
 
 /// Draws one row per operation, in order of invocation. `|-----|` spans invocation to completion, and `|----->`
 /// marks an operation that may take effect at any later time, or never. The order of the endpoints is exact, but
@@ -34,12 +34,12 @@ pub fn timeline(history: &History, found: &Counterexample) -> String {
             Some(end) => format!("|{}|", "-".repeat((column(end) - from).saturating_sub(1))),
             None => format!("|{}>", "-".repeat((width - from).saturating_sub(1))),
         };
-        let mut said: String = operation.said.chars().take(SAID).collect();
-        if said.len() < operation.said.len() {
-            said.push_str("...");
+        let mut label: String = operation.said.chars().take(MAX_LABEL).collect();
+        if label.len() < operation.said.len() {
+            label.push_str("...");
         }
         let who = format!("process {}", operation.process);
-        let row = format!("  {who:<12} {said:<39} {}{bar}", " ".repeat(from));
+        let row = format!("  {who:<12} {label:<39} {}{bar}", " ".repeat(from));
         rows.push_str(row.trim_end());
         rows.push('\n');
     }

@@ -21,7 +21,7 @@ pub(crate) struct Fault {
 }
 
 /// The maximum length of a description, in characters. A fault's record may list every link of a cluster.
-const MOST_SAID: usize = 160;
+const MAX_DESCRIPTION: usize = 160;
 
 /// Pairs the start and end events of each fault. `moment` gives the time of an event.
 ///
@@ -38,7 +38,7 @@ pub(crate) fn faults(history: &History, moment: impl Fn(&Event) -> u64) -> Vec<F
                 // The request and its completion are one fault. The completion has the more detailed description.
                 if let Some((_, known)) = open.iter().find(|(known, _)| *known == opened) {
                     if !event.value.is_nil() {
-                        faults[*known].said = said(event);
+                        faults[*known].said = describe(event);
                     }
                     continue;
                 }
@@ -47,7 +47,7 @@ pub(crate) fn faults(history: &History, moment: impl Fn(&Event) -> u64) -> Vec<F
                     kind: kind(event),
                     from: at,
                     to: None,
-                    said: said(event),
+                    said: describe(event),
                     moment: false,
                     harms: true,
                 });
@@ -64,7 +64,7 @@ pub(crate) fn faults(history: &History, moment: impl Fn(&Event) -> u64) -> Vec<F
                 kind: "events".to_owned(),
                 from: at,
                 to: Some(at),
-                said: said(event),
+                said: describe(event),
                 moment: true,
                 harms,
             }),
@@ -150,7 +150,7 @@ fn kind(event: &Event) -> String {
     event.f.strip_prefix("start-").unwrap_or(&event.f).to_owned()
 }
 
-fn said(event: &Event) -> String {
+fn describe(event: &Event) -> String {
     let description = field(&event.value, "description").and_then(Value::as_str);
     let description = description.map_or_else(
         || match &event.value {
@@ -160,7 +160,7 @@ fn said(event: &Event) -> String {
         str::to_owned,
     );
     let mut text = format!("{} {description}", event.f).trim_end().to_owned();
-    if let Some((end, _)) = text.char_indices().nth(MOST_SAID) {
+    if let Some((end, _)) = text.char_indices().nth(MAX_DESCRIPTION) {
         text.truncate(end);
         text.push('…');
     }

@@ -388,7 +388,7 @@ impl Tally {
         let show = |op: OpId, ms: f64, versions: u64, replaced_by: Option<OpId>| StaleRead {
             id: op,
             index: history.operation(op).invoked_index(),
-            said: explain::said(domain, history.operation(op)),
+            said: explain::describe_operation(domain, history.operation(op)),
             ms,
             versions,
             replaced_by,

@@ -219,8 +219,8 @@ fn header(history: &History, options: &CheckOptions, analysis: &Analysis, found:
         header.other.insert("total-amount".to_owned(), total.into());
     }
     if analysis.model == ModelName::RwRegister.as_str() {
-        let said = Unwritten::said_of(history, options.transactions.registers.unwritten);
-        header.other.insert("unwritten".to_owned(), said.into());
+        let unwritten = Unwritten::name_of(history, options.transactions.registers.unwritten);
+        header.other.insert("unwritten".to_owned(), unwritten.into());
     }
     header
 }

@@ -67,7 +67,7 @@ impl<'h> Contents<'h> {
     pub(crate) fn step(&mut self, operation: Operation<'_>, complete: bool, nth: usize) -> Stepped {
         let (record, pool) = (operation.record(), &operation.history.pool);
         if record.outcome == Outcome::Fail {
-            return Stepped::Unsaid;
+            return Stepped::Undecided;
         }
         let known = complete && record.outcome == Outcome::Ok;
         let numbering = &mut self.numbering;
@@ -93,7 +93,7 @@ impl<'h> Contents<'h> {
         match (possible, &self.state) {
             (true, _) => Stepped::On,
             // Indeterminate dequeues may have taken different elements than assumed here.
-            (false, State::Bag(_)) => Stepped::Unsaid,
+            (false, State::Bag(_)) => Stepped::Undecided,
             (false, _) => Stepped::Impossible,
         }
     }
@@ -147,7 +147,7 @@ impl State {
                 copies.spare -= 1;
                 copies.len -= 1;
             }
-            State::Bag(copies) if copies.len > 0 => return Stepped::Unsaid,
+            State::Bag(copies) if copies.len > 0 => return Stepped::Undecided,
             State::Bag(_) | State::Set(_) | State::Counter(_) => {}
         }
         Stepped::On

@@ -40,9 +40,13 @@ pub(crate) fn words_of(panicked: &(dyn Any + Send)) -> String {
     if let Some(failure) = panicked.downcast_ref::<ModelFailure>() {
         return failure.message.clone();
     }
-    let said = panicked.downcast_ref::<String>().cloned();
-    let said = said.or_else(|| panicked.downcast_ref::<&str>().map(|said| (*said).to_owned()));
-    said.unwrap_or_else(|| "no panic message".to_owned())
+    let message = panicked.downcast_ref::<String>().cloned();
+    let message = message.or_else(|| {
+        panicked
+            .downcast_ref::<&str>()
+            .map(|message| (*message).to_owned())
+    });
+    message.unwrap_or_else(|| "no panic message".to_owned())
 }
 
 /// Calls the model, and rethrows a panic as a [`ModelFailure`].
@@ -196,7 +200,7 @@ mod tests {
         assert_eq!(failed, Err(failure));
         assert_eq!(caught(|| 3), Ok(3));
         let other = panic::catch_unwind(|| caught(|| -> i64 { panic!("an invariant is broken") }));
-        let said = words_of(&*other.expect_err("goes on"));
-        assert_eq!(said, "an invariant is broken");
+        let words = words_of(&*other.expect_err("goes on"));
+        assert_eq!(words, "an invariant is broken");
     }
 }

@@ -46,12 +46,12 @@ const NODE: usize = 400;
 const WIDTH: usize = 8;
 
 /// The hash of an element, mixed so that different collections are unlikely to have equal sums.
-fn said_by(value: &(impl Hash + ?Sized)) -> u64 {
-    let mut said = FxBuildHasher.hash_one(value);
+fn mixed_hash(value: &(impl Hash + ?Sized)) -> u64 {
+    let mut mixed = FxBuildHasher.hash_one(value);
     for factor in [0xbf58_476d_1ce4_e5b9, 0x94d0_49bb_1331_11eb] {
-        said = (said ^ said >> 30).wrapping_mul(factor);
+        mixed = (mixed ^ mixed >> 30).wrapping_mul(factor);
     }
-    said ^ said >> 31
+    mixed ^ mixed >> 31
 }
 
 /// The approximate bytes allocated by adding or removing one element in a copy: the element and the nodes on the
@@ -76,7 +76,7 @@ impl Elements {
 
     /// Adds one copy of a value.
     pub(crate) fn put(&mut self, value: Value) {
-        self.hash = self.hash.wrapping_add(said_by(&value));
+        self.hash = self.hash.wrapping_add(mixed_hash(&value));
         self.len += 1;
         *self.counts.entry(Arc::new(value)).or_default() += 1;
     }
@@ -90,7 +90,7 @@ impl Elements {
             1 => drop(self.counts.remove(value)),
             _ => *self.counts.get_mut(value).expect("just seen") -= 1,
         }
-        self.hash = self.hash.wrapping_sub(said_by(value));
+        self.hash = self.hash.wrapping_sub(mixed_hash(value));
         self.len -= 1;
         true
     }
@@ -119,7 +119,7 @@ impl Line {
     /// Adds a value at the back.
     pub(crate) fn push(&mut self, value: Value) {
         let place = self.places.get_max().map_or(0, |(last, _)| last + 1);
-        self.hash = self.hash.wrapping_mul(BASE).wrapping_add(said_by(&value));
+        self.hash = self.hash.wrapping_mul(BASE).wrapping_add(mixed_hash(&value));
         self.places.insert(place, Arc::new(value));
     }
 
@@ -127,7 +127,7 @@ impl Line {
     pub(crate) fn pop(&mut self) -> Option<Arc<Value>> {
         let place = self.places.get_min()?.0;
         let first = self.places.remove(&place)?;
-        let digit = said_by(&first).wrapping_mul(BASE.wrapping_pow(self.len() as u32));
+        let digit = mixed_hash(&first).wrapping_mul(BASE.wrapping_pow(self.len() as u32));
         self.hash = self.hash.wrapping_sub(digit);
         Some(first)
     }
@@ -154,14 +154,14 @@ impl Table {
     /// Removes the entry for `name`, if any.
     pub(crate) fn remove(&mut self, name: &Value) {
         if let Some(value) = self.values.remove(name) {
-            self.hash = self.hash.wrapping_sub(said_by(&(name, &*value)));
+            self.hash = self.hash.wrapping_sub(mixed_hash(&(name, &*value)));
         }
     }
 
     /// Inserts or replaces the entry for `name`.
     pub(crate) fn insert(&mut self, name: Value, value: Value) {
         self.remove(&name);
-        self.hash = self.hash.wrapping_add(said_by(&(&name, &value)));
+        self.hash = self.hash.wrapping_add(mixed_hash(&(&name, &value)));
         self.values.insert(Arc::new(name), Arc::new(value));
     }
 

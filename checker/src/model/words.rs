@@ -6,7 +6,7 @@ use crate::history::{History, Operation, Outcome, Word};
 /// A mutable register that applies operations in sequence, as [`RegisterRules`] specifies.
 ///
 /// A history interns its values, so two words are equal exactly if their values are. Pairs are not interned, and
-/// revisions and appends need more than equality. For those, a step returns [`Stepped::Unsaid`].
+/// revisions and appends need more than equality. For those, a step returns [`Stepped::Undecided`].
 #[derive(Debug)]
 pub(crate) struct WordRegister<'a> {
     history: &'a History,
@@ -24,7 +24,7 @@ pub(crate) enum Stepped {
     /// The operation's result is impossible in this state.
     Impossible,
     /// The fast model cannot decide; use the full model.
-    Unsaid,
+    Undecided,
 }
 
 impl<'a> WordRegister<'a> {
@@ -42,12 +42,12 @@ impl<'a> WordRegister<'a> {
     pub(crate) fn step(&mut self, operation: Operation<'_>, complete: bool) -> Stepped {
         let record = operation.record();
         let Some(function) = self.functions[usize::from(record.f)] else {
-            return Stepped::Unsaid;
+            return Stepped::Undecided;
         };
         // Revisions matter only to operations that request one.
         let details = operation.details();
         if details.is_some_and(|details| details.asked_rev.is_some()) {
-            return Stepped::Unsaid;
+            return Stepped::Undecided;
         }
         let known = complete && record.outcome != Outcome::Info;
         match (function, record.outcome) {
@@ -57,23 +57,23 @@ impl<'a> WordRegister<'a> {
             (Function::Delete, Outcome::Ok | Outcome::Info) => self.becomes(Word::NIL),
             (Function::Cas, outcome) => {
                 let Some((expected, new)) = self.history.pool.pair(record.input) else {
-                    return Stepped::Unsaid;
+                    return Stepped::Undecided;
                 };
                 match outcome {
                     Outcome::Ok | Outcome::Info => self.sees(expected).then(|| self.becomes(new)),
                     Outcome::Fail if known && is_mismatch(operation, self.rules) => {
                         let current = details.and_then(|details| details.current.present());
                         let differs = match expected {
-                            pair if pair.is_pair() => Stepped::Unsaid,
+                            pair if pair.is_pair() => Stepped::Undecided,
                             expected if self.now == Some(expected) => Stepped::Impossible,
                             _ => Stepped::On,
                         };
                         differs.then(|| current.map_or(Stepped::On, |current| self.sees(current)))
                     }
-                    Outcome::Fail => Stepped::Unsaid,
+                    Outcome::Fail => Stepped::Undecided,
                 }
             }
-            (Function::Append, _) | (_, Outcome::Fail) => Stepped::Unsaid,
+            (Function::Append, _) | (_, Outcome::Fail) => Stepped::Undecided,
         }
     }
 
@@ -81,7 +81,7 @@ impl<'a> WordRegister<'a> {
     #[inline]
     fn sees(&self, value: Word) -> Stepped {
         match value.is_pair() {
-            true => Stepped::Unsaid,
+            true => Stepped::Undecided,
             false if self.now == Some(value) => Stepped::On,
             false => Stepped::Impossible,
         }
@@ -91,7 +91,7 @@ impl<'a> WordRegister<'a> {
     #[inline]
     fn becomes(&mut self, value: Word) -> Stepped {
         if value.is_pair() {
-            return Stepped::Unsaid;
+            return Stepped::Undecided;
         }
         self.now = Some(value);
         Stepped::On
@@ -104,7 +104,7 @@ impl Stepped {
     fn then(self, next: impl FnOnce() -> Stepped) -> Stepped {
         match self {
             Stepped::On => next(),
-            Stepped::Impossible | Stepped::Unsaid => self,
+            Stepped::Impossible | Stepped::Undecided => self,
         }
     }
 }

@@ -34,7 +34,7 @@ pub enum ClaimError {
 /// The claims of one results file.
 #[derive(Debug)]
 pub(super) struct Claim {
-    pub(super) said: Said,
+    pub(super) verdict: ClaimedVerdict,
     /// The property that was checked. Results of older versions omit it.
     pub(super) question: Option<Asked>,
     /// Whether only part of the history was checked.
@@ -51,7 +51,7 @@ pub(super) struct Claim {
 
 /// The verdict and its evidence.
 #[derive(Debug)]
-pub(super) enum Said {
+pub(super) enum ClaimedVerdict {
     Legal(Json),
     Illegal(Json),
     Unknown,
@@ -89,12 +89,12 @@ impl Claim {
                 "\"valid\" is false, but there is no \"counterexample\"",
             ))
         };
-        let said = match &valid {
-            _ if !has_proofs => Said::Other(asked.unwrap_or_default()),
-            Json::String(unknown) if unknown == "unknown" => Said::Unknown,
-            _ if field("anomalies").is_some() => Said::Anomalies(results.clone()),
-            Json::Bool(true) => Said::Legal(witness()?),
-            Json::Bool(false) => Said::Illegal(counterexample()?),
+        let verdict = match &valid {
+            _ if !has_proofs => ClaimedVerdict::Other(asked.unwrap_or_default()),
+            Json::String(unknown) if unknown == "unknown" => ClaimedVerdict::Unknown,
+            _ if field("anomalies").is_some() => ClaimedVerdict::Anomalies(results.clone()),
+            Json::Bool(true) => ClaimedVerdict::Legal(witness()?),
+            Json::Bool(false) => ClaimedVerdict::Illegal(counterexample()?),
             _ => {
                 return Err(ClaimError::NoResults(
                     "\"valid\" is neither true, false nor \"unknown\"",
@@ -103,7 +103,7 @@ impl Claim {
         };
         let illegal_keys = field("illegal_keys").and_then(|keys| keys.as_array().cloned());
         Ok(Claim {
-            said,
+            verdict,
             question,
             streamed: field("streamed") == Some(Json::Bool(true)),
             illegal_keys: illegal_keys.unwrap_or_default(),

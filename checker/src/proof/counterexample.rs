@@ -198,20 +198,20 @@ pub(super) fn listed<D: Domain>(found: &Json, history: &History, domain: &D) -> 
         .as_array()
         .ok_or_else(|| Fault::new("counterexample.operations", "is not a list"))?;
     let (mut listed, mut seen) = (Listed::default(), FxHashSet::default());
-    for (number, said) in entries.iter().enumerate() {
+    for (number, entry) in entries.iter().enumerate() {
         let place = |field: &str| format!("counterexample.operations[{number}].{field}");
-        let id = said["id"].as_u64().and_then(|id| u32::try_from(id).ok());
+        let id = entry["id"].as_u64().and_then(|id| u32::try_from(id).ok());
         let id = id.filter(|&id| (id as usize) < history.len());
         let op = OpId(id.ok_or_else(|| Fault::new(place("id"), "the history has no such operation"))?);
         if !seen.insert(op) {
             return Err(Fault::at(history, op, place("id"), "it is listed twice"));
         }
-        compare(said, history.operation(op), |field, problem| {
+        compare(entry, history.operation(op), |field, problem| {
             Fault::at(history, op, place(field), problem)
         })?;
         let call = domain.call(history.operation(op), true).ok().flatten();
         let counts = call.is_some_and(|call| call.result != Observed::Unknown);
-        match said["weakened"].as_bool() {
+        match entry["weakened"].as_bool() {
             Some(false) if counts => listed.needed.push(op),
             Some(false) if history.operation(op).record().completed == NEVER => listed.weakened.push(op),
             Some(false) => {
@@ -295,7 +295,7 @@ pub(super) fn check_minimal(
 
 /// Compares an operation in the results with the history.
 pub(super) fn compare(
-    said: &Json,
+    entry: &Json,
     operation: Operation<'_>,
     fault: impl Fn(&str, String) -> Fault,
 ) -> Result<(), Fault> {
@@ -314,7 +314,7 @@ pub(super) fn compare(
         ("node", operation.node().into()),
     ];
     for (field, truth) in fields {
-        let claimed = said.get(field).unwrap_or(&Json::Null);
+        let claimed = entry.get(field).unwrap_or(&Json::Null);
         if !same(claimed, &truth) {
             return Err(fault(
                 field,

@@ -2,7 +2,7 @@
 
 use serde_json::Value as Json;
 
-use super::claim::{Claim, Said, same};
+use super::claim::{Claim, ClaimedVerdict, same};
 use super::outcome::{Fault, Proof, UNKNOWN};
 use crate::verdict::{Asked, Counterexample};
 
@@ -14,15 +14,15 @@ pub(super) fn verify(claim: &Claim, violation: Option<&Counterexample>, has_mode
         notes: vec!["invariants have no proof of their own, so the program checked them again".to_owned()],
     };
     let is_models = has_model && claim.question == Some(Asked::Linearizable);
-    Some(match (&claim.said, violation) {
-        (Said::Unknown, _) => Proof::Undecided(UNKNOWN.to_owned()),
-        (Said::Legal(_), Some(found)) => {
+    Some(match (&claim.verdict, violation) {
+        (ClaimedVerdict::Unknown, _) => Proof::Undecided(UNKNOWN.to_owned()),
+        (ClaimedVerdict::Legal(_), Some(found)) => {
             Fault::new("valid", format!("an invariant is violated: {}", found.sentence)).into()
         }
-        (Said::Legal(_), None) if has_model => return None,
-        (Said::Legal(_), None) => holds("valid: the program's invariants hold"),
-        (Said::Illegal(_), _) if is_models => return None,
-        (Said::Illegal(claimed), Some(found)) => {
+        (ClaimedVerdict::Legal(_), None) if has_model => return None,
+        (ClaimedVerdict::Legal(_), None) => holds("valid: the program's invariants hold"),
+        (ClaimedVerdict::Illegal(_), _) if is_models => return None,
+        (ClaimedVerdict::Illegal(claimed), Some(found)) => {
             let truth: Json = serde_json::to_value(found).expect("a counterexample is JSON");
             match ["sentence", "operations"]
                 .into_iter()
@@ -35,8 +35,10 @@ pub(super) fn verify(claim: &Claim, violation: Option<&Counterexample>, has_mode
                 }
             }
         }
-        (Said::Illegal(_), None) => Fault::new("valid", "the program reports no violated invariant").into(),
-        (Said::Other(_) | Said::Anomalies(_), _) => {
+        (ClaimedVerdict::Illegal(_), None) => {
+            Fault::new("valid", "the program reports no violated invariant").into()
+        }
+        (ClaimedVerdict::Other(_) | ClaimedVerdict::Anomalies(_), _) => {
             Fault::new("question", "it is not one for a program").into()
         }
     })

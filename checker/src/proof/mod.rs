@@ -25,7 +25,7 @@ use crate::model::{
 };
 use crate::transactions::validate;
 use crate::verdict::{Asked, CheckOptions, Counterexample, ModelName};
-use claim::{Claim, Said};
+use claim::{Claim, ClaimedVerdict};
 use outcome::UNKNOWN;
 
 pub use claim::ClaimError;
@@ -54,7 +54,7 @@ pub enum ProofError {
 /// [`ProofError`] if `results` cannot be parsed, or the history cannot be checked with these options.
 pub fn verify(results: &str, history: &History, options: &CheckOptions) -> Result<Proof, ProofError> {
     let claim = Claim::read(results, history.file())?;
-    if let Said::Other(question) = &claim.said {
+    if let ClaimedVerdict::Other(question) = &claim.verdict {
         let why = format!(
             "results of {question} contain no proof; repeat the check with `checker check --checker`"
         );
@@ -132,7 +132,7 @@ fn of_operations(
         && matches!(proof, Proof::Wrong(_))
         && matches!(answers(Asked::Sequential)?, Proof::Holds { .. });
     Ok(match is_other {
-        true => Proof::Undecided(UNSAID.to_owned()),
+        true => Proof::Undecided(MODEL_NOT_RECORDED.to_owned()),
         false => proof,
     })
 }
@@ -173,17 +173,19 @@ impl Question<'_> {
         // A check that stopped early may not have known these values yet.
         let fits = claim.judged_as(&domain.init_value(), subhistories.len());
         if let Err(fault) = fits
-            && !matches!(claim.said, Said::Unknown)
+            && !matches!(claim.verdict, ClaimedVerdict::Unknown)
         {
             return Ok(fault.into());
         }
-        let proof = caught(|| match (&claim.said, asked) {
-            (Said::Legal(witness), Asked::Sequential) => sequential::verify_witness(witness, history, domain),
-            (Said::Illegal(found), Asked::Sequential) => {
+        let proof = caught(|| match (&claim.verdict, asked) {
+            (ClaimedVerdict::Legal(witness), Asked::Sequential) => {
+                sequential::verify_witness(witness, history, domain)
+            }
+            (ClaimedVerdict::Illegal(found), Asked::Sequential) => {
                 sequential::verify_counterexample(found, history, domain)
             }
-            (Said::Legal(witness), _) => witness::verify(witness, history, domain, &subhistories),
-            (Said::Illegal(found), _) => {
+            (ClaimedVerdict::Legal(witness), _) => witness::verify(witness, history, domain, &subhistories),
+            (ClaimedVerdict::Illegal(found), _) => {
                 let describe: counterexample::Describe<'_> =
                     &|moments, core, minimal| describe(history, domain, moments, core, minimal);
                 counterexample::verify(
@@ -195,8 +197,8 @@ impl Question<'_> {
                     describe,
                 )
             }
-            (Said::Unknown | Said::Other(_), _) => Proof::Undecided(UNKNOWN.to_owned()),
-            (Said::Anomalies(_), _) => Fault::new(
+            (ClaimedVerdict::Unknown | ClaimedVerdict::Other(_), _) => Proof::Undecided(UNKNOWN.to_owned()),
+            (ClaimedVerdict::Anomalies(_), _) => Fault::new(
                 "anomalies",
                 "the history holds no transactions, but the results are about transactions",
             )
@@ -208,7 +210,7 @@ impl Question<'_> {
     }
 }
 
-const UNSAID: &str = "the results do not record the consistency model, and prove only sequential consistency, not \
+const MODEL_NOT_RECORDED: &str = "the results do not record the consistency model, and prove only sequential consistency, not \
      linearizability; run `checker check` again to record it";
 const STREAMED: &str = "the results come from a streamed check, whose counterexample starts mid-history and cannot be \
      verified; run `checker check` without --stream";

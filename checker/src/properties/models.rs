@@ -218,13 +218,13 @@ fn grows(history: &History, init: &Value) -> Held<Noticed> {
     noticed(history, &options)
 }
 
-fn same(legal: bool, said: bool, who: &str) -> Held<()> {
+fn same(legal: bool, reported: bool, who: &str) -> Held<()> {
     let words = |legal| if legal { "legal" } else { "illegal" };
-    match legal == said {
+    match legal == reported {
         true => Ok(()),
         false => Err(format!(
             "{who}: {}, but every order says: {}",
-            words(said),
+            words(reported),
             words(legal)
         )),
     }

@@ -12,13 +12,17 @@ pub(super) fn hold<T>(history: &History, context: &str, ask: impl Fn(&History) -
     let guarded = |history: &History| {
         let asked = panic::catch_unwind(AssertUnwindSafe(|| ask(history)));
         asked.unwrap_or_else(|panicked| {
-            let said = panicked.downcast_ref::<String>().cloned();
-            let said = said.or_else(|| panicked.downcast_ref::<&str>().map(|said| (*said).to_owned()));
-            Err(said.unwrap_or_else(|| "it panicked".to_owned()))
+            let message = panicked.downcast_ref::<String>().cloned();
+            let message = message.or_else(|| {
+                panicked
+                    .downcast_ref::<&str>()
+                    .map(|message| (*message).to_owned())
+            });
+            Err(message.unwrap_or_else(|| "it panicked".to_owned()))
         })
     };
     match guarded(history) {
-        Ok(said) => said,
+        Ok(value) => value,
         Err(problem) => {
             let smallest = smallest(history, |history| guarded(history).is_err());
             let still = guarded(&smallest).err().unwrap_or_default();

@@ -31,7 +31,7 @@ pub(crate) fn replay<D: Domain>(
     moments: &Moments<'_>,
     order: &[OpId],
 ) -> Result<(), ReplayError> {
-    let said = if let Some(mut words) = domain.words(moments.history()) {
+    let evaluated = if let Some(mut words) = domain.words(moments.history()) {
         retrace(domain, moments, order, |operation, complete, _| {
             Ok(words.step(operation, complete))
         })?
@@ -41,11 +41,11 @@ pub(crate) fn replay<D: Domain>(
             Ok(contents.step(operation, complete, nth))
         })?
     } else {
-        Said::NotAll
+        Evaluated::NotAll
     };
-    match said {
-        Said::All => Ok(()),
-        Said::NotAll => replay_on_values(domain, moments, order),
+    match evaluated {
+        Evaluated::All => Ok(()),
+        Evaluated::NotAll => replay_on_values(domain, moments, order),
     }
 }
 
@@ -77,7 +77,7 @@ fn is_drain<D: Domain>(domain: &D, f: &str) -> bool {
 }
 
 /// Whether the fast path could evaluate every step.
-enum Said {
+enum Evaluated {
     All,
     NotAll,
 }
@@ -89,11 +89,11 @@ fn retrace<D: Domain>(
     moments: &Moments<'_>,
     order: &[OpId],
     step: impl FnMut(Operation<'_>, bool, usize) -> Result<Stepped, ReplayError>,
-) -> Result<Said, ReplayError> {
+) -> Result<Evaluated, ReplayError> {
     let mut left = Left::of(moments);
-    let said = trace(domain, moments, order, step, &mut left);
+    let evaluated = trace(domain, moments, order, step, &mut left);
     left.forget(moments);
-    said
+    evaluated
 }
 
 /// The operations not yet replayed, as a bit set indexed by ID in the whole history. A key's IDs are few and
@@ -144,7 +144,7 @@ fn trace<D: Domain>(
     order: &[OpId],
     mut step: impl FnMut(Operation<'_>, bool, usize) -> Result<Stepped, ReplayError>,
     left: &mut Left,
-) -> Result<Said, ReplayError> {
+) -> Result<Evaluated, ReplayError> {
     let ties = moments.has_ties();
     // Built only if operations are tied at one timestamp.
     let members: OnceCell<FxHashSet<OpId>> = OnceCell::new();
@@ -191,7 +191,7 @@ fn trace<D: Domain>(
         match step(operation, complete, nth)? {
             Stepped::On => {}
             Stepped::Impossible => return Err(ReplayError::Impossible(op)),
-            Stepped::Unsaid => return Ok(Said::NotAll),
+            Stepped::Undecided => return Ok(Evaluated::NotAll),
         }
     }
     match moments
@@ -199,7 +199,7 @@ fn trace<D: Domain>(
         .find(|&op| left.has(op) && must_count(domain, moments, op))
     {
         Some(op) => Err(ReplayError::Missing(op)),
-        None => Ok(Said::All),
+        None => Ok(Evaluated::All),
     }
 }
 

@@ -135,14 +135,14 @@ fn hash_source(text: &str) -> String {
 }
 
 fn verdict(page: &mut String, history: &History, found: &Found) {
-    let (class, said) = match found.valid {
+    let (class, label) = match found.valid {
         Some(valid) => (word(valid), word(valid)),
         None => ("none", "not checked"),
     };
     let anomaly = found.anomaly.as_deref().map(|anomaly| format!(": {anomaly}"));
     let _ = write!(
         page,
-        "<header class=\"{class}\"><p class=\"word\"><b>{said}{}</b> <span>{}{} operations{}</span></p>",
+        "<header class=\"{class}\"><p class=\"word\"><b>{label}{}</b> <span>{}{} operations{}</span></p>",
         Escaped(anomaly.as_deref().unwrap_or("")),
         Escaped(
             &history

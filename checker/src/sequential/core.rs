@@ -158,14 +158,19 @@ fn by_process<D: Domain>(history: &History, domain: &D, ops: &[OpId]) -> String 
     // Long explanations are truncated; the list of operations is complete.
     let mut processes = ops.chunk_by(|(one, _), (other, _)| one == other);
     for own in processes.by_ref().take(MOST_PROCESSES) {
-        let said = own.iter().take(MOST_SAID);
-        let said: Vec<String> = said
-            .map(|&(_, op)| explain::said(domain, history.operation(op)))
+        let described = own.iter().take(MAX_DESCRIBED);
+        let described: Vec<String> = described
+            .map(|&(_, op)| explain::describe_operation(domain, history.operation(op)))
             .collect();
         let apart = if text.is_empty() { "" } else { "; " };
-        let _ = write!(text, "{apart}process {} {}", own[0].0.0, said.join(", then "));
-        if own.len() > said.len() {
-            let _ = write!(text, ", and {} more", own.len() - said.len());
+        let _ = write!(
+            text,
+            "{apart}process {} {}",
+            own[0].0.0,
+            described.join(", then ")
+        );
+        if own.len() > described.len() {
+            let _ = write!(text, ", and {} more", own.len() - described.len());
         }
     }
     match processes.count() {
@@ -194,7 +199,11 @@ fn tell<D: Domain>(history: &History, domain: &D, story: &Story) -> Counterexamp
     listed.sort_unstable();
     let operations = listed.into_iter().map(|(op, weakened)| {
         let operation = history.operation(op);
-        CoreOperation::of(operation, weakened, explain::said(domain, operation))
+        CoreOperation::of(
+            operation,
+            weakened,
+            explain::describe_operation(domain, operation),
+        )
     });
     let last = story.core.iter().map(|&op| history.operation(op));
     let last = last.max_by_key(|operation| operation.record().completed);
@@ -222,4 +231,4 @@ const MOST_CONCERNED: usize = 12;
 /// Maximum number of processes in an explanation.
 const MOST_PROCESSES: usize = 24;
 /// Maximum number of operations per process in an explanation.
-const MOST_SAID: usize = 6;
+const MAX_DESCRIBED: usize = 6;

@@ -26,8 +26,8 @@ fn one_by_one(steps: &[(u64, &'static str, &str, i64)]) -> History {
     for &(process, f, key, value) in steps {
         for kind in [EventKind::Invoke, EventKind::Ok] {
             let index = events.len() as u64;
-            let said = value_of(f, kind, value);
-            let mut event = Event::new(index, Nanos(index), ProcessId(process), kind, f, said);
+            let payload = value_of(f, kind, value);
+            let mut event = Event::new(index, Nanos(index), ProcessId(process), kind, f, payload);
             event.key = Some(Value::from(key));
             events.push(event);
         }
@@ -87,8 +87,8 @@ fn goes_on(seen: [i64; 3]) -> History {
         .into_iter()
         .zip(0..)
         .map(|((process, kind, f, value), at)| {
-            let said = value_of(f, kind, value);
-            Event::new(at, Nanos(at), ProcessId(process), kind, f, said)
+            let payload = value_of(f, kind, value);
+            Event::new(at, Nanos(at), ProcessId(process), kind, f, payload)
         });
     History::from_events(Header::for_model("register"), events.collect()).expect("valid")
 }
@@ -113,8 +113,8 @@ fn a_process_does_not_wait_for_what_got_no_answer() {
 #[test]
 fn what_is_in_order_for_each_key_may_be_in_none_for_all() {
     let event_at = |time, process, kind, f, key: &str, value| {
-        let said = value_of(f, kind, value);
-        let mut event = Event::new(0, Nanos(time), ProcessId(process), kind, f, said);
+        let payload = value_of(f, kind, value);
+        let mut event = Event::new(0, Nanos(time), ProcessId(process), kind, f, payload);
         event.key = Some(Value::from(key));
         event
     };

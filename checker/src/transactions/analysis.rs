@@ -138,7 +138,7 @@ impl TransactionAnalysis {
     pub(super) fn new(
         frame: Frame<'_>,
         findings: Findings,
-        said: impl Fn(OpId) -> String,
+        describe: impl Fn(OpId) -> String,
     ) -> TransactionAnalysis {
         let kinds = findings.kinds();
         let forbidden = |kind: AnomalyKind| {
@@ -156,7 +156,7 @@ impl TransactionAnalysis {
                 cases: cases
                     .examples
                     .into_iter()
-                    .map(|finding| Case::new(frame.history, finding, &said))
+                    .map(|finding| Case::new(frame.history, finding, &describe))
                     .collect(),
             })
             .collect();
@@ -216,11 +216,11 @@ impl TransactionAnalysis {
 }
 
 impl Case {
-    fn new(history: &History, finding: Finding, said: &impl Fn(OpId) -> String) -> Case {
+    fn new(history: &History, finding: Finding, describe: &impl Fn(OpId) -> String) -> Case {
         let transactions = finding
             .transactions
             .iter()
-            .map(|&id| CoreOperation::of(history.operation(id), false, said(id)));
+            .map(|&id| CoreOperation::of(history.operation(id), false, describe(id)));
         Case {
             sentence: finding.sentence,
             key: finding.key,

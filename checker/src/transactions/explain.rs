@@ -85,7 +85,7 @@ pub(super) fn no_order(
     };
     let did: Vec<String> = core
         .iter()
-        .map(|&id| format!("T{} did {}", id.0, transactions.said(id)))
+        .map(|&id| format!("T{} did {}", id.0, transactions.describe(id)))
         .collect();
     let (count, did) = (core.len(), did.join("; "));
     let sentence = match snapshots {

@@ -104,7 +104,7 @@ use finding::Findings;
 use graph::Dependencies;
 use order::{Seeker, Sought};
 use prefilled::Prefilled;
-use transaction::{Form, Transactions, said};
+use transaction::{Form, Transactions, describe_transaction};
 
 pub use crate::verdict::{
     AnomalyKind, BankOptions, ConsistencyModel, Evidence, RegisterOptions, Relation, Shape,
@@ -218,7 +218,7 @@ fn decide(
             ..frame(history, form, criteria, pace)
         };
         return Ok(TransactionAnalysis::new(frame, Findings::default(), |id| {
-            transactions.said(id)
+            transactions.describe(id)
         }));
     }
     let mut analysis = by_graph(&transactions, &prefilled, criteria, pace);
@@ -390,7 +390,7 @@ fn judge(
         notes,
         ..frame(transactions.history, transactions.form, criteria, pace)
     };
-    TransactionAnalysis::new(frame, findings, |id| transactions.said(id))
+    TransactionAnalysis::new(frame, findings, |id| transactions.describe(id))
 }
 
 /// Searches for a serial order that explains every read, strongest guarantee first, and failing that for an
@@ -466,8 +466,8 @@ fn given_up(
     criteria: Criteria<'_>,
     pace: &Pace,
 ) -> TransactionAnalysis {
-    let said = |id: OpId| said(history.operation(id));
-    TransactionAnalysis::new(frame(history, form, criteria, pace), findings, said)
+    let describe = |id: OpId| describe_transaction(history.operation(id));
+    TransactionAnalysis::new(frame(history, form, criteria, pace), findings, describe)
 }
 
 fn frame<'a>(history: &'a History, form: Form, criteria: Criteria<'a>, pace: &Pace) -> Frame<'a> {

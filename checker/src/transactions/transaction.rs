@@ -275,13 +275,13 @@ impl<'a> Transactions<'a> {
     }
 
     /// Formats a transaction for display.
-    pub(super) fn said(&self, id: OpId) -> String {
-        said(self.history.operation(id))
+    pub(super) fn describe(&self, id: OpId) -> String {
+        describe_transaction(self.history.operation(id))
     }
 }
 
 /// Formats a transaction for display: `[append 1 4, r 2 [5 6]]`.
-pub(super) fn said(operation: Operation<'_>) -> String {
+pub(super) fn describe_transaction(operation: Operation<'_>) -> String {
     let value = match operation.outcome() {
         Outcome::Ok if !operation.output().is_nil() => operation.output(),
         _ => operation.input(),
@@ -324,7 +324,7 @@ impl<'p> Parser<'p> {
         let (history, form, values) = (self.history, self.form, self.values);
         let record = operation.record();
         let happened = record.outcome == Outcome::Ok;
-        let said = match happened && record.output != Word::NIL {
+        let recorded = match happened && record.output != Word::NIL {
             true => record.output,
             false => record.input,
         };
@@ -336,12 +336,12 @@ impl<'p> Parser<'p> {
                 found: found.to_value().to_string(),
             })
         };
-        let offset = values.offset(said);
+        let offset = values.offset(recorded);
         let list = values.get(offset);
         let steps = list
             .elements()
             .ok_or_else(|| wrong("a list of steps such as [[\"r\", 1, null], ...]", list))?;
-        if said != record.input && !is_filled_in(values.get(values.offset(record.input)), list, form) {
+        if recorded != record.input && !is_filled_in(values.get(values.offset(record.input)), list, form) {
             return Err(wrong("the invoked steps, with the values read filled in", list));
         }
         let first_step = self.steps.len();

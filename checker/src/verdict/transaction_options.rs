@@ -137,7 +137,7 @@ impl Unwritten {
             .header()
             .other
             .get("unwritten")
-            .and_then(|said| said.as_str());
+            .and_then(|name| name.as_str());
         configured.unwrap_or(match (header, history.form()) {
             (Some("outside"), _) => Unwritten::Outside,
             (Some("garbage"), _) | (_, Form::Ordeal) => Unwritten::Garbage,
@@ -146,7 +146,7 @@ impl Unwritten {
     }
 
     /// The setting as it is written to the header of a rewritten history.
-    pub(crate) fn said_of(history: &History, configured: Option<Unwritten>) -> &'static str {
+    pub(crate) fn name_of(history: &History, configured: Option<Unwritten>) -> &'static str {
         match Unwritten::of(history, configured) {
             Unwritten::Garbage => "garbage",
             Unwritten::Outside => "outside",

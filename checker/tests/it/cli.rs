@@ -82,7 +82,7 @@ fn what_cannot_be_judged_exits_254() {
 }
 
 #[test]
-fn options_decide_what_a_history_leaves_unsaid() {
+fn options_decide_what_a_history_leaves_unspecified() {
     let folder = tempfile::tempdir().expect("a folder for a history");
     let path = folder.path().join("h.edn");
     let history =
@@ -186,9 +186,13 @@ fn commands_that_judge_take_the_same_options() {
     ] {
         let output = checker(&["follow", "--json", "--idle", "0", "-c", asked, &lines]);
         assert_eq!(output.status.code(), Some(code), "{asked}: {output:?}");
-        let said = text(&output.stdout);
-        let json = serde_json::from_str::<serde_json::Value>(said).unwrap_or_default();
-        assert_eq!(json["file"].as_str(), (code != 254).then_some(&*lines), "{said}");
+        let stdout = text(&output.stdout);
+        let json = serde_json::from_str::<serde_json::Value>(stdout).unwrap_or_default();
+        assert_eq!(
+            json["file"].as_str(),
+            (code != 254).then_some(&*lines),
+            "{stdout}"
+        );
     }
 }
 
@@ -237,8 +241,8 @@ fn what_is_to_be_satisfied_fits_the_history_or_is_refused() {
                     Some(code),
                     "{command} -c {asked}: {output:?}"
                 );
-                let said = text(&output.stderr);
-                assert!(code != 254 || said.lines().count() == 1, "{said}");
+                let stderr = text(&output.stderr);
+                assert!(code != 254 || stderr.lines().count() == 1, "{stderr}");
             }
         }
     }
@@ -297,10 +301,10 @@ fn options_that_play_no_part_are_refused() {
     ] {
         let output = checker(arguments);
         assert_eq!(output.status.code(), Some(254), "{arguments:?}: {output:?}");
-        let said = text(&output.stderr);
+        let stderr = text(&output.stderr);
         assert!(
-            said.contains(why) && said.lines().count() == 1,
-            "{arguments:?}: {said}"
+            stderr.contains(why) && stderr.lines().count() == 1,
+            "{arguments:?}: {stderr}"
         );
         assert!(output.stdout.is_empty(), "{arguments:?} prints a verdict");
     }
@@ -391,8 +395,8 @@ fn what_was_given_up_while_following_is_undecided() {
         std::fs::write(&results, &followed.stdout).expect("a file");
         let proof = checker(&["verify-proof", &results, &history]);
         assert_eq!(proof.status.code(), Some(2), "{model}: {proof:?}");
-        let said = text(&proof.stdout);
-        assert!(said.contains("the verdict is unknown"), "{model}: {said}");
+        let stdout = text(&proof.stdout);
+        assert!(stdout.contains("the verdict is unknown"), "{model}: {stdout}");
     }
 }
 

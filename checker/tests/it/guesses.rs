@@ -399,15 +399,15 @@ fn an_eventual_counter_is_checked_by_its_final_reads() {
         let marked = edn(&format!(
             "{load}; 0 do read nil -> 3 :final? true; 1 do read nil -> {count} :final? true"
         ));
-        let said = if code == 0 {
+        let expected = if code == 0 {
             "legal"
         } else {
             "in a final read, but the acknowledged adds bring the count to 3"
         };
-        assert!(assert_check(&marked, "", code, said).contains("checked as pn-counter"));
+        assert!(assert_check(&marked, "", code, expected).contains("checked as pn-counter"));
         assert_check(&marked, "-m counter", 1, "");
-        assert_check(&marked, "-m g-counter", code, said);
-        assert_check(&log(&ending(count)), "-m pn-counter", code, said);
+        assert_check(&marked, "-m g-counter", code, expected);
+        assert_check(&log(&ending(count)), "-m pn-counter", code, expected);
     }
     assert_check(&log(&ending(3)), "", 1, "valid with --model pn-counter");
     assert_check(

@@ -108,11 +108,11 @@ fn a_time_limit_ends_every_search_however_much_is_open() {
         let Verdict::Unknown(limit @ Limit::Time { .. }) = verdict else {
             panic!("{model}: {verdict:?}");
         };
-        let said = limit.to_string();
-        assert!(said.starts_with("no verdict within 0.05 s: "), "{said}");
+        let message = limit.to_string();
+        assert!(message.starts_with("no verdict within 0.05 s: "), "{message}");
         assert!(
-            said.ends_with(" completed operations linearized; increase --time-limit"),
-            "{said}"
+            message.ends_with(" completed operations linearized; increase --time-limit"),
+            "{message}"
         );
     }
 }
@@ -158,14 +158,14 @@ fn a_memory_limit_ends_every_search_and_names_the_key() {
     let Verdict::Unknown(limit @ Limit::Memory { .. }) = verdict else {
         panic!("{verdict:?}");
     };
-    let said = limit.to_string();
+    let message = limit.to_string();
     assert!(
-        said.starts_with("no verdict within 8388608 bytes, key jobs: "),
-        "{said}"
+        message.starts_with("no verdict within 8388608 bytes, key jobs: "),
+        "{message}"
     );
     assert!(
-        said.ends_with(" of 10026 completed operations linearized; increase --memory-limit"),
-        "{said}"
+        message.ends_with(" of 10026 completed operations linearized; increase --memory-limit"),
+        "{message}"
     );
 }
 
@@ -187,13 +187,13 @@ fn the_command_says_unknown_and_exits_2() {
             .output()
             .expect("the command runs");
         assert_eq!(output.status.code(), Some(2), "{limit:?}");
-        let (stdout, said) = (
+        let (stdout, stderr) = (
             String::from_utf8_lossy(&output.stdout),
             String::from_utf8_lossy(&output.stderr),
         );
         assert!(stdout.starts_with("unknown\t"), "{stdout}");
-        assert_eq!(said.lines().count(), 1, "{said}");
-        assert!(said.contains(&format!("increase {}", limit[0])), "{said}");
+        assert_eq!(stderr.lines().count(), 1, "{stderr}");
+        assert!(stderr.contains(&format!("increase {}", limit[0])), "{stderr}");
     }
 }
 
@@ -249,9 +249,9 @@ fn following_ends_in_time() {
         let output = follow.wait_with_output().expect("it ends");
         drop(input);
         assert_eq!(output.status.code(), Some(2), "{output:?}");
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert!(said.contains("no verdict within 0.3 s: "), "{said}");
-        assert!(said.ends_with("increase --time-limit\n"), "{said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(stderr.contains("no verdict within 0.3 s: "), "{stderr}");
+        assert!(stderr.ends_with("increase --time-limit\n"), "{stderr}");
     }
 }
 

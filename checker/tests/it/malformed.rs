@@ -7,15 +7,15 @@ use checker::{CheckOptions, ReadOptions, check};
 /// Reads and checks a history, and asserts the error message.
 fn refused(text: &str, expected: &str) {
     let read = History::read(text.as_bytes(), Some("h".to_owned()), &ReadOptions::default());
-    let said = match read {
+    let message = match read {
         Err(error) => error.to_string(),
         Ok(history) => match check(&history, &CheckOptions::default()) {
             Err(error) => error.to_string(),
             Ok(analysis) => panic!("{text:?} was judged: {:?}", analysis.verdict),
         },
     };
-    assert_eq!(said, expected, "for {text:?}");
-    assert!(!said.contains('\n'), "{said:?} is more than one line");
+    assert_eq!(message, expected, "for {text:?}");
+    assert!(!message.contains('\n'), "{message:?} is more than one line");
 }
 
 const HEADER: &str = "{\"ordeal\":1,\"model\":\"kv\"}\n";
@@ -372,14 +372,14 @@ fn lines_of_a_log() {
             .map(|history| history.len())
             .map_err(|error| error.to_string())
     }
-    let said = |what: &str| format!("INFO  jepsen.util - 0 {what}\n");
-    let (before, after) = (said(":invoke\t:write\t5"), said(":ok\t:write\t5"));
+    let log_line = |what: &str| format!("INFO  jepsen.util - 0 {what}\n");
+    let (before, after) = (log_line(":invoke\t:write\t5"), log_line(":ok\t:write\t5"));
     let (before, after) = (before.as_bytes(), after.as_bytes());
     let long = || std::io::repeat(b'x').take(100 << 20);
     // Another logger's line may be long and need not be UTF-8. Later line numbers stay correct.
     let other = || (&b"WARN  \xff"[..]).chain(long()).chain(&b"\n"[..]);
     assert_eq!(operations(before.chain(other()).chain(after)), Ok(1));
-    let bad = said(":invoke\t:write\t[5");
+    let bad = log_line(":invoke\t:write\t[5");
     let refused = operations(before.chain(other()).chain(after).chain(bad.as_bytes()));
     let refused = refused.expect_err("not closed");
     assert!(refused.starts_with("h:4: "), "{refused}");
@@ -401,8 +401,11 @@ fn an_event_of_edn_that_has_no_end_is_refused_before_it_is_held() {
     use std::io::Read;
     let endless = (&b"[{:value \""[..]).chain(std::io::repeat(b'x'));
     let error = History::read_from(endless, Some("h".to_owned()), &ReadOptions::default());
-    let said = error.expect_err("too long").to_string();
-    assert!(said.ends_with("the event exceeds the limit of 64 MiB"), "{said}");
+    let message = error.expect_err("too long").to_string();
+    assert!(
+        message.ends_with("the event exceeds the limit of 64 MiB"),
+        "{message}"
+    );
 }
 
 /// A value that the model does not support must not be reported as a violation.

@@ -93,10 +93,10 @@ fn all_keys_are_judged_if_that_is_asked_for() {
     let file = folder.path().join("two.jsonl");
     std::fs::write(&file, &text).expect("the history can be written");
     let output = command.args(["check", "--all"]).arg(&file).output();
-    let said = String::from_utf8(output.expect("the command runs").stderr).expect("text");
+    let stderr = String::from_utf8(output.expect("the command runs").stderr).expect("text");
     assert!(
-        said.ends_with("two.jsonl: violations on 2 of 3 keys: a, c\n"),
-        "{said}"
+        stderr.ends_with("two.jsonl: violations on 2 of 3 keys: a, c\n"),
+        "{stderr}"
     );
 }
 

@@ -93,13 +93,13 @@ fn an_oversold_show_is_explained_in_the_models_terms() {
     let mut booking = example("booking.py");
     let found = violation(proved(&mut booking, &history(&OVERSOLD)));
     assert!(found.minimal);
-    let said: Vec<&str> = found
+    let descriptions: Vec<&str> = found
         .operations
         .iter()
         .map(|operation| &*operation.said)
         .collect();
     assert_eq!(
-        said,
+        descriptions,
         ["a", "b", "c", "d"].map(|guest| format!("book show \"{guest}\" -> true"))
     );
     let expected = "book show \"d\" -> true (process 4, from 0.008 s to 0.009 s) is impossible: 3 of the show's 3 seats \

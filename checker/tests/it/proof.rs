@@ -223,7 +223,7 @@ fn sequentially(history: &History) -> Json {
 }
 
 #[test]
-fn what_is_said_of_sequential_consistency_is_proven() {
+fn sequential_consistency_verdicts_are_proven() {
     let options = CheckOptions::default();
     // Only real time orders the first read after the write.
     let late = one_by_one(&[

@@ -52,9 +52,9 @@ fn drive(browser: &Browser, page: &Path, script: &str) -> Value {
          {script}\nreturn seen;"
     ));
     // Ignore the browser's performance advice, which the test's own pixel reads trigger.
-    let mut said = browser.console();
-    said.retain(|line| !line.contains("willReadFrequently"));
-    assert_eq!(said, Vec::<String>::new(), "{}", page.display());
+    let mut messages = browser.console();
+    messages.retain(|line| !line.contains("willReadFrequently"));
+    assert_eq!(messages, Vec::<String>::new(), "{}", page.display());
     seen
 }
 
@@ -123,7 +123,9 @@ fn illegal(browser: &Browser, folder: &Path) {
     );
     assert_eq!(seen["lit"], 1, "{seen}");
     assert!(
-        seen["said"].as_str().is_some_and(|said| said.contains("process")),
+        seen["said"]
+            .as_str()
+            .is_some_and(|description| description.contains("process")),
         "{seen}"
     );
     assert_eq!(seen["unfiltered"], true, "{seen}");

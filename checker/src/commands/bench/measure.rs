@@ -248,9 +248,9 @@ pub(super) fn output(command: &mut Command) -> io::Result<Vec<u8>> {
     let ended =
         ended.map_err(|error| io::Error::other(format!("{}: {error}", command.get_program().display())))?;
     if !ended.status.success() {
-        let said = String::from_utf8_lossy(&ended.stderr);
+        let stderr = String::from_utf8_lossy(&ended.stderr);
         return Err(io::Error::other(format!(
-            "{command:?} exited with {}: {said}",
+            "{command:?} exited with {}: {stderr}",
             ended.status
         )));
     }

@@ -33,11 +33,11 @@ impl<'a> ClaimedCase<'a> {
             .as_array()
             .ok_or_else(|| Fault::new(format!("{place}.{listed}"), "is not a list"))?;
         let mut named = Vec::new();
-        for (number, said) in transactions.iter().enumerate() {
+        for (number, entry) in transactions.iter().enumerate() {
             let place = |field: &str| format!("{place}.{listed}[{number}].{field}");
-            let op = operation(&said["id"], history.len())
+            let op = operation(&entry["id"], history.len())
                 .ok_or_else(|| Fault::new(place("id"), "the history has no such operation"))?;
-            compare(said, history.operation(op), |field, problem| {
+            compare(entry, history.operation(op), |field, problem| {
                 Fault::at(history, op, place(field), problem)
             })?;
             named.push(op);

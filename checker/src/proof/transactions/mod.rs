@@ -25,7 +25,7 @@ mod watch;
 
 use serde_json::Value as Json;
 
-use super::claim::{Claim, Said};
+use super::claim::{Claim, ClaimedVerdict};
 use super::counterexample::check_ending;
 use super::outcome::{Fault, Proof, UNKNOWN};
 use crate::history::{History, HistoryError, Outcome};
@@ -60,12 +60,12 @@ pub(super) fn verify(
         }
     }
     let asked = serde_json::to_value(&options.consistency_models).unwrap_or_default();
-    let claimed = match (&claim.consistency_models, &claim.said) {
+    let claimed = match (&claim.consistency_models, &claim.verdict) {
         (Some(claimed), _) => claimed,
-        (None, Said::Anomalies(_)) => &Json::Null,
+        (None, ClaimedVerdict::Anomalies(_)) => &Json::Null,
         (None, _) => &asked,
     };
-    if *claimed != asked && !matches!(claim.said, Said::Unknown) {
+    if *claimed != asked && !matches!(claim.verdict, ClaimedVerdict::Unknown) {
         let problem = format!("{claimed}, but {asked} was requested; change --consistency-models to match");
         return Ok(Fault::new("consistency_models", problem).into());
     }
@@ -81,14 +81,14 @@ pub(super) fn verify(
         options: &options,
         anomalies: &anomalies,
     };
-    Ok(question.shown(&claim.said).unwrap_or_else(Proof::from))
+    Ok(question.shown(&claim.verdict).unwrap_or_else(Proof::from))
 }
 
 /// The consistency models that the results name, or a run's defaults if they name none.
 fn claimed_models(claim: &Claim) -> Result<Vec<ConsistencyModel>, Fault> {
     let place = "consistency_models";
-    let names = match (&claim.consistency_models, &claim.said) {
-        (None, Said::Anomalies(_)) => None,
+    let names = match (&claim.consistency_models, &claim.verdict) {
+        (None, ClaimedVerdict::Anomalies(_)) => None,
         (None, _) => return Ok(TransactionOptions::default().consistency_models),
         (Some(names), _) => names.as_array().filter(|names| !names.is_empty()),
     };
@@ -104,7 +104,7 @@ fn claimed_models(claim: &Claim) -> Result<Vec<ConsistencyModel>, Fault> {
 /// The anomalies that the results forbid by name.
 fn named_anomalies(claim: &Claim) -> Result<Vec<AnomalyKind>, Fault> {
     let place = "forbidden_anomalies";
-    let Said::Anomalies(results) = &claim.said else {
+    let ClaimedVerdict::Anomalies(results) = &claim.verdict else {
         return Ok(Vec::new());
     };
     let names = results[place].as_array().into_iter().flatten();
@@ -121,11 +121,11 @@ struct Question<'a> {
 }
 
 impl Question<'_> {
-    fn shown(&self, said: &Said) -> Result<Proof, Fault> {
-        match said {
-            Said::Anomalies(results) => self.results(results),
-            Said::Legal(witness) => self.legal(witness["orders"].get(0)),
-            Said::Illegal(found) => {
+    fn shown(&self, verdict: &ClaimedVerdict) -> Result<Proof, Fault> {
+        match verdict {
+            ClaimedVerdict::Anomalies(results) => self.results(results),
+            ClaimedVerdict::Legal(witness) => self.legal(witness["orders"].get(0)),
+            ClaimedVerdict::Illegal(found) => {
                 let name = found["anomaly"].as_str().unwrap_or_default();
                 let kind = self.kind("counterexample.anomaly", name)?;
                 if !self.forbidden(kind) {
@@ -137,7 +137,7 @@ impl Question<'_> {
                 check_ending(found, self.history, &claimed.named)?;
                 Ok(self.illegal(kind, 1))
             }
-            Said::Unknown | Said::Other(_) => Ok(Proof::Undecided(UNKNOWN.to_owned())),
+            ClaimedVerdict::Unknown | ClaimedVerdict::Other(_) => Ok(Proof::Undecided(UNKNOWN.to_owned())),
         }
     }
 

@@ -56,16 +56,16 @@ pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Re
     let comment = parser.first_comment().map_err(to_error)?;
     let header = comment
         .as_deref()
-        .and_then(|said| said.strip_prefix(HEADER_COMMENT));
+        .and_then(|trimmed| trimmed.strip_prefix(HEADER_COMMENT));
     let header = header.map(|json| header_of(json.as_bytes())).transpose();
     let begin = Spot { line: 1, column: 1 };
     let mut header = header.map_err(|flaw| malformed(&name, begin, flaw))?.flatten();
     let converted = header.is_some();
-    let said = header
+    let setting = header
         .as_mut()
         .and_then(|header| header.other.remove(KEYS_IN_VALUES));
-    let tuples = match said {
-        Some(said) if said == true => Tuples::Independent,
+    let tuples = match setting {
+        Some(setting) if setting == true => Tuples::Independent,
         _ => tuples,
     };
     let mut line = Line {
@@ -470,8 +470,8 @@ fn event<R: Read>(
             Field::Index => index = Some(natural("an index", &value).map_err(field)?),
             Field::Time => event.time = displayed(&value).unwrap_or_default(),
             Field::Error => {
-                let said = || value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-                event.error = (value != Value::Nil).then(said);
+                let message = || value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+                event.error = (value != Value::Nil).then(message);
             }
             Field::Current => event.current = Some(value),
             Field::Rev => event.rev = value.as_int(),

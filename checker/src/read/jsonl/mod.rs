@@ -27,7 +27,7 @@ pub(crate) use clock::Clock;
 use fast::{Cell, PlainLine};
 use fields::Fields;
 pub(super) use fields::misplaced_result;
-use parsed::{Parsed, Said};
+use parsed::{Parsed, ParsedLine};
 
 /// Reads a whole history. A truncated last line, such as a killed run leaves, is skipped.
 pub(super) fn read(source: Source<'_>, name: Option<String>) -> Result<History, HistoryError> {
@@ -322,11 +322,11 @@ impl Putting<'_> {
         let mut rooms = Vec::with_capacity(batch.len());
         for mut parsed in batch {
             let mut lines = std::mem::take(&mut parsed.lines);
-            for (number, said) in lines.drain(..) {
+            for (number, parsed_line) in lines.drain(..) {
                 let line = *self.line + u64::from(number);
-                match said {
-                    Said::Plain(plain) => self.plain(&parsed, plain, line, sink)?,
-                    Said::Odd(fields) => self.odd(*fields, line, sink)?,
+                match parsed_line {
+                    ParsedLine::Plain(plain) => self.plain(&parsed, plain, line, sink)?,
+                    ParsedLine::Odd(fields) => self.odd(*fields, line, sink)?,
                 }
                 if sink.is_done() {
                     return Ok(rooms);
@@ -412,8 +412,8 @@ fn word(parsed: &Parsed, cell: Cell, pool: &mut Pool) -> Word {
 fn text(parsed: &Parsed, at: u32, pool: &mut Pool) -> Word {
     let text = parsed.cells.texts[at as usize];
     let bytes = &parsed.bytes[text.start as usize..text.end as usize];
-    let said = std::str::from_utf8(bytes).expect("looked at when it was understood");
-    pool.add_hashed_text(said, text.hash)
+    let string = std::str::from_utf8(bytes).expect("looked at when it was understood");
+    pool.add_hashed_text(string, text.hash)
 }
 
 #[inline(never)]

@@ -8,7 +8,7 @@ use crate::read::limits::{MOST_VALUES, TOO_MANY_VALUES};
 
 /// A parsed line.
 #[derive(Debug)]
-pub(super) enum Said {
+pub(super) enum ParsedLine {
     Plain(PlainLine),
     /// A line that needed the general parser.
     Odd(Box<Fields>),
@@ -19,7 +19,7 @@ pub(super) enum Said {
 pub(super) struct Parsed {
     pub(super) bytes: Vec<u8>,
     /// Each line with its number, counted from 1 where the block begins.
-    pub(super) lines: Vec<(u32, Said)>,
+    pub(super) lines: Vec<(u32, ParsedLine)>,
     pub(super) cells: Cells,
     /// The number of the malformed line, and its error.
     pub(super) flaw: Option<(u32, Flaw)>,
@@ -72,7 +72,7 @@ impl Parsed {
             return start;
         }
         if let Some((plain, end)) = self.cells.line(&self.bytes, start) {
-            self.lines.push((number, Said::Plain(plain)));
+            self.lines.push((number, ParsedLine::Plain(plain)));
             return end;
         }
         let ended = memchr::memchr(b'\n', &self.bytes[start..]);
@@ -82,7 +82,7 @@ impl Parsed {
             return end;
         }
         match Fields::read(bytes) {
-            Ok(fields) => self.lines.push((number, Said::Odd(Box::new(fields)))),
+            Ok(fields) => self.lines.push((number, ParsedLine::Odd(Box::new(fields)))),
             // Skip a truncated last line, such as a killed run leaves.
             Err(_) if ended.is_none() && Fields::is_truncated(bytes) => {}
             Err(flaw) => self.flaw = Some((number, flaw)),

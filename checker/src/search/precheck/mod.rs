@@ -61,13 +61,13 @@ struct Precheck {
 }
 
 /// The value that a call observed, the value that it failed to match, and the value after it.
-struct Said {
+struct CallValues {
     saw: Option<StateId>,
     missed: Option<StateId>,
     left: Option<StateId>,
 }
 
-fn said<M: Machine>(problem: &Problem<M>, call: CallId) -> Option<Said> {
+fn values_of<M: Machine>(problem: &Problem<M>, call: CallId) -> Option<CallValues> {
     let class = problem.call(call).class;
     let (saw, missed, left) = match problem.machine.shape(class) {
         Shape::Overwrite(to) => (None, None, Some(to)),
@@ -78,7 +78,7 @@ fn said<M: Machine>(problem: &Problem<M>, call: CallId) -> Option<Said> {
         },
         Shape::Total | Shape::General => return None,
     };
-    Some(Said { saw, missed, left })
+    Some(CallValues { saw, missed, left })
 }
 
 impl Precheck {
@@ -93,9 +93,9 @@ impl Precheck {
         precheck.value(precheck.init).times = 1;
         for number in 0..problem.calls.len() as u32 {
             let call = CallId(number);
-            let said = said(problem, call)?;
+            let call_values = values_of(problem, call)?;
             let (span, known) = (precheck.span(call), problem.call(call).need == Need::Required);
-            let makes = said.left.filter(|left| said.saw != Some(*left));
+            let makes = call_values.left.filter(|left| call_values.saw != Some(*left));
             if let Some(made) = makes {
                 let value = precheck.value(made);
                 value.times += 1;
@@ -105,11 +105,11 @@ impl Precheck {
                 }
             }
             // Skip indeterminate calls: they may not have happened, and they never complete.
-            for about in [said.saw, makes].into_iter().flatten().filter(|_| known) {
+            for about in [call_values.saw, makes].into_iter().flatten().filter(|_| known) {
                 precheck.note(about, call);
             }
             // Make sure that every value mentioned has an entry.
-            for named in [said.saw, said.missed].into_iter().flatten() {
+            for named in [call_values.saw, call_values.missed].into_iter().flatten() {
                 precheck.value(named);
             }
         }
@@ -161,18 +161,20 @@ impl Precheck {
         let mut values = self.values.clone();
         for number in 0..problem.calls.len() as u32 {
             let call = CallId(number);
-            let Some(said) = said(problem, call).filter(|_| problem.call(call).need == Need::Required) else {
+            let Some(call_values) =
+                values_of(problem, call).filter(|_| problem.call(call).need == Need::Required)
+            else {
                 continue;
             };
             let completed = self.span(call).completed;
-            if let Some(saw) = said.saw {
+            if let Some(saw) = call_values.saw {
                 if saw != self.init && self.of(saw).first_written > completed {
                     found.push(Found {
                         two_cas: false,
                         calls: vec![call],
                     });
                 }
-                let takes = said.left != Some(saw);
+                let takes = call_values.left != Some(saw);
                 let before = values[saw.0 as usize].taken;
                 match before {
                     Some(before) if takes && self.of(saw).times <= 1 => found.push(Found {
@@ -183,7 +185,7 @@ impl Precheck {
                     _ => {}
                 }
             }
-            if said.missed == Some(self.init) && self.first_change > completed {
+            if call_values.missed == Some(self.init) && self.first_change > completed {
                 found.push(Found {
                     two_cas: false,
                     calls: vec![call],
@@ -205,7 +207,7 @@ impl Precheck {
             let mut best = earliest[at + 1];
             if let Moment::Invoked(call) = problem.moments[at].moment()
                 && problem.call(call).need == Need::Required
-                && let Some(left) = said(problem, call).and_then(|said| said.left)
+                && let Some(left) = values_of(problem, call).and_then(|call_values| call_values.left)
             {
                 let new = (self.span(call).completed, left, call);
                 match best {
@@ -240,7 +242,7 @@ impl Precheck {
             }
         }
         for call in (0..problem.calls.len() as u32).map(CallId) {
-            let missed = said(problem, call).and_then(|said| said.missed);
+            let missed = values_of(problem, call).and_then(|call_values| call_values.missed);
             let Some(missed) = missed.filter(|_| problem.call(call).need == Need::Required) else {
                 continue;
             };

@@ -136,11 +136,11 @@ pub(in crate::transactions) fn paced(
             "the amounts show floating-point rounding errors, so differences of up to {tolerance} are ignored"
         ));
     }
-    let said = |id: OpId| match history.operation(id) {
+    let describe = |id: OpId| match history.operation(id) {
         transfer if transfer.f() == "transfer" => format!("transfer {}", transfer.input()),
         read => format!("read {}", read.output()),
     };
-    Ok(TransactionAnalysis::new(frame, findings, said))
+    Ok(TransactionAnalysis::new(frame, findings, describe))
 }
 
 /// The lowest and highest possible initial balance of each account, each with the read that implies it.

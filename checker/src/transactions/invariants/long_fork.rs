@@ -62,13 +62,13 @@ pub(in crate::transactions) fn paced(
         doubt: saw_nothing.then(|| "no read saw a write".to_owned()),
         ..Frame::without_graph(history, "long-fork", options, pace)
     };
-    let said = |id: OpId| {
+    let describe = |id: OpId| {
         let operation = history.operation(id);
         // Without a response, show the request.
-        let said = Some(operation.output()).filter(|said| !said.is_nil());
-        format!("{}", said.unwrap_or_else(|| operation.input()))
+        let recorded = Some(operation.output()).filter(|recorded| !recorded.is_nil());
+        format!("{}", recorded.unwrap_or_else(|| operation.input()))
     };
-    Ok(TransactionAnalysis::new(frame, findings, said))
+    Ok(TransactionAnalysis::new(frame, findings, describe))
 }
 
 /// Rejects the same malformed histories as [`long_fork`].
@@ -124,7 +124,7 @@ fn groups(
     let has_writes = history.form() == Form::Ordeal && !written.is_empty();
     for operation in history.operations() {
         let happened = operation.outcome() == Outcome::Ok;
-        let said = match happened && !operation.output().is_nil() {
+        let recorded = match happened && !operation.output().is_nil() {
             true => operation.output(),
             false => operation.input(),
         };
@@ -132,12 +132,12 @@ fn groups(
             let flaw = Flaw::WrongValue {
                 f: operation.f().to_owned(),
                 wanted: "either reads such as [[\"r\", 1, null], [\"r\", 2, null]] or one write, [[\"w\", 1, 1]]",
-                found: said.to_string(),
+                found: recorded.to_string(),
             };
             history.malformed(operation.id(), flaw)
         };
         let mut reads: Vec<(Value, Value)> = Vec::new();
-        let steps = said.as_list().ok_or_else(wrong)?;
+        let steps = recorded.as_list().ok_or_else(wrong)?;
         if !pace.goes_on(1 + steps.len()) {
             break;
         }

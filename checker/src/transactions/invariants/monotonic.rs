@@ -75,11 +75,11 @@ pub(in crate::transactions) fn paced(
         doubt: all.then(|| numbers.doubt()).flatten(),
         ..Frame::without_graph(history, "monotonic", options, pace)
     };
-    let said = |id: OpId| {
+    let describe = |id: OpId| {
         let operation = history.operation(id);
         format!("{} {}", operation.f(), operation.output())
     };
-    Ok(TransactionAnalysis::new(frame, findings, said))
+    Ok(TransactionAnalysis::new(frame, findings, describe))
 }
 
 /// Rejects the same malformed histories as [`monotonic`].

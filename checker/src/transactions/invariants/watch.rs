@@ -95,8 +95,8 @@ pub(in crate::transactions) fn paced(
         doubt,
         ..Frame::without_graph(history, "watch", options, pace)
     };
-    let said = |id: OpId| say(history.operation(id));
-    Ok(TransactionAnalysis::new(frame, findings, said))
+    let describe = |id: OpId| describe_operation(history.operation(id));
+    Ok(TransactionAnalysis::new(frame, findings, describe))
 }
 
 /// Rejects the same malformed histories as [`watch`].
@@ -107,7 +107,7 @@ pub(in crate::transactions) fn validate(history: &History) -> Result<(), History
 }
 
 /// Describes an operation. A watch's changes are only counted, since there may be many.
-fn say(operation: Operation<'_>) -> String {
+fn describe_operation(operation: Operation<'_>) -> String {
     match (operation.f(), operation.output().as_list()) {
         ("watch", Some(changes)) => format!("watch {}: {} changes", operation.input(), changes.len()),
         (f, _) => format!("{f} {}", operation.output()),

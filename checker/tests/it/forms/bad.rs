@@ -113,10 +113,10 @@ fn a_small_file_that_unpacks_to_a_huge_one_takes_no_memory() {
     first.write_all(&begun).expect("memory");
     let whole = [first.finish().expect("memory"), packed].concat();
     let error = History::read(&whole, Some("h".to_owned()), &ReadOptions::default());
-    let said = error.expect_err("too long").to_string();
+    let message = error.expect_err("too long").to_string();
     assert!(
-        said.starts_with("h:2: the line exceeds the limit of 64 MiB"),
-        "{said}"
+        message.starts_with("h:2: the line exceeds the limit of 64 MiB"),
+        "{message}"
     );
 }
 
@@ -140,19 +140,19 @@ fn nobody_reading_is_no_panic() {
             .stderr(Stdio::piped())
             .spawn()
             .expect("the command runs");
-        let mut said = String::new();
+        let mut stderr = String::new();
         child
             .stderr
             .take()
             .expect("piped above")
-            .read_to_string(&mut said)
+            .read_to_string(&mut stderr)
             .expect("text");
         let code = child.wait().expect("it ends").code();
-        assert!(!said.contains("panicked"), "{arguments:?}: {said}");
+        assert!(!stderr.contains("panicked"), "{arguments:?}: {stderr}");
         let judged = arguments[0] == "check";
         assert!(
             code == Some(1) || code == Some(0) && !judged,
-            "{arguments:?} exits {code:?}: {said}"
+            "{arguments:?} exits {code:?}: {stderr}"
         );
     }
 }
@@ -168,9 +168,9 @@ fn a_full_disk_is_one_line_and_255() {
     ] {
         let output = checker(arguments);
         assert_eq!(output.status.code(), Some(255), "{arguments:?}");
-        let said = text(&output.stderr);
-        assert_eq!(said.lines().count(), 1, "{arguments:?}: {said}");
-        assert!(said.contains("/dev/full: No space left on device"), "{said}");
+        let stderr = text(&output.stderr);
+        assert_eq!(stderr.lines().count(), 1, "{arguments:?}: {stderr}");
+        assert!(stderr.contains("/dev/full: No space left on device"), "{stderr}");
     }
     for arguments in [
         &["check", &stale][..],
@@ -188,10 +188,10 @@ fn a_full_disk_is_one_line_and_255() {
             .output()
             .expect("the command runs");
         assert_eq!(output.status.code(), Some(255), "{arguments:?}");
-        let said = text(&output.stderr);
+        let stderr = text(&output.stderr);
         assert!(
-            said.contains("standard output: No space left on device"),
-            "{said}"
+            stderr.contains("standard output: No space left on device"),
+            "{stderr}"
         );
     }
 }

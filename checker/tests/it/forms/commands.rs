@@ -106,8 +106,8 @@ fn no_store_is_simulated_that_memory_or_clocks_cannot_hold() {
     ] {
         let refused = checker(&["generate", "--operations", "10", flag, value]);
         assert_eq!(refused.status.code(), Some(254), "{flag} {value}");
-        let said = text(&refused.stderr);
-        assert!(said.contains(flag) && said.contains(bound), "{said}");
+        let stderr = text(&refused.stderr);
+        assert!(stderr.contains(flag) && stderr.contains(bound), "{stderr}");
         assert!(refused.stdout.is_empty(), "{flag} {value}");
     }
 }

@@ -14,16 +14,16 @@ fn judged(text: &str) -> (usize, &'static str) {
 fn a_log_is_read_as_jepsen_writes_it_today_and_as_it_did() {
     let today = "2024-05-01 12:00:00,000{GMT}\tINFO\t[jepsen worker 0] jepsen.util: ";
     for logger in [today, "INFO  jepsen.util - "] {
-        let line = |said: &str| format!("{logger}{said}\n");
+        let line = |message: &str| format!("{logger}{message}\n");
         let read = |value: u8| {
-            let said = [
+            let messages = [
                 "0\t:invoke\t:write\t2",
                 "0\t:ok\t:write\t2",
                 "1\t:invoke\t:read\tnil",
                 &format!("1\t:ok\t:read\t{value}"),
                 ":nemesis\t:info\t:start\tnil",
             ];
-            judged(&said.map(line).concat())
+            judged(&messages.map(line).concat())
         };
         assert_eq!(read(2), (2, "legal"), "{logger}");
         assert_eq!(read(7), (2, "illegal"), "{logger}");
@@ -41,7 +41,7 @@ fn a_cas_that_never_reached_the_store_says_nothing_of_it() {
         ];
         let history = read(
             lines
-                .map(|said| format!("INFO jepsen.util - {said}\n"))
+                .map(|message| format!("INFO jepsen.util - {message}\n"))
                 .concat()
                 .as_bytes(),
         );

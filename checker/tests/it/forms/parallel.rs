@@ -47,8 +47,8 @@ fn the_first_wrong_line_is_named_wherever_it_is() {
         let pair = "{\"process\":99,\"type\":\"ok\",\"f\":\"get\",\"time\":1}\n";
         let unpaired = with_line(&wrong, number, pair);
         let both = with_line(&unpaired, number + 1, "nonsense\n");
-        let said = error(&both);
-        assert!(said.starts_with(&format!("h:{number}: ")), "{said}");
+        let message = error(&both);
+        assert!(message.starts_with(&format!("h:{number}: ")), "{message}");
     }
 }
 

@@ -61,12 +61,12 @@ fn a_file_that_is_no_history_is_one_line_and_254() {
                 .map(|&word| if word == "RESULTS" { &*results } else { word })
                 .collect();
             let output = checker(&[&command[..], &[&file]].concat());
-            let said = text(&output.stderr);
+            let stderr = text(&output.stderr);
             assert_eq!(output.status.code(), Some(254), "{command:?} {file}: {output:?}");
-            assert_eq!(said.lines().count(), 1, "{command:?}: {said}");
+            assert_eq!(stderr.lines().count(), 1, "{command:?}: {stderr}");
             assert!(
-                said.starts_with(&format!("checker: {file}")) && said.contains(why),
-                "{command:?}: {said}"
+                stderr.starts_with(&format!("checker: {file}")) && stderr.contains(why),
+                "{command:?}: {stderr}"
             );
             assert!(output.stdout.is_empty(), "{command:?} {file}: {output:?}");
         }
@@ -128,10 +128,10 @@ fn an_output_that_leads_nowhere_is_bad_input() {
         ] {
             let run = checker(command);
             assert_eq!(run.status.code(), Some(254), "{command:?}: {run:?}");
-            let said = text(&run.stderr);
+            let stderr = text(&run.stderr);
             assert!(
-                said.starts_with(&format!("checker: {output}: ")) && said.lines().count() == 1,
-                "{command:?}: {said}"
+                stderr.starts_with(&format!("checker: {output}: ")) && stderr.lines().count() == 1,
+                "{command:?}: {stderr}"
             );
         }
     }
@@ -204,14 +204,17 @@ fn an_interrupted_follow_reports_what_is_known() {
     };
     wait("it never looked out for Ctrl-C", looks_out);
     interrupt(&follow);
-    let mut said = String::new();
+    let mut stderr = String::new();
     let mut stdout = String::new();
     let (out, error) = (follow.stdout.take(), follow.stderr.take());
     out.expect("piped").read_to_string(&mut stdout).expect("text");
-    error.expect("piped").read_to_string(&mut said).expect("text");
-    assert_eq!(follow.wait().expect("it ends").code(), Some(2), "{said}");
+    error.expect("piped").read_to_string(&mut stderr).expect("text");
+    assert_eq!(follow.wait().expect("it ends").code(), Some(2), "{stderr}");
     assert_eq!(stdout, format!("unknown\t{}\n", place.display()));
-    assert!(said.contains("stopped before a verdict was reached"), "{said}");
+    assert!(
+        stderr.contains("stopped before a verdict was reached"),
+        "{stderr}"
+    );
 }
 
 /// A detected violation is reported even if the user interrupts its explanation.
@@ -246,13 +249,13 @@ fn an_interrupted_explanation_still_reports_the_violation() {
     };
     wait("it never noticed the violation", explains);
     interrupt(&follow);
-    let (mut stdout, mut said) = (String::new(), String::new());
+    let (mut stdout, mut stderr) = (String::new(), String::new());
     let (out, error) = (follow.stdout.take(), follow.stderr.take());
     out.expect("piped").read_to_string(&mut stdout).expect("text");
-    error.expect("piped").read_to_string(&mut said).expect("text");
-    assert_eq!(follow.wait().expect("it ends").code(), Some(1), "{said}");
+    error.expect("piped").read_to_string(&mut stderr).expect("text");
+    assert_eq!(follow.wait().expect("it ends").code(), Some(1), "{stderr}");
     assert_eq!(stdout, format!("illegal\t{path}\n"));
-    assert!(said.starts_with(&format!("{path}: ")), "{said}");
+    assert!(stderr.starts_with(&format!("{path}: ")), "{stderr}");
 }
 
 /// An interrupted command leaves the directory unchanged.

@@ -217,7 +217,7 @@ fn history_of(lines: &[Line]) -> History {
 }
 
 /// The verdicts under one model that respects real time and one that does not.
-fn said(lines: &[Line]) -> [Validity; 2] {
+fn verdicts(lines: &[Line]) -> [Validity; 2] {
     let history = history_of(lines);
     [
         ConsistencyModel::StrictSerializable,
@@ -264,12 +264,12 @@ fn what_is_no_evidence_accuses_nobody() {
         (key, "transfer", value, json!(null))
     };
     let (a, b) = (Some("a"), Some("b"));
-    let stale = said(&[read(None, 10), transfer(None, 0, 1), read(None, 10)]);
+    let stale = verdicts(&[read(None, 10), transfer(None, 0, 1), read(None, 10)]);
     assert_eq!(stale, [Validity::False, Validity::True]);
-    let apart = said(&[read(a, 10), read(b, 10), transfer(a, 0, 1), read(b, 10)]);
+    let apart = verdicts(&[read(a, 10), read(b, 10), transfer(a, 0, 1), read(b, 10)]);
     assert_eq!(apart, [Validity::True; 2], "of another bank");
-    let nowhere = said(&[read(None, 10), transfer(None, 0, 0), read(None, 10)]);
+    let nowhere = verdicts(&[read(None, 10), transfer(None, 0, 0), read(None, 10)]);
     assert_eq!(nowhere, [Validity::True; 2]);
-    let moved = said(&[read(None, 10), transfer(None, 0, 0), read(None, 7)]);
+    let moved = verdicts(&[read(None, 10), transfer(None, 0, 0), read(None, 7)]);
     assert_eq!(moved, [Validity::False, Validity::True], "nothing took it there");
 }

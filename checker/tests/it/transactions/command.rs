@@ -25,10 +25,13 @@ fn a_stale_read_is_illegal_where_strictness_was_promised() {
         String::from_utf8_lossy(&output.stdout),
         format!("illegal\t{file}\n")
     );
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("G-single-realtime: stale read"), "{said}");
-    assert!(said.contains("therefore not strong-snapshot-isolation"), "{said}");
-    assert!(said.contains("T1 = [r x []]"), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(stderr.contains("G-single-realtime: stale read"), "{stderr}");
+    assert!(
+        stderr.contains("therefore not strong-snapshot-isolation"),
+        "{stderr}"
+    );
+    assert!(stderr.contains("T1 = [r x []]"), "{stderr}");
     let (output, file) = checker(STALE, &["--consistency-models", "serializable"]);
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     assert_eq!(
@@ -72,10 +75,10 @@ fn results_go_to_a_file_and_are_proven_from_there() {
             .output()
             .unwrap();
         assert_eq!(proof.status.code(), Some(0), "{proof:?}");
-        let said = String::from_utf8_lossy(&proof.stdout);
+        let stdout = String::from_utf8_lossy(&proof.stdout);
         assert!(
-            said.starts_with(&format!("holds\t{results}\t{shown}: ")),
-            "{said}"
+            stdout.starts_with(&format!("holds\t{results}\t{shown}: ")),
+            "{stdout}"
         );
     }
 }
@@ -107,17 +110,17 @@ fn results_are_held_to_the_models_that_they_name() {
 fn a_full_disk_is_one_line_and_no_verdict() {
     let (output, _) = checker(STALE, &["--quiet", "-o", "/dev/full"]);
     assert_eq!(output.status.code(), Some(255), "{output:?}");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(said.lines().count(), 1, "{said}");
-    assert!(said.starts_with("checker: /dev/full: "), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(stderr.lines().count(), 1, "{stderr}");
+    assert!(stderr.starts_with("checker: /dev/full: "), "{stderr}");
 }
 
 #[test]
 fn too_little_memory_is_unknown_and_says_how_to_go_on() {
     let (output, _) = checker(STALE, &["--memory-limit", "10"]);
     assert_eq!(output.status.code(), Some(2), "{output:?}");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("--memory-limit"), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(stderr.contains("--memory-limit"), "{stderr}");
 }
 
 #[test]
@@ -126,8 +129,11 @@ fn bad_arguments_and_bad_input_exit_alike() {
     assert_eq!(output.status.code(), Some(254), "{output:?}");
     let (output, file) = checker(STALE, &["--model", "rw-register"]);
     assert_eq!(output.status.code(), Some(254), "{output:?}");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains(&format!("{file}:1: unknown function")), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        stderr.contains(&format!("{file}:1: unknown function")),
+        "{stderr}"
+    );
     assert!(output.stdout.is_empty(), "{output:?}");
 }
 
@@ -159,8 +165,8 @@ fn named_anomalies_replace_the_default_model_and_add_to_a_given_one() {
         (&["-a", "G7"], 254),
         (&["-a", "G1", "--model", "bank"], 254),
     ] {
-        let (found, said) = proven(STALE, flags);
-        assert_eq!(found, code, "{flags:?}: {said}");
+        let (found, printed) = proven(STALE, flags);
+        assert_eq!(found, code, "{flags:?}: {printed}");
     }
 }
 
@@ -174,9 +180,12 @@ fn a_history_in_which_nothing_succeeded_is_unknown() {
     ] {
         let event = |kind| format!("{{:process 0, :type :{kind}, :f :{f}, :value {value}}}\n");
         for outcome in ["info", "fail"] {
-            let (code, said) = proven(&(event("invoke") + &event(outcome)), &["--model", model]);
-            assert_eq!(code, 2, "{model}: {said}");
-            assert!(said.lines().any(|line| line.starts_with("warning: ")), "{said}");
+            let (code, printed) = proven(&(event("invoke") + &event(outcome)), &["--model", model]);
+            assert_eq!(code, 2, "{model}: {printed}");
+            assert!(
+                printed.lines().any(|line| line.starts_with("warning: ")),
+                "{printed}"
+            );
         }
     }
 }
@@ -220,7 +229,7 @@ fn balances_may_be_decimal_or_floating_point() {
                     &format!("{{\"process\":0,\"type\":\"{kind}\",\"f\":\"{f}\",\"value\":{value}}}\n");
             }
         }
-        let (found, said) = proven(&history, &[]);
-        assert_eq!(found, code, "{before:?} to {after:?}: {said}");
+        let (found, printed) = proven(&history, &[]);
+        assert_eq!(found, code, "{before:?} to {after:?}: {printed}");
     }
 }

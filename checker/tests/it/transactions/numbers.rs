@@ -96,7 +96,7 @@ fn line(
         deed,
     }: &Op,
 ) -> String {
-    let said = match deed {
+    let description = match deed {
         Deed::Read(saw) => {
             let saw: Vec<String> = saw.iter().map(|(key, at)| format!(r#""k{key}":{at}"#)).collect();
             format!("read - null -> ok {{{}}}", saw.join(","))
@@ -107,7 +107,7 @@ fn line(
         }
         Deed::Unanswered { key } => format!("inc k{key} null -> info null"),
     };
-    format!("p{process} {begin}..{end} {said}\n")
+    format!("p{process} {begin}..{end} {description}\n")
 }
 
 /// Whether the remaining operations can be ordered, starting from these numbers and this revision.
@@ -187,7 +187,11 @@ fn numbers_are_illegal_if_no_order_explains_them() {
                 respects == Evidence::Realtime,
             );
             illegal += u64::from(!legal);
-            circles += u64::from(analysis.sentence.is_some_and(|said| said.contains("in a cycle")));
+            circles += u64::from(
+                analysis
+                    .sentence
+                    .is_some_and(|sentence| sentence.contains("in a cycle")),
+            );
         }
         println!("{respects:?}: {illegal} of {cases} are illegal, {circles} of them only by a cycle");
         assert!(cases < 2000 || circles > 0 && illegal < cases * 3 / 4);
@@ -210,10 +214,10 @@ fn processes_that_turn_around_within_one_instant_keep_their_order() {
     let history = History::read(text, None, &Default::default()).expect("a history");
     let options = TransactionOptions::default();
     let analysis = monotonic(&history, &options).expect("numbers");
-    let said = json!(analysis).to_string();
+    let results = json!(analysis).to_string();
     assert!(
-        said.contains("no-serial-order-process") && said.contains("process 0 did T0 and then T2"),
-        "{said}"
+        results.contains("no-serial-order-process") && results.contains("process 0 did T0 and then T2"),
+        "{results}"
     );
     proof::proven(&history, "monotonic", &options, &analysis, true);
 }

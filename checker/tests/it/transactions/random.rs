@@ -320,7 +320,7 @@ fn appends_that_wait_for_their_commit_are_read_committed() {
 }
 
 #[test]
-fn what_is_said_of_lists_by_read_committed_is_proven() {
+fn read_committed_verdicts_on_lists_are_proven() {
     let (first, model) = (setting("CHECKER_SEED", 1), ConsistencyModel::ReadCommitted);
     for seed in first..first + setting("CHECKER_CASES", 2000) {
         let history = random_history(seed, Workload::ListAppend);

@@ -102,11 +102,11 @@ fn scenarios_are_reported_as_written() {
             "{}: begins with why it exists",
             file.display()
         );
-        let said = run(&text);
+        let actual = run(&text);
         if update {
-            fs::write(&file, format!("{above}{LINE}{said}")).unwrap();
-        } else if said != below {
-            wrong.push(format!("{}:\n{said}--- expected:\n{below}", file.display()));
+            fs::write(&file, format!("{above}{LINE}{actual}")).unwrap();
+        } else if actual != below {
+            wrong.push(format!("{}:\n{actual}--- expected:\n{below}", file.display()));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

@@ -114,7 +114,7 @@ fn simulate(seed: u64) -> Vec<Op> {
 fn script(ops: &[Op]) -> String {
     let line = |op: &Op| {
         let outcome = if op.end.is_some() { "ok" } else { "info" };
-        let said = match &op.deed {
+        let description = match &op.deed {
             Deed::Get { key, found } => format!("get {} null -> ok {}", KEYS[*key], json!(found)),
             Deed::Write {
                 key,
@@ -138,7 +138,7 @@ fn script(ops: &[Op]) -> String {
                 format!("watch - {} -> ok {}", json!({ "from": from }), json!(reported))
             }
         };
-        format!("{}..{} {said}\n", op.begin, op.end.unwrap_or(op.begin + 1))
+        format!("{}..{} {description}\n", op.begin, op.end.unwrap_or(op.begin + 1))
     };
     ops.iter().map(line).collect()
 }
