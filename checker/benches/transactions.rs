@@ -15,7 +15,7 @@ use checker::transactions::{
 /// Repetitions end when a size has taken this long.
 const ENOUGH: Duration = Duration::from_millis(500);
 
-fn judge(history: &History, workload: Workload) -> TransactionAnalysis {
+fn check_workload(history: &History, workload: Workload) -> TransactionAnalysis {
     let options = TransactionOptions::default();
     match workload {
         Workload::ListAppend => list_append(history, &options),
@@ -28,7 +28,7 @@ fn fastest(history: &History, workload: Workload) -> (Duration, TransactionAnaly
     let begun = Instant::now();
     let once = || {
         let one = Instant::now();
-        let analysis = black_box(judge(black_box(history), workload));
+        let analysis = black_box(check_workload(black_box(history), workload));
         (one.elapsed(), analysis)
     };
     let mut best = once();

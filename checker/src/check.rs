@@ -14,8 +14,8 @@ use crate::broker;
 use crate::explain::{self, EXPLAINING};
 use crate::history::{History, NEVER, Subhistories, Value};
 use crate::model::{
-    CheckError, General, Guarded, Model, ModelFailure, Registers, WithDomain, caught, choose_init, judged_by,
-    model_of, with_domain, words_of,
+    CheckError, General, Guarded, Model, ModelFailure, Registers, WithDomain, caught, choose_init, model_of,
+    model_settings, with_domain, words_of,
 };
 use crate::search::{Budget, Compile, Exhausted, Finding, Room, search_one};
 use crate::transactions;
@@ -64,7 +64,7 @@ pub fn check_key_first(
             budget: &Budget::new(options.time_limit, options.memory_limit),
             first: key,
         };
-        with_domain(history, &judged_by(history, options, model), question)
+        with_domain(history, &model_settings(history, options, model), question)
             .map_err(|problem| CheckError::Init { model, problem })?
     })
 }
@@ -145,16 +145,16 @@ impl Question<'_> {
             .map_err(|(op, flaw)| history.malformed(op, flaw))?;
         history.refuse_other_values(domain.name())?;
         let subhistories = Subhistories::of(history, whole);
-        let judged = match options.threads {
-            None => judge(history, domain, &subhistories, first, options, budget),
+        let outcome = match options.threads {
+            None => check_subhistories(history, domain, &subhistories, first, options, budget),
             Some(threads) => {
                 let pool = rayon::ThreadPoolBuilder::new().num_threads(threads).build();
                 let pool = pool.map_err(|_| CheckError::Threads(threads))?;
-                pool.install(|| judge(history, domain, &subhistories, first, options, budget))
+                pool.install(|| check_subhistories(history, domain, &subhistories, first, options, budget))
             }
         };
         Ok(Analysis {
-            verdict: judged.verdict,
+            verdict: outcome.verdict,
             question: Asked::Linearizable,
             consistency_models: Vec::new(),
             model: domain.name().to_owned(),
@@ -163,7 +163,7 @@ impl Question<'_> {
             operations: history.len(),
             subhistories: subhistories.len(),
             streamed: false,
-            illegal_keys: judged.illegal_keys,
+            illegal_keys: outcome.illegal_keys,
             elapsed: budget.elapsed(),
         })
     }
@@ -210,9 +210,9 @@ pub fn check_model<M: Model>(
         budget: &budget,
         first: None,
     };
-    let judged = panic::catch_unwind(AssertUnwindSafe(|| question.run(&domain, false)));
+    let outcome = panic::catch_unwind(AssertUnwindSafe(|| question.run(&domain, false)));
     // Custom states are also compared and cloned outside the model's methods, where they can panic too.
-    judged.unwrap_or_else(|panicked| {
+    outcome.unwrap_or_else(|panicked| {
         let message = words_of(&*panicked);
         let stand = Stand {
             key: None,
@@ -243,7 +243,7 @@ struct Found {
 /// Histories with fewer operations than this are checked on one thread.
 const WORTH_THREADS: usize = 4096;
 
-fn judge<D: Compile>(
+fn check_subhistories<D: Compile>(
     history: &History,
     domain: &D,
     subhistories: &Subhistories,

@@ -22,7 +22,7 @@ use crate::history::{
 use crate::model::{Domain, Guarded, RegisterRules, Registers};
 use crate::monitor::{Monitor, Status};
 use crate::proof::{Proof, verify};
-use crate::reference::{Ruling, brute_force, judge, replay, replay_on_values};
+use crate::reference::{Ruling, brute_force, reference_search, replay, replay_on_values};
 use crate::search::precheck;
 use crate::search::{
     Answer, Blocks, Budget, Compile, Room, decide, order, refute, search, search_in_breadth, search_in_depth,
@@ -273,7 +273,7 @@ fn agree(history: &History, init: Value, context: &str) -> bool {
         init: Some(init),
         ..CheckOptions::default()
     };
-    match judge(&domain, &moments, 1_000_000) {
+    match reference_search(&domain, &moments, 1_000_000) {
         Ruling::Legal => assert!(
             legal,
             "{context}: the plain judge found an order that the oracle did not"
@@ -450,7 +450,7 @@ fn monitors_accuse_nobody_innocent_and_miss_nobody() {
 }
 
 /// The move limit for a search that runs on its own.
-const PATIENCE: u64 = 20_000;
+const MOVE_BUDGET: u64 = 20_000;
 
 /// Compares the searches with each other on histories too long for brute force.
 #[test]
@@ -477,12 +477,12 @@ fn engines_agree_with_each_other_on_longer_histories() {
             assert_eq!(replay(&domain, &moments, &order), Ok(()), "{context}: {order:?}");
             glances += 1;
         }
-        let patient = || budget.meter().patient(PATIENCE);
+        let limited_meter = || budget.meter().with_move_limit(MOVE_BUDGET);
         let searches = [
             search(&mut problem, &mut budget.meter()),
-            search_in_depth(&mut problem, &mut patient()),
-            search_in_breadth(&mut problem, 1, &mut patient()),
-            search_in_breadth(&mut problem, 4, &mut patient()),
+            search_in_depth(&mut problem, &mut limited_meter()),
+            search_in_breadth(&mut problem, 1, &mut limited_meter()),
+            search_in_breadth(&mut problem, 4, &mut limited_meter()),
         ];
         let legal = matches!(searches[0], Answer::Legal(_));
         for answer in searches {
@@ -502,7 +502,7 @@ fn engines_agree_with_each_other_on_longer_histories() {
             Blocks::NotApplicable => {}
         }
         for from in (0..problem.moments.len()).step_by(5) {
-            let refuted = refute(&mut problem, from, usize::MAX, &mut patient()).unwrap_or(None);
+            let refuted = refute(&mut problem, from, usize::MAX, &mut limited_meter()).unwrap_or(None);
             assert!(
                 refuted.is_none() || !legal,
                 "{context}: refuted from moment {from} on"

@@ -20,14 +20,14 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Creates a session at the driver's address. `patience` is the timeout for each command.
-    pub(crate) async fn begin(driver: &str, wanted: &Value, patience: Duration) -> Result<Self, String> {
+    /// Creates a session at the driver's address. `timeout` is the timeout for each command.
+    pub(crate) async fn begin(driver: &str, wanted: &Value, timeout: Duration) -> Result<Self, String> {
         // reqwest needs a TLS provider to build a client, even though the driver uses plain HTTP.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let http = reqwest::Client::builder()
             .tls_danger_accept_invalid_certs(true)
             .no_proxy()
-            .timeout(patience)
+            .timeout(timeout)
             .build()
             .map_err(|error| error.to_string())?;
         let body = json!({ "capabilities": { "alwaysMatch": wanted } });

@@ -3,8 +3,8 @@
 #![no_main]
 
 #[path = "../src/engines.rs"]
-mod judged;
+mod engines;
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
-    judged::judged(bytes);
+    engines::cross_check(bytes);
 });

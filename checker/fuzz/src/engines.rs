@@ -77,7 +77,7 @@ pub(crate) fn history(bytes: &[u8]) -> History {
 ///
 /// # Panics
 /// If two methods disagree, which is the failure that the fuzzer looks for.
-pub(crate) fn judged(bytes: &[u8]) -> bool {
+pub(crate) fn cross_check(bytes: &[u8]) -> bool {
     let history = history(bytes);
     let expected = explained(&history);
     let options = CheckOptions::default();

@@ -111,12 +111,12 @@ impl Check {
     }
 
     fn one(&self, file: &Path, options: &CheckOptions, results: &mut Option<Results>) -> u8 {
-        let judged = panic::catch_unwind(|| self.judge(file, options));
-        if let (Some(results), Ok(Ok(report))) = (results, &judged) {
-            results.add(file, &report.judged);
+        let checked = panic::catch_unwind(|| self.check_file(file, options));
+        if let (Some(results), Ok(Ok(report))) = (results, &checked) {
+            results.add(file, &report.checked);
         }
-        match judged {
-            Ok(Ok(report)) => printed(self.tell(file, &report), report.judged.exit_code()),
+        match checked {
+            Ok(Ok(report)) => printed(self.tell(file, &report), report.checked.exit_code()),
             Ok(Err(problem)) => refuse(problem),
             Err(_) => {
                 complain(format_args!(
@@ -185,16 +185,20 @@ impl Check {
         }
     }
 
-    fn judge(&self, file: &Path, options: &CheckOptions) -> Result<Report, String> {
+    fn check_file(&self, file: &Path, options: &CheckOptions) -> Result<Report, String> {
         if self.stream {
-            return self.judge_stream(file, options);
+            return self.check_stream(file, options);
         }
         let history = match self.reading.open_within(file, options.memory_limit) {
             Ok(history) => self.assumptions.apply(history)?,
-            Err(unread) => return unread.into_unknown().map(|it| Report::of(Judged::Operations(it))),
+            Err(unread) => {
+                return unread
+                    .into_unknown()
+                    .map(|it| Report::of(CheckResult::Operations(it)));
+            }
         };
         if let Some(analysis) = self.program.check(&history, options)? {
-            let mut report = Report::of(Judged::Operations(analysis));
+            let mut report = Report::of(CheckResult::Operations(analysis));
             // The other warnings guess what a function means.
             let warnings = warnings(&history)
                 .into_iter()
@@ -212,19 +216,19 @@ impl Check {
         let question = question.unwrap_or_default();
         self.fit_question(question)
             .map_err(|problem| about(&history, problem))?;
-        let judged = self.answer(question, &history, options).map_err(|problem| {
+        let checked = self.answer(question, &history, options).map_err(|problem| {
             match history.has_pairs() && history.operations().any(|op| op.f() != "cas" && op.f() != "txn") {
                 true => format!("{problem}; {}", hints::PAIRS),
                 false => problem,
             }
         })?;
-        let mut report = Report::of(judged);
-        if report.judged.valid() != Validity::False {
+        let mut report = Report::of(checked);
+        if report.checked.valid() != Validity::False {
             report
                 .warnings
                 .extend(warnings(&history).iter().map(Warning::to_string));
         }
-        if let Judged::Operations(analysis) = &report.judged
+        if let CheckResult::Operations(analysis) = &report.checked
             && analysis.question == checker::Asked::Linearizable
         {
             report
@@ -253,7 +257,7 @@ impl Check {
         Some(Question::PnCounter)
     }
 
-    fn judge_stream(&self, file: &Path, options: &CheckOptions) -> Result<Report, String> {
+    fn check_stream(&self, file: &Path, options: &CheckOptions) -> Result<Report, String> {
         self.assumptions.rules.model.map(Choice::online).transpose()?;
         let analysis = Monitor::stream_with(file, |header| {
             let mut options = options.clone();
@@ -272,7 +276,7 @@ impl Check {
         Ok(Report {
             warnings: empty.into_iter().collect(),
             hints: hints::if_streamed(&analysis).into_iter().collect(),
-            judged: Judged::Operations(analysis),
+            checked: CheckResult::Operations(analysis),
         })
     }
 
@@ -281,15 +285,15 @@ impl Check {
         question: Question,
         history: &History,
         options: &CheckOptions,
-    ) -> Result<Judged, String> {
+    ) -> Result<CheckResult, String> {
         let audit = |found: Result<Audit, HistoryError>| {
             let found = found?;
             let sentence = measures::audit_sentence(&found, question);
-            Ok(Judged::Audit(Explained::new(found, sentence)))
+            Ok(CheckResult::Audit(Explained::new(found, sentence)))
         };
-        let judged = match question {
+        let checked = match question {
             Question::Linearizable => return self.by_inferred_model(history, options),
-            Question::Sequential => in_order(history, options).map(Judged::Operations),
+            Question::Sequential => in_order(history, options).map(CheckResult::Operations),
             Question::SetFull => {
                 let stale = match self.bounds.no_stale {
                     true => Stale::Illegal,
@@ -298,7 +302,7 @@ impl Check {
                 let found = set_full(history, stale).map_err(CheckError::from);
                 found.map(|found| {
                     let sentence = measures::set_sentence(&found);
-                    Judged::Set(Explained::new(found, sentence))
+                    CheckResult::Set(Explained::new(found, sentence))
                 })
             }
             Question::StaleBound => {
@@ -308,7 +312,7 @@ impl Check {
                 };
                 stale_bound(history, options, bounds).map(|found| {
                     let sentence = measures::staleness_sentence(&found, &self.bounds);
-                    Judged::Staleness(Explained::new(found, sentence))
+                    CheckResult::Staleness(Explained::new(found, sentence))
                 })
             }
             Question::UniqueIds => audit(unique_ids(history)),
@@ -316,18 +320,18 @@ impl Check {
             Question::Subkeys => audit(subkeys(history)),
             Question::PnCounter => audit(pn_counter(history)),
         };
-        judged.map_err(|error| error.to_string())
+        checked.map_err(|error| error.to_string())
     }
 
-    fn by_inferred_model(&self, history: &History, options: &CheckOptions) -> Result<Judged, String> {
+    fn by_inferred_model(&self, history: &History, options: &CheckOptions) -> Result<CheckResult, String> {
         let model = model_of(history, options).map_err(|error| error.to_string())?;
-        let judged = self.by_model(history, model, options)?;
+        let checked = self.by_model(history, model, options)?;
         let guessed = options.model.is_none() && history.header().model.is_none() && !history.is_empty();
-        if guessed && judged.valid() == Validity::False && !self.quiet {
+        if guessed && checked.valid() == Validity::False && !self.quiet {
             let note = format!("checked as {model}, inferred from its operations; use --model to override");
             explain(about(history, note));
         }
-        Ok(judged)
+        Ok(checked)
     }
 
     fn by_model(
@@ -335,7 +339,7 @@ impl Check {
         history: &History,
         model: ModelName,
         options: &CheckOptions,
-    ) -> Result<Judged, String> {
+    ) -> Result<CheckResult, String> {
         // --checker linearizable overrides the recorded model too.
         let overridden = Header::default();
         let header = if self.checker.is_some() {
@@ -351,48 +355,52 @@ impl Check {
         {
             explain(about(history, note));
         }
-        let judged = match asked {
-            Asked::Linearizable if model.is_broker() => broker::check(history, options).map(Judged::Broker),
-            Asked::Durable => durable(history, options).map(Judged::Operations),
-            Asked::Linearizable => check(history, options).map(Judged::Operations),
+        let checked = match asked {
+            Asked::Linearizable if model.is_broker() => {
+                broker::check(history, options).map(CheckResult::Broker)
+            }
+            Asked::Durable => durable(history, options).map(CheckResult::Operations),
+            Asked::Linearizable => check(history, options).map(CheckResult::Operations),
             Asked::Sequential if self.all => {
                 return Err(about(
                     history,
                     "--all cannot be used with -c sequential, which checks all keys together",
                 ));
             }
-            Asked::Sequential => in_order(history, options).map(Judged::Operations),
+            Asked::Sequential => in_order(history, options).map(CheckResult::Operations),
             Asked::Transactions(mut wanted) => {
                 wanted.registers.init = options.init.clone();
                 wanted.time_limit = options.time_limit;
                 wanted.memory_limit = options.memory_limit;
                 let analysis =
                     checker::transactions::check_anomalies(history, model, &wanted, &self.forbidden.kinds());
-                analysis.map(Judged::Transactions).map_err(CheckError::from)
+                analysis.map(CheckResult::Transactions).map_err(CheckError::from)
             }
         };
-        judged.map_err(|error| error.to_string())
+        checked.map_err(|error| error.to_string())
     }
 
     /// Prints the verdict or the JSON result, followed by warnings and explanations.
     fn tell(&self, file: &Path, report: &Report) -> io::Result<()> {
-        let judged = &report.judged;
+        let checked = &report.checked;
         let mut out = io::stdout().lock();
-        verdict_line(&mut out, file, judged.valid(), judged, self.json)?;
+        verdict_line(&mut out, file, checked.valid(), checked, self.json)?;
         out.flush()?;
         report.warnings.iter().for_each(|warning| warn(file, warning));
-        if let Some(sentence) = judged.sentence().filter(|_| !self.quiet) {
+        if let Some(sentence) = checked.sentence().filter(|_| !self.quiet) {
             explain(format_args!("{}: {sentence}", file.display()));
         }
-        match judged {
+        match checked {
             _ if self.quiet => {}
-            Judged::Operations(analysis) => explain_analysis(file, analysis),
-            Judged::Transactions(analysis) => transactions::explain_anomalies(file, analysis),
-            Judged::Broker(result) => explain_findings(file, result),
+            CheckResult::Operations(analysis) => explain_analysis(file, analysis),
+            CheckResult::Transactions(analysis) => transactions::explain_anomalies(file, analysis),
+            CheckResult::Broker(result) => explain_findings(file, result),
             _ if self.json => {}
-            Judged::Set(found) => out.write_all(measures::set_table(&found.result).as_bytes())?,
-            Judged::Staleness(found) => out.write_all(measures::staleness_table(&found.result).as_bytes())?,
-            Judged::Audit(found) => out.write_all(measures::audit_table(&found.result).as_bytes())?,
+            CheckResult::Set(found) => out.write_all(measures::set_table(&found.result).as_bytes())?,
+            CheckResult::Staleness(found) => {
+                out.write_all(measures::staleness_table(&found.result).as_bytes())?
+            }
+            CheckResult::Audit(found) => out.write_all(measures::audit_table(&found.result).as_bytes())?,
         }
         for hint in report.hints.iter().filter(|_| !self.quiet) {
             explain(format_args!("{}: {hint}", file.display()));
@@ -441,11 +449,11 @@ impl Results {
         })
     }
 
-    fn add(&mut self, file: &Path, judged: &Judged) {
+    fn add(&mut self, file: &Path, checked: &CheckResult) {
         if matches!(self.written, Some(Err(_))) {
             return;
         }
-        self.written = Some(json_line(&mut self.out, file, judged));
+        self.written = Some(json_line(&mut self.out, file, checked));
     }
 
     /// Moves the file into place, unless nothing was written. The error is the exit code.
@@ -462,15 +470,15 @@ impl Results {
 
 /// A result with its warnings and hints.
 struct Report {
-    judged: Judged,
+    checked: CheckResult,
     warnings: Vec<String>,
     hints: Vec<String>,
 }
 
 impl Report {
-    fn of(judged: Judged) -> Report {
+    fn of(checked: CheckResult) -> Report {
         Report {
-            judged,
+            checked,
             warnings: Vec::new(),
             hints: Vec::new(),
         }
@@ -479,7 +487,7 @@ impl Report {
 
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Judged {
+enum CheckResult {
     Operations(Analysis),
     Transactions(checker::transactions::TransactionAnalysis),
     Broker(BrokerAnalysis),
@@ -506,25 +514,25 @@ impl<T> Explained<T> {
     }
 }
 
-impl Judged {
+impl CheckResult {
     /// The explanation of a single-pass checker. The other results have their own.
     fn sentence(&self) -> Option<&str> {
         match self {
-            Judged::Operations(_) | Judged::Transactions(_) | Judged::Broker(_) => None,
-            Judged::Set(found) => found.sentence.as_deref(),
-            Judged::Staleness(found) => found.sentence.as_deref(),
-            Judged::Audit(found) => found.sentence.as_deref(),
+            CheckResult::Operations(_) | CheckResult::Transactions(_) | CheckResult::Broker(_) => None,
+            CheckResult::Set(found) => found.sentence.as_deref(),
+            CheckResult::Staleness(found) => found.sentence.as_deref(),
+            CheckResult::Audit(found) => found.sentence.as_deref(),
         }
     }
 
     fn valid(&self) -> Validity {
         match self {
-            Judged::Operations(found) => found.verdict.valid(),
-            Judged::Transactions(found) => found.valid,
-            Judged::Broker(found) => found.analysis.verdict.valid(),
-            Judged::Set(found) => found.result.valid,
-            Judged::Staleness(found) => found.result.valid,
-            Judged::Audit(found) => found.result.valid,
+            CheckResult::Operations(found) => found.verdict.valid(),
+            CheckResult::Transactions(found) => found.valid,
+            CheckResult::Broker(found) => found.analysis.verdict.valid(),
+            CheckResult::Set(found) => found.result.valid,
+            CheckResult::Staleness(found) => found.result.valid,
+            CheckResult::Audit(found) => found.result.valid,
         }
     }
 

@@ -7,14 +7,14 @@ use checker::history::{History, Nanos, Outcome};
 use checker::{Analysis, Asked, CoreOperation, Counterexample, Verdict, timeline};
 use clap::Args;
 
-use super::input::Judged;
+use super::input::CheckedInput;
 use super::output::text_to;
 use super::printable_lines;
 
 #[derive(Debug, Args)]
 pub(crate) struct Explain {
     #[command(flatten)]
-    judged: Judged,
+    source: CheckedInput,
     /// Output file, or - for standard output. The file appears only once it is complete.
     #[arg(long, short, value_name = "FILE", default_value = "-")]
     output: PathBuf,
@@ -22,8 +22,8 @@ pub(crate) struct Explain {
 
 impl Explain {
     pub(crate) fn run(&self) -> Result<u8, String> {
-        let history = self.judged.open_for(&self.output)?;
-        let analysis = self.judged.judge(&history)?;
+        let history = self.source.open_for(&self.output)?;
+        let analysis = self.source.check(&history)?;
         let text = printable_lines(&report(&history, &analysis));
         Ok(text_to(&self.output, &text, analysis.verdict.exit_code()))
     }

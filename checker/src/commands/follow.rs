@@ -94,13 +94,13 @@ impl Follow {
             Growing::File(File::open(file).map_err(unreadable)?)
         };
         let mut lines = BufReader::new(source);
-        let mut judge = Judge {
+        let mut line_checker = LineChecker {
             asked: self,
             monitor: None,
             lines: 0,
         };
-        let end = self.read(&mut lines, &mut judge, &interrupt)?;
-        let monitor = match judge.monitor {
+        let end = self.read(&mut lines, &mut line_checker, &interrupt)?;
+        let monitor = match line_checker.monitor {
             Some(monitor) => monitor,
             None if end == End::Over => return Err(format!("{}: the history is empty", self.name())),
             None => self.monitor(&Header::default())?,
@@ -125,7 +125,7 @@ impl Follow {
     fn read(
         &self,
         lines: &mut BufReader<Growing>,
-        judge: &mut Judge<'_>,
+        line_checker: &mut LineChecker<'_>,
         interrupt: &Interrupt,
     ) -> Result<End, String> {
         let begun = Instant::now();
@@ -145,7 +145,7 @@ impl Follow {
             let read = read.map_err(|error| format!("{}: {error}", self.name()))?;
             if line.ends_with(b"\n") {
                 grew = Instant::now();
-                if judge.take(&line)? {
+                if line_checker.take(&line)? {
                     return Ok(End::Over);
                 }
                 line.clear();
@@ -153,7 +153,7 @@ impl Follow {
             }
             if line.len() as u64 >= LONGEST_LINE {
                 let problem = "the line exceeds the limit of 64 MiB; write one event per line";
-                return Err(judge.at(problem));
+                return Err(line_checker.at(problem));
             }
             if read > 0 {
                 grew = Instant::now();
@@ -167,12 +167,12 @@ impl Follow {
                 // Skip a truncated last line, such as a killed run leaves.
                 let whole = serde_json::from_slice::<serde::de::IgnoredAny>(&line).is_ok();
                 // A first line is taken in any case, so that a file of another format is refused as such.
-                if whole || judge.monitor.is_none() {
-                    judge.take(&line)?;
+                if whole || line_checker.monitor.is_none() {
+                    line_checker.take(&line)?;
                 }
                 return Ok(End::Over);
             }
-            if let Some(Status::Violated { .. }) = judge.monitor.as_mut().map(Monitor::look) {
+            if let Some(Status::Violated { .. }) = line_checker.monitor.as_mut().map(Monitor::look) {
                 return Ok(End::Over);
             }
             if let Growing::File(_) = lines.get_ref() {
@@ -221,7 +221,7 @@ impl Follow {
 }
 
 /// Checks a history line by line.
-struct Judge<'a> {
+struct LineChecker<'a> {
     asked: &'a Follow,
     /// Created once the header is known.
     monitor: Option<Monitor>,
@@ -229,7 +229,7 @@ struct Judge<'a> {
     lines: u64,
 }
 
-impl Judge<'_> {
+impl LineChecker<'_> {
     /// Consumes the next line. Returns whether a violation was found.
     fn take(&mut self, line: &[u8]) -> Result<bool, String> {
         let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);

@@ -193,7 +193,7 @@ impl Input {
 
 /// One history, checked as `checker check` checks it.
 #[derive(Debug, Args)]
-pub(crate) struct Judged {
+pub(crate) struct CheckedInput {
     #[command(flatten)]
     pub(crate) input: Input,
     #[command(flatten)]
@@ -204,7 +204,7 @@ pub(crate) struct Judged {
     program: ProgramFlags,
 }
 
-impl Judged {
+impl CheckedInput {
     /// Opens the history within `--memory-limit`, after checking that `output` would not overwrite it.
     pub(crate) fn open_for(&self, output: &Path) -> Result<History, String> {
         spare(&self.input.file, output)?;
@@ -212,7 +212,7 @@ impl Judged {
     }
 
     /// Checks the opened history.
-    pub(crate) fn judge(&self, history: &History) -> Result<Analysis, String> {
+    pub(crate) fn check(&self, history: &History) -> Result<Analysis, String> {
         if let Some(analysis) = self.by_program(history)? {
             return Ok(analysis);
         }
@@ -223,7 +223,7 @@ impl Judged {
     }
 
     /// Checks the same property on a self-contained history, whose header gives the model and the initial value.
-    pub(crate) fn judge_again(&self, history: &History) -> Result<Analysis, String> {
+    pub(crate) fn recheck(&self, history: &History) -> Result<Analysis, String> {
         if let Some(analysis) = self.by_program(history)? {
             return Ok(analysis);
         }

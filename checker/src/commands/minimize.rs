@@ -8,13 +8,13 @@ use checker::{Anomaly, Verdict, minimize};
 use clap::Args;
 
 use super::explain;
-use super::input::Judged;
+use super::input::CheckedInput;
 use super::output::{Output, failed};
 
 #[derive(Debug, Args)]
 pub(crate) struct Minimize {
     #[command(flatten)]
-    judged: Judged,
+    source: CheckedInput,
     /// Output file (JSON Lines), or - for standard output. The file appears only once it is complete.
     #[arg(long, short, value_name = "FILE", default_value = "-")]
     output: PathBuf,
@@ -22,9 +22,9 @@ pub(crate) struct Minimize {
 
 impl Minimize {
     pub(crate) fn run(&self) -> Result<u8, String> {
-        let file = self.judged.input.file.display();
-        let history = self.judged.open_for(&self.output)?;
-        let analysis = self.judged.judge(&history)?;
+        let file = self.source.input.file.display();
+        let history = self.source.open_for(&self.output)?;
+        let analysis = self.source.check(&history)?;
         if let Verdict::Unknown(limit) = &analysis.verdict {
             explain(format_args!("{file}: {limit}"));
             return Ok(analysis.verdict.exit_code());
@@ -35,13 +35,13 @@ impl Minimize {
                 "{file}: cannot minimize: this violation needs the whole history; use `checker explain`"
             ));
         }
-        let (header, events) = minimize(&history, &self.judged.options(&history)?, &analysis)
+        let (header, events) = minimize(&history, &self.source.options(&history)?, &analysis)
             .ok_or_else(|| format!("{file}: the history is valid, so there is nothing to minimize"))?;
         // The output must show a violation on its own, without the original history or options.
         let small =
             History::from_events(header.clone(), events.clone()).map_err(|error| error.to_string())?;
-        let judged = self.judged.judge_again(&small)?;
-        if !matches!(judged.verdict, Verdict::Illegal(_)) {
+        let rechecked = self.source.recheck(&small)?;
+        if !matches!(rechecked.verdict, Verdict::Illegal(_)) {
             return Err(format!(
                 "{file}: cannot minimize: the violation does not reproduce without the rest of the history"
             ));

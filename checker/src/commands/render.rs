@@ -7,27 +7,27 @@ use checker::render::{Found, page};
 use clap::Args;
 
 use super::explain;
-use super::input::Judged;
+use super::input::CheckedInput;
 use super::output::{failed, write_text};
 
 #[derive(Debug, Args)]
 pub(crate) struct Render {
     #[command(flatten)]
-    judged: Judged,
+    source: CheckedInput,
     /// Output file, or - for standard output.
     #[arg(long, short, value_name = "PAGE", default_value = "history.html")]
     output: PathBuf,
     /// Results to show: a line of `checker check --json`, or a run's results.json. Default: check the history
     /// first.
-    #[arg(long, value_name = "RESULTS", conflicts_with_all = JUDGING)]
+    #[arg(long, value_name = "RESULTS", conflicts_with_all = CHECK_GROUPS)]
     results: Option<PathBuf>,
     /// Render the history without checking it.
-    #[arg(long, conflicts_with = "results", conflicts_with_all = JUDGING)]
+    #[arg(long, conflicts_with = "results", conflicts_with_all = CHECK_GROUPS)]
     unjudged: bool,
 }
 
 /// The argument groups that apply only when the history is checked.
-const JUDGING: [&str; 6] = [
+const CHECK_GROUPS: [&str; 6] = [
     "ProgramFlags",
     "Rules",
     "Assumptions",
@@ -45,7 +45,7 @@ impl Render {
         if self.output.as_os_str() != "-" {
             explain(format_args!(
                 "{}: rendered to {}",
-                self.judged.input.file.display(),
+                self.source.input.file.display(),
                 self.output.display()
             ));
         }
@@ -53,7 +53,7 @@ impl Render {
     }
 
     fn draw(&self) -> Result<String, String> {
-        let history = self.judged.open_for(&self.output)?;
+        let history = self.source.open_for(&self.output)?;
         let found = match &self.results {
             Some(path) => {
                 let text =
@@ -62,7 +62,7 @@ impl Render {
             }
             None if self.unjudged => Found::nothing(),
             None => {
-                let analysis = self.judged.judge(&history)?;
+                let analysis = self.source.check(&history)?;
                 Found::of(&analysis, &history).map_err(|error| error.to_string())?
             }
         };

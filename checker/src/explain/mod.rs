@@ -292,7 +292,14 @@ fn first_illegal<D: Compile>(
     let so_far = Moments::all(history, &moments.packed()[..=completions[0]]);
     let complete: FxHashSet<OpId> = so_far.completed().collect();
     let so_far = Moments::some(history, so_far.packed(), &complete);
-    if Window::find(history, domain, &so_far, &mut budget.meter().patient(NEARBY)).is_some() {
+    if Window::find(
+        history,
+        domain,
+        &so_far,
+        &mut budget.meter().with_move_limit(NEARBY),
+    )
+    .is_some()
+    {
         return completions[0];
     }
     let illegal = |end: usize| {

@@ -5,7 +5,7 @@ use super::words::{Words, own_terms};
 use super::{Story, faults};
 use crate::history::{History, OpId, Operation, Value};
 use crate::model::{Domain, Model};
-use crate::reference::{Ruling, judge};
+use crate::reference::{Ruling, reference_search};
 use crate::verdict::{Anomaly, CoreOperation, Counterexample, Prefix};
 
 /// The step budget for finding the states in which an operation was rejected.
@@ -56,7 +56,7 @@ pub(super) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) 
 
 /// The operation at which every order ends, and why the model rejects it in the states that are possible there.
 fn rejection<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Option<(OpId, Vec<String>)> {
-    let Ruling::Illegal(standstill) = judge(domain, story.known, STEPS) else {
+    let Ruling::Illegal(standstill) = reference_search(domain, story.known, STEPS) else {
         return None;
     };
     let call = domain.call(history.operation(standstill.demanded), true).ok()??;

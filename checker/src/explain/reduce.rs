@@ -163,7 +163,7 @@ impl<'a, D: Compile> Reducer<'a, D> {
     fn ask(&self, moments: &[u32], known: &[OpId]) -> Option<bool> {
         let complete: FxHashSet<OpId> = known.iter().copied().collect();
         let moments = Moments::some(self.history, moments, &complete);
-        let mut meter = self.budget.meter().patient(PATIENCE);
+        let mut meter = self.budget.meter().with_move_limit(MOVE_BUDGET);
         is_illegal(self.history, self.domain, &moments, &mut meter)
     }
 
@@ -173,7 +173,7 @@ impl<'a, D: Compile> Reducer<'a, D> {
         let (history, domain, prefix, budget) = (self.history, self.domain, self.prefix, self.budget);
         let all: FxHashSet<OpId> = order.iter().copied().collect();
         let moments = Moments::some(history, prefix, &all);
-        let meter = || budget.meter().patient(PATIENCE);
+        let meter = || budget.meter().with_move_limit(MOVE_BUDGET);
         let window = Window::find(history, domain, &moments, &mut meter())?;
         let shows = |moments: &[u32], known: &[OpId]| {
             let complete: FxHashSet<OpId> = known.iter().copied().collect();
@@ -256,7 +256,7 @@ fn quickxplain(
 
 /// The budget for one check during reduction, in search moves. A check that exceeds it counts as valid, and the
 /// core as not minimal.
-const PATIENCE: u64 = 400_000;
+const MOVE_BUDGET: u64 = 400_000;
 
 #[cfg(test)]
 mod tests {

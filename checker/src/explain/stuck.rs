@@ -3,7 +3,7 @@
 use super::words::Words;
 use crate::history::{History, Moments, OpId};
 use crate::model::{Domain, Model, Role};
-use crate::reference::{Ruling, Standstill, UNSEEN, judge};
+use crate::reference::{Ruling, Standstill, UNSEEN, reference_search};
 
 /// The step budget. A counterexample that needs more is too complex to explain step by step.
 const STEPS: u64 = 20_000;
@@ -23,7 +23,7 @@ pub(super) fn reasons<D: Domain>(
     moments: &Moments<'_>,
     words: &Words,
 ) -> Vec<String> {
-    let standstill = match judge(domain, moments, STEPS) {
+    let standstill = match reference_search(domain, moments, STEPS) {
         Ruling::Illegal(standstill) => standstill,
         Ruling::TooLarge => return Vec::new(),
         // This cross-checks every small counterexample, so that no false positive rests on one search alone.

@@ -142,7 +142,7 @@ pub fn set_full(history: &History, stale: Stale) -> Result<SetFull, HistoryError
     let mut tally = Tally::default();
     for (key, mut set) in sets {
         let key = key.present().map(|key| history.pool.value(key));
-        set.judge(history, key, &init, &mut tally);
+        set.check(history, key, &init, &mut tally);
     }
     Ok(tally.conclude(stale))
 }
@@ -227,7 +227,7 @@ impl Set {
         Ok(())
     }
 
-    fn judge(&mut self, history: &History, key: Option<Value>, init: &FxHashSet<Value>, tally: &mut Tally) {
+    fn check(&mut self, history: &History, key: Option<Value>, init: &FxHashSet<Value>, tally: &mut Tally) {
         // Include initial elements that no operation mentions.
         for value in init {
             self.element(value);
@@ -239,7 +239,7 @@ impl Set {
                 followed,
                 began_there: init.contains(&followed.value),
             };
-            subject.judge(key.clone(), tally);
+            subject.check(key.clone(), tally);
         }
     }
 }
@@ -264,7 +264,7 @@ impl<'a> Subject<'a> {
         seen.map(|&place| self.operation(self.set.reads[place as usize]))
     }
 
-    fn judge(&self, key: Option<Value>, tally: &mut Tally) {
+    fn check(&self, key: Option<Value>, tally: &mut Tally) {
         let followed = self.followed;
         let named = |add: Option<OpId>, latency_ms: f64| Element {
             key: key.clone(),
@@ -294,7 +294,7 @@ impl<'a> Subject<'a> {
         let Some(asked) = asked.filter(|_| !self.began_there) else {
             let element = named(followed.adds.first().copied(), 0.0);
             match self.began_there {
-                true => self.judge_initial(element, tally),
+                true => self.check_initial(element, tally),
                 false if first_seen.is_some() => tally.unexpected.push(element),
                 false => {}
             }
@@ -337,7 +337,7 @@ impl<'a> Subject<'a> {
     }
 
     /// Classifies an initial element. Every read must see it, because nothing is ever removed.
-    fn judge_initial(&self, element: Element, tally: &mut Tally) {
+    fn check_initial(&self, element: Element, tally: &mut Tally) {
         let (seen, reads) = (&self.followed.seen, self.set.reads.len());
         if seen.len() == reads {
             return;

@@ -112,7 +112,7 @@ pub fn stale_bound(
     keys.sort_unstable_by_key(|(key, _)| *key);
     let mut tally = Tally::default();
     for (_, key) in keys {
-        key.judge(history, &domain, &mut tally);
+        key.check(history, &domain, &mut tally);
     }
     Ok(tally.conclude(history, &domain, limits))
 }
@@ -216,7 +216,7 @@ impl Key {
         }
     }
 
-    fn judge(mut self, history: &History, domain: &Registers, tally: &mut Tally) {
+    fn check(mut self, history: &History, domain: &Registers, tally: &mut Tally) {
         self.effects_by_reads(history, &domain.rules.init);
         let replaced = Replaced::of(&self.writes);
         let mut questions: Vec<(u32, u32, usize)> = Vec::new();

@@ -13,7 +13,7 @@ use crate::transactions::check;
 use crate::verdict::{Anomaly, AnomalyKind, Counterexample, ModelName, TransactionOptions};
 
 /// Total number of operations that may be checked during minimization.
-const JUDGED: usize = 1_000_000;
+const OPERATION_BUDGET: usize = 1_000_000;
 
 /// A transactional history and its violation.
 pub(super) struct Excerpt<'a> {
@@ -43,7 +43,7 @@ impl Excerpt<'_> {
         if self.shows(&alone) || !self.shows(&with(&others)) {
             return alone;
         }
-        let mut left = JUDGED;
+        let mut left = OPERATION_BUDGET;
         // Zeller & Hildebrandt, "Simplifying and isolating failure-inducing input", 2002: larger parts first.
         let mut part = others.len().div_ceil(2);
         loop {
@@ -68,8 +68,10 @@ impl Excerpt<'_> {
     /// Whether these operations alone show a violation of the same kind.
     fn shows(&self, kept: &[Kept]) -> bool {
         let small = History::from_events(self.header.clone(), events(self.history, kept));
-        let judged = small.and_then(|small| check(&small, self.model, self.options));
-        let worst = judged.ok().and_then(|judged| judged.anomalies.into_iter().next());
+        let checked = small.and_then(|small| check(&small, self.model, self.options));
+        let worst = checked
+            .ok()
+            .and_then(|checked| checked.anomalies.into_iter().next());
         worst.is_some_and(|worst| worst.forbidden && Anomaly::Isolation(worst.kind) == self.found.anomaly)
     }
 

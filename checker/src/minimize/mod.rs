@@ -34,13 +34,13 @@ pub fn minimize(
     let kept: Vec<Kept> = match (analysis.question, model) {
         (Asked::Transactions, Ok(model)) if model.needs_whole_history() => return None,
         (Asked::Transactions, Ok(model)) => {
-            let mut judged_by = options.transactions_of(history);
+            let mut check_options = options.transactions_of(history);
             // The header supplies these.
-            (judged_by.registers.unwritten, judged_by.bank.total) = (None, None);
+            (check_options.registers.unwritten, check_options.bank.total) = (None, None);
             let excerpt = Excerpt {
                 history,
                 model,
-                options: &judged_by,
+                options: &check_options,
                 header: &header,
                 found,
             };

@@ -8,7 +8,7 @@ use crate::verdict::{CasFail, ModelName};
 
 /// The model and settings against which a history is checked.
 #[derive(Clone, Debug)]
-pub(crate) struct Judged {
+pub(crate) struct ModelSettings {
     pub(crate) model: ModelName,
     /// The initial value.
     pub(crate) init: Value,
@@ -16,7 +16,7 @@ pub(crate) struct Judged {
     pub(crate) cas_fail: CasFail,
 }
 
-impl Judged {
+impl ModelSettings {
     /// The domain for a register model.
     pub(super) fn registers(&self) -> Registers {
         Registers {
@@ -49,7 +49,7 @@ pub(crate) trait WithDomain {
 /// If the model is transactional. Such models have no domain.
 pub(crate) fn with_domain<W: WithDomain>(
     history: &History,
-    by: &Judged,
+    by: &ModelSettings,
     what: W,
 ) -> Result<W::Output, String> {
     Ok(match by.model {

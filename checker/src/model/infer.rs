@@ -3,7 +3,7 @@
 use rustc_hash::FxHashMap;
 use thiserror::Error;
 
-use super::dispatch::Judged;
+use super::dispatch::ModelSettings;
 use super::domain::Registers;
 use super::init::choose_init;
 use super::register::Function;
@@ -220,8 +220,8 @@ fn steps(value: &Value) -> impl Iterator<Item = (&str, &Value, &Value)> {
 }
 
 /// Resolves the initial value and cas setting of a check, with defaults for what the options and header omit.
-pub(crate) fn judged_by(history: &History, options: &CheckOptions, model: ModelName) -> Judged {
-    Judged {
+pub(crate) fn model_settings(history: &History, options: &CheckOptions, model: ModelName) -> ModelSettings {
+    ModelSettings {
         model,
         init: choose_init(history, options, model).value,
         cas_fail: options.cas_fail.unwrap_or(CasFail::Noop),
@@ -230,5 +230,5 @@ pub(crate) fn judged_by(history: &History, options: &CheckOptions, model: ModelN
 
 /// The register domain for a history.
 pub(crate) fn registers(history: &History, options: &CheckOptions, model: ModelName) -> Registers {
-    judged_by(history, options, model).registers()
+    model_settings(history, options, model).registers()
 }

@@ -36,7 +36,7 @@ pub(crate) use general::General;
 #[cfg(test)]
 pub(crate) use guarded::fragile;
 pub(crate) use guarded::{Guarded, ModelFailure, caught, words_of};
-pub(crate) use infer::{CheckError, LOG_FUNCTIONS, QUEUE_FUNCTIONS, judged_by, model_of, registers};
+pub(crate) use infer::{CheckError, LOG_FUNCTIONS, QUEUE_FUNCTIONS, model_of, model_settings, registers};
 pub(crate) use init::choose_init;
 pub(crate) use lock::Lock;
 pub(crate) use multi_register::MultiRegister;

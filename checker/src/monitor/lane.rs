@@ -250,7 +250,7 @@ impl Lane {
             Followed::ByEngines { fresh: 0, explained } => explained && self.engines_know_all(),
             Followed::ByEngines { .. } => {
                 let budget = Budget::new(None, None);
-                let mut meter = budget.meter().patient(MOVE_BUDGET);
+                let mut meter = budget.meter().with_move_limit(MOVE_BUDGET);
                 trial.ask_engines(builder, domain, &mut meter) == Some(false) && self.engines_know_all()
             }
             Followed::No => false,
@@ -292,7 +292,7 @@ impl Lane {
     pub(super) fn shed(&mut self, builder: &mut Builder, domain: &Registers) {
         if let Followed::ByEngines { .. } = self.followed {
             let budget = Budget::new(None, None);
-            self.ask_engines(builder, domain, &mut budget.meter().patient(MOVE_BUDGET));
+            self.ask_engines(builder, domain, &mut budget.meter().with_move_limit(MOVE_BUDGET));
         }
         if self.stuck.is_some() {
             return;
@@ -401,7 +401,7 @@ impl Lane {
                         && fresh >= LEAST.max(self.log.len() / 2 / PART)
                     {
                         let budget = Budget::new(None, None);
-                        self.ask_engines(builder, domain, &mut budget.meter().patient(MOVE_BUDGET));
+                        self.ask_engines(builder, domain, &mut budget.meter().with_move_limit(MOVE_BUDGET));
                     }
                 }
                 Followed::No => {}

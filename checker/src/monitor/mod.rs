@@ -331,10 +331,10 @@ impl Monitor {
 
 /// Returns the final analysis or, if that is unknown, the violation detected earlier, which is already
 /// certain.
-fn or_noticed(judged: Analysis, noticed: Option<Analysis>) -> Analysis {
-    match (&judged.verdict, noticed) {
+fn or_noticed(analysis: Analysis, noticed: Option<Analysis>) -> Analysis {
+    match (&analysis.verdict, noticed) {
         (Verdict::Unknown(_), Some(noticed)) => noticed,
-        _ => judged,
+        _ => analysis,
     }
 }
 

@@ -282,8 +282,8 @@ impl Online {
             // Reading stops at the first violation.
             let streamed = self.violated.is_some();
             let noticed = self.noticed();
-            let judged = check(&self.builder.finish()?, &self.options)?;
-            return Ok(or_noticed(Analysis { streamed, ..judged }, noticed));
+            let analysis = check(&self.builder.finish()?, &self.options)?;
+            return Ok(or_noticed(Analysis { streamed, ..analysis }, noticed));
         }
         self.builder.end_instant();
         self.pass();

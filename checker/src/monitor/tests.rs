@@ -91,7 +91,7 @@ fn forgetful(window: u64) -> CheckOptions {
 
 #[test]
 fn the_monitor_says_what_the_checker_says() {
-    let (mut judged, mut illegal, mut unknown) = (0u64, 0u64, 0u64);
+    let (mut checked, mut illegal, mut unknown) = (0u64, 0u64, 0u64);
     for (at, seed) in seeds(first_seed() + 41, cases() / 5).enumerate() {
         let simulation = simulation(at, seed, 40 + at as u64 % 300);
         let events: Vec<Event> = simulation.events().collect();
@@ -110,7 +110,7 @@ fn the_monitor_says_what_the_checker_says() {
             !violated || word(&found) == "illegal",
             "seed {seed}: noticed, and then not"
         );
-        judged += 1;
+        checked += 1;
         illegal += u64::from(word(&found) == "illegal");
         if word(&found) == "unknown" {
             // The window may be too small if outcomes are unknown, if the clock is so coarse that a process
@@ -132,9 +132,9 @@ fn the_monitor_says_what_the_checker_says() {
         }
         assert_eq!(word(&found), expected, "seed {seed}, {simulation:?}");
     }
-    println!("{judged} judged, {illegal} illegal, {unknown} unknown");
-    each_is_common(&[illegal, judged - illegal], judged, 6);
-    each_is_common(&[judged - unknown], judged, 2);
+    println!("{checked} judged, {illegal} illegal, {unknown} unknown");
+    each_is_common(&[illegal, checked - illegal], checked, 6);
+    each_is_common(&[checked - unknown], checked, 2);
 }
 
 /// Pushes events up to the first violation. After each, asserts that the window bounds the retained

@@ -199,8 +199,8 @@ impl Whole {
             let given_up = self.give_up(options, |stand| Limit::Memory { allowed, stand })?;
             return Ok(or_noticed(given_up, noticed));
         }
-        let judged = check(&self.builder.finish()?, options)?;
-        Ok(or_noticed(Analysis { streamed, ..judged }, noticed))
+        let analysis = check(&self.builder.finish()?, options)?;
+        Ok(or_noticed(Analysis { streamed, ..analysis }, noticed))
     }
 
     /// Returns an unknown verdict for a limit that was reached before anything was proved.

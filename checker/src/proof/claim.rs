@@ -159,7 +159,7 @@ impl Claim {
     }
 
     /// Checks that the claim's initial value and number of subhistories match those used for verification.
-    pub(super) fn judged_as(&self, init: &Value, subhistories: usize) -> Result<(), Fault> {
+    pub(super) fn check_settings(&self, init: &Value, subhistories: usize) -> Result<(), Fault> {
         let claimed = self.init.as_ref().unwrap_or(&Json::Null);
         if !same(claimed, &init.to_json()) {
             let problem = format!(

@@ -10,7 +10,7 @@ use super::cycle;
 use super::outcome::{Fault, Proof};
 use crate::history::{History, Moments, NEVER, OpId, Operation, Subhistories, Value};
 use crate::model::{Domain, Observed};
-use crate::reference::{Ruling, judge, refutes};
+use crate::reference::{Ruling, reference_search, refutes};
 use crate::verdict::{Asked, Counterexample};
 
 /// Step budget of one reference search.
@@ -18,7 +18,7 @@ const STEPS: u64 = 2_000_000;
 /// Step budget when a cycle already proves the violation, or when the proof does not depend on the search.
 const FEW_STEPS: u64 = 100_000;
 /// A key or a counterexample of more operations than this is not searched.
-const MOST_JUDGED: usize = 5000;
+const MAX_SEARCHED: usize = 5000;
 /// Minimality takes one search per operation. For a collection with more than `LONG_COLLECTION` events, it is
 /// verified only if the counterexample has at most `MOST_RELAXED` operations.
 const LONG_COLLECTION: usize = 500;
@@ -107,7 +107,7 @@ fn examine<D: Domain>(
         if refutes(domain, &known) {
             return Some(false);
         }
-        match (complete.len() <= MOST_JUDGED).then(|| judge(domain, &known, steps))? {
+        match (complete.len() <= MAX_SEARCHED).then(|| reference_search(domain, &known, steps))? {
             Ruling::Legal => Some(true),
             Ruling::Illegal(_) => Some(false),
             Ruling::TooLarge => None,
@@ -182,7 +182,8 @@ fn check_keys<D: Domain>(
             continue;
         }
         let steps = (STEPS / illegal_keys.len() as u64).clamp(1000, FEW_STEPS);
-        let ruling = (moments.operations() <= MOST_JUDGED).then(|| judge(domain, &moments, steps));
+        let ruling =
+            (moments.operations() <= MAX_SEARCHED).then(|| reference_search(domain, &moments, steps));
         match ruling {
             Some(Ruling::Illegal(_)) => {}
             Some(Ruling::Legal) => return Err(fault(number, "an order explains all operations of this key")),

@@ -20,8 +20,8 @@ mod witness;
 use crate::explain::describe;
 use crate::history::{History, Subhistories};
 use crate::model::{
-    CheckError, Domain, General, Model, ModelFailure, Registers, WithDomain, caught, judged_by, model_of,
-    with_domain,
+    CheckError, Domain, General, Model, ModelFailure, Registers, WithDomain, caught, model_of,
+    model_settings, with_domain,
 };
 use crate::transactions::validate;
 use crate::verdict::{Asked, CheckOptions, Counterexample, ModelName};
@@ -115,7 +115,7 @@ fn of_operations(
     options: &CheckOptions,
     model: ModelName,
 ) -> Result<Proof, ProofError> {
-    let mut by = judged_by(history, options, model);
+    let mut by = model_settings(history, options, model);
     by.init = claim.init(history, options, model);
     let answers = |asked: Asked| {
         let question = Question {
@@ -171,7 +171,7 @@ impl Question<'_> {
             .map_err(CheckError::from)?;
         let subhistories = Subhistories::of(history, whole);
         // A check that stopped early may not have known these values yet.
-        let fits = claim.judged_as(&domain.init_value(), subhistories.len());
+        let fits = claim.check_settings(&domain.init_value(), subhistories.len());
         if let Err(fault) = fits
             && !matches!(claim.verdict, ClaimedVerdict::Unknown)
         {

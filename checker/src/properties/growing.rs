@@ -100,7 +100,7 @@ impl Tally {
 }
 
 #[test]
-fn transactions_are_judged_while_they_come() {
+fn transactions_are_checked_as_they_arrive() {
     let stores = [
         Store::StrictSerializable,
         Store::StaleReads(5),

@@ -3,7 +3,7 @@
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use super::{PATIENCE, cases, first_seed, registers, whole};
+use super::{MOVE_BUDGET, cases, first_seed, registers, whole};
 use crate::check::check;
 use crate::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
 use crate::search::{Answer, Budget, Compile, refute, search, search_in_breadth, search_in_depth};
@@ -90,12 +90,12 @@ fn exchanges_that_wait_are_no_violation() {
         let subhistories = whole(&history);
         let moments = subhistories.moments(&history, 0);
         let mut problem = domain.compile(&history, &moments);
-        let patient = || budget.meter().patient(PATIENCE);
+        let limited_meter = || budget.meter().with_move_limit(MOVE_BUDGET);
         for answer in [
-            search(&mut problem, &mut patient()),
-            search_in_depth(&mut problem, &mut patient()),
-            search_in_breadth(&mut problem, 1, &mut patient()),
-            search_in_breadth(&mut problem, 4, &mut patient()),
+            search(&mut problem, &mut limited_meter()),
+            search_in_depth(&mut problem, &mut limited_meter()),
+            search_in_breadth(&mut problem, 1, &mut limited_meter()),
+            search_in_breadth(&mut problem, 4, &mut limited_meter()),
         ] {
             assert!(
                 !matches!(answer, Answer::Illegal { .. }),
@@ -103,7 +103,7 @@ fn exchanges_that_wait_are_no_violation() {
             );
         }
         for from in (0..problem.moments.len()).step_by(9) {
-            let refuted = refute(&mut problem, from, usize::MAX, &mut patient()).unwrap_or(None);
+            let refuted = refute(&mut problem, from, usize::MAX, &mut limited_meter()).unwrap_or(None);
             assert!(refuted.is_none(), "seed {seed}: refuted from moment {from} on");
         }
         let verdict = check(&history, &CheckOptions::default()).expect("judged").verdict;

@@ -8,4 +8,4 @@ mod search;
 
 pub(crate) use collections::{LostElements, lost_elements, out_of_bounds, refutes};
 pub(crate) use replay::{ReplayError, must_count, replay, replay_on_values, replay_processes};
-pub(crate) use search::{Ruling, Standstill, UNSEEN, judge};
+pub(crate) use search::{Ruling, Standstill, UNSEEN, reference_search};

@@ -45,7 +45,11 @@ pub(crate) struct Standstill<S> {
 pub(crate) const UNSEEN: &str = "one that none of these operations saw";
 
 /// Checks `moments`, allowing each variant of the search at most `steps` steps of the model.
-pub(crate) fn judge<D: Domain>(domain: &D, moments: &Moments<'_>, steps: u64) -> Ruling<StateOf<D>> {
+pub(crate) fn reference_search<D: Domain>(
+    domain: &D,
+    moments: &Moments<'_>,
+    steps: u64,
+) -> Ruling<StateOf<D>> {
     let case = Case::new(domain, moments);
     // A step costs more with drains, whose steps it scans, and with grow-only states, for which it scans all
     // read results.

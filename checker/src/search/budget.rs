@@ -100,7 +100,7 @@ pub(crate) struct Meter<'a> {
 
 impl Meter<'_> {
     /// Also limits this search to `moves` moves.
-    pub(crate) fn patient(mut self, moves: u64) -> Self {
+    pub(crate) fn with_move_limit(mut self, moves: u64) -> Self {
         self.moves = moves;
         self
     }
@@ -187,7 +187,7 @@ mod tests {
     fn moves_are_shared_by_all_meters_and_say_when_they_are_used_up() {
         let all = Budget::new(None, None);
         let some = all.at_most(100);
-        let (mut one, mut two) = (some.meter(), some.meter().patient(50));
+        let (mut one, mut two) = (some.meter(), some.meter().with_move_limit(50));
         assert_eq!(one.allow(0, 40), Ok(()));
         assert_eq!(two.allow(0, 40), Ok(()));
         assert!(!some.is_over());

@@ -86,7 +86,7 @@ pub(crate) fn decide<M: Machine>(problem: &Problem<M>) -> Blocks {
     sort(&mut blocks, clusters.moments);
     let mut repairs = Repairs {
         used: 0,
-        patience: PATIENCE + PATIENCE_PER_CALL * clusters.spans.len(),
+        scan_budget: SCAN_BUDGET + SCAN_BUDGET_PER_CALL * clusters.spans.len(),
     };
     let mut held = FxHashMap::default();
     let mut order = Order::with_room(calls.len());
@@ -137,16 +137,16 @@ const REPAIRS: usize = 8;
 const MOVED: usize = 12;
 /// Windows of up to this many calls are scanned without limit.
 const FEW: usize = 1024;
-/// The limit on calls scanned in larger windows: a base, plus (`PATIENCE_PER_CALL`) an allowance per call.
-const PATIENCE: usize = 1 << 22;
-const PATIENCE_PER_CALL: usize = 8;
+/// The limit on calls scanned in larger windows: a base, plus (`SCAN_BUDGET_PER_CALL`) an allowance per call.
+const SCAN_BUDGET: usize = 1 << 22;
+const SCAN_BUDGET_PER_CALL: usize = 8;
 
 /// The resources used for moving blocks.
 struct Repairs {
     /// The number of unobserved indeterminate writes used so far.
     used: usize,
     /// The number of calls in large windows that may still be scanned.
-    patience: usize,
+    scan_budget: usize,
 }
 
 /// The interval in which the register certainly held a value.
@@ -422,10 +422,10 @@ impl Clusters {
         let window = &mut blocks[from..to];
         let size: usize = window.iter().map(|block| block.calls.len()).sum();
         if size > FEW {
-            let Some(left) = repairs.patience.checked_sub(size) else {
+            let Some(left) = repairs.scan_budget.checked_sub(size) else {
                 return false;
             };
-            repairs.patience = left;
+            repairs.scan_budget = left;
         }
         let makes = |block: &Block| {
             let mut own = block.of(calls).iter();

@@ -40,7 +40,7 @@ pub(super) fn counterexample<D: Domain>(
     let mut core = if reduces {
         let mut reduction = Reduction {
             illegal: |known: &[OpId]| {
-                let mut meter = budget.meter().patient(MOVE_BUDGET);
+                let mut meter = budget.meter().with_move_limit(MOVE_BUDGET);
                 // Building a large program is slow, so skip it once the time is up.
                 if budget.is_over() || !meter.prepare(ops.len() as u64 / MOMENTS_PER_MOVE) {
                     gave_up = true;

@@ -21,8 +21,8 @@ use rustc_hash::FxHashMap;
 use crate::check::{check, completed, limit_of, with_each_init};
 use crate::history::{History, NEVER, OpId, ProcessId};
 use crate::model::{
-    CheckError, Domain, General, Model, ModelFailure, Registers, WithDomain, caught, judged_by, model_of,
-    with_domain,
+    CheckError, Domain, General, Model, ModelFailure, Registers, WithDomain, caught, model_of,
+    model_settings, with_domain,
 };
 use crate::reference::replay_processes;
 use crate::search::Budget;
@@ -76,7 +76,7 @@ fn decide(history: &History, options: &CheckOptions, model: ModelName) -> Result
             ..first
         });
     }
-    let by = judged_by(history, options, model);
+    let by = model_settings(history, options, model);
     let question = Question {
         history,
         options,
@@ -153,21 +153,21 @@ impl WithDomain for Question<'_> {
     type Output = Result<Verdict, CheckError>;
 
     fn registers(self, domain: &Registers) -> Self::Output {
-        self.judge(domain)
+        self.check(domain)
     }
 
     fn general<M: Model>(self, domain: &General<M>, _whole: bool) -> Self::Output {
-        self.judge(domain)
+        self.check(domain)
     }
 }
 
 impl Question<'_> {
-    fn judge<D: Domain>(&self, domain: &D) -> Result<Verdict, CheckError> {
+    fn check<D: Domain>(&self, domain: &D) -> Result<Verdict, CheckError> {
         domain
             .validate(self.history)
             .map_err(|(op, flaw)| self.history.malformed(op, flaw))?;
-        let judged = caught(|| self.search(domain));
-        Ok(judged.unwrap_or_else(|ModelFailure { message }| {
+        let outcome = caught(|| self.search(domain));
+        Ok(outcome.unwrap_or_else(|ModelFailure { message }| {
             let stand = Stand {
                 of: completed(self.history),
                 ..Stand::default()

@@ -146,7 +146,7 @@ fn what_is_in_order_for_each_key_may_be_in_none_for_all() {
 
 /// Each key is sequentially consistent by itself, both together are not: Dekker's algorithm gone wrong.
 #[test]
-fn keys_are_judged_together() {
+fn keys_are_checked_together() {
     let history = one_by_one(&[
         (0, "set", "x", 1),
         (1, "set", "y", 1),
@@ -238,7 +238,7 @@ fn no_step_is_taken_when_the_time_is_over() {
         budget: &none,
     };
     let steps = || domain.model.steps.swap(0, Ordering::Relaxed);
-    let verdict = question.judge(&domain).expect("judged");
+    let verdict = question.check(&domain).expect("judged");
     assert!(
         matches!(verdict, Verdict::Unknown(Limit::Time { .. })),
         "{verdict:?}"
@@ -255,8 +255,11 @@ fn no_step_is_taken_when_the_time_is_over() {
     assert!(!found.minimal);
     // The move budget applies even without a time limit.
     let mut program = Program::new(&history, &domain, &all, None);
-    let patient = search(&mut program, &mut Budget::new(None, None).meter().patient(5000));
-    assert!(matches!(patient, Answer::Exhausted { .. }), "{patient:?}");
+    let limited = search(
+        &mut program,
+        &mut Budget::new(None, None).meter().with_move_limit(5000),
+    );
+    assert!(matches!(limited, Answer::Exhausted { .. }), "{limited:?}");
     let most = 5000 * 1024 + 2 * search::EFFORT_PER_LOOK;
     assert!(
         program.effort <= most,
@@ -305,19 +308,22 @@ fn what_every_order_must_keep_to_is_found_without_trying_them() {
         (31, "get", "y", 1),
         (31, "get", "x", -1),
     ]);
-    let patient = |history: &History, order: &[OpId]| {
+    let limited_search = |history: &History, order: &[OpId]| {
         let options = CheckOptions::default();
         let domain = registers(history, &options, ModelName::Kv);
         let mut program = Program::new(history, &domain, order, None);
-        search(&mut program, &mut Budget::new(None, None).meter().patient(20_000))
+        search(
+            &mut program,
+            &mut Budget::new(None, None).meter().with_move_limit(20_000),
+        )
     };
     let history = one_by_one(&steps);
     let all: Vec<OpId> = history.operations().map(crate::history::Operation::id).collect();
-    assert!(matches!(patient(&history, &all), Answer::Illegal));
+    assert!(matches!(limited_search(&history, &all), Answer::Illegal));
     // If one reader sees both writes, the history is valid, and the constraints lead the search to an order.
     steps[605] = (31, "get", "x", 1);
     let history = one_by_one(&steps);
-    assert!(matches!(patient(&history, &all), Answer::Legal(_)));
+    assert!(matches!(limited_search(&history, &all), Answer::Legal(_)));
     let Verdict::Illegal(found) = verdict(&one_by_one(&{
         steps[605] = (31, "get", "x", -1);
         steps
@@ -347,7 +353,7 @@ fn recorded_histories_are_arranged_without_trying_every_order() {
         for mut program in Program::split(&history, &domain) {
             let found = search(
                 &mut program,
-                &mut Budget::new(None, None).meter().patient(5_000_000),
+                &mut Budget::new(None, None).meter().with_move_limit(5_000_000),
             );
             assert!(matches!(found, Answer::Legal(_)), "{name}: {found:?}");
         }
@@ -524,7 +530,7 @@ fn a_model_that_fails_leaves_the_verdict_unknown() {
         options: &CheckOptions::default(),
         budget: &Budget::new(None, None),
     };
-    let verdict = question.judge(&fragile::domain()).expect("judged");
+    let verdict = question.check(&fragile::domain()).expect("judged");
     let Verdict::Unknown(Limit::ModelPanicked { message, .. }) = verdict else {
         panic!("{verdict:?}");
     };

@@ -128,9 +128,9 @@ mod tests {
     use crate::transactions::verdict::check;
     use crate::verdict::{Criteria, ModelName, TransactionOptions, Validity};
 
-    type Judge = fn(&History, &TransactionOptions, &mut Pace) -> Result<TransactionAnalysis, HistoryError>;
+    type CheckFn = fn(&History, &TransactionOptions, &mut Pace) -> Result<TransactionAnalysis, HistoryError>;
 
-    fn judge_of(model: ModelName) -> Judge {
+    fn checker_of(model: ModelName) -> CheckFn {
         match model {
             ModelName::ListAppend => {
                 |history, options, pace| decide(history, Form::ListAppend, Criteria::of(options), pace)
@@ -227,17 +227,17 @@ mod tests {
     fn whatever_pass_is_stopped_nobody_says_that_all_is_well() {
         for (model, history) in histories() {
             let options = TransactionOptions::default();
-            let judge = |looks| {
+            let run_with = |looks| {
                 let mut pace = Pace::of_looks(looks);
-                let judged = judge_of(model)(&history, &options, &mut pace);
-                (judged.expect("transactions"), pace.stopped())
+                let checked = checker_of(model)(&history, &options, &mut pace);
+                (checked.expect("transactions"), pace.stopped())
             };
-            let (whole, stopped) = judge(u64::MAX);
+            let (whole, stopped) = run_with(u64::MAX);
             assert_eq!(stopped, None, "{model}");
             assert_ne!(whole.valid, Validity::Unknown, "{model}: {:?}", whole.unknown);
             let mut looks = 1;
             loop {
-                let (found, stopped) = judge(looks);
+                let (found, stopped) = run_with(looks);
                 if stopped.is_none() {
                     assert_eq!(found.valid, whole.valid, "{model} after {looks} looks");
                     break;

@@ -280,7 +280,7 @@ fn by_graph<'a>(
         let mut inferred = inferred(transactions.bytes(), pace);
         inferred.happened = lists.link(&mut inferred.graph);
         inferred.notes.extend(lists.notes());
-        return judge(inferred, &lists, findings, criteria, pace);
+        return analyze(inferred, &lists, findings, criteria, pace);
     }
     let mut registers = rw_register::Registers::of(transactions, prefilled, criteria, &mut findings, pace);
     if pace.stopped().is_some() {
@@ -293,7 +293,7 @@ fn by_graph<'a>(
     let mut inferred = inferred(transactions.bytes() + registers.bytes(), pace);
     registers.link(&mut inferred.graph, &happened);
     inferred.happened = happened;
-    judge(inferred, &registers, findings, criteria, pace)
+    analyze(inferred, &registers, findings, criteria, pace)
 }
 
 /// Rejects the same malformed histories as [`check`], without searching for anomalies.
@@ -330,7 +330,7 @@ struct Inferred<'a> {
     notes: Vec<String>,
 }
 
-fn judge(
+fn analyze(
     inferred: Inferred<'_>,
     explain: &impl Explain,
     mut findings: Findings,

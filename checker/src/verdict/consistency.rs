@@ -296,7 +296,7 @@ const OF_OPERATIONS: [(&str, M); 2] = [
 ];
 
 /// Single-operation models that Elle accepts by name but never rules out. They are not supported here.
-const NOT_JUDGED: [&str; 6] = [
+const UNSUPPORTED: [&str; 6] = [
     "causal",
     "PRAM",
     "monotonic-reads",
@@ -347,7 +347,7 @@ impl FromStr for ConsistencyModel {
                     "{single} applies to single operations; the equivalent for transactions is {alike}"
                 );
             }
-            if let Some(single) = NOT_JUDGED.iter().find(|single| is(single)) {
+            if let Some(single) = UNSUPPORTED.iter().find(|single| is(single)) {
                 return format!(
                     "{single} is not supported. Check a stronger model that implies it: sequential, or \
                      strong-session-serializable for transactions"

@@ -62,7 +62,7 @@ fn control_characters_from_a_history_are_escaped() {
 }
 
 #[test]
-fn what_cannot_be_judged_exits_254() {
+fn what_cannot_be_checked_exits_254() {
     for arguments in [
         &["check"][..],
         &["check", "--no-such-flag", "x"],
@@ -125,7 +125,7 @@ const STALE_TRANSACTION: &str = "{:process 0 :type :invoke :f :txn :value [[:app
 
 /// Every command that shows a verdict accepts every option that affects it.
 #[test]
-fn commands_that_judge_take_the_same_options() {
+fn commands_that_check_take_the_same_options() {
     let (_folder, cas) = written("cas.edn", FAILED_CAS);
     let (_other, stale) = written("stale.edn", STALE_TRANSACTION);
     for (arguments, code) in [
@@ -209,12 +209,12 @@ fn follow_reads_what_check_reads() {
         &format!("{header}{}\n", events.replace("invoke", "ok")),
     );
     for (file, code) in [(&read, 1), (&cut, 0), (&wrong, 254)] {
-        let judged = [&["check"][..], &["follow", "--idle", "0"]].map(|command| {
+        let outcomes = [&["check"][..], &["follow", "--idle", "0"]].map(|command| {
             let output = checker(&[command, &[file]].concat());
             assert_eq!(output.status.code(), Some(code), "{command:?} {file}: {output:?}");
             text(&output.stderr).to_owned()
         });
-        assert!(code != 254 || judged[0] == judged[1], "{judged:?}");
+        assert!(code != 254 || outcomes[0] == outcomes[1], "{outcomes:?}");
     }
 }
 

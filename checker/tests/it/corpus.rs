@@ -7,9 +7,9 @@ use checker::history::History;
 use checker::{CheckOptions, ModelName, ReadOptions, Verdict, check};
 
 /// Checks every history that the folder's `expected.tsv` lists with a supported model.
-fn judge(folder: &Path) -> usize {
+fn check_folder(folder: &Path) -> usize {
     let list = fs::read_to_string(folder.join("expected.tsv")).expect("the list of expected verdicts");
-    let (mut judged, mut wrong) = (0, Vec::new());
+    let (mut checked, mut wrong) = (0, Vec::new());
     for line in list.lines().filter(|line| !line.is_empty()) {
         let [path, model, expected] = line.split('\t').collect::<Vec<_>>()[..] else {
             panic!("{line:?} is not a path, a model and a verdict")
@@ -35,25 +35,25 @@ fn judge(folder: &Path) -> usize {
             }
             Verdict::Unknown(_) => "unknown",
         };
-        judged += 1;
+        checked += 1;
         if found != expected {
             wrong.push(format!("{path}: {found} instead of {expected}"));
         }
     }
     assert!(wrong.is_empty(), "{wrong:#?}");
-    judged
+    checked
 }
 
 #[test]
 #[ignore = "needs the corpus"]
 fn shared_corpus() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../shared/corpus");
-    let judged = judge(&folder);
-    assert!(judged > 100, "only {judged} histories were judged");
+    let checked = check_folder(&folder);
+    assert!(checked > 100, "only {checked} histories were judged");
 }
 
 #[test]
 fn own_corpus() {
-    let judged = judge(&PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/corpus"));
-    assert!(judged >= 6, "only {judged} histories were judged");
+    let checked = check_folder(&PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/corpus"));
+    assert!(checked >= 6, "only {checked} histories were judged");
 }

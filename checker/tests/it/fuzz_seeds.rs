@@ -1,7 +1,7 @@
 //! Runs the engine fuzz target on its seeds and on random bytes, so that CI needs no fuzzer.
 
 #[path = "../../fuzz/src/engines.rs"]
-mod judged;
+mod engines;
 
 use std::fs;
 use std::path::PathBuf;
@@ -23,7 +23,7 @@ fn seeds_hold() {
         let path = seed.expect("a seed").path();
         let bytes = fs::read(&path).expect("a readable seed");
         println!("{}", path.display());
-        verdicts[usize::from(judged::judged(&bytes))] += 1;
+        verdicts[usize::from(engines::cross_check(&bytes))] += 1;
     }
     assert!(
         verdicts.iter().all(|&count| count >= 5),
@@ -40,7 +40,7 @@ fn random_bytes_hold() {
         let mut bytes = vec![0; random.random_range(4..40)];
         random.fill_bytes(&mut bytes);
         println!("seed {seed}");
-        verdicts[usize::from(judged::judged(&bytes))] += 1;
+        verdicts[usize::from(engines::cross_check(&bytes))] += 1;
     }
     println!("seed {first}: {} illegal, {} legal", verdicts[0], verdicts[1]);
 }

@@ -339,8 +339,8 @@ fn a_stream_that_is_held_whole_ends_where_there_is_no_room() {
     }
     let lines = lines.into_inner().expect("memory");
     let streamed = Monitor::stream_from(&*lines, None, &options);
-    for judged in [monitor.finish(), streamed] {
-        let analysis = judged.expect("judged");
+    for outcome in [monitor.finish(), streamed] {
+        let analysis = outcome.expect("judged");
         let Verdict::Unknown(limit @ Limit::Memory { .. }) = &analysis.verdict else {
             panic!("{:?}", analysis.verdict);
         };

@@ -410,7 +410,7 @@ fn an_event_of_edn_that_has_no_end_is_refused_before_it_is_held() {
 
 /// A value that the model does not support must not be reported as a violation.
 #[test]
-fn values_that_no_model_can_judge() {
+fn values_that_no_model_can_check() {
     let refuses = |header: &str, operation: &str, expected: &str| {
         let event = |kind: &str| format!("{{\"process\":0,\"type\":\"{kind}\",{operation}}}\n");
         refused(&format!("{header}\n{}{}", event("invoke"), event("ok")), expected);

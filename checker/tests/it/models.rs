@@ -35,7 +35,7 @@ fn history(header: &str, lines: &str) -> History {
     History::from_events(header, events.collect()).expect("events that pair")
 }
 
-fn judge(header: &str, lines: &str, legal: bool) {
+fn assert_verdict(header: &str, lines: &str, legal: bool) {
     let found = check(&history(header, lines), &CheckOptions::default()).expect("a known model");
     assert_eq!(
         matches!(found.verdict, Verdict::Linearizable(_)),
@@ -49,77 +49,77 @@ fn judge(header: &str, lines: &str, legal: bool) {
 fn a_fifo_queue_gives_in_the_order_it_was_given() {
     let fifo = r#"{"ordeal":1,"model":"queue"}"#;
     let two = "0 invoke enqueue 1\n0 ok enqueue 1\n0 invoke enqueue 2\n0 ok enqueue 2\n";
-    judge(
+    assert_verdict(
         fifo,
         &format!("{two}1 invoke dequeue null\n1 ok dequeue 1\n"),
         true,
     );
-    judge(
+    assert_verdict(
         fifo,
         &format!("{two}1 invoke dequeue null\n1 ok dequeue 2\n"),
         false,
     );
-    judge(
+    assert_verdict(
         fifo,
         &format!("{two}1 invoke dequeue null\n1 ok dequeue null\n"),
         false,
     );
     // Concurrent enqueues may take effect in either order.
     let both = "0 invoke enqueue 1\n1 invoke enqueue 2\n0 ok enqueue 1\n1 ok enqueue 2\n";
-    judge(
+    assert_verdict(
         fifo,
         &format!("{both}2 invoke dequeue null\n2 ok dequeue 2\n"),
         true,
     );
     // An indeterminate dequeue may have taken the first element, but only one.
     let lost = format!("{two}1 invoke dequeue null\n1 info dequeue null\n");
-    judge(
+    assert_verdict(
         fifo,
         &format!("{lost}2 invoke dequeue null\n2 ok dequeue 2\n"),
         true,
     );
-    judge(
+    assert_verdict(
         fifo,
         &format!("{lost}2 invoke dequeue null\n2 ok dequeue null\n"),
         false,
     );
     // No element is dequeued twice.
     let twice = "1 invoke dequeue null\n1 ok dequeue 1\n1 invoke dequeue null\n1 ok dequeue 1\n";
-    judge(fifo, &format!("{two}{twice}"), false);
+    assert_verdict(fifo, &format!("{two}{twice}"), false);
 }
 
 #[test]
 fn a_bag_gives_in_any_order() {
     let bag = r#"{"ordeal":1,"model":"queue","queue":"bag"}"#;
     let two = "0 invoke enqueue 1\n0 ok enqueue 1\n0 invoke enqueue 2\n0 ok enqueue 2\n";
-    judge(
+    assert_verdict(
         bag,
         &format!("{two}1 invoke dequeue null\n1 ok dequeue 2\n"),
         true,
     );
-    judge(
+    assert_verdict(
         bag,
         &format!("{two}1 invoke dequeue null\n1 ok dequeue 3\n"),
         false,
     );
-    judge(
+    assert_verdict(
         bag,
         &format!("{two}1 invoke dequeue null\n1 ok dequeue null\n"),
         false,
     );
     // The indeterminate dequeue took one element, though it is not known which.
     let lost = format!("{two}1 invoke dequeue null\n1 info dequeue null\n2 invoke dequeue null\n");
-    judge(
+    assert_verdict(
         bag,
         &format!("{lost}2 ok dequeue 1\n2 invoke dequeue null\n2 ok dequeue null\n"),
         true,
     );
-    judge(
+    assert_verdict(
         bag,
         &format!("{lost}2 ok dequeue 1\n2 invoke dequeue null\n2 ok dequeue 2\n"),
         true,
     );
-    judge(
+    assert_verdict(
         bag,
         &format!("{lost}2 ok dequeue 1\n2 invoke dequeue null\n2 ok dequeue 1\n"),
         false,
@@ -133,8 +133,9 @@ fn a_drain_dequeues_one_element_after_another_until_the_queue_is_empty() {
         .collect();
     for (kind, unordered) in [("fifo", false), ("bag", true)] {
         let header = format!(r#"{{"ordeal":1,"model":"queue","queue":"{kind}"}}"#);
-        let drained =
-            |lines: &str, legal| judge(&header, &format!("{three}1 invoke drain null\n{lines}"), legal);
+        let drained = |lines: &str, legal| {
+            assert_verdict(&header, &format!("{three}1 invoke drain null\n{lines}"), legal)
+        };
         drained("1 ok drain [1,2,3]", true);
         drained("1 ok drain [1,3,2]", unordered);
         drained("1 ok drain [1,2]", false);
@@ -156,8 +157,8 @@ fn a_counter_reads_nil_until_something_is_added() {
         "0 invoke add 2\n0 ok add 2\n",
         "1 invoke read null\n1 ok read null\n",
     );
-    judge(counter, &format!("{nil}{add}"), true);
-    judge(counter, &format!("{add}{nil}"), false);
+    assert_verdict(counter, &format!("{nil}{add}"), true);
+    assert_verdict(counter, &format!("{add}{nil}"), false);
 }
 
 #[test]
@@ -168,7 +169,7 @@ fn a_counter_finds_the_sum_of_many_indeterminate_adds() {
         .map(|n| format!("{n} invoke add {n}\n{n} info add {n}\n"))
         .collect();
     for (sum, legal) in [(90_001, true), (90_002, false)] {
-        judge(
+        assert_verdict(
             counter,
             &format!("{adds}0 invoke read null\n0 ok read {sum}"),
             legal,
@@ -212,80 +213,80 @@ fn bench_measures_the_named_models_beside_kv_and_another_checker() {
 fn a_lock_has_one_owner() {
     let lock = r#"{"ordeal":1,"model":"lock"}"#;
     let held = "0 invoke acquire \"a\"\n0 ok acquire \"a\"\n";
-    judge(
+    assert_verdict(
         lock,
         &format!("{held}1 invoke acquire \"b\"\n1 ok acquire \"b\"\n"),
         false,
     );
-    judge(
+    assert_verdict(
         lock,
         &format!("{held}1 invoke release \"b\"\n1 ok release \"b\"\n"),
         false,
     );
     let freed = format!("{held}0 invoke release \"a\"\n0 ok release \"a\"\n");
-    judge(
+    assert_verdict(
         lock,
         &format!("{freed}1 invoke acquire \"b\"\n1 ok acquire \"b\"\n"),
         true,
     );
     // A release of unknown outcome may have happened; one that failed did not.
     let perhaps = format!("{held}0 invoke release \"a\"\n0 info release \"a\"\n");
-    judge(
+    assert_verdict(
         lock,
         &format!("{perhaps}1 invoke acquire \"b\"\n1 ok acquire \"b\"\n"),
         true,
     );
     let failed = format!("{held}0 invoke release \"a\"\n0 fail release \"a\"\n");
-    judge(
+    assert_verdict(
         lock,
         &format!("{failed}1 invoke acquire \"b\"\n1 ok acquire \"b\"\n"),
         false,
     );
-    judge(lock, "0 invoke release \"a\"\n0 ok release \"a\"\n", false);
+    assert_verdict(lock, "0 invoke release \"a\"\n0 ok release \"a\"\n", false);
 }
 
 #[test]
 fn a_counter_adds_up() {
     let counter = r#"{"ordeal":1,"model":"counter","init":10}"#;
     let added = "0 invoke add 2\n0 ok add 2\n1 invoke add -1\n1 info add -1\n";
-    judge(
+    assert_verdict(
         counter,
         &format!("{added}2 invoke read null\n2 ok read 12\n"),
         true,
     );
-    judge(
+    assert_verdict(
         counter,
         &format!("{added}2 invoke read null\n2 ok read 11\n"),
         true,
     );
-    judge(
+    assert_verdict(
         counter,
         &format!("{added}2 invoke read null\n2 ok read 10\n"),
         false,
     );
     // Once an indeterminate add has been observed, it stays in effect.
     let seen = format!("{added}2 invoke read null\n2 ok read 11\n2 invoke read null\n");
-    judge(counter, &format!("{seen}2 ok read 12\n"), false);
+    assert_verdict(counter, &format!("{seen}2 ok read 12\n"), false);
 }
 
 #[test]
 fn a_set_keeps_what_was_added() {
     let set = r#"{"ordeal":1,"model":"set"}"#;
     let added = "0 invoke add 1\n0 ok add 1\n1 invoke add 2\n1 info add 2\n";
-    judge(set, &format!("{added}2 invoke read null\n2 ok read [1]\n"), true);
-    judge(
+    assert_verdict(set, &format!("{added}2 invoke read null\n2 ok read [1]\n"), true);
+    assert_verdict(
         set,
         &format!("{added}2 invoke read null\n2 ok read [2,1]\n"),
         true,
     );
-    judge(set, &format!("{added}2 invoke read null\n2 ok read []\n"), false);
-    judge(
+    assert_verdict(set, &format!("{added}2 invoke read null\n2 ok read []\n"), false);
+    assert_verdict(
         set,
         &format!("{added}2 invoke read null\n2 ok read [1,3]\n"),
         false,
     );
     let seen = format!("{added}2 invoke read null\n2 ok read [1,2]\n3 invoke read null\n");
-    judge(set, &format!("{seen}3 ok read [1]\n"), false);
+    assert_verdict(set, &format!("{seen}3 ok read [1]\n"), false);
 }
 
 #[test]
@@ -295,29 +296,29 @@ fn registers_that_change_together_are_read_together() {
     let wrote = format!(
         "0 invoke txn {write}\n0 ok txn {write}\n1 invoke txn [[\"read\",\"x\",null],[\"read\",\"y\",null]]\n"
     );
-    judge(
+    assert_verdict(
         many,
         &format!("{wrote}1 ok txn [[\"read\",\"x\",1],[\"read\",\"y\",1]]\n"),
         true,
     );
-    judge(
+    assert_verdict(
         many,
         &format!("{wrote}1 ok txn [[\"read\",\"x\",1],[\"read\",\"y\",0]]\n"),
         false,
     );
-    judge(
+    assert_verdict(
         many,
         &format!("{wrote}1 ok txn [[\"read\",\"x\",0],[\"read\",\"y\",0]]\n"),
         false,
     );
     // An indeterminate write cannot take effect partially.
     let perhaps = wrote.replacen("0 ok", "0 info", 1);
-    judge(
+    assert_verdict(
         many,
         &format!("{perhaps}1 ok txn [[\"read\",\"x\",0],[\"read\",\"y\",0]]\n"),
         true,
     );
-    judge(
+    assert_verdict(
         many,
         &format!("{perhaps}1 ok txn [[\"read\",\"x\",0],[\"read\",\"y\",1]]\n"),
         false,
@@ -328,17 +329,17 @@ fn registers_that_change_together_are_read_together() {
 fn a_bank_keeps_its_total() {
     let bank = r#"{"ordeal":1,"model":"bank","total-amount":10}"#;
     let moved = "0 invoke transfer {\"from\":0,\"to\":1,\"amount\":5}\n0 ok transfer {\"from\":0,\"to\":1,\"amount\":5}\n";
-    judge(
+    assert_verdict(
         bank,
         &format!("{moved}1 invoke read null\n1 ok read {{\"0\":5,\"1\":5}}\n"),
         true,
     );
-    judge(
+    assert_verdict(
         bank,
         &format!("{moved}1 invoke read null\n1 ok read {{\"0\":5,\"1\":6}}\n"),
         false,
     );
-    judge(
+    assert_verdict(
         bank,
         &format!("{moved}1 invoke read null\n1 ok read {{\"0\":-1,\"1\":11}}\n"),
         false,
@@ -417,27 +418,29 @@ fn queues_and_locks_begin_with_what_the_header_says() {
     let empty = "0 invoke dequeue null\n0 ok dequeue null\n";
     for (kind, unordered) in [("fifo", false), ("bag", true)] {
         let two = format!(r#"{{"ordeal":1,"model":"queue","queue":"{kind}","init":[1,2]}}"#);
-        judge(&two, &format!("{first}{second}{empty}"), true);
-        judge(&two, &format!("{second}{first}"), unordered);
-        judge(&two, &format!("{first}{first}"), false);
-        judge(&two, empty, false);
+        assert_verdict(&two, &format!("{first}{second}{empty}"), true);
+        assert_verdict(&two, &format!("{second}{first}"), unordered);
+        assert_verdict(&two, &format!("{first}{first}"), false);
+        assert_verdict(&two, empty, false);
         let none = format!(r#"{{"ordeal":1,"model":"queue","queue":"{kind}","init":null}}"#);
-        judge(&none, empty, true);
+        assert_verdict(&none, empty, true);
     }
     let held = r#"{"ordeal":1,"model":"lock","init":"ann"}"#;
-    judge(held, "0 invoke acquire \"bob\"\n0 ok acquire \"bob\"\n", false);
-    judge(held, "0 invoke release \"ann\"\n0 ok release \"ann\"\n", true);
+    assert_verdict(held, "0 invoke acquire \"bob\"\n0 ok acquire \"bob\"\n", false);
+    assert_verdict(held, "0 invoke release \"ann\"\n0 ok release \"ann\"\n", true);
 }
 
 #[test]
 fn a_model_that_starts_empty_rejects_another_initial_value() {
     for model in ["list-append", "long-fork", "bank", "watch", "monotonic"] {
-        let judged = |init: &str| {
+        let check_with_init = |init: &str| {
             let header = format!(r#"{{"ordeal":1,"model":"{model}","init":{init}}}"#);
             check(&history(&header, ""), &CheckOptions::default())
         };
-        assert!(judged("null").is_ok(), "{model}");
-        let refused = judged("[1]").expect_err("it cannot begin so").to_string();
+        assert!(check_with_init("null").is_ok(), "{model}");
+        let refused = check_with_init("[1]")
+            .expect_err("it cannot begin so")
+            .to_string();
         assert!(
             refused.contains(model) && refused.contains("\"init\" is [1]"),
             "{refused}"
@@ -451,8 +454,8 @@ fn a_bank_that_forgot_everything_does_not_add_up() {
     let bank = r#"{"ordeal":1,"model":"bank","total-amount":10,"untouched-balance":5}"#;
     let moved = "0 invoke transfer {\"from\":0,\"to\":1,\"amount\":5}\n0 ok transfer {\"from\":0,\"to\":1,\"amount\":5}\n";
     let nothing = "1 invoke read null\n1 ok read {\"0\":null,\"1\":null}\n";
-    judge(bank, &format!("{nothing}{moved}"), true);
-    judge(bank, &format!("{moved}{nothing}"), false);
+    assert_verdict(bank, &format!("{nothing}{moved}"), true);
+    assert_verdict(bank, &format!("{moved}{nothing}"), false);
 }
 
 /// Reads that never saw a write could not have shown a fork.
@@ -461,12 +464,12 @@ fn a_store_that_stands_still_is_no_evidence_against_long_forks() {
     let forks = r#"{"ordeal":1,"model":"long-fork"}"#;
     let wrote =
         "0 invoke txn [[\"w\",1,1]]\n0 ok txn [[\"w\",1,1]]\n1 invoke txn [[\"r\",1,null],[\"r\",2,null]]\n";
-    judge(
+    assert_verdict(
         forks,
         &format!("{wrote}1 ok txn [[\"r\",1,1],[\"r\",2,null]]\n"),
         true,
     );
-    judge(
+    assert_verdict(
         forks,
         &format!("{wrote}1 ok txn [[\"r\",1,null],[\"r\",2,null]]\n"),
         false,

@@ -32,7 +32,7 @@ fn read(text: &str) -> History {
     History::read(text.as_bytes(), None, &ReadOptions::default()).expect("a history")
 }
 
-fn judged(text: &str, options: &CheckOptions) -> Analysis {
+fn analysis_of(text: &str, options: &CheckOptions) -> Analysis {
     check(&read(text), options).expect("a history of the model")
 }
 
@@ -74,17 +74,21 @@ fn two_bad_keys() -> String {
 }
 
 #[test]
-fn all_keys_are_judged_if_that_is_asked_for() {
+fn all_keys_are_checked_on_request() {
     let text = two_bad_keys();
     let all = CheckOptions {
         violations: Violations::All,
         ..CheckOptions::default()
     };
     assert_eq!(
-        judged(&text, &all).illegal_keys,
+        analysis_of(&text, &all).illegal_keys,
         [Value::from("a"), Value::from("c")]
     );
-    assert!(judged(&text, &CheckOptions::default()).illegal_keys.is_empty());
+    assert!(
+        analysis_of(&text, &CheckOptions::default())
+            .illegal_keys
+            .is_empty()
+    );
     let (stdout, code) = piped(&["check", "--all", "--json", "-"], &text);
     assert!(stdout.contains(r#""illegal_keys":["a","c"]"#), "{stdout}");
     assert_eq!(code, Some(1));
@@ -125,7 +129,7 @@ fn threads_change_nothing_of_what_is_reported() {
             violations,
             ..CheckOptions::default()
         };
-        let mut json = serde_json::to_value(judged(&text, &options)).expect("JSON");
+        let mut json = serde_json::to_value(analysis_of(&text, &options)).expect("JSON");
         json.as_object_mut().expect("an object").remove("seconds");
         json
     };
@@ -147,7 +151,7 @@ fn a_violation_is_explained_as_much_as_is_asked_for() {
             explain,
             ..CheckOptions::default()
         };
-        found(judged(text, &options))
+        found(analysis_of(text, &options))
     };
     let stale = two_bad_keys();
     let minimal = ask(&stale, Explain::Minimal);
@@ -225,7 +229,7 @@ fn functions_have_other_names() {
             for cas in ["cas", "compare-and-set"] {
                 for (seen, code) in [(2, 0), (1, 1)] {
                     let text = history("cas-register", &lines(read, write, cas, seen));
-                    let verdict = judged(&text, &CheckOptions::default()).verdict;
+                    let verdict = analysis_of(&text, &CheckOptions::default()).verdict;
                     assert_eq!(verdict.exit_code(), code, "{read}, {write}, {cas}: {seen}");
                 }
             }

@@ -305,7 +305,7 @@ fn an_order_that_breaks_only_time_proves_only_what_needs_no_clock() {
 }
 
 #[test]
-fn every_key_that_is_called_illegal_is_judged() {
+fn every_key_reported_invalid_is_verified() {
     let all = CheckOptions {
         violations: Violations::All,
         ..CheckOptions::default()

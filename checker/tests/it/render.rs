@@ -215,12 +215,12 @@ fn large(browser: &Browser, folder: &Path) {
 fn recorded(browser: &Browser, folder: &Path) {
     let history = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/corpus/recorded-follower-read.jsonl");
     let history = history.display().to_string();
-    let judged = Command::new(env!("CARGO_BIN_EXE_checker"))
+    let checked = Command::new(env!("CARGO_BIN_EXE_checker"))
         .args(["check", "--json", &history])
         .output()
         .expect("the command runs");
     let results = folder.join("recorded.json");
-    fs::write(&results, judged.stdout).expect("written");
+    fs::write(&results, checked.stdout).expect("written");
     let page = folder.join("recorded.html");
     let (results, page_path) = (results.display().to_string(), page.display().to_string());
     assert_eq!(

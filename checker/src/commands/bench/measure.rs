@@ -61,7 +61,7 @@ pub(super) fn here(file: &Path, time: Duration, memory: u64) -> io::Result<()> {
     let began = Instant::now();
     let history = History::open(file, &ReadOptions::default()).map_err(io::Error::other)?;
     let load = began.elapsed().as_secs_f64();
-    let judge = |explain| {
+    let timed_check = |explain| {
         let options = CheckOptions {
             time_limit: Some(time),
             memory_limit: Some(memory),
@@ -77,18 +77,18 @@ pub(super) fn here(file: &Path, time: Duration, memory: u64) -> io::Result<()> {
         };
         Ok::<_, io::Error>((analysis.verdict, wall, used))
     };
-    let (verdict, mut wall, mut used) = judge(Explain::Nothing)?;
+    let (verdict, mut wall, mut used) = timed_check(Explain::Nothing)?;
     let peak = peak_memory();
     // The CPU clock is too coarse for short runs.
     let mut times = 1.0;
     while wall < ENOUGH {
-        let (_, more_wall, more) = judge(Explain::Nothing)?;
+        let (_, more_wall, more) = timed_check(Explain::Nothing)?;
         (wall, times) = (wall + more_wall, times + 1.0);
         used.processor += more.processor;
         used.user += more.user;
     }
     let explained = match verdict {
-        Verdict::Illegal(_) => Some(judge(Explain::Minimal)?.1),
+        Verdict::Illegal(_) => Some(timed_check(Explain::Minimal)?.1),
         Verdict::Linearizable(_) | Verdict::Unknown(_) => None,
     };
     let measured = Measured {

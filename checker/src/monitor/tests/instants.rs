@@ -46,7 +46,7 @@ fn a_pause_within_an_instant_accuses_nobody() {
 
 /// Events at the latest timestamp are not checked yet, so `fine_until` must not cover them.
 #[test]
-fn nothing_is_called_fine_before_it_was_judged() {
+fn nothing_is_reported_valid_before_it_is_checked() {
     for (model, take) in [("register", "get"), ("queue", "dequeue")] {
         let mut monitor =
             Monitor::looking_always(&Header::for_model(model), &CheckOptions::default()).expect("a model");

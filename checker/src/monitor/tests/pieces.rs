@@ -97,7 +97,7 @@ impl Read for Pieces<'_> {
 
 /// A killed run leaves a history that can end anywhere, even in the middle of a line.
 #[test]
-fn a_stream_that_ends_anywhere_is_judged_as_far_as_it_came() {
+fn a_truncated_stream_is_checked_up_to_its_end() {
     let (mut legal, mut illegal) = (0, 0);
     for (at, seed) in seeds(first_seed() ^ 0xc07, cases() / 10).enumerate() {
         let simulation = simulation(at, seed, 40 + at as u64 % 300);

@@ -48,7 +48,7 @@ pub(super) fn verify(
     validate: fn(&History, ModelName, &TransactionOptions) -> Result<(), HistoryError>,
 ) -> Result<Proof, CheckError> {
     if claim.tells_init()
-        && let Err(fault) = claim.judged_as(&options.init_of(history), 1)
+        && let Err(fault) = claim.check_settings(&options.init_of(history), 1)
     {
         return Ok(fault.into());
     }
@@ -227,14 +227,14 @@ impl Question<'_> {
                 "no operation succeeded, so the history shows nothing".to_owned(),
             ));
         }
-        let judged = match self.model {
+        let verified = match self.model {
             ModelName::Bank => Some((plain::bank(self.history, self.options), "reads")),
             ModelName::LongFork => Some((plain::long_fork(self.history), "reads")),
             ModelName::Watch => {
                 let streams = Streams::of(self.history);
                 match streams
-                    .judge()
-                    .and_then(|changes| Ok((changes, streams.judge_orders()?)))
+                    .verify()
+                    .and_then(|changes| Ok((changes, streams.verify_orders()?)))
                 {
                     Ok((_, false)) => {
                         return Ok(Proof::Undecided(
@@ -242,14 +242,14 @@ impl Question<'_> {
                                 .to_owned(),
                         ));
                     }
-                    judged => Some((judged.map(|(changes, _)| changes), "changes reported")),
+                    verified => Some((verified.map(|(changes, _)| changes), "changes reported")),
                 }
             }
-            ModelName::Monotonic => Some((Numbers::of(self.history).judge(), "increments and reads")),
+            ModelName::Monotonic => Some((Numbers::of(self.history).verify(), "increments and reads")),
             _ => None,
         };
-        if let Some((judged, what)) = judged {
-            let count = match judged {
+        if let Some((verified, what)) = verified {
+            let count = match verified {
                 Ok(count) => count,
                 // The recheck assumes the strictest model. The requested models may allow what it found.
                 Err((_, problem)) if self.model != ModelName::Bank && !self.is_strict() => {

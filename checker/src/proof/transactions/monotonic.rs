@@ -236,7 +236,7 @@ impl Numbers {
 
     /// Checks the whole history. Returns the number of operations checked, or the first invalid one and the
     /// reason.
-    pub(super) fn judge(&self) -> Result<usize, (OpId, String)> {
+    pub(super) fn verify(&self) -> Result<usize, (OpId, String)> {
         for shown in &self.shown {
             let garbage = shown.numbers.iter().find(|(key, number)| {
                 self.is_garbage(key, **number, shown) || self.is_early(key, **number, shown)
@@ -246,9 +246,9 @@ impl Numbers {
                 return Err((shown.by, problem));
             }
         }
-        self.judge_time()?;
-        self.judge_states()?;
-        self.judge_revisions()?;
+        self.verify_time()?;
+        self.verify_states()?;
+        self.verify_revisions()?;
         match self.without_place(&self.shown.iter().collect::<Vec<_>>(), Evidence::Realtime) {
             Some(by) => Err((by, "it fits no total order of the operations".to_owned())),
             None => Ok(self.shown.len()),
@@ -329,7 +329,7 @@ impl Numbers {
 
     /// Checks real-time order: no operation sees less than one that completed before it began, and no number
     /// is produced twice.
-    fn judge_time(&self) -> Result<(), (OpId, String)> {
+    fn verify_time(&self) -> Result<(), (OpId, String)> {
         let mut moments: Vec<(u32, bool, &Shown)> = Vec::new();
         for shown in &self.shown {
             moments.push((shown.invoked, false, shown));
@@ -362,11 +362,11 @@ impl Numbers {
                 }
             }
         }
-        self.judge_processes()
+        self.verify_processes()
     }
 
     /// Checks process order, which follows the history regardless of timestamps.
-    fn judge_processes(&self) -> Result<(), (OpId, String)> {
+    fn verify_processes(&self) -> Result<(), (OpId, String)> {
         let mut seen: FxHashMap<(ProcessId, &Value), i64> = FxHashMap::default();
         for shown in &self.shown {
             for (key, &number) in &shown.numbers {
@@ -383,7 +383,7 @@ impl Numbers {
     }
 
     /// Checks that of any two reads of the same keys, one is at least as high as the other on every key.
-    fn judge_states(&self) -> Result<(), (OpId, String)> {
+    fn verify_states(&self) -> Result<(), (OpId, String)> {
         let mut groups: BTreeMap<Vec<&Value>, Vec<&Shown>> = BTreeMap::new();
         for shown in self.shown.iter().filter(|shown| shown.made.is_none()) {
             groups
@@ -410,7 +410,7 @@ impl Numbers {
 
     /// Checks that revisions increase with a key's numbers, and that a read includes every increment up to
     /// the newest revision that it shows.
-    fn judge_revisions(&self) -> Result<(), (OpId, String)> {
+    fn verify_revisions(&self) -> Result<(), (OpId, String)> {
         let mut by_key: BTreeMap<&Value, BTreeMap<i64, (i64, OpId)>> = BTreeMap::new();
         for shown in &self.shown {
             if let (Some(Some(rev)), Some((key, &number))) = (shown.made, shown.numbers.iter().next()) {

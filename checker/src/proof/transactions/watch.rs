@@ -398,7 +398,7 @@ impl<'a> Streams<'a> {
 
     /// Checks the whole history. Returns the number of changes that watches reported, or the first invalid
     /// operation and the reason.
-    pub(super) fn judge(&self) -> Result<usize, (OpId, String)> {
+    pub(super) fn verify(&self) -> Result<usize, (OpId, String)> {
         let mut known: BTreeMap<(i64, &Value), &Value> = BTreeMap::new();
         for Change { by, rev, key, value } in &self.changes {
             if *known.entry((*rev, key)).or_insert(value) != value {
@@ -408,12 +408,12 @@ impl<'a> Streams<'a> {
                 return Err((*by, format!("{value} of key {key} is reported at two revisions")));
             }
         }
-        self.judge_exchanges(&known)?;
+        self.verify_exchanges(&known)?;
         for watch in self.watches.values() {
-            self.judge_watch(watch, &known)
+            self.verify_watch(watch, &known)
                 .map_err(|problem| (watch.by, problem))?;
         }
-        self.judge_time()?;
+        self.verify_time()?;
         if let Some(&(op, _)) = self.misplaced(|_| true, Silence::Counts).first() {
             return Err((op, "it fits nowhere in the order of revisions".to_owned()));
         }
@@ -421,7 +421,7 @@ impl<'a> Streams<'a> {
     }
 
     /// Checks that each cas directly follows the value that it expected, if that value's revision is known.
-    fn judge_exchanges(&self, known: &BTreeMap<(i64, &Value), &Value>) -> Result<(), (OpId, String)> {
+    fn verify_exchanges(&self, known: &BTreeMap<(i64, &Value), &Value>) -> Result<(), (OpId, String)> {
         let mut last: FxHashMap<&Value, i64> = FxHashMap::default();
         for (&(rev, key), &value) in known {
             let before = last.insert(key, rev);
@@ -448,7 +448,7 @@ impl<'a> Streams<'a> {
         Ok(())
     }
 
-    fn judge_watch(&self, watch: &Watch, known: &BTreeMap<(i64, &Value), &Value>) -> Result<(), String> {
+    fn verify_watch(&self, watch: &Watch, known: &BTreeMap<(i64, &Value), &Value>) -> Result<(), String> {
         let reported: BTreeSet<(i64, &Value)> =
             watch.changes.iter().map(|(rev, key, _)| (*rev, key)).collect();
         if reported.len() < watch.changes.len() || reported.first().is_some_and(|(rev, _)| *rev <= watch.from)
@@ -485,7 +485,7 @@ impl<'a> Streams<'a> {
 
     /// Checks real-time order: an operation must see, or write a higher revision than, everything that
     /// completed before it began.
-    fn judge_time(&self) -> Result<(), (OpId, String)> {
+    fn verify_time(&self) -> Result<(), (OpId, String)> {
         let mut moments: Vec<(u32, bool, OpId)> = Vec::new();
         for operation in self.history.operations() {
             let record = operation.record();

@@ -167,7 +167,7 @@ struct Search<'p, M, B> {
 }
 
 /// The moves per moment that the depth-first search may make before the beam search takes a turn.
-const PATIENCE: u64 = 8;
+const MOVES_PER_MOMENT: u64 = 8;
 /// The moves that the depth-first search may make without progress in its first turn.
 const STUCK: u64 = 4 * MOVES_PER_LOOK;
 /// The factor by which `STUCK` grows with each turn.
@@ -248,14 +248,14 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
     /// Alternates the two searches. Returns `None` if `turns` turns do not suffice.
     fn take_turns(&mut self, turns: usize, meter: &mut Meter<'_>) -> Option<Answer> {
         let mut turn = 0;
-        let patience = PATIENCE * self.problem.moments.len() as u64 + MOVES_PER_LOOK;
+        let move_limit = MOVES_PER_MOMENT * self.problem.moments.len() as u64 + MOVES_PER_LOOK;
         let (mut stuck, mut failures) = (STUCK, FAILURES);
         let mut standing = None;
         loop {
             // If states are not known in advance, the beam search cannot prove a violation locally.
             let last = self.window.supply.is_none() && failures > MOST_FAILURES;
-            let patience = if last { u64::MAX } else { patience.max(stuck) };
-            let answer = self.depth_first(meter, patience, if last { u64::MAX } else { stuck });
+            let move_limit = if last { u64::MAX } else { move_limit.max(stuck) };
+            let answer = self.depth_first(meter, move_limit, if last { u64::MAX } else { stuck });
             if answer.is_some() || turn == turns {
                 return answer;
             }

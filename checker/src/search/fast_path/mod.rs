@@ -298,7 +298,7 @@ impl FastPath {
             unused: 0,
         };
         let (mut furthest, mut stuck) = (0, 0);
-        let mut patience = PASSED_AGAIN + PASSED_AGAIN_EACH * self.moments.len();
+        let mut replay_budget = PASSED_AGAIN + PASSED_AGAIN_EACH * self.moments.len();
         while let Some(demanded) = self.advance(&mut here) {
             if here.at > furthest {
                 (furthest, stuck) = (here.at, 0);
@@ -314,7 +314,7 @@ impl FastPath {
             if tried.is_none() {
                 let from = here.at;
                 here = self.backtrack(from)?;
-                patience = patience.checked_sub((from - here.at) as usize)?;
+                replay_budget = replay_budget.checked_sub((from - here.at) as usize)?;
             }
         }
         Some(self.order())

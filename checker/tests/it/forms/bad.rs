@@ -149,9 +149,9 @@ fn nobody_reading_is_no_panic() {
             .expect("text");
         let code = child.wait().expect("it ends").code();
         assert!(!stderr.contains("panicked"), "{arguments:?}: {stderr}");
-        let judged = arguments[0] == "check";
+        let is_check = arguments[0] == "check";
         assert!(
-            code == Some(1) || code == Some(0) && !judged,
+            code == Some(1) || code == Some(0) && !is_check,
             "{arguments:?} exits {code:?}: {stderr}"
         );
     }

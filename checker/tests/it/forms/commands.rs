@@ -174,7 +174,7 @@ fn a_part_is_cut_out() {
 }
 
 #[test]
-fn a_stream_is_judged_like_the_whole() {
+fn a_stream_is_checked_like_the_whole() {
     let arguments = ["generate", "--operations", "30000", "--keys", "20", "--seed", "5"];
     let legal = checker(&arguments).stdout;
     let bug = [&arguments[..], &["--bug", "stale-reads", "--share", "0.001"]].concat();

@@ -5,7 +5,7 @@ use checker::{CasFail, CheckOptions, ModelName, model_of};
 use super::{read, word};
 
 /// How many operations there are, and the verdict.
-fn judged(text: &str) -> (usize, &'static str) {
+fn checked(text: &str) -> (usize, &'static str) {
     let history = read(text.as_bytes());
     (history.len(), word(&history, &CheckOptions::default()))
 }
@@ -23,7 +23,7 @@ fn a_log_is_read_as_jepsen_writes_it_today_and_as_it_did() {
                 &format!("1\t:ok\t:read\t{value}"),
                 ":nemesis\t:info\t:start\tnil",
             ];
-            judged(&messages.map(line).concat())
+            checked(&messages.map(line).concat())
         };
         assert_eq!(read(2), (2, "legal"), "{logger}");
         assert_eq!(read(7), (2, "illegal"), "{logger}");
@@ -76,16 +76,16 @@ fn a_read_that_asks_for_a_key_gives_the_form_away() {
              {{:type :ok, :f :read, :process 1, :value [1 {read}]}}"
         )
     };
-    assert_eq!(judged(&edn(2)), (3, "legal"));
-    assert_eq!(judged(&edn(3)), (3, "illegal"));
+    assert_eq!(checked(&edn(2)), (3, "legal"));
+    assert_eq!(checked(&edn(3)), (3, "illegal"));
     let log = |read: u8| {
         format!(
             "INFO jepsen.util - 0\t:invoke\t:write\t[1 2]\nINFO jepsen.util - 0\t:ok\t:write\t[1 2]\n\
              INFO jepsen.util - 1\t:invoke\t:read\t[1 nil]\nINFO jepsen.util - 1\t:ok\t:read\t[1 {read}]\n"
         )
     };
-    assert_eq!(judged(&log(2)), (2, "legal"));
-    assert_eq!(judged(&log(3)), (2, "illegal"));
+    assert_eq!(checked(&log(2)), (2, "legal"));
+    assert_eq!(checked(&log(3)), (2, "illegal"));
 }
 
 /// Only a key-value log, whose values are all strings, starts with the empty string.
@@ -98,7 +98,7 @@ fn registers_with_keys_begin_as_they_show() {
                 lines += &format!("{{:process 0, :type :{kind}, :f :{f}, :key {key}, :value {value}}}\n");
             }
         }
-        judged(&lines).1
+        checked(&lines).1
     };
     let read = |key, output| ("read", key, "nil", output);
     let write = ("write", ":x", "5", "5");
@@ -125,7 +125,7 @@ fn a_key_value_log_may_tell_of_failures_and_faults() {
     let log = |more: &str| {
         let first = "{:process 0, :type :invoke, :f :get, :key \"0\", :value nil}\n\
                      {:process 0, :type :ok, :f :get, :key \"0\", :value \"\"}\n";
-        judged(&format!("{first}{more}")).1
+        checked(&format!("{first}{more}")).1
     };
     for kind in ["info", "fail"] {
         let unanswered = format!(

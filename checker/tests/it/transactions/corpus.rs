@@ -6,7 +6,7 @@ use checker::history::{History, HistoryError};
 use checker::transactions::{self, TransactionAnalysis, TransactionOptions};
 use checker::{ReadOptions, Validity};
 
-fn judge(model: &str, history: &History) -> Option<Result<TransactionAnalysis, HistoryError>> {
+fn analyze(model: &str, history: &History) -> Option<Result<TransactionAnalysis, HistoryError>> {
     let options = TransactionOptions::default();
     match model {
         "list-append" => Some(transactions::list_append(history, &options)),
@@ -22,7 +22,7 @@ fn judge(model: &str, history: &History) -> Option<Result<TransactionAnalysis, H
 fn verdicts_are_those_of_the_corpus() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/corpus");
     let expected = std::fs::read_to_string(corpus.join("expected.tsv")).expect("the corpus is there");
-    let mut judged = 0;
+    let mut checked = 0;
     for line in expected.lines() {
         let columns: Vec<&str> = line.split('\t').collect();
         let [path, model, verdict] = columns[..] else {
@@ -33,7 +33,7 @@ fn verdicts_are_those_of_the_corpus() {
             continue;
         }
         let history = History::open(&file, &ReadOptions::default()).unwrap_or_else(|error| panic!("{error}"));
-        let analysis = judge(model, &history)
+        let analysis = analyze(model, &history)
             .unwrap()
             .unwrap_or_else(|error| panic!("{error}"));
         let expected = match verdict {
@@ -43,7 +43,10 @@ fn verdicts_are_those_of_the_corpus() {
         };
         assert_eq!(analysis.valid, expected, "{path}: {:?}", analysis.sentence);
         assert_eq!(analysis.sentence.is_some(), expected == Validity::False, "{path}");
-        judged += 1;
+        checked += 1;
     }
-    assert!(judged >= 4, "only {judged} transactional histories in the corpus");
+    assert!(
+        checked >= 4,
+        "only {checked} transactional histories in the corpus"
+    );
 }

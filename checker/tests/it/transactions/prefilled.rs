@@ -27,7 +27,7 @@ pub(crate) fn prefilled(history: &History) -> History {
 }
 
 #[test]
-fn a_prefilled_value_is_judged_like_the_initial_one() {
+fn a_prefilled_value_is_checked_like_the_initial_one() {
     let (first, cases) = (setting("CHECKER_SEED", 1), setting("CHECKER_CASES", 1000));
     let mut invalid = 0;
     for seed in first..first + cases {

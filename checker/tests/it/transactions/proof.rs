@@ -44,7 +44,7 @@ pub(crate) fn proven(
     }
 }
 
-fn judge(history: &History, model: &str, options: &TransactionOptions) -> Json {
+fn results_for_model(history: &History, model: &str, options: &TransactionOptions) -> Json {
     let analysis = transactions::check(history, model.parse::<ModelName>().unwrap(), options).unwrap();
     serde_json::to_value(analysis).unwrap()
 }
@@ -53,7 +53,7 @@ fn judge(history: &History, model: &str, options: &TransactionOptions) -> Json {
 fn every_scenario_is_proven() {
     for (name, text) in scenarios::all() {
         let (history, model, options) = scenarios::scenario(&text);
-        let results = judge(&history, model, &options);
+        let results = results_for_model(&history, model, &options);
         let proof = proof(&results, &history, model, &options);
         let outside = options.registers.unwritten.is_some();
         let clean = results["anomalies"].as_array().unwrap().is_empty();
@@ -154,7 +154,7 @@ fn no_forged_proof_holds() {
     let (mut tried, mut independently) = (0, 0);
     for (name, text) in scenarios::all() {
         let (history, model, options) = scenarios::scenario(&text);
-        let results = judge(&history, model, &options);
+        let results = results_for_model(&history, model, &options);
         for (what, forged) in forgeries(&results) {
             match proof(&forged, &history, model, &options) {
                 Proof::Wrong(fault) => {
@@ -189,7 +189,7 @@ fn an_order_that_explains_nothing_is_found_out() {
         }
         .run();
         let options = TransactionOptions::default();
-        let results = judge(&history, model(workload), &options);
+        let results = results_for_model(&history, model(workload), &options);
         assert_eq!(results["valid"], true, "{results}");
         let whole = proof(&results, &history, model(workload), &options);
         assert!(matches!(whole, Proof::Holds { .. }), "{whole:?}");
@@ -220,7 +220,7 @@ fn results_of_another_history_hold_only_if_they_are_true_of_it() {
             let found: Vec<(History, Json)> = (1..=80)
                 .map(|seed| {
                     let history = random::random_history(seed, workload);
-                    let results = judge(&history, model(workload), &options);
+                    let results = results_for_model(&history, model(workload), &options);
                     (history, results)
                 })
                 .collect();
@@ -314,7 +314,7 @@ fn what_no_order_explains_is_reported_with_few_transactions() {
         "0-9 w x 1; r y nil\n0-9 w x 2; r z nil\n0-9 r x 1; w y 1\n0-9 r x 2; w z 1\n0-9 w u 5\n0-9 r x 1; r z 1; r y nil\n",
     );
     let options = TransactionOptions::default();
-    let results = judge(&history, "rw-register", &options);
+    let results = results_for_model(&history, "rw-register", &options);
     let proof = proof(&results, &history, "rw-register", &options);
     assert!(matches!(proof, Proof::Holds { .. }), "{proof:?}\n{results}");
 }
@@ -327,7 +327,7 @@ fn a_cycle_is_not_reported_as_a_weaker_anomaly() {
         "0-14 p1 w x 1; r x 4\n9-18 p2 r x 1; w x 3\n16-23 p1 r x 3; w x 4\n",
     );
     let options = TransactionOptions::default();
-    let results = judge(&history, "rw-register", &options);
+    let results = results_for_model(&history, "rw-register", &options);
     assert_eq!(results["anomaly_types"], json!(["internal", "G1c"]), "{results}");
     let proof = proof(&results, &history, "rw-register", &options);
     assert!(matches!(proof, Proof::Holds { .. }), "{proof:?}\n{results}");
@@ -350,7 +350,7 @@ fn a_yes_of_banks_and_long_forks_is_read_again() {
     let options = TransactionOptions::default();
     let (good, bad) = (open(&bank("{0 4, 1 6}")), open(&bank("{0 4, 1 7}")));
     for (history, valid) in [(&good, true), (&bad, false)] {
-        let results = judge(history, "bank", &options);
+        let results = results_for_model(history, "bank", &options);
         assert_eq!(results["valid"], valid);
         let proof = proof(&results, history, "bank", &options);
         assert!(matches!(proof, Proof::Holds { .. }), "{proof:?}");
@@ -363,12 +363,12 @@ fn a_yes_of_banks_and_long_forks_is_read_again() {
     };
     for (read, valid) in [("[[:r 1 1] [:r 2 nil]]", true), ("[[:r 1 3] [:r 2 nil]]", false)] {
         let history = open(&fork(read));
-        let results = judge(&history, "long-fork", &options);
+        let results = results_for_model(&history, "long-fork", &options);
         assert_eq!(results["valid"], valid, "{results}");
         let proof = proof(&results, &history, "long-fork", &options);
         assert!(matches!(proof, Proof::Holds { .. }), "{proof:?}");
     }
-    let mut forged = judge(&good, "bank", &options);
+    let mut forged = results_for_model(&good, "bank", &options);
     let wrong = proof(&forged, &bad, "bank", &options);
     assert!(matches!(wrong, Proof::Wrong(_)), "{wrong:?}");
     forged["valid"] = json!(false);

@@ -115,7 +115,7 @@ fn with_another_read(value: Value, rng: &mut ChaCha8Rng) -> Value {
     Value::List(steps.collect())
 }
 
-fn judged(history: &History, workload: Workload, model: ConsistencyModel) -> TransactionAnalysis {
+fn analysis_of(history: &History, workload: Workload, model: ConsistencyModel) -> TransactionAnalysis {
     match workload {
         Workload::ListAppend => list_append(history, &options(model)),
         Workload::RwRegister => rw_register(history, &options(model)),
@@ -182,7 +182,7 @@ fn compare(workload: Workload, model: ConsistencyModel, oracle: impl Fn(&[Txn]) 
         let history = random_history(seed, workload);
         let transactions = oracle::transactions(&history);
         let legal = oracle(&transactions);
-        let analysis = judged(&history, workload, model);
+        let analysis = analysis_of(&history, workload, model);
         proof::proven(&history, proof::model(workload), &options(model), &analysis, true);
         let failure = || {
             format!(
@@ -268,7 +268,7 @@ fn unread_appends_are_illegal_exactly_if_they_must_have_overlapped() {
         };
         let history = simulation.run();
         let legal = oracle::snapshots(&oracle::transactions(&history), Respect::Nothing);
-        let analysis = judged(&history, Workload::ListAppend, model);
+        let analysis = analysis_of(&history, Workload::ListAppend, model);
         assert_eq!(analysis.valid == Validity::True, legal, "seed {seed}");
         proof::proven(&history, "list-append", &options(model), &analysis, true);
         by_search += u64::from(
@@ -297,7 +297,7 @@ fn appends_that_wait_for_their_commit_are_read_committed() {
         };
         let history = simulation.run();
         for model in [ConsistencyModel::StrongReadCommitted, ConsistencyModel::Prefix] {
-            let analysis = judged(&history, Workload::ListAppend, model);
+            let analysis = analysis_of(&history, Workload::ListAppend, model);
             assert_eq!(
                 analysis.valid,
                 Validity::True,
@@ -306,7 +306,7 @@ fn appends_that_wait_for_their_commit_are_read_committed() {
             );
             proof::proven(&history, "list-append", &options(model), &analysis, false);
         }
-        let strict = judged(
+        let strict = analysis_of(
             &history,
             Workload::ListAppend,
             ConsistencyModel::SnapshotIsolation,
@@ -324,7 +324,7 @@ fn read_committed_verdicts_on_lists_are_proven() {
     let (first, model) = (setting("CHECKER_SEED", 1), ConsistencyModel::ReadCommitted);
     for seed in first..first + setting("CHECKER_CASES", 2000) {
         let history = random_history(seed, Workload::ListAppend);
-        let analysis = judged(&history, Workload::ListAppend, model);
+        let analysis = analysis_of(&history, Workload::ListAppend, model);
         proof::proven(&history, "list-append", &options(model), &analysis, false);
     }
 }

@@ -110,7 +110,7 @@ fn run(known: &Known, workload: Workload, seed: u64) {
     };
     let history = simulation.run();
     let name = format!("seed {seed}, {workload:?}, {:?}", known.store);
-    let judge = |model: ConsistencyModel| {
+    let analyze = |model: ConsistencyModel| {
         let options = TransactionOptions {
             consistency_models: vec![model],
             ..TransactionOptions::default()
@@ -121,9 +121,9 @@ fn run(known: &Known, workload: Workload, seed: u64) {
         }
         .unwrap_or_else(|error| panic!("{name}: {error}"))
     };
-    let all = judge(ConsistencyModel::StrictSerializable);
+    let all = analyze(ConsistencyModel::StrictSerializable);
     for &model in known.keeps {
-        let analysis = judge(model);
+        let analysis = analyze(model);
         assert_eq!(
             analysis.valid,
             Validity::True,
@@ -145,7 +145,7 @@ fn run(known: &Known, workload: Workload, seed: u64) {
         return;
     }
     for &model in known.breaks {
-        let analysis = judge(model);
+        let analysis = analyze(model);
         assert_eq!(
             analysis.valid,
             Validity::False,
@@ -235,7 +235,7 @@ fn without_time_cycles_are_unknown() {
         ..TransactionSimulation::default()
     };
     let history = simulation.run();
-    let judge = |time_limit| {
+    let analyze = |time_limit| {
         let options = TransactionOptions {
             consistency_models: vec![ConsistencyModel::Serializable],
             time_limit,
@@ -243,8 +243,8 @@ fn without_time_cycles_are_unknown() {
         };
         list_append(&history, &options).expect("transactions")
     };
-    assert_eq!(judge(None).valid, Validity::False, "snapshots allow write skew");
-    let hurried = judge(Some(std::time::Duration::ZERO));
+    assert_eq!(analyze(None).valid, Validity::False, "snapshots allow write skew");
+    let hurried = analyze(Some(std::time::Duration::ZERO));
     assert_eq!(hurried.valid, Validity::Unknown);
     assert!(hurried.unknown.is_some_and(|why| why.contains("--time-limit")));
 }

@@ -42,7 +42,7 @@ fn illegal() -> Vec<History> {
     watches.chain(numbers).collect()
 }
 
-fn judged(history: &History) -> Json {
+fn results_of(history: &History) -> Json {
     let analysis = check(history, &CheckOptions::default()).expect("judged");
     serde_json::to_value(analysis).expect("JSON")
 }
@@ -81,7 +81,7 @@ fn a_yes_and_a_no_are_proven() {
         .map(|history| (history, "valid"))
         .chain(illegal().iter().map(|history| (history, "invalid")))
     {
-        let results = judged(history);
+        let results = results_of(history);
         match proof(&results, history) {
             Proof::Holds { shown: found, .. } => assert!(found.starts_with(shown), "{found}\n{results}"),
             other => panic!("{other:?}\n{results}"),
@@ -105,7 +105,7 @@ fn a_yes_and_a_no_are_proven() {
 fn no_accusation_of_a_legal_history_holds() {
     let mut tried = 0;
     for history in legal() {
-        let results = judged(&history);
+        let results = results_of(&history);
         let ids: Vec<usize> = (0..history.len()).collect();
         let mut named: Vec<Vec<usize>> = ids.iter().map(|&one| vec![one]).collect();
         named.extend(
@@ -142,7 +142,7 @@ fn no_accusation_of_a_legal_history_holds() {
 #[test]
 fn no_praise_of_an_illegal_history_holds() {
     for history in illegal() {
-        let mut forged = judged(&history);
+        let mut forged = results_of(&history);
         let truth = forged["counterexample"].take();
         forged["valid"] = json!(true);
         forged["witness"] = json!({ "orders": [] });
@@ -173,7 +173,7 @@ const ALSO: [(&str, &str); 5] = [
 fn no_operation_of_an_accusation_can_be_left_out_or_changed() {
     let mut as_true = BTreeSet::new();
     for history in illegal() {
-        let results = judged(&history);
+        let results = results_of(&history);
         let found = results["counterexample"]["anomaly"].as_str().expect("a name");
         let operations = results["counterexample"]["operations"]
             .as_array()

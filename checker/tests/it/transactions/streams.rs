@@ -342,18 +342,19 @@ fn revisions_that_are_not_of_the_whole_store_accuse_nobody() {
         (0..20).map(one).collect()
     };
     let read = r#"300..310 read - null -> ok {"a":10,"b":10}"#;
-    let judged = |rev: &dyn Fn(i64, i64) -> i64| verdict("monotonic", &format!("{}{read}", increments(rev)));
-    assert_eq!(judged(&|at, _| 100 + 3 * at), "legal");
+    let verdict_with =
+        |rev: &dyn Fn(i64, i64) -> i64| verdict("monotonic", &format!("{}{read}", increments(rev)));
+    assert_eq!(verdict_with(&|at, _| 100 + 3 * at), "legal");
     let late = |at, _| if at == 9 { 100 + 3 * 8 - 1 } else { 100 + 3 * at };
     assert_eq!(
-        judged(&late),
+        verdict_with(&late),
         "revision-order",
         "it came after one that was later"
     );
     let of_keys = |at, number| if at % 2 == 0 { 7 + number } else { 107 + number };
-    assert_eq!(judged(&of_keys), "legal");
+    assert_eq!(verdict_with(&of_keys), "legal");
     let of_parts = |at, number| if at % 2 == 0 { 7 + 3 * number } else { 2 * number };
-    assert_eq!(judged(&of_parts), "legal", "10 and 16 come twice");
+    assert_eq!(verdict_with(&of_parts), "legal", "10 and 16 come twice");
 }
 
 #[test]

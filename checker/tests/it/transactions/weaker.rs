@@ -11,7 +11,7 @@ use super::prefilled::{outside, prefilled};
 use super::random::random_history;
 use super::{proof, setting};
 
-fn judged(
+fn analysis_of(
     history: &History,
     workload: Workload,
     options: &TransactionOptions,
@@ -27,7 +27,7 @@ fn judged(
 /// Returns whether the history is valid under some models and not under others.
 fn assert_monotonic(history: &History, workload: Workload, options: &TransactionOptions, seed: u64) -> bool {
     let is_valid =
-        |model: &ConsistencyModel| judged(history, workload, options, *model).valid == Validity::True;
+        |model: &ConsistencyModel| analysis_of(history, workload, options, *model).valid == Validity::True;
     let (valid, others): (Vec<_>, Vec<_>) = ConsistencyModel::ALL.iter().copied().partition(is_valid);
     for strong in &valid {
         let weak = others.iter().find(|&&weak| strong.implies(weak));
@@ -88,7 +88,7 @@ fn long_register_histories() {
                 consistency_models: vec![model],
                 ..TransactionOptions::default()
             };
-            let analysis = judged(&history, Workload::RwRegister, &options, model);
+            let analysis = analysis_of(&history, Workload::RwRegister, &options, model);
             assert_eq!(
                 analysis.valid,
                 Validity::True,
@@ -120,7 +120,7 @@ fn proven_under(history: &History, model: ConsistencyModel) -> TransactionAnalys
         consistency_models: vec![model],
         ..TransactionOptions::default()
     };
-    let analysis = judged(history, Workload::RwRegister, &options, model);
+    let analysis = analysis_of(history, Workload::RwRegister, &options, model);
     assert_eq!(analysis.unknown, None, "{model}");
     proof::proven(history, "rw-register", &options, &analysis, true);
     analysis

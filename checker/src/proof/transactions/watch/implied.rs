@@ -7,7 +7,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::{Streams, expected, saw, written};
 use crate::history::{Moments, OpId, Operation, Outcome, Subhistories, Value};
 use crate::model::Registers;
-use crate::reference::{Ruling, judge};
+use crate::reference::{Ruling, reference_search};
 use crate::verdict::AnomalyKind;
 
 /// Step budget for one key.
@@ -70,12 +70,15 @@ impl Streams<'_> {
                 && other.record().invoked < last.record().completed
         });
         let moments = Moments::some(self.history, &packed, &complete);
-        matches!(judge(&Registers::watched(), &moments, STEPS), Ruling::Illegal(_))
+        matches!(
+            reference_search(&Registers::watched(), &moments, STEPS),
+            Ruling::Illegal(_)
+        )
     }
 
     /// Checks as a register each key that revisions do not fully order, and then all keys together. Returns
     /// `false` if there were too many orders to try.
-    pub(in super::super) fn judge_orders(&self) -> Result<bool, (OpId, String)> {
+    pub(in super::super) fn verify_orders(&self) -> Result<bool, (OpId, String)> {
         let keys = Subhistories::by_key(self.history);
         let (mut decided, mut unplaced) = (true, None);
         for at in 0..keys.len() {
@@ -96,7 +99,7 @@ impl Streams<'_> {
                 continue;
             };
             unplaced.get_or_insert(first.id());
-            match judge(&Registers::watched(), &moments, STEPS) {
+            match reference_search(&Registers::watched(), &moments, STEPS) {
                 Ruling::Legal => {}
                 Ruling::Illegal(end) => {
                     return Err((end.demanded, "no order of its key explains it".to_owned()));
