@@ -385,7 +385,7 @@ fn all_agree(first: u64, init: &Value, part: u64, case: impl Fn(u64) -> (History
 }
 
 #[test]
-fn engines_agree_with_the_oracle_on_simulated_stores() {
+fn engines_agree_with_brute_force_on_simulated_stores() {
     all_agree(first_seed(), &Value::Nil, 10, |seed| {
         let simulation = small(seed);
         let history = simulation.history().expect("simulations are valid");
@@ -394,7 +394,7 @@ fn engines_agree_with_the_oracle_on_simulated_stores() {
 }
 
 #[test]
-fn engines_agree_with_the_oracle_on_arbitrary_histories() {
+fn engines_agree_with_brute_force_on_arbitrary_histories() {
     all_agree(first_seed() ^ 0xa5a5, &Value::Int(0), 20, |seed| {
         (arbitrary(seed), format!("seed {seed}"))
     });
@@ -457,7 +457,7 @@ const MOVE_BUDGET: u64 = 20_000;
 fn engines_agree_with_each_other_on_longer_histories() {
     let domain = registers(Value::Nil);
     let budget = Budget::new(None, None);
-    let (mut verdicts, mut unknown, mut glances) = ([0u64; 2], 0u64, 0u64);
+    let (mut verdicts, mut unknown, mut fast_paths) = ([0u64; 2], 0u64, 0u64);
     let mut room = Room::default();
     for seed in crate::generate::seeds(first_seed() ^ 0x1e57, cases() / 10) {
         let mut simulation = small(seed);
@@ -475,7 +475,7 @@ fn engines_agree_with_each_other_on_longer_histories() {
         let mut problem = domain.compile(&history, &moments);
         if let Some(order) = try_fast_path(&domain, &moments, &mut room) {
             assert_eq!(replay(&domain, &moments, &order), Ok(()), "{context}: {order:?}");
-            glances += 1;
+            fast_paths += 1;
         }
         let limited_meter = || budget.meter().with_move_limit(MOVE_BUDGET);
         let searches = [
@@ -511,13 +511,13 @@ fn engines_agree_with_each_other_on_longer_histories() {
         verdicts[usize::from(legal)] += 1;
     }
     println!(
-        "seed {}: {verdicts:?} illegal and legal, {glances} at a glance; {unknown} searches gave up",
+        "seed {}: {verdicts:?} illegal and legal, {fast_paths} at a glance; {unknown} searches gave up",
         first_seed()
     );
     let tried = cases() / 10;
     each_is_common(&verdicts, tried, 14);
     assert!(
-        tried < MANY || glances > verdicts[1] / 5,
+        tried < MANY || fast_paths > verdicts[1] / 5,
         "many that are legal must show it at a glance"
     );
     assert!(

@@ -8,7 +8,7 @@ use super::compile::Compile;
 use super::dfs::order::order;
 use super::dfs::{self, Answer};
 use super::fast_path::FastPath;
-use super::fast_path::locality::{Copies, Near};
+use super::fast_path::locality::{Copies, LocalOps};
 use super::precheck::{self, texts};
 use super::problem::{Blocks, CallId, Machine, Moment, Packed, Problem};
 use super::{progress, unique_values};
@@ -30,9 +30,9 @@ pub(crate) fn try_fast_path<D: Compile>(
     moments: &Moments<'_>,
     room: &mut Room,
 ) -> Option<Vec<OpId>> {
-    let near = Near::of(moments, &mut room.copies);
-    let order = domain.fast_path(&near, &mut room.fast_path)?;
-    let order: Vec<OpId> = order.into_iter().map(|nth| near.op(nth)).collect();
+    let local = LocalOps::of(moments, &mut room.copies);
+    let order = domain.fast_path(&local, &mut room.fast_path)?;
+    let order: Vec<OpId> = order.into_iter().map(|nth| local.op(nth)).collect();
     let replayed = replay(domain, moments, &order);
     assert_eq!(replayed, Ok(()), "the fast path's order must replay");
     Some(order)

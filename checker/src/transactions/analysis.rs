@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::budget::Pace;
+use super::budget::WorkBudget;
 use super::finding::{CaseEdge, Finding, Findings};
 use super::order::TransactionOrder;
 use crate::history::{History, OpId, Outcome, Value};
@@ -116,7 +116,7 @@ impl<'a> Frame<'a> {
         history: &'a History,
         model: &'static str,
         options: &TransactionOptions,
-        pace: &Pace,
+        budget: &WorkBudget,
     ) -> Frame<'a> {
         Frame {
             history,
@@ -125,10 +125,10 @@ impl<'a> Frame<'a> {
             named: &[],
             given_up: Vec::new(),
             doubt: None,
-            exhausted: options.ran_out(history, pace),
+            exhausted: options.ran_out(history, budget),
             witness: None,
             notes: Vec::new(),
-            elapsed: pace.elapsed(),
+            elapsed: budget.elapsed(),
         }
     }
 }

@@ -23,7 +23,7 @@ pub(super) enum Stopped {
 
 /// Counts work and enforces the bounds.
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(super) struct WorkBudget {
     begun: Instant,
     bounds: Bounds,
     since: usize,
@@ -42,25 +42,25 @@ impl Bounds {
     }
 }
 
-impl Pace {
-    pub(super) fn new(bounds: Bounds) -> Pace {
-        let mut pace = Pace {
+impl WorkBudget {
+    pub(super) fn new(bounds: Bounds) -> WorkBudget {
+        let mut budget = WorkBudget {
             begun: Instant::now(),
             bounds,
             since: 0,
             looks: u64::MAX,
             stopped: None,
         };
-        pace.look();
-        pace
+        budget.look();
+        budget
     }
 
-    /// Creates a pace that stops after `looks` clock checks.
+    /// Creates a budget that stops after `looks` clock checks.
     #[cfg(test)]
-    pub(super) fn of_looks(looks: u64) -> Pace {
-        Pace {
+    pub(super) fn of_looks(looks: u64) -> WorkBudget {
+        WorkBudget {
             looks,
-            ..Pace::new(Bounds::default())
+            ..WorkBudget::new(Bounds::default())
         }
     }
 
@@ -128,20 +128,21 @@ mod tests {
     use crate::transactions::verdict::check;
     use crate::verdict::{Criteria, ModelName, TransactionOptions, Validity};
 
-    type CheckFn = fn(&History, &TransactionOptions, &mut Pace) -> Result<TransactionAnalysis, HistoryError>;
+    type CheckFn =
+        fn(&History, &TransactionOptions, &mut WorkBudget) -> Result<TransactionAnalysis, HistoryError>;
 
     fn checker_of(model: ModelName) -> CheckFn {
         match model {
             ModelName::ListAppend => {
-                |history, options, pace| decide(history, Form::ListAppend, Criteria::of(options), pace)
+                |history, options, budget| decide(history, Form::ListAppend, Criteria::of(options), budget)
             }
             ModelName::RwRegister => {
-                |history, options, pace| decide(history, Form::RwRegister, Criteria::of(options), pace)
+                |history, options, budget| decide(history, Form::RwRegister, Criteria::of(options), budget)
             }
-            ModelName::Bank => bank::paced,
-            ModelName::LongFork => long_fork::paced,
-            ModelName::Watch => watch::paced,
-            ModelName::Monotonic => monotonic::paced,
+            ModelName::Bank => bank::check_within,
+            ModelName::LongFork => long_fork::check_within,
+            ModelName::Watch => watch::check_within,
+            ModelName::Monotonic => monotonic::check_within,
             other => panic!("{other} is none of transactions"),
         }
     }
@@ -228,9 +229,9 @@ mod tests {
         for (model, history) in histories() {
             let options = TransactionOptions::default();
             let run_with = |looks| {
-                let mut pace = Pace::of_looks(looks);
-                let checked = checker_of(model)(&history, &options, &mut pace);
-                (checked.expect("transactions"), pace.stopped())
+                let mut budget = WorkBudget::of_looks(looks);
+                let checked = checker_of(model)(&history, &options, &mut budget);
+                (checked.expect("transactions"), budget.stopped())
             };
             let (whole, stopped) = run_with(u64::MAX);
             assert_eq!(stopped, None, "{model}");

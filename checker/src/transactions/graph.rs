@@ -255,7 +255,7 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     use super::*;
-    use crate::transactions::budget::Pace;
+    use crate::transactions::budget::WorkBudget;
     use crate::transactions::simulate::{TransactionSimulation, Workload};
     use crate::transactions::transaction::Form;
 
@@ -323,8 +323,8 @@ mod tests {
                 ..TransactionSimulation::default()
             }
             .run();
-            let mut pace = Pace::new(Bounds::default());
-            let transactions = Transactions::of(&history, Form::ListAppend, &mut pace).unwrap();
+            let mut budget = WorkBudget::new(Bounds::default());
+            let transactions = Transactions::of(&history, Form::ListAppend, &mut budget).unwrap();
             let transactions = transactions.expect("there is time");
             let counts = |id: OpId| transactions.outcome(id) != Outcome::Fail;
             let mut dependencies = Dependencies::new(transactions.list.len(), Bounds::default());

@@ -10,7 +10,7 @@
 //! committed meanwhile. Where a transaction sees its own appends then says nothing about their final position
 //! ([`OwnAppends`]).
 
-use super::budget::Pace;
+use super::budget::WorkBudget;
 use super::digraph::Grounds;
 use super::explain::Explain;
 use super::finding::{Finding, Findings, MOST_NAMED, all_of};
@@ -96,7 +96,7 @@ impl<'a> Lists<'a> {
         transactions: &'a Transactions<'a>,
         own: OwnAppends,
         findings: &mut Findings,
-        pace: &mut Pace,
+        budget: &mut WorkBudget,
     ) -> Lists<'a> {
         let mut lists = Lists {
             transactions,
@@ -109,23 +109,23 @@ impl<'a> Lists<'a> {
         lists.lists.resize_with(transactions.keys.len(), List::default);
         let mut met = Met::of_keys(transactions.keys.len());
         for id in transactions.ids() {
-            lists.read_all(id, own, &mut met, findings, pace);
-            if !pace.goes_on(1 + transactions.steps(id).len()) {
+            lists.read_all(id, own, &mut met, findings, budget);
+            if !budget.goes_on(1 + transactions.steps(id).len()) {
                 return lists;
             }
             lists.check_internal(id, &mut met, findings);
         }
         for key in 0..lists.lists.len() as u32 {
-            if !lists.check_strange(key, findings, pace) {
+            if !lists.check_strange(key, findings, budget) {
                 return lists;
             }
             lists.check_aborted(key, findings);
             lists.check_own_order(key, findings);
-            if !lists.check_reads(key, findings, pace) {
+            if !lists.check_reads(key, findings, budget) {
                 return lists;
             }
         }
-        lists.check_lost_updates(&mut met, findings, pace);
+        lists.check_lost_updates(&mut met, findings, budget);
         lists
     }
 
@@ -143,7 +143,7 @@ impl<'a> Lists<'a> {
         own: OwnAppends,
         met: &mut Met,
         findings: &mut Findings,
-        pace: &mut Pace,
+        budget: &mut WorkBudget,
     ) {
         // By key, what it has appended so far.
         let mut pending: Vec<Vec<Packed<'a>>> = Vec::new();
@@ -158,7 +158,7 @@ impl<'a> Lists<'a> {
                 Step::Read { key, seen } => {
                     let whole = seen.elements().unwrap_or(Elements::NONE);
                     // The read is scanned here and again in the internal check.
-                    if !pace.goes_on(2 * whole.len()) {
+                    if !budget.goes_on(2 * whole.len()) {
                         return;
                     }
                     let before = pending
@@ -266,11 +266,11 @@ impl<'a> Lists<'a> {
 
     /// Checks the reads that fit no order for duplicate and impossible elements. Returns whether it finished
     /// within the limits.
-    fn check_strange(&mut self, key: u32, findings: &mut Findings, pace: &mut Pace) -> bool {
+    fn check_strange(&mut self, key: u32, findings: &mut Findings, budget: &mut WorkBudget) -> bool {
         let name = self.transactions.key(key);
         let strange = std::mem::take(&mut self.lists[key as usize].strange);
         for seen in &strange {
-            if !pace.goes_on(seen.elements.len()) {
+            if !budget.goes_on(seen.elements.len()) {
                 break;
             }
             let mut counts = Numbers::default();
@@ -303,7 +303,7 @@ impl<'a> Lists<'a> {
             }
         }
         self.lists[key as usize].strange = strange;
-        pace.stopped().is_none()
+        budget.stopped().is_none()
     }
 
     /// Finds dirty updates: committed elements that follow aborted ones.
@@ -346,7 +346,7 @@ impl<'a> Lists<'a> {
     }
 
     /// Finds garbage, aborted, intermediate and future reads. Returns whether it finished within the limits.
-    fn check_reads(&self, key: u32, findings: &mut Findings, pace: &mut Pace) -> bool {
+    fn check_reads(&self, key: u32, findings: &mut Findings, budget: &mut WorkBudget) -> bool {
         let list = &self.lists[key as usize];
         let is = |outcome: Outcome| {
             move |element: &Element<'_>| {
@@ -357,12 +357,12 @@ impl<'a> Lists<'a> {
         };
         let garbage = list.order.iter().position(|element| element.write.is_none());
         let aborted = list.order.iter().position(is(Outcome::Fail));
-        if !pace.goes_on(list.order.len()) {
+        if !budget.goes_on(list.order.len()) {
             return false;
         }
         for &seen in &list.reads {
             // The check for future reads scans the reader's steps.
-            if !pace.goes_on(1 + self.transactions.steps(seen.by).len()) {
+            if !budget.goes_on(1 + self.transactions.steps(seen.by).len()) {
                 return false;
             }
             let len = seen.elements.len();
@@ -401,12 +401,12 @@ impl<'a> Lists<'a> {
     }
 
     /// Finds lost updates: at most one transaction may read a given version and then append to it.
-    fn check_lost_updates(&self, met: &mut Met, findings: &mut Findings, pace: &mut Pace) {
+    fn check_lost_updates(&self, met: &mut Met, findings: &mut Findings, budget: &mut WorkBudget) {
         let mut updaters: Vec<Vec<(Elements<'a>, OpId)>> = Vec::new();
         for id in self.transactions.ids() {
             // By key: whether it has been written and, until then, the version read last.
             let mut read: Vec<(bool, Option<Elements<'a>>)> = Vec::new();
-            if !pace.goes_on(1 + self.transactions.steps(id).len()) {
+            if !budget.goes_on(1 + self.transactions.steps(id).len()) {
                 return;
             }
             met.begin();
@@ -436,7 +436,7 @@ impl<'a> Lists<'a> {
             updaters.sort_by_key(|(version, _)| version.len());
             for group in updaters.chunk_by(|(one, _), (two, _)| one == two) {
                 // Each version was compared with the previous one.
-                if !pace.goes_on(group.len().saturating_mul(1 + group[0].0.len())) {
+                if !budget.goes_on(group.len().saturating_mul(1 + group[0].0.len())) {
                     return;
                 }
                 if group.len() < 2 {

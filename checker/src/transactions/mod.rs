@@ -98,7 +98,7 @@ use crate::history::{History, HistoryError, OpId, Outcome};
 use crate::search::available;
 use crate::verdict::{Criteria, ModelName, Validity};
 use analysis::Frame;
-use budget::{Bounds, Pace, Stopped};
+use budget::{Bounds, Stopped, WorkBudget};
 use explain::Explain;
 use finding::Findings;
 use graph::Dependencies;
@@ -128,8 +128,8 @@ impl TransactionOptions {
     }
 
     /// Starts the clock. A time limit too large to add to an instant is no limit.
-    fn pace(&self) -> Pace {
-        Pace::new(Bounds {
+    fn budget(&self) -> WorkBudget {
+        WorkBudget::new(Bounds {
             deadline: self
                 .time_limit
                 .and_then(|limit| Instant::now().checked_add(limit)),
@@ -138,9 +138,9 @@ impl TransactionOptions {
     }
 
     /// Describes the limit that stopped the passes, if any.
-    fn ran_out(&self, history: &History, pace: &Pace) -> Option<String> {
+    fn ran_out(&self, history: &History, budget: &WorkBudget) -> Option<String> {
         let count = history.len();
-        Some(match pace.stopped()? {
+        Some(match budget.stopped()? {
             Stopped::Time => format!(
                 "the time limit of {} s ran out before {count} operations were processed; increase \
                  --time-limit, or check a part (checker cut)",
@@ -156,10 +156,10 @@ impl TransactionOptions {
 
     /// The bounds for building the graph. It gets half of the memory left after `held`, because it is copied
     /// once.
-    fn room(&self, held: u64, pace: &Pace) -> Bounds {
+    fn room(&self, held: u64, budget: &WorkBudget) -> Bounds {
         Bounds {
             memory: self.memory().map(|most| most.saturating_sub(held) / 2),
-            ..pace.bounds()
+            ..budget.bounds()
         }
     }
 }
@@ -177,7 +177,7 @@ pub fn list_append(
         history,
         Form::ListAppend,
         Criteria::of(options),
-        &mut options.pace(),
+        &mut options.budget(),
     )
 }
 
@@ -193,7 +193,7 @@ pub fn rw_register(
         history,
         Form::RwRegister,
         Criteria::of(options),
-        &mut options.pace(),
+        &mut options.budget(),
     )
 }
 
@@ -202,33 +202,33 @@ fn decide(
     history: &History,
     form: Form,
     criteria: Criteria<'_>,
-    pace: &mut Pace,
+    budget: &mut WorkBudget,
 ) -> Result<TransactionAnalysis, HistoryError> {
-    let Some(transactions) = Transactions::of(history, form, pace)? else {
-        return Ok(given_up(history, form, Findings::default(), criteria, pace));
+    let Some(transactions) = Transactions::of(history, form, budget)? else {
+        return Ok(given_up(history, form, Findings::default(), criteria, budget));
     };
     let prefilled = Prefilled::of(&transactions, &criteria.options.registers);
     if form == Form::RwRegister {
         transactions.refuse_writes_of(&prefilled.init)?;
     }
-    if let Some(order) = TransactionOrder::strict(&transactions, &prefilled, pace) {
+    if let Some(order) = TransactionOrder::strict(&transactions, &prefilled, budget) {
         let frame = Frame {
             witness: Some(order),
             notes: prefilled.notes(),
-            ..frame(history, form, criteria, pace)
+            ..frame(history, form, criteria, budget)
         };
         return Ok(TransactionAnalysis::new(frame, Findings::default(), |id| {
             transactions.describe(id)
         }));
     }
-    let mut analysis = by_graph(&transactions, &prefilled, criteria, pace);
+    let mut analysis = by_graph(&transactions, &prefilled, criteria, budget);
     // A stronger model infers more dependencies, so its search may succeed where this one was given up.
     let orders = Evidence::ALL
         .into_iter()
         .rev()
         .flat_map(|respects| [(respects, false), (respects, true)]);
     for stronger in orders.map(|(respects, snapshots)| ConsistencyModel::of_order(respects, snapshots)) {
-        if !analysis.gave_up || pace.stopped().is_some() || pace.bounds().is_late() {
+        if !analysis.gave_up || budget.stopped().is_some() || budget.bounds().is_late() {
             break;
         }
         if !criteria.are_met_by(stronger) || criteria.options.consistency_models.contains(&stronger) {
@@ -238,7 +238,7 @@ fn decide(
             consistency_models: vec![stronger],
             ..criteria.options.clone()
         };
-        let found = by_graph(&transactions, &prefilled, Criteria::of(&options), pace);
+        let found = by_graph(&transactions, &prefilled, Criteria::of(&options), budget);
         if found.valid == Validity::True {
             analysis = TransactionAnalysis {
                 valid: Validity::True,
@@ -249,7 +249,7 @@ fn decide(
                 ..analysis
             };
         }
-        analysis.elapsed = pace.elapsed();
+        analysis.elapsed = budget.elapsed();
     }
     Ok(analysis)
 }
@@ -259,41 +259,48 @@ fn by_graph<'a>(
     transactions: &'a Transactions<'a>,
     prefilled: &'a Prefilled<'a>,
     criteria: Criteria<'_>,
-    pace: &mut Pace,
+    budget: &mut WorkBudget,
 ) -> TransactionAnalysis {
     let mut findings = Findings::default();
-    let stopped =
-        |findings, pace: &Pace| given_up(transactions.history, transactions.form, findings, criteria, pace);
-    let inferred = |held: u64, pace: &Pace| Inferred {
+    let stopped = |findings, budget: &WorkBudget| {
+        given_up(
+            transactions.history,
+            transactions.form,
+            findings,
+            criteria,
+            budget,
+        )
+    };
+    let inferred = |held: u64, budget: &WorkBudget| Inferred {
         transactions,
         prefilled,
-        graph: Dependencies::new(transactions.list.len(), criteria.options.room(held, pace)),
+        graph: Dependencies::new(transactions.list.len(), criteria.options.room(held, budget)),
         held,
         happened: Vec::new(),
         notes: prefilled.notes(),
     };
     if transactions.form == Form::ListAppend {
-        let lists = list_append::Lists::of(transactions, criteria.own_appends(), &mut findings, pace);
-        if pace.stopped().is_some() {
-            return stopped(findings, pace);
+        let lists = list_append::Lists::of(transactions, criteria.own_appends(), &mut findings, budget);
+        if budget.stopped().is_some() {
+            return stopped(findings, budget);
         }
-        let mut inferred = inferred(transactions.bytes(), pace);
+        let mut inferred = inferred(transactions.bytes(), budget);
         inferred.happened = lists.link(&mut inferred.graph);
         inferred.notes.extend(lists.notes());
-        return analyze(inferred, &lists, findings, criteria, pace);
+        return analyze(inferred, &lists, findings, criteria, budget);
     }
-    let mut registers = rw_register::Registers::of(transactions, prefilled, criteria, &mut findings, pace);
-    if pace.stopped().is_some() {
-        return stopped(findings, pace);
+    let mut registers = rw_register::Registers::of(transactions, prefilled, criteria, &mut findings, budget);
+    if budget.stopped().is_some() {
+        return stopped(findings, budget);
     }
-    let happened = registers.order(&mut findings, pace);
-    if pace.stopped().is_some() {
-        return stopped(findings, pace);
+    let happened = registers.order(&mut findings, budget);
+    if budget.stopped().is_some() {
+        return stopped(findings, budget);
     }
-    let mut inferred = inferred(transactions.bytes() + registers.bytes(), pace);
+    let mut inferred = inferred(transactions.bytes() + registers.bytes(), budget);
     registers.link(&mut inferred.graph, &happened);
     inferred.happened = happened;
-    analyze(inferred, &registers, findings, criteria, pace)
+    analyze(inferred, &registers, findings, criteria, budget)
 }
 
 /// Rejects the same malformed histories as [`check`], without searching for anomalies.
@@ -305,7 +312,7 @@ pub(crate) fn validate(
     model: ModelName,
     options: &TransactionOptions,
 ) -> Result<(), HistoryError> {
-    let transactions = |form| Transactions::of(history, form, &mut Pace::new(Bounds::default()));
+    let transactions = |form| Transactions::of(history, form, &mut WorkBudget::new(Bounds::default()));
     match model {
         ModelName::RwRegister => match transactions(Form::RwRegister)? {
             Some(transactions) => transactions.refuse_writes_of(&options.registers.init_of(history)),
@@ -335,7 +342,7 @@ fn analyze(
     explain: &impl Explain,
     mut findings: Findings,
     criteria: Criteria<'_>,
-    pace: &Pace,
+    budget: &WorkBudget,
 ) -> TransactionAnalysis {
     let Inferred {
         transactions,
@@ -346,7 +353,7 @@ fn analyze(
         mut notes,
     } = inferred;
     graph.link_orders(transactions, |id| happened[id.0 as usize]);
-    let deadline = pace.bounds().deadline;
+    let deadline = budget.bounds().deadline;
     let mut given_up = Vec::new();
     let mut exhausted = None;
     let mut witness = None;
@@ -388,7 +395,7 @@ fn analyze(
         exhausted,
         witness,
         notes,
-        ..frame(transactions.history, transactions.form, criteria, pace)
+        ..frame(transactions.history, transactions.form, criteria, budget)
     };
     TransactionAnalysis::new(frame, findings, |id| transactions.describe(id))
 }
@@ -464,16 +471,16 @@ fn given_up(
     form: Form,
     findings: Findings,
     criteria: Criteria<'_>,
-    pace: &Pace,
+    budget: &WorkBudget,
 ) -> TransactionAnalysis {
     let describe = |id: OpId| describe_transaction(history.operation(id));
-    TransactionAnalysis::new(frame(history, form, criteria, pace), findings, describe)
+    TransactionAnalysis::new(frame(history, form, criteria, budget), findings, describe)
 }
 
-fn frame<'a>(history: &'a History, form: Form, criteria: Criteria<'a>, pace: &Pace) -> Frame<'a> {
+fn frame<'a>(history: &'a History, form: Form, criteria: Criteria<'a>, budget: &WorkBudget) -> Frame<'a> {
     Frame {
         named: criteria.anomalies,
-        ..Frame::without_graph(history, form.as_str(), criteria.options, pace)
+        ..Frame::without_graph(history, form.as_str(), criteria.options, budget)
     }
 }
 

@@ -13,7 +13,7 @@
 
 use rustc_hash::FxHashSet;
 
-use super::budget::Pace;
+use super::budget::WorkBudget;
 use super::digraph::Grounds;
 use super::explain::Explain;
 use super::finding::{Finding, Findings, MOST_NAMED, all_of};
@@ -57,7 +57,7 @@ impl<'a> Registers<'a> {
         prefilled: &'a Prefilled<'a>,
         criteria: Criteria<'_>,
         findings: &mut Findings,
-        pace: &mut Pace,
+        budget: &mut WorkBudget,
     ) -> Registers<'a> {
         let mut registers = Registers {
             transactions,
@@ -72,7 +72,7 @@ impl<'a> Registers<'a> {
         let mut updaters: Vec<Vec<(Replaced, OpId)>> = Vec::new();
         let mut met = Met::of_keys(transactions.keys.len());
         for id in transactions.ids() {
-            if !pace.goes_on(1 + transactions.steps(id).len()) {
+            if !budget.goes_on(1 + transactions.steps(id).len()) {
                 break;
             }
             registers.walk(id, &mut met, &mut updaters, findings);
@@ -339,7 +339,7 @@ impl<'a> Registers<'a> {
     }
 
     /// Infers the order of versions. Returns which transactions took effect.
-    pub(super) fn order(&mut self, findings: &mut Findings, pace: &mut Pace) -> Vec<bool> {
+    pub(super) fn order(&mut self, findings: &mut Findings, budget: &mut WorkBudget) -> Vec<bool> {
         let happened = happened(self.transactions, &self.seen);
         for touches in &mut self.touches {
             touches.retain(|touch| happened[touch.by.0 as usize]);
@@ -348,7 +348,7 @@ impl<'a> Registers<'a> {
         for (because, grounds) in std::mem::take(&mut self.assumed) {
             let cyclic = self
                 .orders
-                .assume(because, &self.touches, grounds.is_certain(), pace);
+                .assume(because, &self.touches, grounds.is_certain(), budget);
             for (key, touches) in self.touches.iter().enumerate() {
                 let forgot = grounds
                     .is_certain()
@@ -368,7 +368,7 @@ impl<'a> Registers<'a> {
             self.assumed.push((because, grounds));
         }
         self.touches = Vec::new();
-        if pace.stopped().is_none() {
+        if budget.stopped().is_none() {
             self.orders.sort();
         }
         happened

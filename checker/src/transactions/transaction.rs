@@ -2,7 +2,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::budget::Pace;
+use super::budget::WorkBudget;
 use super::write_index::WriteIndex;
 use crate::history::{
     Flaw, History, HistoryError, NEVER, OpId, Operation, Outcome, Packed, Packer, Value, Word,
@@ -131,7 +131,7 @@ impl<'a> Transactions<'a> {
     pub(super) fn of(
         history: &'a History,
         form: Form,
-        pace: &mut Pace,
+        budget: &mut WorkBudget,
     ) -> Result<Option<Transactions<'a>>, HistoryError> {
         let values = Values::of(history);
         let mut parser = Parser {
@@ -149,7 +149,7 @@ impl<'a> Transactions<'a> {
             let before = parser.steps.len();
             parser.add(operation)?;
             let held = bytes(parser.list.len(), parser.steps.len(), parser.writes.len());
-            if !pace.goes_on(1 + parser.steps.len() - before) || !pace.holds(held) {
+            if !budget.goes_on(1 + parser.steps.len() - before) || !budget.holds(held) {
                 return Ok(None);
             }
         }

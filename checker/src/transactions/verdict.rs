@@ -36,8 +36,8 @@ pub fn check_anomalies(
     history.refuse_other_values(model.as_str())?;
     let criteria = Criteria { options, anomalies };
     match model {
-        ModelName::ListAppend => decide(history, Form::ListAppend, criteria, &mut options.pace()),
-        ModelName::RwRegister => decide(history, Form::RwRegister, criteria, &mut options.pace()),
+        ModelName::ListAppend => decide(history, Form::ListAppend, criteria, &mut options.budget()),
+        ModelName::RwRegister => decide(history, Form::RwRegister, criteria, &mut options.budget()),
         ModelName::LongFork => long_fork(history, options),
         ModelName::Bank => bank(history, options),
         ModelName::Watch => watch(history, options),

@@ -9,7 +9,7 @@ use petgraph::visit::EdgeRef;
 use rayon::prelude::*;
 use rustc_hash::FxHashMap;
 
-use super::budget::Pace;
+use super::budget::WorkBudget;
 use super::transaction::WriteId;
 use crate::history::{NEVER, OpId};
 
@@ -72,7 +72,7 @@ impl Orders {
         because: Because,
         touches: &[Vec<Touch>],
         given: bool,
-        pace: &mut Pace,
+        budget: &mut WorkBudget,
     ) -> Vec<(u32, Vec<Order>)> {
         let mut cyclic = Vec::new();
         let mut known: FxHashMap<u32, Vec<Order>> = FxHashMap::default();
@@ -91,10 +91,10 @@ impl Orders {
         }
         for (touches, key) in touches.iter().zip(0u32..) {
             let mut found = match because {
-                Because::Realtime => in_real_time(touches, self.bytes(), pace),
+                Because::Realtime => in_real_time(touches, self.bytes(), budget),
                 _ => in_processes(touches),
             };
-            if !pace.goes_on(touches.len()) || !pace.holds(self.bytes() + bytes_of(found.len())) {
+            if !budget.goes_on(touches.len()) || !budget.holds(self.bytes() + bytes_of(found.len())) {
                 break;
             }
             if given {
@@ -215,7 +215,7 @@ fn in_processes(touches: &[Touch]) -> Vec<Order> {
 
 /// The transitive reduction of real-time order: at most as many pairs per transaction as run concurrently.
 /// High concurrency yields very many, so their size plus `beside` bytes is checked against the memory limit.
-fn in_real_time(touches: &[Touch], beside: u64, pace: &mut Pace) -> Vec<Order> {
+fn in_real_time(touches: &[Touch], beside: u64, budget: &mut WorkBudget) -> Vec<Order> {
     let mut events: Vec<(u32, bool, &Touch)> = Vec::with_capacity(touches.len() * 2);
     for touch in touches {
         events.push((touch.invoked, true, touch));
@@ -227,7 +227,7 @@ fn in_real_time(touches: &[Touch], beside: u64, pace: &mut Pace) -> Vec<Order> {
     let mut ended: Vec<&Touch> = Vec::new();
     let mut orders = Vec::new();
     for (_, begins, touch) in events {
-        if !pace.goes_on(1 + ended.len()) || !pace.holds(beside + bytes_of(orders.len())) {
+        if !budget.goes_on(1 + ended.len()) || !budget.holds(beside + bytes_of(orders.len())) {
             break;
         }
         if begins {

@@ -7,7 +7,7 @@ mod register_machine;
 mod text;
 
 use super::fast_path::FastPath;
-use super::fast_path::locality::{Near, Nth};
+use super::fast_path::locality::{LocalOps, Nth};
 use super::fast_path::register::linearize_register;
 use super::problem::{Machine, Problem};
 use crate::history::{History, Moments};
@@ -28,7 +28,7 @@ pub(crate) trait Compile: Domain {
     fn compile<'a>(&'a self, history: &'a History, moments: &Moments<'a>) -> Problem<Self::Compiled<'a>>;
 
     /// A linearization, if the fast path finds one. `None` proves nothing.
-    fn fast_path(&self, _near: &Near<'_>, _room: &mut FastPath) -> Option<Vec<Nth>> {
+    fn fast_path(&self, _local: &LocalOps<'_>, _room: &mut FastPath) -> Option<Vec<Nth>> {
         None
     }
 }
@@ -40,7 +40,7 @@ impl Compile for Registers {
         compile_register(history, &self.rules, moments)
     }
 
-    fn fast_path(&self, near: &Near<'_>, room: &mut FastPath) -> Option<Vec<Nth>> {
-        linearize_register(&self.rules, near, room)
+    fn fast_path(&self, local: &LocalOps<'_>, room: &mut FastPath) -> Option<Vec<Nth>> {
+        linearize_register(&self.rules, local, room)
     }
 }

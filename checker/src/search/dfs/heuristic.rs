@@ -21,7 +21,7 @@ pub(crate) struct Heuristic {
 }
 
 /// The weight that one failure adds.
-const LESSON: u32 = 4;
+const FAILURE_WEIGHT: u32 = 4;
 /// The penalty added to a class of indeterminate operations each time that one is lacking.
 const SPARE: u32 = 8;
 /// The penalty at which a class is no longer considered for further increases.
@@ -55,10 +55,10 @@ impl Heuristic {
         }
         let all: u32 = self.blame.iter().sum();
         for (worth, &blame) in self.worth.iter_mut().zip(&self.blame) {
-            *worth += (LESSON * blame).div_ceil(all.max(1));
+            *worth += (FAILURE_WEIGHT * blame).div_ceil(all.max(1));
         }
         if let Some(place) = needed {
-            self.worth[place] += LESSON;
+            self.worth[place] += FAILURE_WEIGHT;
         }
     }
 

@@ -11,7 +11,7 @@ pub(crate) struct Nth(pub(crate) u32);
 /// The records of one key are scattered through the history, so each access is a cache miss. Copying them together
 /// incurs those misses once, and lets them overlap.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Near<'a> {
+pub(crate) struct LocalOps<'a> {
     moments: &'a Moments<'a>,
     /// The operation ids, or `None` if the subhistory is the whole history in id order.
     ops: Option<&'a [OpId]>,
@@ -29,15 +29,15 @@ pub(crate) struct Copies {
 /// The records of a subhistory with more moments than this would not stay in the cache.
 const WORTH_COPYING: usize = 64 * 1024;
 
-impl<'a> Near<'a> {
-    pub(crate) fn of(moments: &'a Moments<'a>, room: &'a mut Copies) -> Near<'a> {
+impl<'a> LocalOps<'a> {
+    pub(crate) fn of(moments: &'a Moments<'a>, room: &'a mut Copies) -> LocalOps<'a> {
         let history = moments.history();
         room.ops.clear();
         room.ops.extend(moments.invoked());
         // Within one instant, operation ids may differ from the event order.
         let is_itself = |(nth, op): (usize, &OpId)| op.0 as usize == nth;
         if room.ops.len() == history.len() && room.ops.iter().enumerate().all(is_itself) {
-            return Near {
+            return LocalOps {
                 moments,
                 ops: None,
                 records: None,
@@ -49,7 +49,7 @@ impl<'a> Near<'a> {
             let records = room.ops.iter().map(|op| history.records[op.0 as usize]);
             room.records.extend(records);
         }
-        Near {
+        LocalOps {
             moments,
             ops: Some(&room.ops),
             records: worth_copying.then_some(&room.records),

@@ -2,7 +2,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::locality::{Near, Nth};
+use super::locality::{LocalOps, Nth};
 use super::{FastPath, RegisterOp, VALUES};
 use crate::history::{Outcome, Word};
 use crate::model::{Function, RegisterRules, is_mismatch};
@@ -10,10 +10,10 @@ use crate::model::{Function, RegisterRules, is_mismatch};
 /// A linearization of a register subhistory, if the [`FastPath`] finds one.
 pub(crate) fn linearize_register(
     rules: &RegisterRules,
-    near: &Near<'_>,
+    local: &LocalOps<'_>,
     fast_path: &mut FastPath,
 ) -> Option<Vec<Nth>> {
-    let (history, moments) = (near.history(), near.moments());
+    let (history, moments) = (local.history(), local.moments());
     if history.knows("append") {
         return None;
     }
@@ -34,7 +34,7 @@ pub(crate) fn linearize_register(
         }
         let nth = Nth(count);
         count += 1;
-        let operation = near.operation(nth);
+        let operation = local.operation(nth);
         let record = operation.record();
         let known = moments.has_completed(operation) && record.outcome != Outcome::Info;
         let failed = record.outcome == Outcome::Fail;

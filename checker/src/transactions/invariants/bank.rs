@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::{Amount, Flaw, History, HistoryError, OpId, Operation, Outcome, Value, by_name};
 use crate::transactions::analysis::{Frame, TransactionAnalysis};
-use crate::transactions::budget::Pace;
+use crate::transactions::budget::WorkBudget;
 use crate::transactions::finding::{Finding, Findings};
 use crate::verdict::{AnomalyKind, TransactionOptions};
 use flows::Flows;
@@ -26,13 +26,13 @@ const LAST: usize = 3;
 /// # Errors
 /// [`HistoryError::Malformed`] if an operation is neither a read nor a transfer.
 pub fn bank(history: &History, options: &TransactionOptions) -> Result<TransactionAnalysis, HistoryError> {
-    paced(history, options, &mut options.pace())
+    check_within(history, options, &mut options.budget())
 }
 
-pub(in crate::transactions) fn paced(
+pub(in crate::transactions) fn check_within(
     history: &History,
     options: &TransactionOptions,
-    pace: &mut Pace,
+    budget: &mut WorkBudget,
 ) -> Result<TransactionAnalysis, HistoryError> {
     refuse_accounts_beyond_vector(history)?;
     let bank = &options.bank;
@@ -53,7 +53,7 @@ pub(in crate::transactions) fn paced(
             continue;
         };
         untouched.fill(operation, &mut balances);
-        if !pace.goes_on(1 + balances.len()) {
+        if !budget.goes_on(1 + balances.len()) {
             break;
         }
         let id = operation.id();
@@ -129,7 +129,7 @@ pub(in crate::transactions) fn paced(
             }
         }
     }
-    let mut frame = Frame::without_graph(history, "bank", options, pace);
+    let mut frame = Frame::without_graph(history, "bank", options, budget);
     frame.notes = vec![BY_BALANCES.to_owned()];
     if tolerance != Amount::ZERO {
         frame.notes.push(format!(

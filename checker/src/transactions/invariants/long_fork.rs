@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use super::passed::{Passed, Seen};
 use crate::history::{Flaw, Form, History, HistoryError, OpId, Operation, Outcome, Value};
 use crate::transactions::analysis::{Frame, TransactionAnalysis};
-use crate::transactions::budget::{Bounds, Pace};
+use crate::transactions::budget::{Bounds, WorkBudget};
 use crate::transactions::finding::{Finding, Findings};
 use crate::verdict::{AnomalyKind, TransactionOptions};
 
@@ -34,33 +34,33 @@ pub fn long_fork(
     history: &History,
     options: &TransactionOptions,
 ) -> Result<TransactionAnalysis, HistoryError> {
-    paced(history, options, &mut options.pace())
+    check_within(history, options, &mut options.budget())
 }
 
-pub(in crate::transactions) fn paced(
+pub(in crate::transactions) fn check_within(
     history: &History,
     options: &TransactionOptions,
-    pace: &mut Pace,
+    budget: &mut WorkBudget,
 ) -> Result<TransactionAnalysis, HistoryError> {
     let mut findings = Findings::default();
-    let written = writes(history, pace)?;
-    let mut groups = groups(history, written, &mut findings, pace)?;
+    let written = writes(history, budget)?;
+    let mut groups = groups(history, written, &mut findings, budget)?;
     for (keys, reads) in &mut groups {
         // The reads are sorted, and each is compared with the previous one.
-        if !pace.goes_on(reads.len().saturating_mul(2 * keys.len())) {
+        if !budget.goes_on(reads.len().saturating_mul(2 * keys.len())) {
             break;
         }
         check_group(keys, reads, &mut findings);
     }
     let seen: usize = groups.iter().map(|(keys, reads)| keys.len() * reads.len()).sum();
-    if pace.goes_on(4 * seen) {
+    if budget.goes_on(4 * seen) {
         in_time(history, &groups, &mut findings);
     }
     let mut reads = groups.values().flatten().peekable();
     let saw_nothing = reads.peek().is_some() && reads.all(|read| !read.written.contains(&true));
     let frame = Frame {
         doubt: saw_nothing.then(|| "no read saw a write".to_owned()),
-        ..Frame::without_graph(history, "long-fork", options, pace)
+        ..Frame::without_graph(history, "long-fork", options, budget)
     };
     let describe = |id: OpId| {
         let operation = history.operation(id);
@@ -73,18 +73,18 @@ pub(in crate::transactions) fn paced(
 
 /// Rejects the same malformed histories as [`long_fork`].
 pub(in crate::transactions) fn validate(history: &History) -> Result<(), HistoryError> {
-    let pace = &mut Pace::new(Bounds::default());
-    let written = writes(history, pace)?;
-    groups(history, written, &mut Findings::default(), pace).map(|_| ())
+    let budget = &mut WorkBudget::new(Bounds::default());
+    let written = writes(history, budget)?;
+    groups(history, written, &mut Findings::default(), budget).map(|_| ())
 }
 
 /// Collects the invoked writes.
-fn writes(history: &History, pace: &mut Pace) -> Result<Written, HistoryError> {
+fn writes(history: &History, budget: &mut WorkBudget) -> Result<Written, HistoryError> {
     let mut written = Written::new();
     for operation in history.operations() {
         let input = operation.input();
         let steps = input.as_list().unwrap_or_default();
-        if !pace.goes_on(1 + steps.len()) {
+        if !budget.goes_on(1 + steps.len()) {
             break;
         }
         for step in steps {
@@ -117,7 +117,7 @@ fn groups(
     history: &History,
     mut written: Written,
     findings: &mut Findings,
-    pace: &mut Pace,
+    budget: &mut WorkBudget,
 ) -> Result<BTreeMap<Vec<Value>, Vec<Read>>, HistoryError> {
     let mut groups: BTreeMap<Vec<Value>, Vec<Read>> = BTreeMap::new();
     // Some histories of other tools hold the reads alone.
@@ -138,7 +138,7 @@ fn groups(
         };
         let mut reads: Vec<(Value, Value)> = Vec::new();
         let steps = recorded.as_list().ok_or_else(wrong)?;
-        if !pace.goes_on(1 + steps.len()) {
+        if !budget.goes_on(1 + steps.len()) {
             break;
         }
         for step in steps {

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use super::passed::{Passed, Seen};
 use crate::history::{Flaw, History, HistoryError, OpId, Operation, Outcome, Value, by_name};
 use crate::transactions::analysis::{Frame, TransactionAnalysis};
-use crate::transactions::budget::{Bounds, Pace};
+use crate::transactions::budget::{Bounds, WorkBudget};
 use crate::transactions::finding::{Finding, Findings};
 use crate::verdict::{AnomalyKind, TransactionOptions};
 
@@ -35,16 +35,16 @@ pub fn monotonic(
     history: &History,
     options: &TransactionOptions,
 ) -> Result<TransactionAnalysis, HistoryError> {
-    paced(history, options, &mut options.pace())
+    check_within(history, options, &mut options.budget())
 }
 
-pub(in crate::transactions) fn paced(
+pub(in crate::transactions) fn check_within(
     history: &History,
     options: &TransactionOptions,
-    pace: &mut Pace,
+    budget: &mut WorkBudget,
 ) -> Result<TransactionAnalysis, HistoryError> {
     let mut findings = Findings::default();
-    let numbers = Numbers::of(history, pace)?;
+    let numbers = Numbers::of(history, budget)?;
     let passes: [&dyn Fn(&mut Findings); 6] = [
         &|findings| numbers.garbage(findings),
         &|findings| numbers.made_once(findings),
@@ -56,7 +56,7 @@ pub(in crate::transactions) fn paced(
     // The passes are sound only if all increments were parsed. Each pass scans and sorts all observed
     // numbers.
     let all = passes.into_iter().all(|pass| {
-        let goes_on = pace.goes_on(2 * numbers.seen);
+        let goes_on = budget.goes_on(2 * numbers.seen);
         if goes_on {
             pass(&mut findings);
         }
@@ -65,15 +65,15 @@ pub(in crate::transactions) fn paced(
     if all
         && !findings.kinds().into_iter().any(|kind| options.forbids(kind))
         && let Some(promise) = cycle::Promise::of(options)
-        && pace.goes_on(2 * numbers.seen)
-        && pace.holds(numbers.seen as u64 * cycle::BYTES_EACH)
+        && budget.goes_on(2 * numbers.seen)
+        && budget.holds(numbers.seen as u64 * cycle::BYTES_EACH)
         && let Some((kind, finding)) = cycle::find(&numbers, promise)
     {
         findings.add(kind, || finding);
     }
     let frame = Frame {
         doubt: all.then(|| numbers.doubt()).flatten(),
-        ..Frame::without_graph(history, "monotonic", options, pace)
+        ..Frame::without_graph(history, "monotonic", options, budget)
     };
     let describe = |id: OpId| {
         let operation = history.operation(id);
@@ -84,7 +84,7 @@ pub(in crate::transactions) fn paced(
 
 /// Rejects the same malformed histories as [`monotonic`].
 pub(in crate::transactions) fn validate(history: &History) -> Result<(), HistoryError> {
-    Numbers::of(history, &mut Pace::new(Bounds::default())).map(|_| ())
+    Numbers::of(history, &mut WorkBudget::new(Bounds::default())).map(|_| ())
 }
 
 /// An increment that may have happened.
@@ -114,7 +114,7 @@ struct Numbers<'a> {
 }
 
 impl<'a> Numbers<'a> {
-    fn of(history: &'a History, pace: &mut Pace) -> Result<Self, HistoryError> {
+    fn of(history: &'a History, budget: &mut WorkBudget) -> Result<Self, HistoryError> {
         let mut numbers = Numbers {
             history,
             increments: BTreeMap::new(),
@@ -125,7 +125,7 @@ impl<'a> Numbers<'a> {
         for operation in history.operations() {
             let seen = numbers.reads.last().map_or(1, |read| read.saw.len());
             numbers.seen += seen;
-            if !pace.goes_on(1 + seen) {
+            if !budget.goes_on(1 + seen) {
                 break;
             }
             let happened = operation.outcome() == Outcome::Ok;

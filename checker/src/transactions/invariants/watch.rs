@@ -38,7 +38,7 @@ use super::passed::{Passed, Seen};
 use crate::history::{Flaw, History, HistoryError, OpId, Operation, Outcome, Value};
 use crate::model::Function;
 use crate::transactions::analysis::{Frame, TransactionAnalysis};
-use crate::transactions::budget::{Bounds, Pace};
+use crate::transactions::budget::{Bounds, WorkBudget};
 use crate::transactions::finding::{Finding, Findings};
 use crate::verdict::{AnomalyKind, Evidence, TransactionOptions};
 use placing::Order;
@@ -55,35 +55,35 @@ const FIRST: i64 = i64::MIN + 1;
 /// [`HistoryError::Malformed`] if an operation has another function, a cas compares revisions, or a value is
 /// written to a key twice.
 pub fn watch(history: &History, options: &TransactionOptions) -> Result<TransactionAnalysis, HistoryError> {
-    paced(history, options, &mut options.pace())
+    check_within(history, options, &mut options.budget())
 }
 
-pub(in crate::transactions) fn paced(
+pub(in crate::transactions) fn check_within(
     history: &History,
     options: &TransactionOptions,
-    pace: &mut Pace,
+    budget: &mut WorkBudget,
 ) -> Result<TransactionAnalysis, HistoryError> {
     let mut findings = Findings::default();
     let mut case = Case {
         history,
-        writes: writes(history, pace)?,
-        watches: watches(history, pace)?,
+        writes: writes(history, budget)?,
+        watches: watches(history, budget)?,
         changes: BTreeMap::new(),
         revisions: FxHashMap::default(),
     };
     // The passes are sound only if all writes were parsed.
-    let all = pace.stopped().is_none()
-        && case.gather(&mut findings, pace)
-        && case.streams(&mut findings, pace)
-        && case.exchanges(&mut findings, pace)
-        && case.time(&mut findings, pace)
-        && case.orders(options, &mut findings, pace);
+    let all = budget.stopped().is_none()
+        && case.gather(&mut findings, budget)
+        && case.streams(&mut findings, budget)
+        && case.exchanges(&mut findings, budget)
+        && case.time(&mut findings, budget)
+        && case.orders(options, &mut findings, budget);
     let mut doubt = all.then(|| case.doubt()).flatten();
     let unordered = AnomalyKind::NoSerialOrder(Evidence::Realtime);
     if all && findings.is_empty() && options.forbids(unordered) {
-        match placing::order(&case, pace) {
-            Order::None => findings.add(unordered, || placing::explain(&case, pace.bounds())),
-            Order::Undecided if pace.stopped().is_none() => {
+        match placing::order(&case, budget) {
+            Order::None => findings.add(unordered, || placing::explain(&case, budget.bounds())),
+            Order::Undecided if budget.stopped().is_none() => {
                 let why =
                     "search limit reached: too many writes have no revision. Record `rev` on every write";
                 doubt.get_or_insert_with(|| why.to_owned());
@@ -93,7 +93,7 @@ pub(in crate::transactions) fn paced(
     }
     let frame = Frame {
         doubt,
-        ..Frame::without_graph(history, "watch", options, pace)
+        ..Frame::without_graph(history, "watch", options, budget)
     };
     let describe = |id: OpId| describe_operation(history.operation(id));
     Ok(TransactionAnalysis::new(frame, findings, describe))
@@ -101,9 +101,9 @@ pub(in crate::transactions) fn paced(
 
 /// Rejects the same malformed histories as [`watch`].
 pub(in crate::transactions) fn validate(history: &History) -> Result<(), HistoryError> {
-    let mut pace = Pace::new(Bounds::default());
-    writes(history, &mut pace)?;
-    watches(history, &mut pace).map(|_| ())
+    let mut budget = WorkBudget::new(Bounds::default());
+    writes(history, &mut budget)?;
+    watches(history, &mut budget).map(|_| ())
 }
 
 /// Describes an operation. A watch's changes are only counted, since there may be many.
@@ -175,10 +175,10 @@ fn wrong(history: &History, operation: Operation<'_>, wanted: &'static str, foun
 }
 
 /// Maps each written key and value to its operation.
-fn writes(history: &History, pace: &mut Pace) -> Result<FxHashMap<Written, OpId>, HistoryError> {
+fn writes(history: &History, budget: &mut WorkBudget) -> Result<FxHashMap<Written, OpId>, HistoryError> {
     let mut writes = FxHashMap::default();
     for operation in history.operations() {
-        if !pace.goes_on(1) {
+        if !budget.goes_on(1) {
             break;
         }
         let input = operation.input();
@@ -217,7 +217,7 @@ fn writes(history: &History, pace: &mut Pace) -> Result<FxHashMap<Written, OpId>
 }
 
 /// Parses the successful watches.
-fn watches(history: &History, pace: &mut Pace) -> Result<Vec<Watch>, HistoryError> {
+fn watches(history: &History, budget: &mut WorkBudget) -> Result<Vec<Watch>, HistoryError> {
     let mut watches = Vec::new();
     let answered = |operation: &Operation<'_>| operation.f() == "watch" && operation.outcome() == Outcome::Ok;
     for operation in history.operations().filter(answered) {
@@ -246,7 +246,7 @@ fn watches(history: &History, pace: &mut Pace) -> Result<Vec<Watch>, HistoryErro
             let wanted = "changes, such as [[8, \"k1\", 3]]: revision, key and value of each";
             return Err(wrong(history, operation, wanted, &output));
         };
-        if !pace.goes_on(1 + changes.len()) {
+        if !budget.goes_on(1 + changes.len()) {
             break;
         }
         watches.push(Watch {
@@ -261,7 +261,7 @@ fn watches(history: &History, pace: &mut Pace) -> Result<Vec<Watch>, HistoryErro
 impl Case<'_> {
     /// Collects all reported changes and finds contradictions between them. Like every pass, returns whether
     /// it finished within the limits.
-    fn gather(&mut self, findings: &mut Findings, pace: &mut Pace) -> bool {
+    fn gather(&mut self, findings: &mut Findings, budget: &mut WorkBudget) -> bool {
         let mut reported: Vec<(Change, OpId)> = Vec::new();
         for (written, &by) in &self.writes {
             let operation = self.history.operation(by);
@@ -272,13 +272,13 @@ impl Case<'_> {
         // Sort, so that the output does not depend on hash order.
         reported.sort();
         for watch in &self.watches {
-            if !pace.goes_on(watch.changes.len()) {
+            if !budget.goes_on(watch.changes.len()) {
                 return false;
             }
             reported.extend(watch.changes.iter().map(|change| (change.clone(), watch.by)));
         }
         for ((rev, key, value), by) in reported {
-            if !pace.goes_on(1) {
+            if !budget.goes_on(1) {
                 return false;
             }
             let first = self
@@ -321,9 +321,9 @@ impl Case<'_> {
     }
 
     /// Checks each watch on its own and against all known changes.
-    fn streams(&self, findings: &mut Findings, pace: &mut Pace) -> bool {
+    fn streams(&self, findings: &mut Findings, budget: &mut WorkBudget) -> bool {
         for watch in &self.watches {
-            if !pace.goes_on(1 + 2 * watch.changes.len()) || !self.sequence(watch, findings, pace) {
+            if !budget.goes_on(1 + 2 * watch.changes.len()) || !self.sequence(watch, findings, budget) {
                 return false;
             }
             self.causes(watch, findings);
@@ -337,7 +337,7 @@ impl Case<'_> {
                 .range(range)
                 .take_while(|((rev, _), _)| *rev <= until);
             for ((rev, key), (value, reporter)) in owed {
-                if !pace.goes_on(1) {
+                if !budget.goes_on(1) {
                     return false;
                 }
                 if reported.binary_search(&(*rev, key)).is_err() {
@@ -356,7 +356,7 @@ impl Case<'_> {
     }
 
     /// Checks that the revisions of a watch increase.
-    fn sequence(&self, watch: &Watch, findings: &mut Findings, pace: &mut Pace) -> bool {
+    fn sequence(&self, watch: &Watch, findings: &mut Findings, budget: &mut WorkBudget) -> bool {
         let by = watch.by;
         let mut last = watch.from;
         // One watch can repeat thousands of changes. It gives one example of a kind, so that other watches are shown too.
@@ -368,7 +368,7 @@ impl Case<'_> {
                 .take_while(|(earlier, ..)| earlier >= rev)
                 .inspect(|_| looked_at += 1)
                 .any(|(earlier, other, _)| earlier == rev && other == key);
-            if !pace.goes_on(looked_at) {
+            if !budget.goes_on(looked_at) {
                 return false;
             }
             let mut report = |kind: AnomalyKind, why: std::fmt::Arguments<'_>| {
@@ -438,16 +438,16 @@ impl Case<'_> {
 
     /// Checks, by the reported revisions, that no other change of its key lies between a cas and the value
     /// that it expected.
-    fn exchanges(&self, findings: &mut Findings, pace: &mut Pace) -> bool {
+    fn exchanges(&self, findings: &mut Findings, budget: &mut WorkBudget) -> bool {
         let mut by_key: FxHashMap<&Value, Vec<(i64, &Value, OpId)>> = FxHashMap::default();
-        if !pace.goes_on(self.changes.len()) {
+        if !budget.goes_on(self.changes.len()) {
             return false;
         }
         for ((rev, key), (value, reporter)) in &self.changes {
             by_key.entry(key).or_default().push((*rev, value, *reporter));
         }
         for operation in self.history.operations() {
-            if !pace.goes_on(1) {
+            if !budget.goes_on(1) {
                 return false;
             }
             let is_cas = Function::named(operation.f()) == Some(Function::Cas);
@@ -498,7 +498,7 @@ impl Case<'_> {
     }
 
     /// Checks that revisions agree with real time.
-    fn time(&self, findings: &mut Findings, pace: &mut Pace) -> bool {
+    fn time(&self, findings: &mut Findings, budget: &mut WorkBudget) -> bool {
         let mut seen = Vec::new();
         let revision = |key: &Value, value: &Value| match value {
             Value::Nil => Some(NOTHING),
@@ -509,7 +509,7 @@ impl Case<'_> {
         };
         for operation in self.history.operations() {
             // The entries collected here are scanned and sorted twice.
-            if !pace.goes_on(4) {
+            if !budget.goes_on(4) {
                 return false;
             }
             let key = operation.key().unwrap_or_default();
@@ -540,7 +540,7 @@ impl Case<'_> {
             }
         }
         for watch in &self.watches {
-            if !pace.goes_on(1 + watch.changes.len()) {
+            if !budget.goes_on(1 + watch.changes.len()) {
                 return false;
             }
             let mut last: BTreeMap<&Value, i64> = BTreeMap::new();
@@ -629,14 +629,14 @@ impl Case<'_> {
 
     /// Searches for violations that only an order of the operations shows, unless the history is already
     /// invalid. Returns whether it finished.
-    fn orders(&self, options: &TransactionOptions, findings: &mut Findings, pace: &mut Pace) -> bool {
+    fn orders(&self, options: &TransactionOptions, findings: &mut Findings, budget: &mut WorkBudget) -> bool {
         if findings.kinds().into_iter().any(|kind| options.forbids(kind)) {
             return true;
         }
         // Floors need consistent revisions. The register check ignores revisions.
         let agree = findings.is_empty();
-        registers::check(self.history, options, findings, pace)
-            && (!agree || floors::check(self, findings, pace))
+        registers::check(self.history, options, findings, budget)
+            && (!agree || floors::check(self, findings, budget))
     }
 
     /// Why the history is inconclusive about watches, if it is.

@@ -25,7 +25,7 @@ use std::time::Instant;
 
 use serde::{Serialize, Serializer};
 
-use super::budget::Pace;
+use super::budget::WorkBudget;
 use super::digraph::Link;
 use super::graph::Dependencies;
 use super::prefilled::Prefilled;
@@ -55,9 +55,9 @@ impl TransactionOrder {
     pub(super) fn strict(
         transactions: &Transactions<'_>,
         prefilled: &Prefilled<'_>,
-        pace: &mut Pace,
+        budget: &mut WorkBudget,
     ) -> Option<TransactionOrder> {
-        let order = sweep::order(transactions, prefilled, pace)?;
+        let order = sweep::order(transactions, prefilled, budget)?;
         replay::explains(transactions, prefilled, &order, false).then_some(TransactionOrder {
             respects: Evidence::Realtime,
             snapshots: false,

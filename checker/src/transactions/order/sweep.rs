@@ -13,7 +13,7 @@ use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 
 use super::footprint::longest_reads;
 use crate::history::{Elements, NEVER, OpId, Outcome};
-use crate::transactions::budget::Pace;
+use crate::transactions::budget::WorkBudget;
 use crate::transactions::met::Met;
 use crate::transactions::prefilled::Prefilled;
 use crate::transactions::transaction::{Form, Step, Transactions};
@@ -85,9 +85,9 @@ struct Sweep<'a> {
 pub(super) fn order(
     transactions: &Transactions<'_>,
     prefilled: &Prefilled<'_>,
-    pace: &mut Pace,
+    budget: &mut WorkBudget,
 ) -> Option<Vec<OpId>> {
-    Sweep::new(transactions, prefilled, pace)?.run(pace)
+    Sweep::new(transactions, prefilled, budget)?.run(budget)
 }
 
 /// For each append that a read shows, the version before it. `None` if a read shows what no transaction appended.
@@ -109,12 +109,12 @@ impl<'a> Sweep<'a> {
     fn new(
         transactions: &'a Transactions<'a>,
         prefilled: &Prefilled<'_>,
-        pace: &mut Pace,
+        budget: &mut WorkBudget,
     ) -> Option<Sweep<'a>> {
         let (count, writes) = (transactions.list.len(), transactions.writes.len());
         let versions = writes + transactions.keys.len();
         // The sweep's tables are smaller than the transactions.
-        pace.holds(2 * transactions.bytes()).then_some(())?;
+        budget.holds(2 * transactions.bytes()).then_some(())?;
         let mut sweep = Sweep {
             transactions,
             entries: Vec::with_capacity(count + 1),
@@ -129,13 +129,13 @@ impl<'a> Sweep<'a> {
             written: (0..versions).map(|version| version >= writes).collect(),
             waiting: Vec::new(),
         };
-        sweep.add_accesses(prefilled, pace)?;
+        sweep.add_accesses(prefilled, budget)?;
         sweep.count_readers()?;
         sweep.enqueue();
         Some(sweep)
     }
 
-    fn add_accesses(&mut self, prefilled: &Prefilled<'_>, pace: &mut Pace) -> Option<()> {
+    fn add_accesses(&mut self, prefilled: &Prefilled<'_>, budget: &mut WorkBudget) -> Option<()> {
         let transactions = self.transactions;
         let lists = transactions.form == Form::ListAppend;
         let before = if lists {
@@ -177,7 +177,7 @@ impl<'a> Sweep<'a> {
                     self.accesses[first + place].leaves = write.0;
                 }
             }
-            pace.goes_on(1 + self.accesses.len() - first).then_some(())?;
+            budget.goes_on(1 + self.accesses.len() - first).then_some(())?;
         }
         self.entries.push(entry(self.accesses.len(), NEVER));
         Some(())
@@ -228,7 +228,7 @@ impl<'a> Sweep<'a> {
         self.queue.sort_by_key(|&id| list[id as usize].invoked);
     }
 
-    fn run(mut self, pace: &mut Pace) -> Option<Vec<OpId>> {
+    fn run(mut self, budget: &mut WorkBudget) -> Option<Vec<OpId>> {
         let stall = (STALL * self.queue.len()).clamp(LEAST_STALL, MOST_STALL);
         let most = EFFORT * self.queue.len() + stall;
         let (mut effort, mut furthest, mut effort_then) = (0, 0, 0);
@@ -242,7 +242,7 @@ impl<'a> Sweep<'a> {
             if self.order.len() > furthest {
                 (furthest, effort_then) = (self.order.len(), effort);
             }
-            if effort > most.min(effort_then + stall) || !pace.goes_on(self.window.len()) {
+            if effort > most.min(effort_then + stall) || !budget.goes_on(self.window.len()) {
                 return None;
             }
             if undone.is_none() && self.take_safe() {

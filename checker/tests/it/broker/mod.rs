@@ -1,7 +1,7 @@
 //! The checkers for a broker's queue and for a Kafka-style log.
 
 mod log;
-mod log_oracle;
+mod log_brute_force;
 mod queue;
 
 use std::collections::BTreeMap;

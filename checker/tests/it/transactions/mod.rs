@@ -1,12 +1,12 @@
 //! Transactions: scripted scenarios, the corpus, random histories against brute force, and simulated stores.
 
 mod banks;
+mod brute_force;
 mod command;
 mod corpus;
 mod input;
 mod minimize;
 mod numbers;
-mod oracle;
 mod prefilled;
 mod proof;
 mod random;

@@ -14,7 +14,7 @@ const KEYS: usize = 3;
 const PRELUDE: &str =
     "0..1 inc p null -> ok 1 rev 1\n2..3 inc p null -> ok 2 rev 5\n4..5 read p null -> ok 2\n";
 
-enum Deed {
+enum CounterOp {
     Read(Vec<(usize, i64)>),
     Made {
         key: usize,
@@ -30,7 +30,7 @@ struct Op {
     process: usize,
     begin: i64,
     end: i64,
-    deed: Deed,
+    action: CounterOp,
 }
 
 /// Simulates a store that occasionally returns a key's previous number.
@@ -39,14 +39,14 @@ fn simulate(seed: u64) -> Vec<Op> {
     let (mut numbers, count) = ([0; KEYS], rng.random_range(4..11));
     let turn = |turn: i64| {
         let key = rng.random_range(0..KEYS);
-        let deed = match rng.random_range(0..8) {
+        let action = match rng.random_range(0..8) {
             0 => {
                 numbers[key] += i64::from(rng.random_bool(0.7));
-                Deed::Unanswered { key }
+                CounterOp::Unanswered { key }
             }
             1..4 => {
                 numbers[key] += 1;
-                Deed::Made {
+                CounterOp::Made {
                     key,
                     number: numbers[key],
                     rev: rng.random_bool(0.6).then_some(10 + turn),
@@ -54,7 +54,7 @@ fn simulate(seed: u64) -> Vec<Op> {
             }
             _ => {
                 let keys = (key..=key + rng.random_range(0..KEYS)).map(|key| key % KEYS);
-                Deed::Read(
+                CounterOp::Read(
                     keys.map(|key| (key, 0.max(numbers[key] - i64::from(rng.random_bool(0.3)))))
                         .collect(),
                 )
@@ -68,7 +68,7 @@ fn simulate(seed: u64) -> Vec<Op> {
             process: turn as usize,
             begin: 100 + 10 * turn - margin(),
             end: 100 + 10 * turn + margin(),
-            deed,
+            action,
         }
     };
     let mut ops: Vec<Op> = (0..count).map(turn).collect();
@@ -77,7 +77,7 @@ fn simulate(seed: u64) -> Vec<Op> {
     let mut free: Vec<(usize, i64)> = Vec::new();
     for op in ops
         .iter_mut()
-        .filter(|op| !matches!(op.deed, Deed::Unanswered { .. }))
+        .filter(|op| !matches!(op.action, CounterOp::Unanswered { .. }))
     {
         let again = free.iter().position(|&(_, since)| since < op.begin);
         if let Some(again) = again.filter(|_| rng.random_bool(0.7)) {
@@ -93,19 +93,19 @@ fn line(
         process,
         begin,
         end,
-        deed,
+        action,
     }: &Op,
 ) -> String {
-    let description = match deed {
-        Deed::Read(saw) => {
+    let description = match action {
+        CounterOp::Read(saw) => {
             let saw: Vec<String> = saw.iter().map(|(key, at)| format!(r#""k{key}":{at}"#)).collect();
             format!("read - null -> ok {{{}}}", saw.join(","))
         }
-        Deed::Made { key, number, rev } => {
+        CounterOp::Made { key, number, rev } => {
             let rev = rev.map(|rev| format!(" rev {rev}")).unwrap_or_default();
             format!("inc k{key} null -> ok {number}{rev}")
         }
-        Deed::Unanswered { key } => format!("inc k{key} null -> info null"),
+        CounterOp::Unanswered { key } => format!("inc k{key} null -> info null"),
     };
     format!("p{process} {begin}..{end} {description}\n")
 }
@@ -114,7 +114,7 @@ fn line(
 fn explains(left: &[&Op], numbers: [i64; KEYS], newest: i64, respects: Evidence) -> bool {
     let answered = || {
         left.iter()
-            .filter(|op| !matches!(op.deed, Deed::Unanswered { .. }))
+            .filter(|op| !matches!(op.action, CounterOp::Unanswered { .. }))
     };
     let must_precede = |one: &Op, other: &Op| match respects {
         Evidence::Data => false,
@@ -129,16 +129,16 @@ fn explains(left: &[&Op], numbers: [i64; KEYS], newest: i64, respects: Evidence)
         .filter(|&at| !answered().any(|op| must_precede(op, left[at])))
         .any(|at| {
             let (mut rest, mut numbers) = (left.to_vec(), numbers);
-            match rest.remove(at).deed {
-                Deed::Read(ref saw) => {
+            match rest.remove(at).action {
+                CounterOp::Read(ref saw) => {
                     saw.iter().all(|&(key, at)| numbers[key] == at) && explains(&rest, numbers, newest)
                 }
-                Deed::Made { key, number, rev } => {
+                CounterOp::Made { key, number, rev } => {
                     numbers[key] += 1;
                     let rev = rev.filter(|_| respects == Evidence::Realtime).unwrap_or(newest);
                     numbers[key] == number && rev >= newest && explains(&rest, numbers, rev)
                 }
-                Deed::Unanswered { key } => {
+                CounterOp::Unanswered { key } => {
                     numbers[key] += 1;
                     explains(&rest, numbers, newest)
                 }

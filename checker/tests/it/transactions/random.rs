@@ -9,7 +9,7 @@ use checker::transactions::{
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use super::oracle::{self, Respect, Txn};
+use super::brute_force::{self, Respect, Txn};
 use super::{proof, setting};
 
 /// A small history of a random store, usually a faulty one, and sometimes with one read altered.
@@ -175,13 +175,13 @@ impl Seen {
 }
 
 /// Compares one model with its oracle on many histories.
-fn compare(workload: Workload, model: ConsistencyModel, oracle: impl Fn(&[Txn]) -> bool) {
+fn compare(workload: Workload, model: ConsistencyModel, is_legal: impl Fn(&[Txn]) -> bool) {
     let mut seen = Seen::default();
     let first = setting("CHECKER_SEED", 1);
     for seed in first..first + setting("CHECKER_CASES", 2000) {
         let history = random_history(seed, workload);
-        let transactions = oracle::transactions(&history);
-        let legal = oracle(&transactions);
+        let transactions = brute_force::transactions(&history);
+        let legal = is_legal(&transactions);
         let analysis = analysis_of(&history, workload, model);
         proof::proven(&history, proof::model(workload), &options(model), &analysis, true);
         let failure = || {
@@ -214,7 +214,7 @@ fn lists_are_serializable_exactly_if_some_order_explains_them() {
     compare(
         Workload::ListAppend,
         ConsistencyModel::Serializable,
-        |transactions| oracle::serializable(transactions, Respect::Nothing),
+        |transactions| brute_force::serializable(transactions, Respect::Nothing),
     );
 }
 
@@ -223,7 +223,7 @@ fn lists_are_session_serializable_exactly_if_some_order_explains_them() {
     compare(
         Workload::ListAppend,
         ConsistencyModel::StrongSessionSerializable,
-        |transactions| oracle::serializable(transactions, Respect::Processes),
+        |transactions| brute_force::serializable(transactions, Respect::Processes),
     );
 }
 
@@ -232,7 +232,7 @@ fn lists_are_strict_serializable_exactly_if_some_order_explains_them() {
     compare(
         Workload::ListAppend,
         ConsistencyModel::StrictSerializable,
-        |transactions| oracle::serializable(transactions, Respect::Time),
+        |transactions| brute_force::serializable(transactions, Respect::Time),
     );
 }
 
@@ -247,7 +247,7 @@ fn lists_are_isolated_exactly_if_some_snapshots_explain_them() {
         (ConsistencyModel::StrongSnapshotIsolation, Respect::Time),
     ] {
         compare(Workload::ListAppend, model, |transactions| {
-            oracle::snapshots(transactions, respect)
+            brute_force::snapshots(transactions, respect)
         });
     }
 }
@@ -267,7 +267,7 @@ fn unread_appends_are_illegal_exactly_if_they_must_have_overlapped() {
             ..TransactionSimulation::default()
         };
         let history = simulation.run();
-        let legal = oracle::snapshots(&oracle::transactions(&history), Respect::Nothing);
+        let legal = brute_force::snapshots(&brute_force::transactions(&history), Respect::Nothing);
         let analysis = analysis_of(&history, Workload::ListAppend, model);
         assert_eq!(analysis.valid == Validity::True, legal, "seed {seed}");
         proof::proven(&history, "list-append", &options(model), &analysis, true);
@@ -334,7 +334,7 @@ fn registers_are_serializable_exactly_if_some_order_explains_them() {
     compare(
         Workload::RwRegister,
         ConsistencyModel::Serializable,
-        |transactions| oracle::serializable(transactions, Respect::Nothing),
+        |transactions| brute_force::serializable(transactions, Respect::Nothing),
     );
 }
 
@@ -343,7 +343,7 @@ fn registers_are_strict_serializable_exactly_if_some_order_explains_them() {
     compare(
         Workload::RwRegister,
         ConsistencyModel::StrictSerializable,
-        |transactions| oracle::serializable(transactions, Respect::Time),
+        |transactions| brute_force::serializable(transactions, Respect::Time),
     );
 }
 
@@ -352,7 +352,7 @@ fn registers_are_session_serializable_exactly_if_some_order_explains_them() {
     compare(
         Workload::RwRegister,
         ConsistencyModel::StrongSessionSerializable,
-        |transactions| oracle::serializable(transactions, Respect::Processes),
+        |transactions| brute_force::serializable(transactions, Respect::Processes),
     );
 }
 
@@ -361,7 +361,7 @@ fn registers_are_isolated_exactly_if_some_snapshots_explain_them() {
     compare(
         Workload::RwRegister,
         ConsistencyModel::SnapshotIsolation,
-        |transactions| oracle::snapshots(transactions, Respect::Nothing),
+        |transactions| brute_force::snapshots(transactions, Respect::Nothing),
     );
 }
 
@@ -370,7 +370,7 @@ fn registers_are_session_isolated_exactly_if_some_snapshots_explain_them() {
     compare(
         Workload::RwRegister,
         ConsistencyModel::StrongSessionSnapshotIsolation,
-        |transactions| oracle::snapshots(transactions, Respect::Processes),
+        |transactions| brute_force::snapshots(transactions, Respect::Processes),
     );
 }
 
@@ -379,7 +379,7 @@ fn registers_are_strongly_isolated_exactly_if_some_snapshots_explain_them() {
     compare(
         Workload::RwRegister,
         ConsistencyModel::StrongSnapshotIsolation,
-        |transactions| oracle::snapshots(transactions, Respect::Time),
+        |transactions| brute_force::snapshots(transactions, Respect::Time),
     );
 }
 
@@ -397,8 +397,8 @@ fn brute_force_knows_skew_from_order() {
         event(3, 1, EventKind::Ok, r#"[["r","y",[]],["append","x",2]]"#),
     ];
     let history = History::from_events(Header::default(), skew).unwrap();
-    let transactions = oracle::transactions(&history);
-    assert!(!oracle::serializable(&transactions, Respect::Nothing));
-    assert!(oracle::snapshots(&transactions, Respect::Time));
-    assert!(oracle::serializable(&transactions[..1], Respect::Time));
+    let transactions = brute_force::transactions(&history);
+    assert!(!brute_force::serializable(&transactions, Respect::Nothing));
+    assert!(brute_force::snapshots(&transactions, Respect::Time));
+    assert!(brute_force::serializable(&transactions[..1], Respect::Time));
 }

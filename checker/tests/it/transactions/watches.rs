@@ -17,7 +17,7 @@ const KEYS: [&str; 2] = ["a", "b"];
 type Change = (i64, usize, i64);
 
 #[derive(Clone, Debug)]
-enum Deed {
+enum RegisterOp {
     Get {
         key: usize,
         found: Option<i64>,
@@ -46,7 +46,7 @@ struct Op {
     begin: i64,
     /// `None` if the operation is indeterminate.
     end: Option<i64>,
-    deed: Deed,
+    action: RegisterOp,
 }
 
 /// Simulates a store that occasionally returns stale values, and hides some changes from watches.
@@ -67,19 +67,19 @@ fn simulate(seed: u64) -> Vec<Op> {
             .rfind(|change| change.1 == key)
             .map(|change| change.2);
         let mut end = Some(100 + 10 * turn + rng.random_range(1..overlap));
-        let deed = match rng.random_range(0..11) {
+        let action = match rng.random_range(0..11) {
             10 => {
                 let others = log
                     .iter()
                     .filter(|change| change.1 == key && Some(change.2) != found);
                 let expects = others.map(|change| change.2).next_back();
-                Deed::Mismatch {
+                RegisterOp::Mismatch {
                     key,
                     expects: expects.or(found.xor(Some(0))),
                     value: turn,
                 }
             }
-            0..3 => Deed::Get { key, found },
+            0..3 => RegisterOp::Get { key, found },
             3..8 => {
                 let change = (turn * STRIDE, key, turn);
                 end = end.filter(|_| rng.random_bool(0.7));
@@ -88,7 +88,7 @@ fn simulate(seed: u64) -> Vec<Op> {
                     log.push(change);
                     feed.extend((rev.is_some() || rng.random_bool(0.5)).then_some(change));
                 }
-                Deed::Write {
+                RegisterOp::Write {
                     key,
                     expects: rng.random_bool(0.4).then_some(found),
                     value: turn,
@@ -98,14 +98,14 @@ fn simulate(seed: u64) -> Vec<Op> {
             _ => {
                 let from = rng.random_range(0..=turn / 2) * STRIDE;
                 let reported = feed.iter().copied().filter(|change| change.0 > from).collect();
-                Deed::Watch { from, reported }
+                RegisterOp::Watch { from, reported }
             }
         };
         let early = if rng.random_bool(0.1) { 100 } else { overlap };
         ops.push(Op {
             begin: 100 + 10 * turn - rng.random_range(1..early),
             end,
-            deed,
+            action,
         });
     }
     ops
@@ -114,9 +114,9 @@ fn simulate(seed: u64) -> Vec<Op> {
 fn script(ops: &[Op]) -> String {
     let line = |op: &Op| {
         let outcome = if op.end.is_some() { "ok" } else { "info" };
-        let description = match &op.deed {
-            Deed::Get { key, found } => format!("get {} null -> ok {}", KEYS[*key], json!(found)),
-            Deed::Write {
+        let description = match &op.action {
+            RegisterOp::Get { key, found } => format!("get {} null -> ok {}", KEYS[*key], json!(found)),
+            RegisterOp::Write {
                 key,
                 expects,
                 value,
@@ -126,11 +126,11 @@ fn script(ops: &[Op]) -> String {
                 let rev = rev.map(|rev| format!(" rev {rev}")).unwrap_or_default();
                 format!("{f} {} {input} -> {outcome} {input}{rev}", KEYS[*key])
             }
-            Deed::Mismatch { key, expects, value } => {
+            RegisterOp::Mismatch { key, expects, value } => {
                 let input = json!([expects, value]);
                 format!(r#"cas {} {input} -> fail {input},"error":"mismatch""#, KEYS[*key])
             }
-            Deed::Watch { from, reported } => {
+            RegisterOp::Watch { from, reported } => {
                 let reported: Vec<_> = reported
                     .iter()
                     .map(|&(rev, key, value)| (rev, KEYS[key], value))
@@ -145,8 +145,8 @@ fn script(ops: &[Op]) -> String {
 
 /// The lowest revision above `last` that a write can have had.
 fn revision(all: &[Op], value: i64, answered: Option<i64>, last: i64) -> Option<i64> {
-    let watches = all.iter().filter_map(|op| match &op.deed {
-        Deed::Watch { from, reported } => Some((*from, reported)),
+    let watches = all.iter().filter_map(|op| match &op.action {
+        RegisterOp::Watch { from, reported } => Some((*from, reported)),
         _ => None,
     });
     let reported = watches
@@ -176,13 +176,13 @@ fn explains(all: &[Op], left: &[&Op], log: &[Change]) -> bool {
         {
             return false;
         }
-        match op.deed {
-            Deed::Get { key, found } => holds(key) == found && explains(all, &rest, log),
-            Deed::Mismatch { key, expects, .. } => holds(key) != expects && explains(all, &rest, log),
-            Deed::Watch { ref reported, .. } => {
+        match op.action {
+            RegisterOp::Get { key, found } => holds(key) == found && explains(all, &rest, log),
+            RegisterOp::Mismatch { key, expects, .. } => holds(key) != expects && explains(all, &rest, log),
+            RegisterOp::Watch { ref reported, .. } => {
                 reported.iter().all(|change| log.contains(change)) && explains(all, &rest, log)
             }
-            Deed::Write {
+            RegisterOp::Write {
                 key,
                 expects,
                 value,

@@ -17,7 +17,7 @@ use rustc_hash::FxHashMap;
 use super::{Case, Watch};
 use crate::history::{OpId, Operation, Outcome, Subhistories, Value};
 use crate::model::Function;
-use crate::transactions::budget::Pace;
+use crate::transactions::budget::WorkBudget;
 use crate::transactions::finding::{Finding, Findings};
 use crate::verdict::AnomalyKind;
 
@@ -25,18 +25,18 @@ use crate::verdict::AnomalyKind;
 ///
 /// The simpler passes must have found nothing, so that every reported change has a writer and a single
 /// revision.
-pub(super) fn check(case: &Case<'_>, findings: &mut Findings, pace: &mut Pace) -> bool {
+pub(super) fn check(case: &Case<'_>, findings: &mut Findings, budget: &mut WorkBudget) -> bool {
     let mut floors = Floors::new(case);
     // Apply rule 4 last, so that a watch is blamed only if the history is consistent without it.
-    let mut settled = floors.settle(pace);
+    let mut settled = floors.settle(budget);
     if settled.is_ok() && floors.apply_watches() {
-        settled = floors.settle(pace);
+        settled = floors.settle(budget);
     }
     if let Err(clash) = settled {
         let (kind, finding) = floors.explain(clash);
         findings.add(kind, || finding);
     }
-    pace.stopped().is_none()
+    budget.stopped().is_none()
 }
 
 /// An index into the list of derived floors.
@@ -230,13 +230,13 @@ impl<'c> Floors<'c> {
     }
 
     /// Sweeps the history until no floor rises or a limit is reached.
-    fn settle(&mut self, pace: &mut Pace) -> Result<(), Clash> {
+    fn settle(&mut self, budget: &mut WorkBudget) -> Result<(), Clash> {
         let whole = Subhistories::whole(self.case.history);
         loop {
             let known = self.all.len();
             let mut passed = Passed::default();
             for (op, completes) in whole.moments(self.case.history, 0).iter() {
-                if !pace.goes_on(1) || !pace.holds(size_of_val(&self.all[..]) as u64) {
+                if !budget.goes_on(1) || !budget.holds(size_of_val(&self.all[..]) as u64) {
                     return Ok(());
                 }
                 match completes {

@@ -17,7 +17,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::Case;
 use super::floors::Access;
 use crate::history::{NEVER, OpId, Operation, Outcome, Value};
-use crate::transactions::budget::{Bounds, Pace};
+use crate::transactions::budget::{Bounds, WorkBudget};
 use crate::transactions::finding::{Finding, MOST_NAMED, all_of};
 
 /// Maximum number of writes to try, plus [`TRIES_EACH`] per operation. That takes seconds.
@@ -38,29 +38,29 @@ pub(super) enum Order {
 }
 
 /// Whether one order explains all operations. The other passes must have found nothing.
-pub(super) fn order(case: &Case<'_>, pace: &mut Pace) -> Order {
+pub(super) fn order(case: &Case<'_>, budget: &mut WorkBudget) -> Order {
     // Without revisions, keys are independent.
     if case.changes.is_empty() {
         return Order::Found;
     }
     let all: Vec<OpId> = case.history.operations().map(Operation::id).collect();
-    Part::of(case, &all, pace).map_or(Order::Undecided, |part| part.search(pace))
+    Part::of(case, &all, budget).map_or(Order::Undecided, |part| part.search(budget))
 }
 
 /// Reduces a history that has no order to a few operations that have none, and explains them.
 pub(super) fn explain(case: &Case<'_>, bounds: Bounds) -> Finding {
     let soon = Instant::now() + EXPLAINING;
     let deadline = Some(bounds.deadline.map_or(soon, |deadline| deadline.min(soon)));
-    let pace = &mut Pace::new(Bounds { deadline, ..bounds });
+    let budget = &mut WorkBudget::new(Bounds { deadline, ..bounds });
     let mut core: Vec<OpId> = case.history.operations().map(Operation::id).collect();
     let mut length = core.len();
     while length > 1 {
         length = length.div_ceil(2);
         let mut end = core.len();
-        while end > 0 && pace.stopped().is_none() {
+        while end > 0 && budget.stopped().is_none() {
             let begin = end.saturating_sub(length);
             let rest = [&core[..begin], &core[end..]].concat();
-            if Part::of(case, &rest, pace).is_some_and(|part| part.search(pace) == Order::None) {
+            if Part::of(case, &rest, budget).is_some_and(|part| part.search(budget) == Order::None) {
                 core = rest;
             }
             end = begin;
@@ -159,16 +159,16 @@ struct Configuration {
 
 impl Part {
     /// Builds the part for `ops`, which must be sorted. Returns `None` if a limit is reached.
-    fn of(case: &Case<'_>, ops: &[OpId], pace: &mut Pace) -> Option<Part> {
+    fn of(case: &Case<'_>, ops: &[OpId], budget: &mut WorkBudget) -> Option<Part> {
         let counts = |op: &OpId| ops.binary_search(op).is_ok();
         let mut left_out: FxHashMap<&Value, Vec<Operation<'_>>> = FxHashMap::default();
         for ((key, _), &op) in case.writes.iter().filter(|(_, op)| !counts(op)) {
             left_out.entry(key).or_default().push(case.history.operation(op));
         }
-        pace.goes_on(case.writes.len()).then_some(())?;
+        budget.goes_on(case.writes.len()).then_some(())?;
         let mut part = Part::default();
         for operation in ops.iter().map(|&op| case.history.operation(op)) {
-            pace.goes_on(1).then_some(())?;
+            budget.goes_on(1).then_some(())?;
             let answered = operation.outcome() != Outcome::Info;
             let Some(access) = Access::of(case, operation).filter(|access| answered || access.writes) else {
                 continue;
@@ -192,7 +192,7 @@ impl Part {
             };
             part.steps.insert(operation.id(), step);
         }
-        part.apply_watches(case, counts, pace)?;
+        part.apply_watches(case, counts, budget)?;
         part.arrange(case);
         Some(part)
     }
@@ -202,14 +202,14 @@ impl Part {
         &mut self,
         case: &Case<'_>,
         counts: impl Fn(&OpId) -> bool,
-        pace: &mut Pace,
+        budget: &mut WorkBudget,
     ) -> Option<()> {
         let watches = case
             .watches
             .iter()
             .filter(|watch| counts(&watch.by) && !watch.changes.is_empty());
         for watch in watches.clone() {
-            pace.goes_on(watch.changes.len()).then_some(())?;
+            budget.goes_on(watch.changes.len()).then_some(())?;
             let completed = case.history.operation(watch.by).record().completed;
             for (rev, key, value) in &watch.changes {
                 if let Some(step) = self.steps.get_mut(&case.writes[&(key.clone(), value.clone())]) {
@@ -278,7 +278,7 @@ impl Part {
         }
     }
 
-    fn search(&self, pace: &mut Pace) -> Order {
+    fn search(&self, budget: &mut WorkBudget) -> Order {
         let mut now = Configuration {
             passed: 0,
             made: 0,
@@ -295,7 +295,7 @@ impl Part {
                 return Order::Found;
             }
             let through = now.passed - before + now.open.len();
-            if !pace.goes_on(through) || !pace.holds(bytes as u64) || bytes > MOST_REMEMBERED {
+            if !budget.goes_on(through) || !budget.holds(bytes as u64) || bytes > MOST_REMEMBERED {
                 break;
             }
             let writes = self.next_writes(&now);

@@ -6,7 +6,7 @@ use crate::explain::{EXPLAINING, explain};
 use crate::history::{History, Moments, Subhistories};
 use crate::model::Registers;
 use crate::search::{Budget, Lead, is_illegal};
-use crate::transactions::budget::Pace;
+use crate::transactions::budget::WorkBudget;
 use crate::transactions::finding::{Finding, Findings};
 use crate::verdict::{AnomalyKind, Evidence, Explain, TransactionOptions};
 
@@ -15,7 +15,7 @@ pub(super) fn check(
     history: &History,
     options: &TransactionOptions,
     findings: &mut Findings,
-    pace: &mut Pace,
+    work: &mut WorkBudget,
 ) -> bool {
     // For single operations on one key, snapshots that respect real time allow no more than a serial order
     // does.
@@ -23,7 +23,7 @@ pub(super) fn check(
         true => AnomalyKind::NoSerialOrder(Evidence::Realtime),
         false => AnomalyKind::NoSnapshotOrder(Evidence::Realtime),
     };
-    let bounds = pace.bounds();
+    let bounds = work.bounds();
     let left = bounds
         .deadline
         .map(|deadline| deadline.saturating_duration_since(Instant::now()));
@@ -58,9 +58,9 @@ pub(super) fn check(
                     core.map(|operation| operation.id).collect(),
                 )
             }),
-            None => pace.stop(),
+            None => work.stop(),
         }
-        if !pace.goes_on(packed.len()) {
+        if !work.goes_on(packed.len()) {
             return false;
         }
     }

@@ -137,7 +137,7 @@ fn has_cycle(ops: &[Op], edge: impl Fn(&Op, &Op) -> bool) -> bool {
 }
 
 /// The number of cases of each anomaly; for cycles, 1. Also returns whether a successful send was never polled.
-fn oracle(ops: &[Op]) -> (BTreeMap<&'static str, usize>, bool) {
+fn brute_force(ops: &[Op]) -> (BTreeMap<&'static str, usize>, bool) {
     let is_read = |value: u64| ops.iter().any(|op| op.kind == "ok" && op.has(false, value));
     let writer = |value: u64| ops.iter().find(|op| op.has(true, value));
     let is_committed =
@@ -272,7 +272,7 @@ fn every_anomaly_is_found_as_often_as_by_its_definition() {
     let (mut anomalies, mut verdicts) = (BTreeSet::new(), BTreeSet::new());
     for seed in seeds(0, 3000) {
         let (ops, script) = random_history(&mut ChaCha8Rng::seed_from_u64(seed));
-        let ((mut expected, has_unseen), result) = (oracle(&ops), script.check());
+        let ((mut expected, has_unseen), result) = (brute_force(&ops), script.check());
         let mut found = counts(&result);
         for cycle in ["G0", "G1c", "G1c-realtime"] {
             found.entry(cycle).and_modify(|count| *count = 1);
