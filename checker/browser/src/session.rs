@@ -20,7 +20,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Creates a session at the driver's address. `timeout` is the timeout for each command.
+    /// Creates a session at the driver's address. `timeout` applies to each command.
     pub(crate) async fn begin(driver: &str, wanted: &Value, timeout: Duration) -> Result<Self, String> {
         // reqwest needs a TLS provider to build a client, even though the driver uses plain HTTP.
         let _ = rustls::crypto::ring::default_provider().install_default();

@@ -398,7 +398,7 @@ impl Check {
             _ if self.json => {}
             CheckResult::Set(found) => out.write_all(measures::set_table(&found.result).as_bytes())?,
             CheckResult::Staleness(found) => {
-                out.write_all(measures::staleness_table(&found.result).as_bytes())?
+                out.write_all(measures::staleness_table(&found.result).as_bytes())?;
             }
             CheckResult::Audit(found) => out.write_all(measures::audit_table(&found.result).as_bytes())?,
         }

@@ -74,7 +74,7 @@ fn rejection<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Opt
     Some((standstill.demanded, reasons))
 }
 
-/// The counterexample for a violation that was found without a search. `describe` describes an operation.
+/// The counterexample for a violation that was found without a search. `describe` formats an operation.
 pub(crate) fn reported(
     history: &History,
     anomaly: Anomaly,

@@ -195,7 +195,7 @@ fn matches_expected(value: &Value, rev: Option<i64>, expected: &Value, asked: Op
     }
 }
 
-/// The revision to store after a delete that reported revision `reported`. It is negated: stores disagree on the
+/// The revision to store after a delete that returned revision `reported`. It is negated: stores disagree on the
 /// revision of an absent key, but none of the key's earlier revisions can match any more.
 pub(crate) fn gone_at(reported: Option<i64>) -> Option<i64> {
     reported

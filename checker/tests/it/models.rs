@@ -134,7 +134,7 @@ fn a_drain_dequeues_one_element_after_another_until_the_queue_is_empty() {
     for (kind, unordered) in [("fifo", false), ("bag", true)] {
         let header = format!(r#"{{"ordeal":1,"model":"queue","queue":"{kind}"}}"#);
         let drained = |lines: &str, legal| {
-            assert_verdict(&header, &format!("{three}1 invoke drain null\n{lines}"), legal)
+            assert_verdict(&header, &format!("{three}1 invoke drain null\n{lines}"), legal);
         };
         drained("1 ok drain [1,2,3]", true);
         drained("1 ok drain [1,3,2]", unordered);
