@@ -15,7 +15,7 @@ use checker::transactions::{
 /// Repetitions end when a size has taken this long.
 const ENOUGH: Duration = Duration::from_millis(500);
 
-fn judge(history: &History, workload: Workload) -> TransactionAnalysis {
+fn check_workload(history: &History, workload: Workload) -> TransactionAnalysis {
     let options = TransactionOptions::default();
     match workload {
         Workload::ListAppend => list_append(history, &options),
@@ -28,7 +28,7 @@ fn fastest(history: &History, workload: Workload) -> (Duration, TransactionAnaly
     let begun = Instant::now();
     let once = || {
         let one = Instant::now();
-        let analysis = black_box(judge(black_box(history), workload));
+        let analysis = black_box(check_workload(black_box(history), workload));
         (one.elapsed(), analysis)
     };
     let mut best = once();
@@ -43,13 +43,13 @@ fn fastest(history: &History, workload: Workload) -> (Duration, TransactionAnaly
 
 fn main() {
     // Cargo hands on `--bench`.
-    let told: Vec<u64> = std::env::args()
+    let requested: Vec<u64> = std::env::args()
         .filter_map(|argument| argument.parse().ok())
         .collect();
-    let sizes = if told.is_empty() {
+    let sizes = if requested.is_empty() {
         vec![1_000, 10_000, 100_000, 1_000_000]
     } else {
-        told
+        requested
     };
     println!(
         "{:<12} {:<20} {:>12} {:>10} {:>10} {:>8} {:>14}",

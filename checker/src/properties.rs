@@ -22,7 +22,7 @@ use crate::history::{
 use crate::model::{Domain, Guarded, RegisterRules, Registers};
 use crate::monitor::{Monitor, Status};
 use crate::proof::{Proof, verify};
-use crate::reference::{Ruling, brute_force, judge, replay, replay_on_values};
+use crate::reference::{Ruling, brute_force, reference_search, replay, replay_on_values};
 use crate::search::precheck;
 use crate::search::{
     Answer, Blocks, Budget, Compile, Room, decide, order, refute, search, search_in_breadth, search_in_depth,
@@ -273,7 +273,7 @@ fn agree(history: &History, init: Value, context: &str) -> bool {
         init: Some(init),
         ..CheckOptions::default()
     };
-    match judge(&domain, &moments, 1_000_000) {
+    match reference_search(&domain, &moments, 1_000_000) {
         Ruling::Legal => assert!(
             legal,
             "{context}: the plain judge found an order that the oracle did not"
@@ -347,11 +347,11 @@ fn core_is_minimal(
         .copied()
         .filter(|&op| counts(history, domain, op))
         .collect();
-    let told: Vec<_> = core
+    let described: Vec<_> = core
         .iter()
         .map(|&op| (op, domain.call(history.operation(op), true)))
         .collect();
-    assert!(illegal(&core), "{context}: the core {told:?} is legal");
+    assert!(illegal(&core), "{context}: the core {described:?} is legal");
     for at in 0..core.len() {
         let mut less = core.clone();
         let weaker = less.remove(at);
@@ -385,7 +385,7 @@ fn all_agree(first: u64, init: &Value, part: u64, case: impl Fn(u64) -> (History
 }
 
 #[test]
-fn engines_agree_with_the_oracle_on_simulated_stores() {
+fn engines_agree_with_brute_force_on_simulated_stores() {
     all_agree(first_seed(), &Value::Nil, 10, |seed| {
         let simulation = small(seed);
         let history = simulation.history().expect("simulations are valid");
@@ -394,7 +394,7 @@ fn engines_agree_with_the_oracle_on_simulated_stores() {
 }
 
 #[test]
-fn engines_agree_with_the_oracle_on_arbitrary_histories() {
+fn engines_agree_with_brute_force_on_arbitrary_histories() {
     all_agree(first_seed() ^ 0xa5a5, &Value::Int(0), 20, |seed| {
         (arbitrary(seed), format!("seed {seed}"))
     });
@@ -450,14 +450,14 @@ fn monitors_accuse_nobody_innocent_and_miss_nobody() {
 }
 
 /// The move limit for a search that runs on its own.
-const PATIENCE: u64 = 20_000;
+const MOVE_BUDGET: u64 = 20_000;
 
 /// Compares the searches with each other on histories too long for brute force.
 #[test]
 fn engines_agree_with_each_other_on_longer_histories() {
     let domain = registers(Value::Nil);
     let budget = Budget::new(None, None);
-    let (mut verdicts, mut unknown, mut glances) = ([0u64; 2], 0u64, 0u64);
+    let (mut verdicts, mut unknown, mut fast_paths) = ([0u64; 2], 0u64, 0u64);
     let mut room = Room::default();
     for seed in crate::generate::seeds(first_seed() ^ 0x1e57, cases() / 10) {
         let mut simulation = small(seed);
@@ -475,14 +475,14 @@ fn engines_agree_with_each_other_on_longer_histories() {
         let mut problem = domain.compile(&history, &moments);
         if let Some(order) = try_fast_path(&domain, &moments, &mut room) {
             assert_eq!(replay(&domain, &moments, &order), Ok(()), "{context}: {order:?}");
-            glances += 1;
+            fast_paths += 1;
         }
-        let patient = || budget.meter().patient(PATIENCE);
+        let limited_meter = || budget.meter().with_move_limit(MOVE_BUDGET);
         let searches = [
             search(&mut problem, &mut budget.meter()),
-            search_in_depth(&mut problem, &mut patient()),
-            search_in_breadth(&mut problem, 1, &mut patient()),
-            search_in_breadth(&mut problem, 4, &mut patient()),
+            search_in_depth(&mut problem, &mut limited_meter()),
+            search_in_breadth(&mut problem, 1, &mut limited_meter()),
+            search_in_breadth(&mut problem, 4, &mut limited_meter()),
         ];
         let legal = matches!(searches[0], Answer::Legal(_));
         for answer in searches {
@@ -502,7 +502,7 @@ fn engines_agree_with_each_other_on_longer_histories() {
             Blocks::NotApplicable => {}
         }
         for from in (0..problem.moments.len()).step_by(5) {
-            let refuted = refute(&mut problem, from, usize::MAX, &mut patient()).unwrap_or(None);
+            let refuted = refute(&mut problem, from, usize::MAX, &mut limited_meter()).unwrap_or(None);
             assert!(
                 refuted.is_none() || !legal,
                 "{context}: refuted from moment {from} on"
@@ -511,13 +511,13 @@ fn engines_agree_with_each_other_on_longer_histories() {
         verdicts[usize::from(legal)] += 1;
     }
     println!(
-        "seed {}: {verdicts:?} illegal and legal, {glances} at a glance; {unknown} searches gave up",
+        "seed {}: {verdicts:?} illegal and legal, {fast_paths} at a glance; {unknown} searches gave up",
         first_seed()
     );
     let tried = cases() / 10;
     each_is_common(&verdicts, tried, 14);
     assert!(
-        tried < MANY || glances > verdicts[1] / 5,
+        tried < MANY || fast_paths > verdicts[1] / 5,
         "many that are legal must show it at a glance"
     );
     assert!(

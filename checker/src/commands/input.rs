@@ -85,7 +85,7 @@ impl Rules {
 
 /// Options that supply what a history may leave unspecified.
 #[derive(Debug, Args)]
-pub(crate) struct Unsaid {
+pub(crate) struct Assumptions {
     #[command(flatten)]
     pub(crate) rules: Rules,
     /// How to read a failed cas without an error field in an imported history: `mismatch` (it saw another
@@ -100,7 +100,7 @@ pub(crate) struct Unsaid {
     conventions: Conventions,
 }
 
-impl Unsaid {
+impl Assumptions {
     pub(crate) fn options(&self) -> CheckOptions {
         CheckOptions {
             model: self.rules.model.and_then(Choice::model),
@@ -159,7 +159,7 @@ impl Unsaid {
 #[derive(Debug, Args)]
 pub(crate) struct Input {
     #[command(flatten)]
-    unsaid: Unsaid,
+    assumptions: Assumptions,
     #[command(flatten)]
     reading: Reading,
     /// The history, in any supported format, optionally compressed (gzip, zstd), or a run's folder; - is standard input.
@@ -173,11 +173,11 @@ impl Input {
     }
 
     fn open_within(&self, memory_limit: Option<u64>) -> Result<History, String> {
-        if let Some(Choice::Checker(_)) = self.unsaid.rules.model {
+        if let Some(Choice::Checker(_)) = self.assumptions.rules.model {
             return Err("this --model is available only in `checker check`".to_owned());
         }
         let history = self.reading.open_within(&self.file, memory_limit);
-        self.unsaid.apply(history.map_err(Unread::into_message)?)
+        self.assumptions.apply(history.map_err(Unread::into_message)?)
     }
 
     /// Opens the history, after checking that `output` would not overwrite it.
@@ -187,13 +187,13 @@ impl Input {
     }
 
     pub(crate) fn options(&self) -> CheckOptions {
-        self.unsaid.options()
+        self.assumptions.options()
     }
 }
 
 /// One history, checked as `checker check` checks it.
 #[derive(Debug, Args)]
-pub(crate) struct Judged {
+pub(crate) struct CheckedInput {
     #[command(flatten)]
     pub(crate) input: Input,
     #[command(flatten)]
@@ -204,7 +204,7 @@ pub(crate) struct Judged {
     program: ProgramFlags,
 }
 
-impl Judged {
+impl CheckedInput {
     /// Opens the history within `--memory-limit`, after checking that `output` would not overwrite it.
     pub(crate) fn open_for(&self, output: &Path) -> Result<History, String> {
         spare(&self.input.file, output)?;
@@ -212,7 +212,7 @@ impl Judged {
     }
 
     /// Checks the opened history.
-    pub(crate) fn judge(&self, history: &History) -> Result<Analysis, String> {
+    pub(crate) fn check(&self, history: &History) -> Result<Analysis, String> {
         if let Some(analysis) = self.by_program(history)? {
             return Ok(analysis);
         }
@@ -223,7 +223,7 @@ impl Judged {
     }
 
     /// Checks the same property on a self-contained history, whose header gives the model and the initial value.
-    pub(crate) fn judge_again(&self, history: &History) -> Result<Analysis, String> {
+    pub(crate) fn recheck(&self, history: &History) -> Result<Analysis, String> {
         if let Some(analysis) = self.by_program(history)? {
             return Ok(analysis);
         }

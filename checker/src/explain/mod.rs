@@ -292,7 +292,14 @@ fn first_illegal<D: Compile>(
     let so_far = Moments::all(history, &moments.packed()[..=completions[0]]);
     let complete: FxHashSet<OpId> = so_far.completed().collect();
     let so_far = Moments::some(history, so_far.packed(), &complete);
-    if Window::find(history, domain, &so_far, &mut budget.meter().patient(NEARBY)).is_some() {
+    if Window::find(
+        history,
+        domain,
+        &so_far,
+        &mut budget.meter().with_move_limit(NEARBY),
+    )
+    .is_some()
+    {
         return completions[0];
     }
     let illegal = |end: usize| {
@@ -342,11 +349,11 @@ pub(crate) struct Story<'a> {
 fn show<D: Domain>(history: &History, domain: &D, op: OpId, weakened: bool) -> CoreOperation {
     let operation = history.operation(op);
     let weakened = weakened && operation.record().completed != NEVER;
-    CoreOperation::of(operation, weakened, said(domain, operation))
+    CoreOperation::of(operation, weakened, describe_operation(domain, operation))
 }
 
 /// A human-readable description of an operation.
-pub(crate) fn said<D: Domain>(domain: &D, operation: Operation<'_>) -> String {
+pub(crate) fn describe_operation<D: Domain>(domain: &D, operation: Operation<'_>) -> String {
     if domain.has_own_terms() {
         return own_terms(operation);
     }

@@ -5,7 +5,7 @@ use super::words::{Words, own_terms};
 use super::{Story, faults};
 use crate::history::{History, OpId, Operation, Value};
 use crate::model::{Domain, Model};
-use crate::reference::{Ruling, judge};
+use crate::reference::{Ruling, reference_search};
 use crate::verdict::{Anomaly, CoreOperation, Counterexample, Prefix};
 
 /// The step budget for finding the states in which an operation was rejected.
@@ -56,7 +56,7 @@ pub(super) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) 
 
 /// The operation at which every order ends, and why the model rejects it in the states that are possible there.
 fn rejection<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Option<(OpId, Vec<String>)> {
-    let Ruling::Illegal(standstill) = judge(domain, story.known, STEPS) else {
+    let Ruling::Illegal(standstill) = reference_search(domain, story.known, STEPS) else {
         return None;
     };
     let call = domain.call(history.operation(standstill.demanded), true).ok()??;
@@ -74,14 +74,14 @@ fn rejection<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Opt
     Some((standstill.demanded, reasons))
 }
 
-/// The counterexample for a violation that was found without a search. `said` describes an operation.
+/// The counterexample for a violation that was found without a search. `describe` formats an operation.
 pub(crate) fn reported(
     history: &History,
     anomaly: Anomaly,
     sentence: String,
     key: Option<Value>,
     involved: &[OpId],
-    said: impl Fn(Operation<'_>) -> String,
+    describe: impl Fn(Operation<'_>) -> String,
 ) -> Counterexample {
     let mut involved = involved.to_vec();
     involved.sort_unstable();
@@ -97,7 +97,7 @@ pub(crate) fn reported(
         key,
         init: Value::Nil,
         operations: operations()
-            .map(|op| CoreOperation::of(op, false, said(op)))
+            .map(|op| CoreOperation::of(op, false, describe(op)))
             .collect(),
         prefix: Prefix {
             last_index: last.as_ref().map_or(0, end),

@@ -34,13 +34,13 @@ pub fn minimize(
     let kept: Vec<Kept> = match (analysis.question, model) {
         (Asked::Transactions, Ok(model)) if model.needs_whole_history() => return None,
         (Asked::Transactions, Ok(model)) => {
-            let mut judged_by = options.transactions_of(history);
+            let mut check_options = options.transactions_of(history);
             // The header supplies these.
-            (judged_by.registers.unwritten, judged_by.bank.total) = (None, None);
+            (check_options.registers.unwritten, check_options.bank.total) = (None, None);
             let excerpt = Excerpt {
                 history,
                 model,
-                options: &judged_by,
+                options: &check_options,
                 header: &header,
                 found,
             };
@@ -210,17 +210,17 @@ fn header(history: &History, options: &CheckOptions, analysis: &Analysis, found:
         ..Header::default()
     };
     for setting in ["queue", "total-amount", "untouched-balance", "unwritten"] {
-        let told = old.other.get(setting);
+        let value = old.other.get(setting);
         header
             .other
-            .extend(told.map(|told| (setting.to_owned(), told.clone())));
+            .extend(value.map(|value| (setting.to_owned(), value.clone())));
     }
     if let Some(total) = options.transactions.bank.total {
         header.other.insert("total-amount".to_owned(), total.into());
     }
     if analysis.model == ModelName::RwRegister.as_str() {
-        let said = Unwritten::said_of(history, options.transactions.registers.unwritten);
-        header.other.insert("unwritten".to_owned(), said.into());
+        let unwritten = Unwritten::name_of(history, options.transactions.registers.unwritten);
+        header.other.insert("unwritten".to_owned(), unwritten.into());
     }
     header
 }

@@ -20,12 +20,12 @@ mod witness;
 use crate::explain::describe;
 use crate::history::{History, Subhistories};
 use crate::model::{
-    CheckError, Domain, General, Model, ModelFailure, Registers, WithDomain, caught, judged_by, model_of,
-    with_domain,
+    CheckError, Domain, General, Model, ModelFailure, Registers, WithDomain, caught, model_of,
+    model_settings, with_domain,
 };
 use crate::transactions::validate;
 use crate::verdict::{Asked, CheckOptions, Counterexample, ModelName};
-use claim::{Claim, Said};
+use claim::{Claim, ClaimedVerdict};
 use outcome::UNKNOWN;
 
 pub use claim::ClaimError;
@@ -54,7 +54,7 @@ pub enum ProofError {
 /// [`ProofError`] if `results` cannot be parsed, or the history cannot be checked with these options.
 pub fn verify(results: &str, history: &History, options: &CheckOptions) -> Result<Proof, ProofError> {
     let claim = Claim::read(results, history.file())?;
-    if let Said::Other(question) = &claim.said {
+    if let ClaimedVerdict::Other(question) = &claim.verdict {
         let why = format!(
             "results of {question} contain no proof; repeat the check with `checker check --checker`"
         );
@@ -115,7 +115,7 @@ fn of_operations(
     options: &CheckOptions,
     model: ModelName,
 ) -> Result<Proof, ProofError> {
-    let mut by = judged_by(history, options, model);
+    let mut by = model_settings(history, options, model);
     by.init = claim.init(history, options, model);
     let answers = |asked: Asked| {
         let question = Question {
@@ -132,7 +132,7 @@ fn of_operations(
         && matches!(proof, Proof::Wrong(_))
         && matches!(answers(Asked::Sequential)?, Proof::Holds { .. });
     Ok(match is_other {
-        true => Proof::Undecided(UNSAID.to_owned()),
+        true => Proof::Undecided(MODEL_NOT_RECORDED.to_owned()),
         false => proof,
     })
 }
@@ -171,19 +171,21 @@ impl Question<'_> {
             .map_err(CheckError::from)?;
         let subhistories = Subhistories::of(history, whole);
         // A check that stopped early may not have known these values yet.
-        let fits = claim.judged_as(&domain.init_value(), subhistories.len());
+        let fits = claim.check_settings(&domain.init_value(), subhistories.len());
         if let Err(fault) = fits
-            && !matches!(claim.said, Said::Unknown)
+            && !matches!(claim.verdict, ClaimedVerdict::Unknown)
         {
             return Ok(fault.into());
         }
-        let proof = caught(|| match (&claim.said, asked) {
-            (Said::Legal(witness), Asked::Sequential) => sequential::verify_witness(witness, history, domain),
-            (Said::Illegal(found), Asked::Sequential) => {
+        let proof = caught(|| match (&claim.verdict, asked) {
+            (ClaimedVerdict::Legal(witness), Asked::Sequential) => {
+                sequential::verify_witness(witness, history, domain)
+            }
+            (ClaimedVerdict::Illegal(found), Asked::Sequential) => {
                 sequential::verify_counterexample(found, history, domain)
             }
-            (Said::Legal(witness), _) => witness::verify(witness, history, domain, &subhistories),
-            (Said::Illegal(found), _) => {
+            (ClaimedVerdict::Legal(witness), _) => witness::verify(witness, history, domain, &subhistories),
+            (ClaimedVerdict::Illegal(found), _) => {
                 let describe: counterexample::Describe<'_> =
                     &|moments, core, minimal| describe(history, domain, moments, core, minimal);
                 counterexample::verify(
@@ -195,8 +197,8 @@ impl Question<'_> {
                     describe,
                 )
             }
-            (Said::Unknown | Said::Other(_), _) => Proof::Undecided(UNKNOWN.to_owned()),
-            (Said::Anomalies(_), _) => Fault::new(
+            (ClaimedVerdict::Unknown | ClaimedVerdict::Other(_), _) => Proof::Undecided(UNKNOWN.to_owned()),
+            (ClaimedVerdict::Anomalies(_), _) => Fault::new(
                 "anomalies",
                 "the history holds no transactions, but the results are about transactions",
             )
@@ -208,7 +210,7 @@ impl Question<'_> {
     }
 }
 
-const UNSAID: &str = "the results do not record the consistency model, and prove only sequential consistency, not \
+const MODEL_NOT_RECORDED: &str = "the results do not record the consistency model, and prove only sequential consistency, not \
      linearizability; run `checker check` again to record it";
 const STREAMED: &str = "the results come from a streamed check, whose counterexample starts mid-history and cannot be \
      verified; run `checker check` without --stream";
@@ -258,7 +260,7 @@ mod tests {
         let illegal = [("a", "add", 1, 1), ("a", "read", 0, 5)];
         assert_eq!(
             looked_at(&illegal, Explain::Nothing),
-            Proof::Undecided(counterexample::UNTOLD.to_owned())
+            Proof::Undecided(counterexample::NO_OPERATIONS.to_owned())
         );
     }
 }

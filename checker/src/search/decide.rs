@@ -8,7 +8,7 @@ use super::compile::Compile;
 use super::dfs::order::order;
 use super::dfs::{self, Answer};
 use super::fast_path::FastPath;
-use super::fast_path::locality::{Copies, Near};
+use super::fast_path::locality::{Copies, LocalOps};
 use super::precheck::{self, texts};
 use super::problem::{Blocks, CallId, Machine, Moment, Packed, Problem};
 use super::{progress, unique_values};
@@ -30,9 +30,9 @@ pub(crate) fn try_fast_path<D: Compile>(
     moments: &Moments<'_>,
     room: &mut Room,
 ) -> Option<Vec<OpId>> {
-    let near = Near::of(moments, &mut room.copies);
-    let order = domain.fast_path(&near, &mut room.fast_path)?;
-    let order: Vec<OpId> = order.into_iter().map(|nth| near.op(nth)).collect();
+    let local = LocalOps::of(moments, &mut room.copies);
+    let order = domain.fast_path(&local, &mut room.fast_path)?;
+    let order: Vec<OpId> = order.into_iter().map(|nth| local.op(nth)).collect();
     let replayed = replay(domain, moments, &order);
     assert_eq!(replayed, Ok(()), "the fast path's order must replay");
     Some(order)
@@ -209,19 +209,19 @@ fn way_through<'h, D: Compile, T>(
     domain: &'h D,
     moments: &Moments<'h>,
     meter: &mut Meter<'_>,
-    told: impl FnOnce(&mut Problem<D::Compiled<'h>>, Way) -> T,
+    finish: impl FnOnce(&mut Problem<D::Compiled<'h>>, Way) -> T,
 ) -> Option<Option<T>> {
     if !meter.prepare(moments.packed().len() as u64 / MOMENTS_PER_MOVE) {
         return None;
     }
     let mut problem = domain.compile(history, moments);
     match unique_values::decide(&problem) {
-        Blocks::Legal(calls) => return Some(Some(told(&mut problem, Way::Blocks(calls)))),
+        Blocks::Legal(calls) => return Some(Some(finish(&mut problem, Way::Blocks(calls)))),
         Blocks::Illegal => return Some(None),
         Blocks::NotApplicable => {}
     }
     match dfs::search(&mut problem, meter) {
-        Answer::Legal(steps) => Some(Some(told(&mut problem, Way::Steps(steps)))),
+        Answer::Legal(steps) => Some(Some(finish(&mut problem, Way::Steps(steps)))),
         Answer::Illegal { .. } => Some(None),
         Answer::Exhausted { .. } => None,
     }

@@ -26,8 +26,8 @@ fn one_by_one(steps: &[(u64, &'static str, &str, i64)]) -> History {
     for &(process, f, key, value) in steps {
         for kind in [EventKind::Invoke, EventKind::Ok] {
             let index = events.len() as u64;
-            let said = value_of(f, kind, value);
-            let mut event = Event::new(index, Nanos(index), ProcessId(process), kind, f, said);
+            let payload = value_of(f, kind, value);
+            let mut event = Event::new(index, Nanos(index), ProcessId(process), kind, f, payload);
             event.key = Some(Value::from(key));
             events.push(event);
         }
@@ -75,20 +75,20 @@ fn a_process_does_not_go_back() {
 
 /// A process continues after a write without a response, as in the histories of other tools.
 fn goes_on(seen: [i64; 3]) -> History {
-    let told = |process, kind, f, value| (process, kind, f, value);
+    let row = |process, kind, f, value| (process, kind, f, value);
     let mut events = vec![
-        told(0, EventKind::Invoke, "set", 1),
-        told(0, EventKind::Info, "set", 1),
+        row(0, EventKind::Invoke, "set", 1),
+        row(0, EventKind::Info, "set", 1),
     ];
     for (process, value) in [0, 0, 1].into_iter().zip(seen) {
-        events.extend([EventKind::Invoke, EventKind::Ok].map(|kind| told(process, kind, "get", value)));
+        events.extend([EventKind::Invoke, EventKind::Ok].map(|kind| row(process, kind, "get", value)));
     }
     let events = events
         .into_iter()
         .zip(0..)
         .map(|((process, kind, f, value), at)| {
-            let said = value_of(f, kind, value);
-            Event::new(at, Nanos(at), ProcessId(process), kind, f, said)
+            let payload = value_of(f, kind, value);
+            Event::new(at, Nanos(at), ProcessId(process), kind, f, payload)
         });
     History::from_events(Header::for_model("register"), events.collect()).expect("valid")
 }
@@ -112,9 +112,9 @@ fn a_process_does_not_wait_for_what_got_no_answer() {
 /// Operations that share a timestamp may take effect in either order, independently for each key.
 #[test]
 fn what_is_in_order_for_each_key_may_be_in_none_for_all() {
-    let told = |time, process, kind, f, key: &str, value| {
-        let said = value_of(f, kind, value);
-        let mut event = Event::new(0, Nanos(time), ProcessId(process), kind, f, said);
+    let event_at = |time, process, kind, f, key: &str, value| {
+        let payload = value_of(f, kind, value);
+        let mut event = Event::new(0, Nanos(time), ProcessId(process), kind, f, payload);
         event.key = Some(Value::from(key));
         event
     };
@@ -129,7 +129,7 @@ fn what_is_in_order_for_each_key_may_be_in_none_for_all() {
         events.extend(
             (0..)
                 .zip(keys)
-                .map(|(process, key)| told(time, process, kind, f, key, 1)),
+                .map(|(process, key)| event_at(time, process, kind, f, key, 1)),
         );
     }
     for (index, event) in (0..).zip(&mut events) {
@@ -146,7 +146,7 @@ fn what_is_in_order_for_each_key_may_be_in_none_for_all() {
 
 /// Each key is sequentially consistent by itself, both together are not: Dekker's algorithm gone wrong.
 #[test]
-fn keys_are_judged_together() {
+fn keys_are_checked_together() {
     let history = one_by_one(&[
         (0, "set", "x", 1),
         (1, "set", "y", 1),
@@ -211,8 +211,8 @@ fn cas_of_many(processes: u64) -> History {
     let all = (0..processes).map(|process| (process, EventKind::Invoke, pair(process)));
     let answered = (0..processes / 4).map(|process| (process, EventKind::Ok, pair(process)));
     let last = [EventKind::Invoke, EventKind::Ok].map(|kind| (processes, kind, wrong.clone()));
-    let told = all.chain(last).chain(answered).zip(0..);
-    let events = told.map(|((process, kind, value), at)| {
+    let numbered = all.chain(last).chain(answered).zip(0..);
+    let events = numbered.map(|((process, kind, value), at)| {
         Event::new(at, Nanos(at), ProcessId(process), kind, "cas", value)
     });
     History::from_events(Header::for_model("cas-register"), events.collect()).expect("the events pair")
@@ -238,7 +238,7 @@ fn no_step_is_taken_when_the_time_is_over() {
         budget: &none,
     };
     let steps = || domain.model.steps.swap(0, Ordering::Relaxed);
-    let verdict = question.judge(&domain).expect("judged");
+    let verdict = question.check(&domain).expect("judged");
     assert!(
         matches!(verdict, Verdict::Unknown(Limit::Time { .. })),
         "{verdict:?}"
@@ -255,8 +255,11 @@ fn no_step_is_taken_when_the_time_is_over() {
     assert!(!found.minimal);
     // The move budget applies even without a time limit.
     let mut program = Program::new(&history, &domain, &all, None);
-    let patient = search(&mut program, &mut Budget::new(None, None).meter().patient(5000));
-    assert!(matches!(patient, Answer::Exhausted { .. }), "{patient:?}");
+    let limited = search(
+        &mut program,
+        &mut Budget::new(None, None).meter().with_move_limit(5000),
+    );
+    assert!(matches!(limited, Answer::Exhausted { .. }), "{limited:?}");
     let most = 5000 * 1024 + 2 * search::EFFORT_PER_LOOK;
     assert!(
         program.effort <= most,
@@ -269,14 +272,14 @@ fn no_step_is_taken_when_the_time_is_over() {
 /// than any search, and must obey the same budget.
 #[test]
 fn what_every_order_must_keep_to_is_not_looked_for_beyond_the_limit() {
-    let told = |kind, from: u64, f: &'static str, value: fn(u64) -> Value| {
+    let batch = |kind, from: u64, f: &'static str, value: fn(u64) -> Value| {
         (from..from + 1500).map(move |process| (process, kind, f, value(process)))
     };
     let written = |process: u64| Value::Int(process as i64 + 1);
-    let events = told(EventKind::Invoke, 0, "set", written)
-        .chain(told(EventKind::Invoke, 1500, "get", |_| Value::Nil))
-        .chain(told(EventKind::Ok, 0, "set", written))
-        .chain(told(EventKind::Ok, 1500, "get", |_| Value::Nil));
+    let events = batch(EventKind::Invoke, 0, "set", written)
+        .chain(batch(EventKind::Invoke, 1500, "get", |_| Value::Nil))
+        .chain(batch(EventKind::Ok, 0, "set", written))
+        .chain(batch(EventKind::Ok, 1500, "get", |_| Value::Nil));
     let events = events
         .zip(0..)
         .map(|((process, kind, f, value), at)| Event::new(at, Nanos(at), ProcessId(process), kind, f, value));
@@ -305,19 +308,22 @@ fn what_every_order_must_keep_to_is_found_without_trying_them() {
         (31, "get", "y", 1),
         (31, "get", "x", -1),
     ]);
-    let patient = |history: &History, order: &[OpId]| {
+    let limited_search = |history: &History, order: &[OpId]| {
         let options = CheckOptions::default();
         let domain = registers(history, &options, ModelName::Kv);
         let mut program = Program::new(history, &domain, order, None);
-        search(&mut program, &mut Budget::new(None, None).meter().patient(20_000))
+        search(
+            &mut program,
+            &mut Budget::new(None, None).meter().with_move_limit(20_000),
+        )
     };
     let history = one_by_one(&steps);
     let all: Vec<OpId> = history.operations().map(crate::history::Operation::id).collect();
-    assert!(matches!(patient(&history, &all), Answer::Illegal));
+    assert!(matches!(limited_search(&history, &all), Answer::Illegal));
     // If one reader sees both writes, the history is valid, and the constraints lead the search to an order.
     steps[605] = (31, "get", "x", 1);
     let history = one_by_one(&steps);
-    assert!(matches!(patient(&history, &all), Answer::Legal(_)));
+    assert!(matches!(limited_search(&history, &all), Answer::Legal(_)));
     let Verdict::Illegal(found) = verdict(&one_by_one(&{
         steps[605] = (31, "get", "x", -1);
         steps
@@ -347,7 +353,7 @@ fn recorded_histories_are_arranged_without_trying_every_order() {
         for mut program in Program::split(&history, &domain) {
             let found = search(
                 &mut program,
-                &mut Budget::new(None, None).meter().patient(5_000_000),
+                &mut Budget::new(None, None).meter().with_move_limit(5_000_000),
             );
             assert!(matches!(found, Answer::Legal(_)), "{name}: {found:?}");
         }
@@ -524,7 +530,7 @@ fn a_model_that_fails_leaves_the_verdict_unknown() {
         options: &CheckOptions::default(),
         budget: &Budget::new(None, None),
     };
-    let verdict = question.judge(&fragile::domain()).expect("judged");
+    let verdict = question.check(&fragile::domain()).expect("judged");
     let Verdict::Unknown(Limit::ModelPanicked { message, .. }) = verdict else {
         panic!("{verdict:?}");
     };

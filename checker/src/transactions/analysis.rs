@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::budget::Pace;
+use super::budget::WorkBudget;
 use super::finding::{CaseEdge, Finding, Findings};
 use super::order::TransactionOrder;
 use crate::history::{History, OpId, Outcome, Value};
@@ -116,7 +116,7 @@ impl<'a> Frame<'a> {
         history: &'a History,
         model: &'static str,
         options: &TransactionOptions,
-        pace: &Pace,
+        budget: &WorkBudget,
     ) -> Frame<'a> {
         Frame {
             history,
@@ -125,10 +125,10 @@ impl<'a> Frame<'a> {
             named: &[],
             given_up: Vec::new(),
             doubt: None,
-            exhausted: options.ran_out(history, pace),
+            exhausted: options.ran_out(history, budget),
             witness: None,
             notes: Vec::new(),
-            elapsed: pace.elapsed(),
+            elapsed: budget.elapsed(),
         }
     }
 }
@@ -138,7 +138,7 @@ impl TransactionAnalysis {
     pub(super) fn new(
         frame: Frame<'_>,
         findings: Findings,
-        said: impl Fn(OpId) -> String,
+        describe: impl Fn(OpId) -> String,
     ) -> TransactionAnalysis {
         let kinds = findings.kinds();
         let forbidden = |kind: AnomalyKind| {
@@ -154,9 +154,9 @@ impl TransactionAnalysis {
                 forbidden: forbidden(kind),
                 count: cases.count,
                 cases: cases
-                    .told
+                    .examples
                     .into_iter()
-                    .map(|finding| Case::new(frame.history, finding, &said))
+                    .map(|finding| Case::new(frame.history, finding, &describe))
                     .collect(),
             })
             .collect();
@@ -216,11 +216,11 @@ impl TransactionAnalysis {
 }
 
 impl Case {
-    fn new(history: &History, finding: Finding, said: &impl Fn(OpId) -> String) -> Case {
+    fn new(history: &History, finding: Finding, describe: &impl Fn(OpId) -> String) -> Case {
         let transactions = finding
             .transactions
             .iter()
-            .map(|&id| CoreOperation::of(history.operation(id), false, said(id)));
+            .map(|&id| CoreOperation::of(history.operation(id), false, describe(id)));
         Case {
             sentence: finding.sentence,
             key: finding.key,

@@ -23,7 +23,7 @@ pub(super) enum Stopped {
 
 /// Counts work and enforces the bounds.
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(super) struct WorkBudget {
     begun: Instant,
     bounds: Bounds,
     since: usize,
@@ -42,25 +42,25 @@ impl Bounds {
     }
 }
 
-impl Pace {
-    pub(super) fn new(bounds: Bounds) -> Pace {
-        let mut pace = Pace {
+impl WorkBudget {
+    pub(super) fn new(bounds: Bounds) -> WorkBudget {
+        let mut budget = WorkBudget {
             begun: Instant::now(),
             bounds,
             since: 0,
             looks: u64::MAX,
             stopped: None,
         };
-        pace.look();
-        pace
+        budget.look();
+        budget
     }
 
-    /// Creates a pace that stops after `looks` clock checks.
+    /// Creates a budget that stops after `looks` clock checks.
     #[cfg(test)]
-    pub(super) fn of_looks(looks: u64) -> Pace {
-        Pace {
+    pub(super) fn of_looks(looks: u64) -> WorkBudget {
+        WorkBudget {
             looks,
-            ..Pace::new(Bounds::default())
+            ..WorkBudget::new(Bounds::default())
         }
     }
 
@@ -128,20 +128,21 @@ mod tests {
     use crate::transactions::verdict::check;
     use crate::verdict::{Criteria, ModelName, TransactionOptions, Validity};
 
-    type Judge = fn(&History, &TransactionOptions, &mut Pace) -> Result<TransactionAnalysis, HistoryError>;
+    type CheckFn =
+        fn(&History, &TransactionOptions, &mut WorkBudget) -> Result<TransactionAnalysis, HistoryError>;
 
-    fn judge_of(model: ModelName) -> Judge {
+    fn checker_of(model: ModelName) -> CheckFn {
         match model {
             ModelName::ListAppend => {
-                |history, options, pace| decide(history, Form::ListAppend, Criteria::of(options), pace)
+                |history, options, budget| decide(history, Form::ListAppend, Criteria::of(options), budget)
             }
             ModelName::RwRegister => {
-                |history, options, pace| decide(history, Form::RwRegister, Criteria::of(options), pace)
+                |history, options, budget| decide(history, Form::RwRegister, Criteria::of(options), budget)
             }
-            ModelName::Bank => bank::paced,
-            ModelName::LongFork => long_fork::paced,
-            ModelName::Watch => watch::paced,
-            ModelName::Monotonic => monotonic::paced,
+            ModelName::Bank => bank::check_within,
+            ModelName::LongFork => long_fork::check_within,
+            ModelName::Watch => watch::check_within,
+            ModelName::Monotonic => monotonic::check_within,
             other => panic!("{other} is none of transactions"),
         }
     }
@@ -150,8 +151,8 @@ mod tests {
     /// output.
     fn one_by_one(model: ModelName, operations: impl Iterator<Item = (String, String, String)>) -> History {
         let mut text = format!("{{\"ordeal\":1,\"model\":\"{model}\"}}\n");
-        for (at, (fields, asked, told)) in operations.enumerate() {
-            for (index, kind, value) in [(2 * at, "invoke", asked), (2 * at + 1, "ok", told)] {
+        for (at, (fields, asked, output)) in operations.enumerate() {
+            for (index, kind, value) in [(2 * at, "invoke", asked), (2 * at + 1, "ok", output)] {
                 let _ = writeln!(
                     text,
                     r#"{{"index":{index},"time":{index},"process":0,"type":"{kind}",{fields},"value":{value}}}"#
@@ -173,7 +174,7 @@ mod tests {
             }
             .run()
         };
-        let triple = |fields: String, asked: &str, told: String| (fields, asked.to_owned(), told);
+        let triple = |fields: String, asked: &str, output: String| (fields, asked.to_owned(), output);
         let reads = (0..300).map(|_| triple(r#""f":"read""#.into(), "null", r#"{"0":4,"1":6}"#.into()));
         let groups = (0..300).map(|at| match at % 2 {
             0 => triple(
@@ -183,19 +184,19 @@ mod tests {
             ),
             _ => {
                 let asked = format!(r#"[["r",{},null],["r",{at},null]]"#, at - 1);
-                let told = format!(r#"[["r",{},1],["r",{at},null]]"#, at - 1);
-                triple(r#""f":"txn""#.into(), &asked, told)
+                let output = format!(r#"[["r",{},1],["r",{at},null]]"#, at - 1);
+                triple(r#""f":"txn""#.into(), &asked, output)
             }
         });
         let changes = (0..100).map(|at| {
             // The revision is part of the response.
-            let told = format!(r#"{at},"rev":{}"#, at + 1);
-            triple(r#""f":"set","key":"k""#.into(), &at.to_string(), told)
+            let output = format!(r#"{at},"rev":{}"#, at + 1);
+            triple(r#""f":"set","key":"k""#.into(), &at.to_string(), output)
         });
-        let told: Vec<String> = (0..100).map(|at| format!(r#"[{},"k",{at}]"#, at + 1)).collect();
+        let output: Vec<String> = (0..100).map(|at| format!(r#"[{},"k",{at}]"#, at + 1)).collect();
         let watches = (0..3).map(|_| {
-            let told = format!("[{}]", told.join(","));
-            triple(r#""f":"watch""#.into(), r#"{"from":0}"#, told)
+            let output = format!("[{}]", output.join(","));
+            triple(r#""f":"watch""#.into(), r#"{"from":0}"#, output)
         });
         let numbers = (0..300).map(|at| match at % 2 {
             0 => triple(r#""f":"inc","key":"k""#.into(), "null", (at / 2 + 1).to_string()),
@@ -227,17 +228,17 @@ mod tests {
     fn whatever_pass_is_stopped_nobody_says_that_all_is_well() {
         for (model, history) in histories() {
             let options = TransactionOptions::default();
-            let judge = |looks| {
-                let mut pace = Pace::of_looks(looks);
-                let judged = judge_of(model)(&history, &options, &mut pace);
-                (judged.expect("transactions"), pace.stopped())
+            let run_with = |looks| {
+                let mut budget = WorkBudget::of_looks(looks);
+                let checked = checker_of(model)(&history, &options, &mut budget);
+                (checked.expect("transactions"), budget.stopped())
             };
-            let (whole, stopped) = judge(u64::MAX);
+            let (whole, stopped) = run_with(u64::MAX);
             assert_eq!(stopped, None, "{model}");
             assert_ne!(whole.valid, Validity::Unknown, "{model}: {:?}", whole.unknown);
             let mut looks = 1;
             loop {
-                let (found, stopped) = judge(looks);
+                let (found, stopped) = run_with(looks);
                 if stopped.is_none() {
                     assert_eq!(found.valid, whole.valid, "{model} after {looks} looks");
                     break;

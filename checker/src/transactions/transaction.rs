@@ -2,7 +2,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::budget::Pace;
+use super::budget::WorkBudget;
 use super::write_index::WriteIndex;
 use crate::history::{
     Flaw, History, HistoryError, NEVER, OpId, Operation, Outcome, Packed, Packer, Value, Word,
@@ -131,7 +131,7 @@ impl<'a> Transactions<'a> {
     pub(super) fn of(
         history: &'a History,
         form: Form,
-        pace: &mut Pace,
+        budget: &mut WorkBudget,
     ) -> Result<Option<Transactions<'a>>, HistoryError> {
         let values = Values::of(history);
         let mut parser = Parser {
@@ -149,7 +149,7 @@ impl<'a> Transactions<'a> {
             let before = parser.steps.len();
             parser.add(operation)?;
             let held = bytes(parser.list.len(), parser.steps.len(), parser.writes.len());
-            if !pace.goes_on(1 + parser.steps.len() - before) || !pace.holds(held) {
+            if !budget.goes_on(1 + parser.steps.len() - before) || !budget.holds(held) {
                 return Ok(None);
             }
         }
@@ -275,13 +275,13 @@ impl<'a> Transactions<'a> {
     }
 
     /// Formats a transaction for display.
-    pub(super) fn said(&self, id: OpId) -> String {
-        said(self.history.operation(id))
+    pub(super) fn describe(&self, id: OpId) -> String {
+        describe_transaction(self.history.operation(id))
     }
 }
 
 /// Formats a transaction for display: `[append 1 4, r 2 [5 6]]`.
-pub(super) fn said(operation: Operation<'_>) -> String {
+pub(super) fn describe_transaction(operation: Operation<'_>) -> String {
     let value = match operation.outcome() {
         Outcome::Ok if !operation.output().is_nil() => operation.output(),
         _ => operation.input(),
@@ -324,7 +324,7 @@ impl<'p> Parser<'p> {
         let (history, form, values) = (self.history, self.form, self.values);
         let record = operation.record();
         let happened = record.outcome == Outcome::Ok;
-        let said = match happened && record.output != Word::NIL {
+        let recorded = match happened && record.output != Word::NIL {
             true => record.output,
             false => record.input,
         };
@@ -336,12 +336,12 @@ impl<'p> Parser<'p> {
                 found: found.to_value().to_string(),
             })
         };
-        let offset = values.offset(said);
+        let offset = values.offset(recorded);
         let list = values.get(offset);
         let steps = list
             .elements()
             .ok_or_else(|| wrong("a list of steps such as [[\"r\", 1, null], ...]", list))?;
-        if said != record.input && !is_filled_in(values.get(values.offset(record.input)), list, form) {
+        if recorded != record.input && !is_filled_in(values.get(values.offset(record.input)), list, form) {
             return Err(wrong("the invoked steps, with the values read filled in", list));
         }
         let first_step = self.steps.len();
@@ -424,21 +424,21 @@ fn parts(step: Packed<'_>) -> Option<(Packed<'_>, Packed<'_>, Option<Packed<'_>>
 }
 
 /// Whether an `ok` repeats the invoked steps. If it omits one or writes another key, what the store did is unknown.
-fn is_filled_in(asked: Packed<'_>, told: Packed<'_>, form: Form) -> bool {
-    let (Some(asked), Some(told)) = (asked.elements(), told.elements()) else {
+fn is_filled_in(asked: Packed<'_>, output: Packed<'_>, form: Form) -> bool {
+    let (Some(asked), Some(output)) = (asked.elements(), output.elements()) else {
         return true;
     };
-    let alike = |(asked, told)| {
-        asked == told
+    let alike = |(asked, output)| {
+        asked == output
             || parts(asked)
-                .zip(parts(told))
-                .is_some_and(|((f, key, value), told)| {
+                .zip(parts(output))
+                .is_some_and(|((f, key, value), output)| {
                     let writes = kind_of(f, form) == Some(Kind::Write);
-                    (f, key) == (told.0, told.1) && (!writes || value.is_none() || value == told.2)
+                    (f, key) == (output.0, output.1) && (!writes || value.is_none() || value == output.2)
                 })
     };
     // Some recorders name the steps only in the completion.
-    asked.len() == 0 || asked.len() == told.len() && asked.iter().zip(told.iter()).all(alike)
+    asked.len() == 0 || asked.len() == output.len() && asked.iter().zip(output.iter()).all(alike)
 }
 
 #[derive(PartialEq, Eq)]

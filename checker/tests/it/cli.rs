@@ -62,7 +62,7 @@ fn control_characters_from_a_history_are_escaped() {
 }
 
 #[test]
-fn what_cannot_be_judged_exits_254() {
+fn what_cannot_be_checked_exits_254() {
     for arguments in [
         &["check"][..],
         &["check", "--no-such-flag", "x"],
@@ -82,7 +82,7 @@ fn what_cannot_be_judged_exits_254() {
 }
 
 #[test]
-fn options_decide_what_a_history_leaves_unsaid() {
+fn options_decide_what_a_history_leaves_unspecified() {
     let folder = tempfile::tempdir().expect("a folder for a history");
     let path = folder.path().join("h.edn");
     let history =
@@ -125,7 +125,7 @@ const STALE_TRANSACTION: &str = "{:process 0 :type :invoke :f :txn :value [[:app
 
 /// Every command that shows a verdict accepts every option that affects it.
 #[test]
-fn commands_that_judge_take_the_same_options() {
+fn commands_that_check_take_the_same_options() {
     let (_folder, cas) = written("cas.edn", FAILED_CAS);
     let (_other, stale) = written("stale.edn", STALE_TRANSACTION);
     for (arguments, code) in [
@@ -186,9 +186,13 @@ fn commands_that_judge_take_the_same_options() {
     ] {
         let output = checker(&["follow", "--json", "--idle", "0", "-c", asked, &lines]);
         assert_eq!(output.status.code(), Some(code), "{asked}: {output:?}");
-        let said = text(&output.stdout);
-        let told = serde_json::from_str::<serde_json::Value>(said).unwrap_or_default();
-        assert_eq!(told["file"].as_str(), (code != 254).then_some(&*lines), "{said}");
+        let stdout = text(&output.stdout);
+        let json = serde_json::from_str::<serde_json::Value>(stdout).unwrap_or_default();
+        assert_eq!(
+            json["file"].as_str(),
+            (code != 254).then_some(&*lines),
+            "{stdout}"
+        );
     }
 }
 
@@ -205,12 +209,12 @@ fn follow_reads_what_check_reads() {
         &format!("{header}{}\n", events.replace("invoke", "ok")),
     );
     for (file, code) in [(&read, 1), (&cut, 0), (&wrong, 254)] {
-        let judged = [&["check"][..], &["follow", "--idle", "0"]].map(|command| {
+        let outcomes = [&["check"][..], &["follow", "--idle", "0"]].map(|command| {
             let output = checker(&[command, &[file]].concat());
             assert_eq!(output.status.code(), Some(code), "{command:?} {file}: {output:?}");
             text(&output.stderr).to_owned()
         });
-        assert!(code != 254 || judged[0] == judged[1], "{judged:?}");
+        assert!(code != 254 || outcomes[0] == outcomes[1], "{outcomes:?}");
     }
 }
 
@@ -237,8 +241,8 @@ fn what_is_to_be_satisfied_fits_the_history_or_is_refused() {
                     Some(code),
                     "{command} -c {asked}: {output:?}"
                 );
-                let said = text(&output.stderr);
-                assert!(code != 254 || said.lines().count() == 1, "{said}");
+                let stderr = text(&output.stderr);
+                assert!(code != 254 || stderr.lines().count() == 1, "{stderr}");
             }
         }
     }
@@ -297,10 +301,10 @@ fn options_that_play_no_part_are_refused() {
     ] {
         let output = checker(arguments);
         assert_eq!(output.status.code(), Some(254), "{arguments:?}: {output:?}");
-        let said = text(&output.stderr);
+        let stderr = text(&output.stderr);
         assert!(
-            said.contains(why) && said.lines().count() == 1,
-            "{arguments:?}: {said}"
+            stderr.contains(why) && stderr.lines().count() == 1,
+            "{arguments:?}: {stderr}"
         );
         assert!(output.stdout.is_empty(), "{arguments:?} prints a verdict");
     }
@@ -391,8 +395,8 @@ fn what_was_given_up_while_following_is_undecided() {
         std::fs::write(&results, &followed.stdout).expect("a file");
         let proof = checker(&["verify-proof", &results, &history]);
         assert_eq!(proof.status.code(), Some(2), "{model}: {proof:?}");
-        let said = text(&proof.stdout);
-        assert!(said.contains("the verdict is unknown"), "{model}: {said}");
+        let stdout = text(&proof.stdout);
+        assert!(stdout.contains("the verdict is unknown"), "{model}: {stdout}");
     }
 }
 
@@ -401,15 +405,15 @@ fn a_proof_is_checked_again() {
     let folder = tempfile::tempdir().expect("a folder for results");
     let results = folder.path().join("results.json").display().to_string();
     let illegal = own("stale-read.jsonl");
-    let told = checker(&["check", "--json", &illegal]);
-    std::fs::write(&results, &told.stdout).expect("results can be written");
+    let checked = checker(&["check", "--json", &illegal]);
+    std::fs::write(&results, &checked.stdout).expect("results can be written");
     let output = checker(&["verify-proof", &results, &illegal]);
     assert_eq!(
         text(&output.stdout),
         format!("holds\t{results}\tinvalid: no order explains the 3 operations\n")
     );
     assert_eq!(output.status.code(), Some(0));
-    let forged = text(&told.stdout).replace(
+    let forged = text(&checked.stdout).replace(
         "\"output\":4,\"invoked_at\":12310000000",
         "\"output\":6,\"invoked_at\":12310000000",
     );
@@ -435,12 +439,12 @@ fn a_proof_is_of_what_was_asked() {
     let stale = own("stale-read.jsonl");
     let folder = tempfile::tempdir().expect("a folder for results");
     let results = folder.path().join("results.json").display().to_string();
-    for (asked, other, told) in [
+    for (asked, other, verdict) in [
         ("sequential", "linearizable", "legal"),
         ("linearizable", "sequential", "illegal"),
     ] {
         let check = checker(&["check", "-q", "-c", asked, "-o", &results, &stale]);
-        assert_eq!(text(&check.stdout), format!("{told}\t{stale}\n"));
+        assert_eq!(text(&check.stdout), format!("{verdict}\t{stale}\n"));
         for (wanted, code) in [(&[][..], 0), (&["-c", asked], 0), (&["-c", other], 1)] {
             let output = checker(&[&["verify-proof", &results, &stale], wanted].concat());
             assert_eq!(
@@ -498,16 +502,16 @@ fn a_minimized_history_accuses_the_same_operation() {
         Some(0)
     );
     for path in [&whole, &small] {
-        let told = checker(&["check", path]);
-        let told = [told.stdout, told.stderr].concat();
-        let told = text(&told);
-        assert!(told.contains("process 0 read 1"), "{told}");
+        let printed = checker(&["check", path]);
+        let printed = [printed.stdout, printed.stderr].concat();
+        let printed = text(&printed);
+        assert!(printed.contains("process 0 read 1"), "{printed}");
     }
 }
 
 /// A process read another's two writes in reverse order, which is invalid only because of process order.
 #[test]
-fn what_breaks_the_order_of_processes_is_told_and_minimized_with_it() {
+fn a_process_order_violation_is_explained_and_minimized() {
     let mut history = "{\"ordeal\":1,\"model\":\"register\"}\n".to_owned();
     let steps = [
         (0, "set", 1),
@@ -536,31 +540,37 @@ fn what_breaks_the_order_of_processes_is_told_and_minimized_with_it() {
     let output = checker(&["check", "-c", "sequential", &small]);
     assert_eq!(output.status.code(), Some(1), "{}", text(&output.stderr));
     let output = checker(&["explain", "-c", "sequential", &history]);
-    let told = text(&output.stdout);
-    assert!(!told.contains("any time") && !told.contains("whenever"), "{told}");
+    let printed = text(&output.stdout);
+    assert!(
+        !printed.contains("any time") && !printed.contains("whenever"),
+        "{printed}"
+    );
     for part in [
         "treated as indeterminate, in process order",
         "Omitted: 3 writes (the violation holds whether or not they took effect).",
     ] {
-        assert!(told.contains(part), "{told}");
+        assert!(printed.contains(part), "{printed}");
     }
 }
 
 #[test]
 fn a_violation_is_drawn_for_a_terminal() {
     let output = checker(&["explain", &own("stale-read.jsonl")]);
-    let told = text(&output.stdout);
+    let printed = text(&output.stdout);
     assert_eq!(output.status.code(), Some(1));
     assert!(
-        told.contains("  process 3    read k=4") && told.contains("|-"),
-        "{told}"
+        printed.contains("  process 3    read k=4") && printed.contains("|-"),
+        "{printed}"
     );
-    assert!(told.contains("each operation must precede the next"), "{told}");
     assert!(
-        told.contains("read 4 by process 3 cannot go next: the value is 5"),
-        "{told}"
+        printed.contains("each operation must precede the next"),
+        "{printed}"
     );
-    assert!(told.contains("partition"), "the fault is told: {told}");
+    assert!(
+        printed.contains("read 4 by process 3 cannot go next: the value is 5"),
+        "{printed}"
+    );
+    assert!(printed.contains("partition"), "the fault is told: {printed}");
     let legal = checker(&["explain", &own("cut-off.jsonl")]);
     assert_eq!(legal.status.code(), Some(0));
 }

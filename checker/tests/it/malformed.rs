@@ -7,15 +7,15 @@ use checker::{CheckOptions, ReadOptions, check};
 /// Reads and checks a history, and asserts the error message.
 fn refused(text: &str, expected: &str) {
     let read = History::read(text.as_bytes(), Some("h".to_owned()), &ReadOptions::default());
-    let said = match read {
+    let message = match read {
         Err(error) => error.to_string(),
         Ok(history) => match check(&history, &CheckOptions::default()) {
             Err(error) => error.to_string(),
             Ok(analysis) => panic!("{text:?} was judged: {:?}", analysis.verdict),
         },
     };
-    assert_eq!(said, expected, "for {text:?}");
-    assert!(!said.contains('\n'), "{said:?} is more than one line");
+    assert_eq!(message, expected, "for {text:?}");
+    assert!(!message.contains('\n'), "{message:?} is more than one line");
 }
 
 const HEADER: &str = "{\"ordeal\":1,\"model\":\"kv\"}\n";
@@ -71,7 +71,7 @@ fn pairs_that_do_not() {
 /// In these histories, the written value is ambiguous.
 #[test]
 fn writes_that_leave_open_what_was_written() {
-    for (model, f, asked, told) in [
+    for (model, f, asked, output) in [
         ("cas-register", "cas", "[5,\"a\"]", "[5,\"b\"]"),
         ("set", "add", "null", "6"),
         ("counter", "add", "null", "6"),
@@ -80,10 +80,10 @@ fn writes_that_leave_open_what_was_written() {
     ] {
         let spoken = |json: &str| json.replace(',', " ").replace('"', "").replace("null", "nil");
         refused(
-            &written(model, f, asked, told),
+            &written(model, f, asked, output),
             &format!(
                 "h:3: process 3 completes value {}, but invoked value {} on line 2",
-                spoken(told),
+                spoken(output),
                 spoken(asked)
             ),
         );
@@ -95,12 +95,12 @@ fn writes_that_leave_open_what_was_written() {
     );
 }
 
-fn written(model: &str, f: &str, asked: &str, told: &str) -> String {
+fn written(model: &str, f: &str, asked: &str, output: &str) -> String {
     let event = |kind: &str, value: &str| {
         format!("{{\"process\":3,\"type\":\"{kind}\",\"f\":\"{f}\",\"value\":{value}}}\n")
     };
     let header = format!("{{\"ordeal\":1,\"model\":\"{model}\"}}\n");
-    header + &event("invoke", asked) + &event("ok", told)
+    header + &event("invoke", asked) + &event("ok", output)
 }
 
 /// The invocation holds the written value. The completion may hold "OK", the new total or the previous value.
@@ -173,9 +173,9 @@ fn what_a_release_was_answered_decides_nothing() {
     for owner in ["null", "\"ann\""] {
         for answer in ["null", "\"OK\"", "1"] {
             let mut text = "{\"ordeal\":1,\"model\":\"lock\"}\n".to_owned();
-            for (f, value, told) in [("acquire", owner, "\"OK\""), ("release", "null", answer)] {
+            for (f, value, output) in [("acquire", owner, "\"OK\""), ("release", "null", answer)] {
                 text += &format!("{{\"process\":0,\"type\":\"invoke\",\"f\":\"{f}\",\"value\":{value}}}\n");
-                text += &format!("{{\"process\":0,\"type\":\"ok\",\"f\":\"{f}\",\"value\":{told}}}\n");
+                text += &format!("{{\"process\":0,\"type\":\"ok\",\"f\":\"{f}\",\"value\":{output}}}\n");
             }
             let history = History::read(text.as_bytes(), None, &ReadOptions::default()).expect("a history");
             let verdict = check(&history, &CheckOptions::default()).expect("judged");
@@ -372,17 +372,17 @@ fn lines_of_a_log() {
             .map(|history| history.len())
             .map_err(|error| error.to_string())
     }
-    let said = |what: &str| format!("INFO  jepsen.util - 0 {what}\n");
-    let (before, after) = (said(":invoke\t:write\t5"), said(":ok\t:write\t5"));
+    let log_line = |what: &str| format!("INFO  jepsen.util - 0 {what}\n");
+    let (before, after) = (log_line(":invoke\t:write\t5"), log_line(":ok\t:write\t5"));
     let (before, after) = (before.as_bytes(), after.as_bytes());
     let long = || std::io::repeat(b'x').take(100 << 20);
     // Another logger's line may be long and need not be UTF-8. Later line numbers stay correct.
     let other = || (&b"WARN  \xff"[..]).chain(long()).chain(&b"\n"[..]);
     assert_eq!(operations(before.chain(other()).chain(after)), Ok(1));
-    let bad = said(":invoke\t:write\t[5");
-    let told = operations(before.chain(other()).chain(after).chain(bad.as_bytes()));
-    let told = told.expect_err("not closed");
-    assert!(told.starts_with("h:4: "), "{told}");
+    let bad = log_line(":invoke\t:write\t[5");
+    let refused = operations(before.chain(other()).chain(after).chain(bad.as_bytes()));
+    let refused = refused.expect_err("not closed");
+    assert!(refused.starts_with("h:4: "), "{refused}");
     // An operation's line must not exceed the limit.
     let endless = (&b"INFO  jepsen.util - 1 :invoke :write "[..]).chain(long());
     assert_eq!(
@@ -401,13 +401,16 @@ fn an_event_of_edn_that_has_no_end_is_refused_before_it_is_held() {
     use std::io::Read;
     let endless = (&b"[{:value \""[..]).chain(std::io::repeat(b'x'));
     let error = History::read_from(endless, Some("h".to_owned()), &ReadOptions::default());
-    let said = error.expect_err("too long").to_string();
-    assert!(said.ends_with("the event exceeds the limit of 64 MiB"), "{said}");
+    let message = error.expect_err("too long").to_string();
+    assert!(
+        message.ends_with("the event exceeds the limit of 64 MiB"),
+        "{message}"
+    );
 }
 
 /// A value that the model does not support must not be reported as a violation.
 #[test]
-fn values_that_no_model_can_judge() {
+fn values_that_no_model_can_check() {
     let refuses = |header: &str, operation: &str, expected: &str| {
         let event = |kind: &str| format!("{{\"process\":0,\"type\":\"{kind}\",{operation}}}\n");
         refused(&format!("{header}\n{}{}", event("invoke"), event("ok")), expected);

@@ -32,7 +32,7 @@ fn read(text: &str) -> History {
     History::read(text.as_bytes(), None, &ReadOptions::default()).expect("a history")
 }
 
-fn judged(text: &str, options: &CheckOptions) -> Analysis {
+fn analysis_of(text: &str, options: &CheckOptions) -> Analysis {
     check(&read(text), options).expect("a history of the model")
 }
 
@@ -74,29 +74,33 @@ fn two_bad_keys() -> String {
 }
 
 #[test]
-fn all_keys_are_judged_if_that_is_asked_for() {
+fn all_keys_are_checked_on_request() {
     let text = two_bad_keys();
     let all = CheckOptions {
         violations: Violations::All,
         ..CheckOptions::default()
     };
     assert_eq!(
-        judged(&text, &all).illegal_keys,
+        analysis_of(&text, &all).illegal_keys,
         [Value::from("a"), Value::from("c")]
     );
-    assert!(judged(&text, &CheckOptions::default()).illegal_keys.is_empty());
-    let (told, code) = piped(&["check", "--all", "--json", "-"], &text);
-    assert!(told.contains(r#""illegal_keys":["a","c"]"#), "{told}");
+    assert!(
+        analysis_of(&text, &CheckOptions::default())
+            .illegal_keys
+            .is_empty()
+    );
+    let (stdout, code) = piped(&["check", "--all", "--json", "-"], &text);
+    assert!(stdout.contains(r#""illegal_keys":["a","c"]"#), "{stdout}");
     assert_eq!(code, Some(1));
     let mut command = Command::new(env!("CARGO_BIN_EXE_checker"));
     let folder = tempfile::tempdir().expect("a folder for a history");
     let file = folder.path().join("two.jsonl");
     std::fs::write(&file, &text).expect("the history can be written");
     let output = command.args(["check", "--all"]).arg(&file).output();
-    let said = String::from_utf8(output.expect("the command runs").stderr).expect("text");
+    let stderr = String::from_utf8(output.expect("the command runs").stderr).expect("text");
     assert!(
-        said.ends_with("two.jsonl: violations on 2 of 3 keys: a, c\n"),
-        "{said}"
+        stderr.ends_with("two.jsonl: violations on 2 of 3 keys: a, c\n"),
+        "{stderr}"
     );
 }
 
@@ -119,22 +123,22 @@ fn threads_change_nothing_of_what_is_reported() {
         }
     }
     let text = history("kv", &lines);
-    let told = |threads, violations| {
+    let results_with = |threads, violations| {
         let options = CheckOptions {
             threads: Some(threads),
             violations,
             ..CheckOptions::default()
         };
-        let mut told = serde_json::to_value(judged(&text, &options)).expect("JSON");
-        told.as_object_mut().expect("an object").remove("seconds");
-        told
+        let mut json = serde_json::to_value(analysis_of(&text, &options)).expect("JSON");
+        json.as_object_mut().expect("an object").remove("seconds");
+        json
     };
     for violations in [Violations::First, Violations::All] {
-        let alone = told(1, violations);
+        let alone = results_with(1, violations);
         assert_eq!(alone["valid"], false);
         for threads in [2, 3, 8] {
             for _ in 0..5 {
-                assert_eq!(told(threads, violations), alone, "{threads} threads");
+                assert_eq!(results_with(threads, violations), alone, "{threads} threads");
             }
         }
     }
@@ -147,7 +151,7 @@ fn a_violation_is_explained_as_much_as_is_asked_for() {
             explain,
             ..CheckOptions::default()
         };
-        found(judged(text, &options))
+        found(analysis_of(text, &options))
     };
     let stale = two_bad_keys();
     let minimal = ask(&stale, Explain::Minimal);
@@ -225,7 +229,7 @@ fn functions_have_other_names() {
             for cas in ["cas", "compare-and-set"] {
                 for (seen, code) in [(2, 0), (1, 1)] {
                     let text = history("cas-register", &lines(read, write, cas, seen));
-                    let verdict = judged(&text, &CheckOptions::default()).verdict;
+                    let verdict = analysis_of(&text, &CheckOptions::default()).verdict;
                     assert_eq!(verdict.exit_code(), code, "{read}, {write}, {cas}: {seen}");
                 }
             }
@@ -236,8 +240,8 @@ fn functions_have_other_names() {
 /// Only top-level fields decide whether a line is a header.
 #[test]
 fn a_header_may_hold_any_word() {
-    let told = r#"{"ordeal":1,"model":"kv","store":{"type":"redis"}}"#;
-    let history = History::read(told.as_bytes(), None, &ReadOptions::default()).expect("a header");
+    let text = r#"{"ordeal":1,"model":"kv","store":{"type":"redis"}}"#;
+    let history = History::read(text.as_bytes(), None, &ReadOptions::default()).expect("a header");
     assert_eq!(history.header().model.as_deref(), Some("kv"));
     let event = r#"{"process":0,"type":"invoke","f":"set","value":{"ordeal":1}}"#;
     let history = History::read(event.as_bytes(), None, &ReadOptions::default()).expect("an event");

@@ -161,7 +161,7 @@ fn claims_less(what: &str, forged: &Json, results: &Json) -> bool {
 
 #[test]
 fn no_proof_holds_that_was_tampered_with() {
-    let (mut tried, mut retold) = (0, 0);
+    let (mut tried, mut reworded) = (0, 0);
     // Transactional models have their own tests.
     let of_transactions =
         |options: &CheckOptions| matches!(options.model, Some(ModelName::ListAppend | ModelName::Monotonic));
@@ -183,7 +183,7 @@ fn no_proof_holds_that_was_tampered_with() {
                         notes.iter().any(|note| note.ends_with(sentence)),
                         "{name}, {what}: {notes:?}"
                     );
-                    retold += 1;
+                    reworded += 1;
                 }
                 Ok(Proof::Holds { .. })
                     if claims_less(&what, &forged, &results) || reorders_alike(&name, &what) => {}
@@ -194,7 +194,7 @@ fn no_proof_holds_that_was_tampered_with() {
         }
     }
     assert!(tried > 1000, "only {tried} proofs were tampered with");
-    assert!(retold > 20, "only {retold} were told in other words");
+    assert!(reworded > 20, "only {reworded} were told in other words");
 }
 
 /// Removing an indeterminate operation from an order may leave a valid proof.
@@ -223,7 +223,7 @@ fn sequentially(history: &History) -> Json {
 }
 
 #[test]
-fn what_is_said_of_sequential_consistency_is_proven() {
+fn sequential_consistency_verdicts_are_proven() {
     let options = CheckOptions::default();
     // Only real time orders the first read after the write.
     let late = one_by_one(&[
@@ -305,7 +305,7 @@ fn an_order_that_breaks_only_time_proves_only_what_needs_no_clock() {
 }
 
 #[test]
-fn every_key_that_is_called_illegal_is_judged() {
+fn every_key_reported_invalid_is_verified() {
     let all = CheckOptions {
         violations: Violations::All,
         ..CheckOptions::default()

@@ -28,8 +28,8 @@ fn draw(folder: &Path, name: &str, simulation: &Simulation) -> PathBuf {
     }
     writer.into_inner().expect("written");
     let page = folder.join(format!("{name}.html"));
-    let told = [history.display().to_string(), page.display().to_string()];
-    assert_eq!(checker(&["render", &told[0], "-o", &told[1]]), 0);
+    let paths = [history.display().to_string(), page.display().to_string()];
+    assert_eq!(checker(&["render", &paths[0], "-o", &paths[1]]), 0);
     page
 }
 
@@ -52,9 +52,9 @@ fn drive(browser: &Browser, page: &Path, script: &str) -> Value {
          {script}\nreturn seen;"
     ));
     // Ignore the browser's performance advice, which the test's own pixel reads trigger.
-    let mut said = browser.console();
-    said.retain(|line| !line.contains("willReadFrequently"));
-    assert_eq!(said, Vec::<String>::new(), "{}", page.display());
+    let mut messages = browser.console();
+    messages.retain(|line| !line.contains("willReadFrequently"));
+    assert_eq!(messages, Vec::<String>::new(), "{}", page.display());
     seen
 }
 
@@ -123,7 +123,9 @@ fn illegal(browser: &Browser, folder: &Path) {
     );
     assert_eq!(seen["lit"], 1, "{seen}");
     assert!(
-        seen["said"].as_str().is_some_and(|said| said.contains("process")),
+        seen["said"]
+            .as_str()
+            .is_some_and(|description| description.contains("process")),
         "{seen}"
     );
     assert_eq!(seen["unfiltered"], true, "{seen}");
@@ -213,16 +215,16 @@ fn large(browser: &Browser, folder: &Path) {
 fn recorded(browser: &Browser, folder: &Path) {
     let history = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/corpus/recorded-follower-read.jsonl");
     let history = history.display().to_string();
-    let judged = Command::new(env!("CARGO_BIN_EXE_checker"))
+    let checked = Command::new(env!("CARGO_BIN_EXE_checker"))
         .args(["check", "--json", &history])
         .output()
         .expect("the command runs");
     let results = folder.join("recorded.json");
-    fs::write(&results, judged.stdout).expect("written");
+    fs::write(&results, checked.stdout).expect("written");
     let page = folder.join("recorded.html");
-    let (results, told) = (results.display().to_string(), page.display().to_string());
+    let (results, page_path) = (results.display().to_string(), page.display().to_string());
     assert_eq!(
-        checker(&["render", &history, "--results", &results, "-o", &told]),
+        checker(&["render", &history, "--results", &results, "-o", &page_path]),
         0
     );
     let script =
@@ -235,11 +237,11 @@ fn recorded(browser: &Browser, folder: &Path) {
     let other = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/corpus/stale-read.jsonl");
     let other = other.display().to_string();
     assert_eq!(
-        checker(&["render", &other, "--results", &results, "-o", &told]),
+        checker(&["render", &other, "--results", &results, "-o", &page_path]),
         254
     );
     assert_eq!(
-        checker(&["render", &other, "--results", &history, "-o", &told]),
+        checker(&["render", &other, "--results", &history, "-o", &page_path]),
         254
     );
 }

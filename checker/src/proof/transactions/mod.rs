@@ -25,7 +25,7 @@ mod watch;
 
 use serde_json::Value as Json;
 
-use super::claim::{Claim, Said};
+use super::claim::{Claim, ClaimedVerdict};
 use super::counterexample::check_ending;
 use super::outcome::{Fault, Proof, UNKNOWN};
 use crate::history::{History, HistoryError, Outcome};
@@ -34,7 +34,7 @@ use crate::verdict::{
     AnomalyKind, Asked, CheckOptions, ConsistencyModel, Criteria, Evidence, ModelName, OwnAppends,
     TransactionOptions, boundary,
 };
-use cases::{Told, operation};
+use cases::{ClaimedCase, operation};
 use facts::Facts;
 use monotonic::Numbers;
 use watch::Streams;
@@ -48,25 +48,25 @@ pub(super) fn verify(
     validate: fn(&History, ModelName, &TransactionOptions) -> Result<(), HistoryError>,
 ) -> Result<Proof, CheckError> {
     if claim.tells_init()
-        && let Err(fault) = claim.judged_as(&options.init_of(history), 1)
+        && let Err(fault) = claim.check_settings(&options.init_of(history), 1)
     {
         return Ok(fault.into());
     }
     let mut options = options.transactions_of(history);
     if options.consistency_models.is_empty() {
-        match told_models(claim) {
+        match claimed_models(claim) {
             Ok(models) => options.consistency_models = models,
             Err(fault) => return Ok(fault.into()),
         }
     }
     let asked = serde_json::to_value(&options.consistency_models).unwrap_or_default();
-    let told = match (&claim.consistency_models, &claim.said) {
-        (Some(told), _) => told,
-        (None, Said::Anomalies(_)) => &Json::Null,
+    let claimed = match (&claim.consistency_models, &claim.verdict) {
+        (Some(claimed), _) => claimed,
+        (None, ClaimedVerdict::Anomalies(_)) => &Json::Null,
         (None, _) => &asked,
     };
-    if *told != asked && !matches!(claim.said, Said::Unknown) {
-        let problem = format!("{told}, but {asked} was requested; change --consistency-models to match");
+    if *claimed != asked && !matches!(claim.verdict, ClaimedVerdict::Unknown) {
+        let problem = format!("{claimed}, but {asked} was requested; change --consistency-models to match");
         return Ok(Fault::new("consistency_models", problem).into());
     }
     // What is malformed is bad input, not a wrong proof.
@@ -81,14 +81,14 @@ pub(super) fn verify(
         options: &options,
         anomalies: &anomalies,
     };
-    Ok(question.shown(&claim.said).unwrap_or_else(Proof::from))
+    Ok(question.shown(&claim.verdict).unwrap_or_else(Proof::from))
 }
 
 /// The consistency models that the results name, or a run's defaults if they name none.
-fn told_models(claim: &Claim) -> Result<Vec<ConsistencyModel>, Fault> {
+fn claimed_models(claim: &Claim) -> Result<Vec<ConsistencyModel>, Fault> {
     let place = "consistency_models";
-    let names = match (&claim.consistency_models, &claim.said) {
-        (None, Said::Anomalies(_)) => None,
+    let names = match (&claim.consistency_models, &claim.verdict) {
+        (None, ClaimedVerdict::Anomalies(_)) => None,
         (None, _) => return Ok(TransactionOptions::default().consistency_models),
         (Some(names), _) => names.as_array().filter(|names| !names.is_empty()),
     };
@@ -104,7 +104,7 @@ fn told_models(claim: &Claim) -> Result<Vec<ConsistencyModel>, Fault> {
 /// The anomalies that the results forbid by name.
 fn named_anomalies(claim: &Claim) -> Result<Vec<AnomalyKind>, Fault> {
     let place = "forbidden_anomalies";
-    let Said::Anomalies(results) = &claim.said else {
+    let ClaimedVerdict::Anomalies(results) = &claim.verdict else {
         return Ok(Vec::new());
     };
     let names = results[place].as_array().into_iter().flatten();
@@ -121,23 +121,23 @@ struct Question<'a> {
 }
 
 impl Question<'_> {
-    fn shown(&self, said: &Said) -> Result<Proof, Fault> {
-        match said {
-            Said::Anomalies(results) => self.results(results),
-            Said::Legal(witness) => self.legal(witness["orders"].get(0)),
-            Said::Illegal(found) => {
+    fn shown(&self, verdict: &ClaimedVerdict) -> Result<Proof, Fault> {
+        match verdict {
+            ClaimedVerdict::Anomalies(results) => self.results(results),
+            ClaimedVerdict::Legal(witness) => self.legal(witness["orders"].get(0)),
+            ClaimedVerdict::Illegal(found) => {
                 let name = found["anomaly"].as_str().unwrap_or_default();
                 let kind = self.kind("counterexample.anomaly", name)?;
                 if !self.forbidden(kind) {
                     let problem = format!("{kind} is allowed by the requested consistency models");
                     return Err(Fault::new("counterexample.anomaly", problem));
                 }
-                let told = Told::read(found, kind, "counterexample", "operations", self.history)?;
-                self.case(&told)?;
-                check_ending(found, self.history, &told.named)?;
+                let claimed = ClaimedCase::read(found, kind, "counterexample", "operations", self.history)?;
+                self.case(&claimed)?;
+                check_ending(found, self.history, &claimed.named)?;
                 Ok(self.illegal(kind, 1))
             }
-            Said::Unknown | Said::Other(_) => Ok(Proof::Undecided(UNKNOWN.to_owned())),
+            ClaimedVerdict::Unknown | ClaimedVerdict::Other(_) => Ok(Proof::Undecided(UNKNOWN.to_owned())),
         }
     }
 
@@ -159,8 +159,8 @@ impl Question<'_> {
             let cases = cases.ok_or_else(|| Fault::new(place("cases"), "there are none"))?;
             for (at, case) in cases.iter().enumerate() {
                 let here = place(&format!("cases[{at}]"));
-                let told = Told::read(case, kind, &here, "transactions", self.history)?;
-                self.case(&told)?;
+                let claimed = ClaimedCase::read(case, kind, &here, "transactions", self.history)?;
+                self.case(&claimed)?;
                 proven += 1;
             }
         }
@@ -193,25 +193,25 @@ impl Question<'_> {
         }
     }
 
-    fn case(&self, told: &Told<'_>) -> Result<(), Fault> {
+    fn case(&self, claimed: &ClaimedCase<'_>) -> Result<(), Fault> {
         match self.model {
-            ModelName::Watch => return Streams::of(self.history).check(told),
-            ModelName::Monotonic => return Numbers::of(self.history).check(told),
+            ModelName::Watch => return Streams::of(self.history).check(claimed),
+            ModelName::Monotonic => return Numbers::of(self.history).check(claimed),
             ModelName::Bank | ModelName::LongFork => {
-                return plain::check(told, self.history, self.model, self.options);
+                return plain::check(claimed, self.history, self.model, self.options);
             }
             _ => {}
         }
         let facts = self.facts()?;
-        match told.kind {
-            AnomalyKind::NoSerialOrder(respects) => orders::check(told, &facts, respects, false),
-            AnomalyKind::NoSnapshotOrder(respects) => orders::check(told, &facts, respects, true),
+        match claimed.kind {
+            AnomalyKind::NoSerialOrder(respects) => orders::check(claimed, &facts, respects, false),
+            AnomalyKind::NoSnapshotOrder(respects) => orders::check(claimed, &facts, respects, true),
             AnomalyKind::Cycle(..) | AnomalyKind::IncompatibleOrder | AnomalyKind::G1b
                 if self.criteria().own_appends() == OwnAppends::Pending =>
             {
-                cases::check(told, &facts.without_own_appends())
+                cases::check(claimed, &facts.without_own_appends())
             }
-            _ => cases::check(told, &facts),
+            _ => cases::check(claimed, &facts),
         }
     }
 
@@ -227,14 +227,14 @@ impl Question<'_> {
                 "no operation succeeded, so the history shows nothing".to_owned(),
             ));
         }
-        let judged = match self.model {
+        let verified = match self.model {
             ModelName::Bank => Some((plain::bank(self.history, self.options), "reads")),
             ModelName::LongFork => Some((plain::long_fork(self.history), "reads")),
             ModelName::Watch => {
                 let streams = Streams::of(self.history);
                 match streams
-                    .judge()
-                    .and_then(|told| Ok((told, streams.judge_orders()?)))
+                    .verify()
+                    .and_then(|changes| Ok((changes, streams.verify_orders()?)))
                 {
                     Ok((_, false)) => {
                         return Ok(Proof::Undecided(
@@ -242,14 +242,14 @@ impl Question<'_> {
                                 .to_owned(),
                         ));
                     }
-                    judged => Some((judged.map(|(told, _)| told), "changes reported")),
+                    verified => Some((verified.map(|(changes, _)| changes), "changes reported")),
                 }
             }
-            ModelName::Monotonic => Some((Numbers::of(self.history).judge(), "increments and reads")),
+            ModelName::Monotonic => Some((Numbers::of(self.history).verify(), "increments and reads")),
             _ => None,
         };
-        if let Some((judged, what)) = judged {
-            let count = match judged {
+        if let Some((verified, what)) = verified {
+            let count = match verified {
                 Ok(count) => count,
                 // The recheck assumes the strictest model. The requested models may allow what it found.
                 Err((_, problem)) if self.model != ModelName::Bank && !self.is_strict() => {
@@ -281,16 +281,16 @@ impl Question<'_> {
         }
         let models = &self.options.consistency_models;
         let snapshots = match witness.and_then(|witness| witness.get("snapshots")) {
-            Some(told) => told
+            Some(claimed) => claimed
                 .as_bool()
                 .ok_or_else(|| Fault::new("witness.snapshots", "is neither true nor false"))?,
             None => false,
         };
         // If the results do not say what the order respects, require what the requested models need.
         let respects = match witness.and_then(|witness| witness.get("respects")) {
-            Some(told) => [Evidence::Data, Evidence::Process, Evidence::Realtime]
+            Some(claimed) => [Evidence::Data, Evidence::Process, Evidence::Realtime]
                 .into_iter()
-                .find(|evidence| Some(evidence.respected()) == told.as_str())
+                .find(|evidence| Some(evidence.respected()) == claimed.as_str())
                 .ok_or_else(|| Fault::new("witness.respects", "is not one of nothing, process, realtime"))?,
             None => [Evidence::Data, Evidence::Process]
                 .into_iter()

@@ -38,7 +38,7 @@ use super::passed::{Passed, Seen};
 use crate::history::{Flaw, History, HistoryError, OpId, Operation, Outcome, Value};
 use crate::model::Function;
 use crate::transactions::analysis::{Frame, TransactionAnalysis};
-use crate::transactions::budget::{Bounds, Pace};
+use crate::transactions::budget::{Bounds, WorkBudget};
 use crate::transactions::finding::{Finding, Findings};
 use crate::verdict::{AnomalyKind, Evidence, TransactionOptions};
 use placing::Order;
@@ -55,35 +55,35 @@ const FIRST: i64 = i64::MIN + 1;
 /// [`HistoryError::Malformed`] if an operation has another function, a cas compares revisions, or a value is
 /// written to a key twice.
 pub fn watch(history: &History, options: &TransactionOptions) -> Result<TransactionAnalysis, HistoryError> {
-    paced(history, options, &mut options.pace())
+    check_within(history, options, &mut options.budget())
 }
 
-pub(in crate::transactions) fn paced(
+pub(in crate::transactions) fn check_within(
     history: &History,
     options: &TransactionOptions,
-    pace: &mut Pace,
+    budget: &mut WorkBudget,
 ) -> Result<TransactionAnalysis, HistoryError> {
     let mut findings = Findings::default();
     let mut case = Case {
         history,
-        writes: writes(history, pace)?,
-        watches: watches(history, pace)?,
+        writes: writes(history, budget)?,
+        watches: watches(history, budget)?,
         changes: BTreeMap::new(),
         revisions: FxHashMap::default(),
     };
     // The passes are sound only if all writes were parsed.
-    let all = pace.stopped().is_none()
-        && case.gather(&mut findings, pace)
-        && case.streams(&mut findings, pace)
-        && case.exchanges(&mut findings, pace)
-        && case.time(&mut findings, pace)
-        && case.orders(options, &mut findings, pace);
+    let all = budget.stopped().is_none()
+        && case.gather(&mut findings, budget)
+        && case.streams(&mut findings, budget)
+        && case.exchanges(&mut findings, budget)
+        && case.time(&mut findings, budget)
+        && case.orders(options, &mut findings, budget);
     let mut doubt = all.then(|| case.doubt()).flatten();
     let unordered = AnomalyKind::NoSerialOrder(Evidence::Realtime);
     if all && findings.is_empty() && options.forbids(unordered) {
-        match placing::order(&case, pace) {
-            Order::None => findings.add(unordered, || placing::explain(&case, pace.bounds())),
-            Order::Undecided if pace.stopped().is_none() => {
+        match placing::order(&case, budget) {
+            Order::None => findings.add(unordered, || placing::explain(&case, budget.bounds())),
+            Order::Undecided if budget.stopped().is_none() => {
                 let why =
                     "search limit reached: too many writes have no revision. Record `rev` on every write";
                 doubt.get_or_insert_with(|| why.to_owned());
@@ -93,23 +93,23 @@ pub(in crate::transactions) fn paced(
     }
     let frame = Frame {
         doubt,
-        ..Frame::without_graph(history, "watch", options, pace)
+        ..Frame::without_graph(history, "watch", options, budget)
     };
-    let said = |id: OpId| say(history.operation(id));
-    Ok(TransactionAnalysis::new(frame, findings, said))
+    let describe = |id: OpId| describe_operation(history.operation(id));
+    Ok(TransactionAnalysis::new(frame, findings, describe))
 }
 
 /// Rejects the same malformed histories as [`watch`].
 pub(in crate::transactions) fn validate(history: &History) -> Result<(), HistoryError> {
-    let mut pace = Pace::new(Bounds::default());
-    writes(history, &mut pace)?;
-    watches(history, &mut pace).map(|_| ())
+    let mut budget = WorkBudget::new(Bounds::default());
+    writes(history, &mut budget)?;
+    watches(history, &mut budget).map(|_| ())
 }
 
 /// Describes an operation. A watch's changes are only counted, since there may be many.
-fn say(operation: Operation<'_>) -> String {
+fn describe_operation(operation: Operation<'_>) -> String {
     match (operation.f(), operation.output().as_list()) {
-        ("watch", Some(told)) => format!("watch {}: {} changes", operation.input(), told.len()),
+        ("watch", Some(changes)) => format!("watch {}: {} changes", operation.input(), changes.len()),
         (f, _) => format!("{f} {}", operation.output()),
     }
 }
@@ -121,13 +121,13 @@ type Change = (i64, Value, Value);
 struct Watch {
     by: OpId,
     from: i64,
-    told: Vec<Change>,
+    changes: Vec<Change>,
 }
 
 impl Watch {
     /// The revision up to which the watch must be complete.
     fn until(&self) -> i64 {
-        self.told
+        self.changes
             .iter()
             .map(|(rev, ..)| *rev)
             .max()
@@ -175,10 +175,10 @@ fn wrong(history: &History, operation: Operation<'_>, wanted: &'static str, foun
 }
 
 /// Maps each written key and value to its operation.
-fn writes(history: &History, pace: &mut Pace) -> Result<FxHashMap<Written, OpId>, HistoryError> {
+fn writes(history: &History, budget: &mut WorkBudget) -> Result<FxHashMap<Written, OpId>, HistoryError> {
     let mut writes = FxHashMap::default();
     for operation in history.operations() {
-        if !pace.goes_on(1) {
+        if !budget.goes_on(1) {
             break;
         }
         let input = operation.input();
@@ -217,7 +217,7 @@ fn writes(history: &History, pace: &mut Pace) -> Result<FxHashMap<Written, OpId>
 }
 
 /// Parses the successful watches.
-fn watches(history: &History, pace: &mut Pace) -> Result<Vec<Watch>, HistoryError> {
+fn watches(history: &History, budget: &mut WorkBudget) -> Result<Vec<Watch>, HistoryError> {
     let mut watches = Vec::new();
     let answered = |operation: &Operation<'_>| operation.f() == "watch" && operation.outcome() == Outcome::Ok;
     for operation in history.operations().filter(answered) {
@@ -227,7 +227,7 @@ fn watches(history: &History, pace: &mut Pace) -> Result<Vec<Watch>, HistoryErro
             let (_, from) = fields.iter().find(|(name, _)| name.as_str() == Some("from"))?;
             from.as_int()
         };
-        let change = |told: &Value| match told.as_list() {
+        let change = |entry: &Value| match entry.as_list() {
             Some([rev, key, value]) => Some((rev.as_int()?, key.clone(), value.clone())),
             _ => None,
         };
@@ -239,20 +239,20 @@ fn watches(history: &History, pace: &mut Pace) -> Result<Vec<Watch>, HistoryErro
                 &input,
             ));
         };
-        let told: Option<Vec<Change>> = output
+        let changes: Option<Vec<Change>> = output
             .as_list()
-            .and_then(|told| told.iter().map(change).collect());
-        let Some(told) = told else {
+            .and_then(|changes| changes.iter().map(change).collect());
+        let Some(changes) = changes else {
             let wanted = "changes, such as [[8, \"k1\", 3]]: revision, key and value of each";
             return Err(wrong(history, operation, wanted, &output));
         };
-        if !pace.goes_on(1 + told.len()) {
+        if !budget.goes_on(1 + changes.len()) {
             break;
         }
         watches.push(Watch {
             by: operation.id(),
             from,
-            told,
+            changes,
         });
     }
     Ok(watches)
@@ -261,24 +261,24 @@ fn watches(history: &History, pace: &mut Pace) -> Result<Vec<Watch>, HistoryErro
 impl Case<'_> {
     /// Collects all reported changes and finds contradictions between them. Like every pass, returns whether
     /// it finished within the limits.
-    fn gather(&mut self, findings: &mut Findings, pace: &mut Pace) -> bool {
-        let mut told: Vec<(Change, OpId)> = Vec::new();
+    fn gather(&mut self, findings: &mut Findings, budget: &mut WorkBudget) -> bool {
+        let mut reported: Vec<(Change, OpId)> = Vec::new();
         for (written, &by) in &self.writes {
             let operation = self.history.operation(by);
             if let (Outcome::Ok, Some(rev)) = (operation.outcome(), operation.told_rev()) {
-                told.push(((rev, written.0.clone(), written.1.clone()), by));
+                reported.push(((rev, written.0.clone(), written.1.clone()), by));
             }
         }
         // Sort, so that the output does not depend on hash order.
-        told.sort();
+        reported.sort();
         for watch in &self.watches {
-            if !pace.goes_on(watch.told.len()) {
+            if !budget.goes_on(watch.changes.len()) {
                 return false;
             }
-            told.extend(watch.told.iter().map(|change| (change.clone(), watch.by)));
+            reported.extend(watch.changes.iter().map(|change| (change.clone(), watch.by)));
         }
-        for ((rev, key, value), by) in told {
-            if !pace.goes_on(1) {
+        for ((rev, key, value), by) in reported {
+            if !budget.goes_on(1) {
                 return false;
             }
             let first = self
@@ -304,7 +304,7 @@ impl Case<'_> {
                     let earlier = (other, key.clone(), value.clone());
                     let mut own = self.watches.iter().filter(|watch| watch.by == by);
                     // If one watch reported both revisions, it shows the anomaly alone.
-                    let (also, reporters) = match own.any(|watch| watch.told.contains(&earlier)) {
+                    let (also, reporters) = match own.any(|watch| watch.changes.contains(&earlier)) {
                         true => ("and".to_owned(), vec![by]),
                         false => (format!("T{} that it did so", reporter.0), vec![reporter, by]),
                     };
@@ -321,14 +321,15 @@ impl Case<'_> {
     }
 
     /// Checks each watch on its own and against all known changes.
-    fn streams(&self, findings: &mut Findings, pace: &mut Pace) -> bool {
+    fn streams(&self, findings: &mut Findings, budget: &mut WorkBudget) -> bool {
         for watch in &self.watches {
-            if !pace.goes_on(1 + 2 * watch.told.len()) || !self.sequence(watch, findings, pace) {
+            if !budget.goes_on(1 + 2 * watch.changes.len()) || !self.sequence(watch, findings, budget) {
                 return false;
             }
             self.causes(watch, findings);
-            let mut told: Vec<(i64, &Value)> = watch.told.iter().map(|(rev, key, _)| (*rev, key)).collect();
-            told.sort_unstable();
+            let mut reported: Vec<(i64, &Value)> =
+                watch.changes.iter().map(|(rev, key, _)| (*rev, key)).collect();
+            reported.sort_unstable();
             let range = (watch.from.saturating_add(1), Value::Nil)..;
             let until = watch.until();
             let owed = self
@@ -336,10 +337,10 @@ impl Case<'_> {
                 .range(range)
                 .take_while(|((rev, _), _)| *rev <= until);
             for ((rev, key), (value, reporter)) in owed {
-                if !pace.goes_on(1) {
+                if !budget.goes_on(1) {
                     return false;
                 }
-                if told.binary_search(&(*rev, key)).is_err() {
+                if reported.binary_search(&(*rev, key)).is_err() {
                     findings.add(AnomalyKind::WatchGap, || {
                         let sentence = format!(
                             "T{} watched from revision {} and reported changes up to {until}, but not that \
@@ -355,19 +356,19 @@ impl Case<'_> {
     }
 
     /// Checks that the revisions of a watch increase.
-    fn sequence(&self, watch: &Watch, findings: &mut Findings, pace: &mut Pace) -> bool {
+    fn sequence(&self, watch: &Watch, findings: &mut Findings, budget: &mut WorkBudget) -> bool {
         let by = watch.by;
         let mut last = watch.from;
         // One watch can repeat thousands of changes. It gives one example of a kind, so that other watches are shown too.
         let mut reported = BTreeSet::new();
-        for (place, (rev, key, value)) in watch.told.iter().enumerate() {
-            let earlier = watch.told[..place].iter().rev();
+        for (place, (rev, key, value)) in watch.changes.iter().enumerate() {
+            let earlier = watch.changes[..place].iter().rev();
             let mut looked_at = 1;
             let again = earlier
                 .take_while(|(earlier, ..)| earlier >= rev)
                 .inspect(|_| looked_at += 1)
                 .any(|(earlier, other, _)| earlier == rev && other == key);
-            if !pace.goes_on(looked_at) {
+            if !budget.goes_on(looked_at) {
                 return false;
             }
             let mut report = |kind: AnomalyKind, why: std::fmt::Arguments<'_>| {
@@ -402,12 +403,12 @@ impl Case<'_> {
 
     /// Checks that every change comes from a write, and that each cas follows the value that it expected.
     fn causes(&self, watch: &Watch, findings: &mut Findings) {
-        let told = self.history.operation(watch.by);
+        let watch_op = self.history.operation(watch.by);
         let mut before: FxHashMap<&Value, &Value> = FxHashMap::default();
-        for (rev, key, value) in &watch.told {
+        for (rev, key, value) in &watch.changes {
             let cause = self.writes.get(&(key.clone(), value.clone()));
             let write = cause.map(|by| self.history.operation(*by));
-            let garbage = baseless(told, write);
+            let garbage = baseless(watch_op, write);
             let involved = || cause.into_iter().copied().chain([watch.by]).collect();
             if let Some((kind, why)) = garbage {
                 findings.add(kind, || {
@@ -437,16 +438,16 @@ impl Case<'_> {
 
     /// Checks, by the reported revisions, that no other change of its key lies between a cas and the value
     /// that it expected.
-    fn exchanges(&self, findings: &mut Findings, pace: &mut Pace) -> bool {
+    fn exchanges(&self, findings: &mut Findings, budget: &mut WorkBudget) -> bool {
         let mut by_key: FxHashMap<&Value, Vec<(i64, &Value, OpId)>> = FxHashMap::default();
-        if !pace.goes_on(self.changes.len()) {
+        if !budget.goes_on(self.changes.len()) {
             return false;
         }
         for ((rev, key), (value, reporter)) in &self.changes {
             by_key.entry(key).or_default().push((*rev, value, *reporter));
         }
         for operation in self.history.operations() {
-            if !pace.goes_on(1) {
+            if !budget.goes_on(1) {
                 return false;
             }
             let is_cas = Function::named(operation.f()) == Some(Function::Cas);
@@ -497,7 +498,7 @@ impl Case<'_> {
     }
 
     /// Checks that revisions agree with real time.
-    fn time(&self, findings: &mut Findings, pace: &mut Pace) -> bool {
+    fn time(&self, findings: &mut Findings, budget: &mut WorkBudget) -> bool {
         let mut seen = Vec::new();
         let revision = |key: &Value, value: &Value| match value {
             Value::Nil => Some(NOTHING),
@@ -508,7 +509,7 @@ impl Case<'_> {
         };
         for operation in self.history.operations() {
             // The entries collected here are scanned and sorted twice.
-            if !pace.goes_on(4) {
+            if !budget.goes_on(4) {
                 return false;
             }
             let key = operation.key().unwrap_or_default();
@@ -539,19 +540,19 @@ impl Case<'_> {
             }
         }
         for watch in &self.watches {
-            if !pace.goes_on(1 + watch.told.len()) {
+            if !budget.goes_on(1 + watch.changes.len()) {
                 return false;
             }
             let mut last: BTreeMap<&Value, i64> = BTreeMap::new();
-            for (rev, key, _) in &watch.told {
+            for (rev, key, _) in &watch.changes {
                 let at = last.entry(key).or_insert(*rev);
                 *at = (*at).max(*rev);
             }
             // A watch may lag, but the changes that it reported have happened.
-            let told = last.into_iter().map(|(key, rev)| {
+            let latest = last.into_iter().map(|(key, rev)| {
                 Seen::new(self.history.operation(watch.by), key.clone(), rev, false).telling()
             });
-            seen.extend(told);
+            seen.extend(latest);
         }
         Passed::check(&seen, |earlier, later| {
             let (kind, what) = match later.writes {
@@ -559,7 +560,7 @@ impl Case<'_> {
                 false => (AnomalyKind::StaleRead, "saw what was written"),
             };
             findings.add(kind, || {
-                let told = |at: i64| match at {
+                let position = |at: i64| match at {
                     NOTHING => "before anything was written".to_owned(),
                     FIRST => "before all other writes, by a cas from null".to_owned(),
                     rev => format!("at revision {rev}"),
@@ -569,9 +570,9 @@ impl Case<'_> {
                      what was written {}",
                     later.by.0,
                     later.key,
-                    told(later.at),
+                    position(later.at),
                     earlier.by.0,
-                    told(earlier.at),
+                    position(earlier.at),
                 );
                 Finding::new(Some(later.key.clone()), sentence, vec![earlier.by, later.by])
             });
@@ -628,20 +629,20 @@ impl Case<'_> {
 
     /// Searches for violations that only an order of the operations shows, unless the history is already
     /// invalid. Returns whether it finished.
-    fn orders(&self, options: &TransactionOptions, findings: &mut Findings, pace: &mut Pace) -> bool {
+    fn orders(&self, options: &TransactionOptions, findings: &mut Findings, budget: &mut WorkBudget) -> bool {
         if findings.kinds().into_iter().any(|kind| options.forbids(kind)) {
             return true;
         }
         // Floors need consistent revisions. The register check ignores revisions.
         let agree = findings.is_empty();
-        registers::check(self.history, options, findings, pace)
-            && (!agree || floors::check(self, findings, pace))
+        registers::check(self.history, options, findings, budget)
+            && (!agree || floors::check(self, findings, budget))
     }
 
     /// Why the history is inconclusive about watches, if it is.
     fn doubt(&self) -> Option<String> {
-        let told: usize = self.watches.iter().map(|watch| watch.told.len()).sum();
-        if told == 0 {
+        let reported: usize = self.watches.iter().map(|watch| watch.changes.len()).sum();
+        if reported == 0 {
             return Some("no watch delivered any change".to_owned());
         }
         let mut spans: Vec<(i64, i64)> = self.watches.iter().map(|w| (w.from, w.until())).collect();

@@ -106,8 +106,8 @@ fn no_store_is_simulated_that_memory_or_clocks_cannot_hold() {
     ] {
         let refused = checker(&["generate", "--operations", "10", flag, value]);
         assert_eq!(refused.status.code(), Some(254), "{flag} {value}");
-        let said = text(&refused.stderr);
-        assert!(said.contains(flag) && said.contains(bound), "{said}");
+        let stderr = text(&refused.stderr);
+        assert!(stderr.contains(flag) && stderr.contains(bound), "{stderr}");
         assert!(refused.stdout.is_empty(), "{flag} {value}");
     }
 }
@@ -174,7 +174,7 @@ fn a_part_is_cut_out() {
 }
 
 #[test]
-fn a_stream_is_judged_like_the_whole() {
+fn a_stream_is_checked_like_the_whole() {
     let arguments = ["generate", "--operations", "30000", "--keys", "20", "--seed", "5"];
     let legal = checker(&arguments).stdout;
     let bug = [&arguments[..], &["--bug", "stale-reads", "--share", "0.001"]].concat();

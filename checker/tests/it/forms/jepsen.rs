@@ -5,7 +5,7 @@ use checker::{CasFail, CheckOptions, ModelName, model_of};
 use super::{read, word};
 
 /// How many operations there are, and the verdict.
-fn judged(text: &str) -> (usize, &'static str) {
+fn checked(text: &str) -> (usize, &'static str) {
     let history = read(text.as_bytes());
     (history.len(), word(&history, &CheckOptions::default()))
 }
@@ -14,16 +14,16 @@ fn judged(text: &str) -> (usize, &'static str) {
 fn a_log_is_read_as_jepsen_writes_it_today_and_as_it_did() {
     let today = "2024-05-01 12:00:00,000{GMT}\tINFO\t[jepsen worker 0] jepsen.util: ";
     for logger in [today, "INFO  jepsen.util - "] {
-        let line = |said: &str| format!("{logger}{said}\n");
+        let line = |message: &str| format!("{logger}{message}\n");
         let read = |value: u8| {
-            let said = [
+            let messages = [
                 "0\t:invoke\t:write\t2",
                 "0\t:ok\t:write\t2",
                 "1\t:invoke\t:read\tnil",
                 &format!("1\t:ok\t:read\t{value}"),
                 ":nemesis\t:info\t:start\tnil",
             ];
-            judged(&said.map(line).concat())
+            checked(&messages.map(line).concat())
         };
         assert_eq!(read(2), (2, "legal"), "{logger}");
         assert_eq!(read(7), (2, "illegal"), "{logger}");
@@ -41,7 +41,7 @@ fn a_cas_that_never_reached_the_store_says_nothing_of_it() {
         ];
         let history = read(
             lines
-                .map(|said| format!("INFO jepsen.util - {said}\n"))
+                .map(|message| format!("INFO jepsen.util - {message}\n"))
                 .concat()
                 .as_bytes(),
         );
@@ -76,16 +76,16 @@ fn a_read_that_asks_for_a_key_gives_the_form_away() {
              {{:type :ok, :f :read, :process 1, :value [1 {read}]}}"
         )
     };
-    assert_eq!(judged(&edn(2)), (3, "legal"));
-    assert_eq!(judged(&edn(3)), (3, "illegal"));
+    assert_eq!(checked(&edn(2)), (3, "legal"));
+    assert_eq!(checked(&edn(3)), (3, "illegal"));
     let log = |read: u8| {
         format!(
             "INFO jepsen.util - 0\t:invoke\t:write\t[1 2]\nINFO jepsen.util - 0\t:ok\t:write\t[1 2]\n\
              INFO jepsen.util - 1\t:invoke\t:read\t[1 nil]\nINFO jepsen.util - 1\t:ok\t:read\t[1 {read}]\n"
         )
     };
-    assert_eq!(judged(&log(2)), (2, "legal"));
-    assert_eq!(judged(&log(3)), (2, "illegal"));
+    assert_eq!(checked(&log(2)), (2, "legal"));
+    assert_eq!(checked(&log(3)), (2, "illegal"));
 }
 
 /// Only a key-value log, whose values are all strings, starts with the empty string.
@@ -93,14 +93,14 @@ fn a_read_that_asks_for_a_key_gives_the_form_away() {
 fn registers_with_keys_begin_as_they_show() {
     let one_by_one = |steps: &[(&str, &str, &str, &str)]| {
         let mut lines = String::new();
-        for (f, key, asked, told) in steps {
-            for (kind, value) in [("invoke", asked), ("ok", told)] {
+        for (f, key, asked, output) in steps {
+            for (kind, value) in [("invoke", asked), ("ok", output)] {
                 lines += &format!("{{:process 0, :type :{kind}, :f :{f}, :key {key}, :value {value}}}\n");
             }
         }
-        judged(&lines).1
+        checked(&lines).1
     };
-    let read = |key, told| ("read", key, "nil", told);
+    let read = |key, output| ("read", key, "nil", output);
     let write = ("write", ":x", "5", "5");
     // Another key was never written.
     assert_eq!(one_by_one(&[write, read(":x", "5"), read(":y", "nil")]), "legal");
@@ -113,7 +113,7 @@ fn registers_with_keys_begin_as_they_show() {
         "legal"
     );
     assert_eq!(one_by_one(&[read(":x", "0"), write, read(":x", "0")]), "illegal");
-    let get = |told| ("get", "\"0\"", "nil", told);
+    let get = |output| ("get", "\"0\"", "nil", output);
     let append = ("append", "\"0\"", "\"a\"", "\"a\"");
     assert_eq!(one_by_one(&[get("\"\""), append, get("\"a\"")]), "legal");
     assert_eq!(one_by_one(&[append, get("\"\"")]), "illegal");
@@ -125,7 +125,7 @@ fn a_key_value_log_may_tell_of_failures_and_faults() {
     let log = |more: &str| {
         let first = "{:process 0, :type :invoke, :f :get, :key \"0\", :value nil}\n\
                      {:process 0, :type :ok, :f :get, :key \"0\", :value \"\"}\n";
-        judged(&format!("{first}{more}")).1
+        checked(&format!("{first}{more}")).1
     };
     for kind in ["info", "fail"] {
         let unanswered = format!(

@@ -14,7 +14,7 @@ const KEYS: usize = 3;
 const PRELUDE: &str =
     "0..1 inc p null -> ok 1 rev 1\n2..3 inc p null -> ok 2 rev 5\n4..5 read p null -> ok 2\n";
 
-enum Deed {
+enum CounterOp {
     Read(Vec<(usize, i64)>),
     Made {
         key: usize,
@@ -30,7 +30,7 @@ struct Op {
     process: usize,
     begin: i64,
     end: i64,
-    deed: Deed,
+    action: CounterOp,
 }
 
 /// Simulates a store that occasionally returns a key's previous number.
@@ -39,14 +39,14 @@ fn simulate(seed: u64) -> Vec<Op> {
     let (mut numbers, count) = ([0; KEYS], rng.random_range(4..11));
     let turn = |turn: i64| {
         let key = rng.random_range(0..KEYS);
-        let deed = match rng.random_range(0..8) {
+        let action = match rng.random_range(0..8) {
             0 => {
                 numbers[key] += i64::from(rng.random_bool(0.7));
-                Deed::Unanswered { key }
+                CounterOp::Unanswered { key }
             }
             1..4 => {
                 numbers[key] += 1;
-                Deed::Made {
+                CounterOp::Made {
                     key,
                     number: numbers[key],
                     rev: rng.random_bool(0.6).then_some(10 + turn),
@@ -54,7 +54,7 @@ fn simulate(seed: u64) -> Vec<Op> {
             }
             _ => {
                 let keys = (key..=key + rng.random_range(0..KEYS)).map(|key| key % KEYS);
-                Deed::Read(
+                CounterOp::Read(
                     keys.map(|key| (key, 0.max(numbers[key] - i64::from(rng.random_bool(0.3)))))
                         .collect(),
                 )
@@ -68,7 +68,7 @@ fn simulate(seed: u64) -> Vec<Op> {
             process: turn as usize,
             begin: 100 + 10 * turn - margin(),
             end: 100 + 10 * turn + margin(),
-            deed,
+            action,
         }
     };
     let mut ops: Vec<Op> = (0..count).map(turn).collect();
@@ -77,7 +77,7 @@ fn simulate(seed: u64) -> Vec<Op> {
     let mut free: Vec<(usize, i64)> = Vec::new();
     for op in ops
         .iter_mut()
-        .filter(|op| !matches!(op.deed, Deed::Unanswered { .. }))
+        .filter(|op| !matches!(op.action, CounterOp::Unanswered { .. }))
     {
         let again = free.iter().position(|&(_, since)| since < op.begin);
         if let Some(again) = again.filter(|_| rng.random_bool(0.7)) {
@@ -93,28 +93,28 @@ fn line(
         process,
         begin,
         end,
-        deed,
+        action,
     }: &Op,
 ) -> String {
-    let said = match deed {
-        Deed::Read(saw) => {
+    let description = match action {
+        CounterOp::Read(saw) => {
             let saw: Vec<String> = saw.iter().map(|(key, at)| format!(r#""k{key}":{at}"#)).collect();
             format!("read - null -> ok {{{}}}", saw.join(","))
         }
-        Deed::Made { key, number, rev } => {
+        CounterOp::Made { key, number, rev } => {
             let rev = rev.map(|rev| format!(" rev {rev}")).unwrap_or_default();
             format!("inc k{key} null -> ok {number}{rev}")
         }
-        Deed::Unanswered { key } => format!("inc k{key} null -> info null"),
+        CounterOp::Unanswered { key } => format!("inc k{key} null -> info null"),
     };
-    format!("p{process} {begin}..{end} {said}\n")
+    format!("p{process} {begin}..{end} {description}\n")
 }
 
 /// Whether the remaining operations can be ordered, starting from these numbers and this revision.
 fn explains(left: &[&Op], numbers: [i64; KEYS], newest: i64, respects: Evidence) -> bool {
     let answered = || {
         left.iter()
-            .filter(|op| !matches!(op.deed, Deed::Unanswered { .. }))
+            .filter(|op| !matches!(op.action, CounterOp::Unanswered { .. }))
     };
     let must_precede = |one: &Op, other: &Op| match respects {
         Evidence::Data => false,
@@ -129,16 +129,16 @@ fn explains(left: &[&Op], numbers: [i64; KEYS], newest: i64, respects: Evidence)
         .filter(|&at| !answered().any(|op| must_precede(op, left[at])))
         .any(|at| {
             let (mut rest, mut numbers) = (left.to_vec(), numbers);
-            match rest.remove(at).deed {
-                Deed::Read(ref saw) => {
+            match rest.remove(at).action {
+                CounterOp::Read(ref saw) => {
                     saw.iter().all(|&(key, at)| numbers[key] == at) && explains(&rest, numbers, newest)
                 }
-                Deed::Made { key, number, rev } => {
+                CounterOp::Made { key, number, rev } => {
                     numbers[key] += 1;
                     let rev = rev.filter(|_| respects == Evidence::Realtime).unwrap_or(newest);
                     numbers[key] == number && rev >= newest && explains(&rest, numbers, rev)
                 }
-                Deed::Unanswered { key } => {
+                CounterOp::Unanswered { key } => {
                     numbers[key] += 1;
                     explains(&rest, numbers, newest)
                 }
@@ -187,7 +187,11 @@ fn numbers_are_illegal_if_no_order_explains_them() {
                 respects == Evidence::Realtime,
             );
             illegal += u64::from(!legal);
-            circles += u64::from(analysis.sentence.is_some_and(|said| said.contains("in a cycle")));
+            circles += u64::from(
+                analysis
+                    .sentence
+                    .is_some_and(|sentence| sentence.contains("in a cycle")),
+            );
         }
         println!("{respects:?}: {illegal} of {cases} are illegal, {circles} of them only by a cycle");
         assert!(cases < 2000 || circles > 0 && illegal < cases * 3 / 4);
@@ -210,16 +214,16 @@ fn processes_that_turn_around_within_one_instant_keep_their_order() {
     let history = History::read(text, None, &Default::default()).expect("a history");
     let options = TransactionOptions::default();
     let analysis = monotonic(&history, &options).expect("numbers");
-    let said = json!(analysis).to_string();
+    let results = json!(analysis).to_string();
     assert!(
-        said.contains("no-serial-order-process") && said.contains("process 0 did T0 and then T2"),
-        "{said}"
+        results.contains("no-serial-order-process") && results.contains("process 0 did T0 and then T2"),
+        "{results}"
     );
     proof::proven(&history, "monotonic", &options, &analysis, true);
 }
 
 #[test]
-fn a_cycle_is_told_step_by_step_and_neither_verdict_can_be_forged() {
+fn a_cycle_is_explained_step_by_step_and_neither_verdict_can_be_forged() {
     let with_revision = |rev: i64| {
         let script = format!(
             "{PRELUDE}10..50 inc a null -> ok 1 rev {rev}\n20..25 inc b null -> ok 1 rev 8\n30..35 read a null -> ok 0"
