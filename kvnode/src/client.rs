@@ -551,9 +551,9 @@ mod tests {
     }
 
     #[test]
-    fn what_was_told_is_where_a_watch_goes_on() {
+    fn a_watch_resumes_after_the_last_delivered_event() {
         let mut heard = Position::new();
-        let mut told = Vec::new();
+        let mut delivered = Vec::new();
         for (event, after, count) in [
             (": from 7\n\n", 7, 0),
             ("id: 9\ndata: {\"index\":9}\n\n", 9, 1),
@@ -561,13 +561,13 @@ mod tests {
             ("id: 13\ndata: {\"index\":13}\n\n", 13, 2),
         ] {
             let mut tell = |data: &str| {
-                told.push(data.to_owned());
+                delivered.push(data.to_owned());
                 Ok(())
             };
             take(event, &mut heard, &mut tell).unwrap();
-            assert_eq!((heard.after, told.len()), (Some(after), count), "{event}");
+            assert_eq!((heard.after, delivered.len()), (Some(after), count), "{event}");
         }
-        assert_eq!(told, ["{\"index\":9}", "{\"index\":13}"]);
+        assert_eq!(delivered, ["{\"index\":9}", "{\"index\":13}"]);
         let mut refuse = |_: &str| anyhow::bail!("nobody reads");
         assert!(take("id: 20\ndata: {}\n\n", &mut heard, &mut refuse).is_err());
         assert_eq!(heard.after, Some(13), "what was not told is not behind us");

@@ -559,7 +559,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_at_the_end_is_told_from_a_prefix() {
+    fn a_trailing_backup_name_is_split_from_the_prefix() {
         let name = "20261121T144000123Z-0123abcd";
         let whole = format!("s3://bucket/prefix/{name}/");
         assert_eq!(split(&whole), ("s3://bucket/prefix", Some(name)));

@@ -141,7 +141,7 @@ impl Store {
     pub(super) fn refused(&self, within: &str, error: &object_store::Error) -> StoreError {
         StoreError::Refused {
             place: self.shown(within),
-            why: told(error),
+            why: describe(error),
         }
     }
 
@@ -304,7 +304,7 @@ impl StoreOptions {
         let service = s3::configure(self, bucket, std::env::vars_os().filter_map(text))
             .map_err(StoreError::Options)?
             .build()
-            .map_err(|error| StoreError::Options(format!("s3://{bucket}: {}", told(&error))))?;
+            .map_err(|error| StoreError::Options(format!("s3://{bucket}: {}", describe(&error))))?;
         Ok(Arc::new(service))
     }
 
@@ -323,7 +323,7 @@ impl StoreOptions {
 
 /// Describes a library error without its noise and without secrets: a service may echo the request in its
 /// response.
-fn told(error: &object_store::Error) -> String {
+fn describe(error: &object_store::Error) -> String {
     let mut text = error.to_string();
     let mut source = std::error::Error::source(error);
     while let Some(cause) = source {
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_place_is_told() {
+    fn invalid_locations_are_rejected() {
         for (url, want) in [
             ("backups", "is not a backup location"),
             ("gs://bucket", "is not a backup location"),
@@ -396,11 +396,11 @@ mod tests {
             store: "S3",
             source: said.into(),
         };
-        let told = told(&error);
+        let description = describe(&error);
         assert!(
-            told.starts_with("SignatureDoesNotMatch (It does not match): check AWS_ACCESS_KEY_ID"),
-            "{told}"
+            description.starts_with("SignatureDoesNotMatch (It does not match): check AWS_ACCESS_KEY_ID"),
+            "{description}"
         );
-        assert!(!told.contains("AKIA"), "{told}");
+        assert!(!description.contains("AKIA"), "{description}");
     }
 }

@@ -73,8 +73,8 @@ impl<'a> Settings<'a> {
         let (table, errors) = DeTable::parse_recoverable(&text);
         for error in errors {
             let at = error.span().map_or(1, |span| line(span.start));
-            let told = error.message().replace('\n', " ");
-            self.file_mistakes.push(format!("{shown}:{at}: {told}"));
+            let message = error.message().replace('\n', " ");
+            self.file_mistakes.push(format!("{shown}:{at}: {message}"));
         }
         for (key, value) in table.into_inner() {
             let at = line(key.span().start);
@@ -103,8 +103,8 @@ impl<'a> Settings<'a> {
                 match value.try_into::<T>() {
                     Ok(value) => (value, Source::File(source)),
                     Err(error) => {
-                        let told = error.message().replace('\n', " ");
-                        self.file_mistakes.push(format!("{source}: {name}: {told}"));
+                        let message = error.message().replace('\n', " ");
+                        self.file_mistakes.push(format!("{source}: {name}: {message}"));
                         return default;
                     }
                 }
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn every_mistake_is_told_with_its_line() {
+    fn every_mistake_is_reported_with_its_line() {
         let text = "one = \"many\"\nOne = 1\ntwo = -1\nfour = 4\nfive = = 5\nthree = 3\n";
         let (mistakes, _) = layered(&[], text, |settings| {
             settings.take::<u64>("one", None, Some(9));
@@ -249,7 +249,7 @@ mod tests {
             "FILE:6: three: is odd",
         ] {
             assert!(
-                mistakes.iter().any(|told| told.starts_with(want)),
+                mistakes.iter().any(|mistake| mistake.starts_with(want)),
                 "'{want}' is not in {mistakes:#?}"
             );
         }

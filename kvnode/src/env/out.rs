@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_has_gone_is_told_from_a_full_disk() {
+    fn a_closed_pipe_is_distinguished_from_a_full_disk() {
         let mut said = Vec::new();
         assert_eq!(write(&mut said, &"a line").unwrap(), Reader::There);
         assert_eq!(said, b"a line\n");

@@ -96,12 +96,12 @@ struct Heard {
     /// The latest time for which all writes acknowledged by then are applied here.
     current: Option<Instant>,
     /// The next such time, and the commit index that must be applied to reach it.
-    told: Option<(u64, Instant)>,
+    pending: Option<(u64, Instant)>,
 }
 
 impl Heard {
     fn settle(&mut self, applied: u64) {
-        if let Some((_, at)) = self.told.take_if(|(committed, _)| *committed <= applied) {
+        if let Some((_, at)) = self.pending.take_if(|(committed, _)| *committed <= applied) {
             // The time may be older, because an idle connection knows only when it was last used.
             self.current = self.current.max(Some(at));
         }
@@ -456,7 +456,7 @@ impl Node {
     /// heartbeats, and therefore reads. A node that has not responded recently counts as full.
     fn room_of_majority(&self) -> Room {
         let mut rooms = self.rooms.lock();
-        rooms.retain(|_, (room, told)| *room != Room::Plenty && told.elapsed() < REPORT_TTL);
+        rooms.retain(|_, (room, reported_at)| *room != Room::Plenty && reported_at.elapsed() < REPORT_TTL);
         if rooms.is_empty() {
             return Room::Plenty;
         }
@@ -500,7 +500,7 @@ impl Node {
         let applied = self.machine.look(State::applied);
         let mut heard = self.heard.lock();
         heard.settle(applied);
-        heard.told.get_or_insert((committed, at));
+        heard.pending.get_or_insert((committed, at));
     }
 
     /// An upper bound on the age of this node's state, if one is known. On a follower, it is the time since

@@ -22,7 +22,7 @@ pub struct Requests {
     pub(crate) answers: Mutex<BTreeMap<(usize, u16), u64>>,
     pub(crate) refused: AtomicU64,
     tags: Tags,
-    told: Mutex<(u64, u32)>,
+    log_window: Mutex<(u64, u32)>,
 }
 
 /// The maximum number of failed requests logged per second. The metrics count them all.
@@ -43,12 +43,12 @@ impl Requests {
     /// cause in the log.
     pub fn may_tell(&self) -> bool {
         let now = clock::wall_ms() / 1000;
-        let mut told = self.told.lock();
-        if told.0 != now {
-            *told = (now, 0);
+        let mut log_window = self.log_window.lock();
+        if log_window.0 != now {
+            *log_window = (now, 0);
         }
-        told.1 += 1;
-        told.1 <= LOGS_PER_SECOND
+        log_window.1 += 1;
+        log_window.1 <= LOGS_PER_SECOND
     }
 
     /// Counts an answered request.

@@ -218,10 +218,10 @@ mod tests {
         assert_eq!(receiver.next(None), Err(Nothing::More));
 
         let (sender, receiver) = queue();
-        let (waiter, told) = std::sync::mpsc::channel::<()>();
+        let (waiter, reply) = std::sync::mpsc::channel::<()>();
         sender.send(waiter, Haste::Presses).unwrap();
         drop(receiver);
-        assert!(told.recv().is_err(), "whoever waits is told");
+        assert!(reply.recv().is_err(), "whoever waits is told");
         assert_eq!(
             sender.send(std::sync::mpsc::channel().0, Haste::Presses),
             Err(Ended)

@@ -150,8 +150,8 @@ mod tests {
         let path = folder.path().join("tokens");
         crate::env::fs::write_durably(&path, text.as_bytes()).unwrap();
         Tokens::read(&path).map_err(|error| {
-            let told = error.to_string();
-            told.replace(&path.display().to_string(), "FILE")
+            let message = error.to_string();
+            message.replace(&path.display().to_string(), "FILE")
         })
     }
 
@@ -187,8 +187,8 @@ mod tests {
                 "FILE:1: sha256: must be followed by 64 hex digits",
             ),
         ] {
-            let told = tokens(text).err().unwrap();
-            assert!(told.starts_with(want), "{text:?}: {told}");
+            let message = tokens(text).err().unwrap();
+            assert!(message.starts_with(want), "{text:?}: {message}");
         }
     }
 }

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_is_told() {
+    fn a_gap_is_reported() {
         let mut feed = Feed::starting_after(10);
         assert!(feed.after(9).is_none());
         feed.push(11, &mut vec![change("a", 1), change("b", 1)]);

@@ -29,20 +29,20 @@ fn every_node_serves_every_request() {
         assert_eq!(cas.status, 200, "{:?}", cas.json());
         let again = cluster.ask(node, "POST", "/cas", body.as_bytes());
         assert_eq!(again.status, 409);
-        let told = again.json();
+        let mismatch = again.json();
         assert_eq!(
-            (&told["error"], &told["current"]),
+            (&mismatch["error"], &mismatch["current"]),
             (&json!("mismatch"), &json!("swapped"))
         );
         assert_eq!(
-            (&told["version"], &told["outcome"]),
+            (&mismatch["version"], &mismatch["outcome"]),
             (&cas.json()["version"], &json!("not_applied"))
         );
     }
     let absent = json!({ "key": "new", "expected": null, "value": "1" }).to_string();
     assert_eq!(cluster.ask(2, "POST", "/cas", absent.as_bytes()).status, 200);
-    let told = cluster.ask(3, "POST", "/cas", absent.as_bytes());
-    assert_eq!((told.status, &told.json()["current"]), (409, &json!("1")));
+    let response = cluster.ask(3, "POST", "/cas", absent.as_bytes());
+    assert_eq!((response.status, &response.json()["current"]), (409, &json!("1")));
     let missing = cluster.get(1, "/cas?key=nothing&expected=1&value=2");
     assert_eq!((missing.status, &missing.json()["current"]), (409, &Value::Null));
     let version = cluster.get(1, "/get?key=new").json()["version"].clone();
@@ -118,11 +118,11 @@ fn a_follower_sends_those_who_ask_for_it_to_the_leader() {
     let cluster = Cluster::started(3, &[]);
     let leader = cluster.leader();
     let follower = leader % 3 + 1;
-    let told = cluster.get(follower, "/set?key=k&value=v&forward=false");
-    assert_eq!(told.status, 307);
+    let response = cluster.get(follower, "/set?key=k&value=v&forward=false");
+    assert_eq!(response.status, 307);
     let here = format!("http://{}/set?key=k&value=v&forward=false", cluster.http(leader));
-    assert_eq!(told.header("location"), Some(&*here));
-    assert_eq!(told.json()["outcome"], "not_applied");
+    assert_eq!(response.header("location"), Some(&*here));
+    assert_eq!(response.json()["outcome"], "not_applied");
     assert_eq!(
         cluster.get(leader, "/set?key=k&value=v&forward=false").status,
         200
@@ -182,12 +182,12 @@ fn wrong_requests_change_nothing() {
             "{method} {shown}: {}",
             String::from_utf8_lossy(&answer.body)
         );
-        let told = answer.json();
+        let reply = answer.json();
         assert!(
-            told["error"].is_string() && told["message"].is_string(),
-            "{method} {shown}: {told}"
+            reply["error"].is_string() && reply["message"].is_string(),
+            "{method} {shown}: {reply}"
         );
-        assert_eq!(told["outcome"], "not_applied", "{method} {shown}");
+        assert_eq!(reply["outcome"], "not_applied", "{method} {shown}");
         if *status == 405 {
             assert!(answer.header("allow").is_some(), "{method} {shown}");
         }
@@ -236,11 +236,11 @@ fn every_request_is_answered_by_its_deadline() {
     }
     let asked = now();
     let set = cluster.get(leader, "/set?key=k&value=lost");
-    let told = (set.status, set.json()["outcome"].clone());
+    let result = (set.status, set.json()["outcome"].clone());
     // Proposed before the leader noticed that it is alone, or refused after.
     assert!(
-        told == (504, json!("unknown")) || told == (503, json!("not_applied")),
-        "{told:?}"
+        result == (504, json!("unknown")) || result == (503, json!("not_applied")),
+        "{result:?}"
     );
     let get = cluster.get(leader, "/get?key=k");
     assert!(matches!(get.status, 503 | 504), "{}", get.status);
@@ -274,10 +274,10 @@ fn the_openapi_document_tells_the_truth_about_routes() {
             }
             let answer = cluster.ask(1, method, &target, b"");
             if item.get(method.to_lowercase()).is_some() {
-                let told = String::from_utf8_lossy(&answer.body).into_owned();
+                let response_text = String::from_utf8_lossy(&answer.body).into_owned();
                 assert!(
-                    answer.status != 405 && !told.contains("no_route"),
-                    "{method} {path}: {told}"
+                    answer.status != 405 && !response_text.contains("no_route"),
+                    "{method} {path}: {response_text}"
                 );
                 let documented = item[method.to_lowercase()]["responses"]
                     .as_object()
@@ -328,8 +328,8 @@ fn the_openapi_document_tells_the_truth_about_headers() {
         }
         for line in answer.head.lines().filter(|line| line.starts_with("x-ordeal-")) {
             let name = line.split(':').next().expect("a name");
-            let told = headers.keys().any(|known| known.eq_ignore_ascii_case(name));
-            assert!(told, "{method} {target}: {name} is not in the document");
+            let is_documented = headers.keys().any(|known| known.eq_ignore_ascii_case(name));
+            assert!(is_documented, "{method} {target}: {name} is not in the document");
         }
         // Stale reads are never redirected.
         if !query.contains("stale") {

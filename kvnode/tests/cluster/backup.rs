@@ -16,8 +16,9 @@ fn backup(cluster: &Cluster, node: usize, url: &str) -> String {
 }
 
 fn listed(url: &str) -> Vec<String> {
-    let told = succeeded(&kvnode(&["backup", "list", url], &[]));
-    told.lines()
+    let stdout = succeeded(&kvnode(&["backup", "list", url], &[]));
+    stdout
+        .lines()
         .map(|line| line.split(' ').next().expect("a name").to_owned())
         .collect()
 }
@@ -58,8 +59,8 @@ fn a_restored_cluster_has_everything_and_goes_on() {
     for node in cluster.numbers() {
         let set = json!({ "key": "before", "value": format!("backup from n{node}") });
         done(&cluster, leader, "/set", set.to_string().as_bytes());
-        let told = backup(&cluster, node, &url);
-        let (other, _) = restored(&format!("{url}/{}", name_of(&told)), 1, &[], &[]);
+        let stdout = backup(&cluster, node, &url);
+        let (other, _) = restored(&format!("{url}/{}", name_of(&stdout)), 1, &[], &[]);
         assert_eq!(
             other.get(1, "/get?key=before").json()["value"],
             set["value"],
@@ -85,14 +86,16 @@ fn a_restored_cluster_has_everything_and_goes_on() {
     let (quiet, state) = eventually("a backup of the state as it was before", || {
         let quiet = cluster.converged();
         let state = quiet["state_hash"].as_str().expect("a hash").to_owned();
-        let told = backup(&cluster, leader, &url);
-        told.contains(&state).then_some((quiet, state))
+        let stdout = backup(&cluster, leader, &url);
+        stdout.contains(&state).then_some((quiet, state))
     });
     assert!(listed(&url).len() >= 4);
     assert!(succeeded(&kvnode(&["backup", "verify", &url], &[])).contains("verified"));
 
-    let (mut other, told) = restored(&url, 2, &[], &[]);
-    let add = told.lines().find_map(|line| line.strip_prefix("add n2: kvnode "));
+    let (mut other, stdout) = restored(&url, 2, &[], &[]);
+    let add = stdout
+        .lines()
+        .find_map(|line| line.strip_prefix("add n2: kvnode "));
     let add: Vec<&str> = add.expect("what makes it grow").split(' ').collect();
     assert_eq!(everything(&other, 1), everything(&cluster, leader));
     let status = other.status(1).unwrap();
@@ -137,8 +140,8 @@ fn a_store_is_read_out_of_the_directory_of_a_node_that_is_left() {
     let (left, before) = (leader % 3 + 1, everything(&cluster, leader));
     let directory = cluster.data(left).display().to_string();
     let salvage = || kvnode(&["backup", "--from-dir", &directory, "--to", &url], &[]);
-    let told = failed(&salvage(), 254);
-    assert!(told.contains("another kvnode uses this directory"), "{told}");
+    let stderr = failed(&salvage(), 254);
+    assert!(stderr.contains("another kvnode uses this directory"), "{stderr}");
     cluster.kill_all();
     succeeded(&salvage());
     let (other, _) = restored(&url, 1, &[], &[]);
@@ -151,8 +154,8 @@ fn a_store_is_read_out_of_the_directory_of_a_node_that_is_left() {
     fs::write_durably(&owner, said.replace(&format!("\"n{left}\""), "\"m1\"").as_bytes()).unwrap();
     cluster.start(left);
     assert_eq!(cluster.ended(left), 254);
-    let told = cluster.stderr(left);
-    let line = told.lines().last().expect("a line");
+    let stderr = cluster.stderr(left);
+    let line = stderr.lines().last().expect("a line");
     assert!(
         line.contains("node.json is damaged") && line.contains("--from-dir"),
         "{line}"
@@ -178,9 +181,9 @@ fn what_is_damaged_or_half_written_is_not_restored() {
     let (cluster, url, of, name) = one_backup(folder.path());
     let data = folder.path().join("new");
     let refused = |want: &[&str]| {
-        let told = failed(&restore(&url, &data, cluster.spec(), &[], &[]), 255);
+        let stderr = failed(&restore(&url, &data, cluster.spec(), &[], &[]), 255);
         for want in want {
-            assert!(told.contains(want), "'{want}' is not in {told}");
+            assert!(stderr.contains(want), "'{want}' is not in {stderr}");
         }
         let verified = kvnode(&["backup", "verify", &url], &[]);
         assert_eq!(verified.status.code(), Some(255), "{verified:?}");
@@ -206,20 +209,20 @@ fn what_is_damaged_or_half_written_is_not_restored() {
 
     let manifest = of.join("manifest.json");
     let text_of = fs::read_if_there(&manifest).unwrap().unwrap();
-    let told: Value = serde_json::from_slice(&text_of).unwrap();
+    let original: Value = serde_json::from_slice(&text_of).unwrap();
     for (field, value, want) in [
         ("sha256", json!("00"), "SHA-256"),
         ("keys", json!(1), "do not match its manifest"),
         ("format", json!(9), "use the version that wrote it"),
     ] {
-        let mut changed = told.clone();
+        let mut changed = original.clone();
         changed[field] = value;
         fs::write_durably(&manifest, changed.to_string().as_bytes()).unwrap();
-        let told = failed(
+        let stderr = failed(
             &restore(&format!("{url}/{name}"), &data, cluster.spec(), &[], &[]),
             255,
         );
-        assert!(told.contains(want), "{field}: {told}");
+        assert!(stderr.contains(want), "{field}: {stderr}");
     }
     // Without its manifest, the folder is not listed as a backup.
     fs::remove(&manifest).unwrap();
@@ -240,17 +243,17 @@ fn where_the_newest_backup_is_not_certain_none_is_restored() {
     let (cluster, url, of, name) = one_backup(folder.path());
     let ahead = format!("2099{}", &name[4..]);
     let manifest = of.join("manifest.json");
-    let told = text(&fs::read_if_there(&manifest).unwrap().unwrap());
-    fs::write_durably(&manifest, told.replace(&name, &ahead).as_bytes()).unwrap();
+    let manifest_text = text(&fs::read_if_there(&manifest).unwrap().unwrap());
+    fs::write_durably(&manifest, manifest_text.replace(&name, &ahead).as_bytes()).unwrap();
     fs::rename_durably(&of, &of.with_file_name(&ahead)).unwrap();
     done(&cluster, 1, "/set?key=later&value=v", b"");
     let later = name_of(&backup(&cluster, 1, &url));
     assert_eq!(listed(&url), [&later[..], &ahead[..]]);
-    let told = failed(
+    let stderr = failed(
         &restore(&url, &folder.path().join("new"), cluster.spec(), &[], &[]),
         255,
     );
-    assert!(told.contains(&later) && told.contains(&ahead), "{told}");
+    assert!(stderr.contains(&later) && stderr.contains(&ahead), "{stderr}");
     let (other, _) = restored(&format!("{url}/{later}"), 1, &[], &[]);
     assert_eq!(other.get(1, "/get?key=later").json()["value"], "v");
 }
@@ -260,8 +263,8 @@ fn a_restore_touches_nothing_that_is_there() {
     let folder = tempfile::tempdir().unwrap();
     let (mut cluster, url, _, _) = one_backup(folder.path());
     // A directory in use, the old cluster's name, and a node that is not a member.
-    let told = failed(&restore(&url, &cluster.data(1), cluster.spec(), &[], &[]), 254);
-    assert!(told.contains("is not empty"), "{told}");
+    let stderr = failed(&restore(&url, &cluster.data(1), cluster.spec(), &[], &[]), 254);
+    assert!(stderr.contains("is not empty"), "{stderr}");
     let data = folder.path().join("new");
     let place = data.to_str().unwrap();
     let common = [
@@ -273,29 +276,29 @@ fn a_restore_touches_nothing_that_is_there() {
         "--cluster",
         cluster.spec(),
     ];
-    let told = failed(
+    let stderr = failed(
         &kvnode(
             &[&common[..], &["--node", "n1", "--cluster-id", "ordeal"]].concat(),
             &[],
         ),
         254,
     );
-    assert!(told.contains("another --cluster-id"), "{told}");
-    let told = failed(&kvnode(&common, &[]), 254);
+    assert!(stderr.contains("another --cluster-id"), "{stderr}");
+    let stderr = failed(&kvnode(&common, &[]), 254);
     assert!(
-        told.contains("--node, --cluster and --data-dir are required"),
-        "{told}"
+        stderr.contains("--node, --cluster and --data-dir are required"),
+        "{stderr}"
     );
-    let told = failed(&kvnode(&[&common[..], &["--node", "n 7"]].concat(), &[]), 254);
-    assert!(told.contains("--node: "), "{told}");
-    let told = failed(&kvnode(&[&common[..], &["--node", "n7"]].concat(), &[]), 254);
-    assert!(told.contains("node n7 is not in --cluster"), "{told}");
+    let stderr = failed(&kvnode(&[&common[..], &["--node", "n 7"]].concat(), &[]), 254);
+    assert!(stderr.contains("--node: "), "{stderr}");
+    let stderr = failed(&kvnode(&[&common[..], &["--node", "n7"]].concat(), &[]), 254);
+    assert!(stderr.contains("node n7 is not in --cluster"), "{stderr}");
     for wrong in ["nowhere", "file:///no/such/folder", "s3://bucket"] {
         failed(&kvnode(&["backup", "list", wrong], &[]), 254);
     }
     // Without a name given, the new cluster gets one of its own.
-    let told = succeeded(&kvnode(&[&common[..], &["--node", "n1"]].concat(), &[]));
-    assert!(told.contains("--cluster-id ordeal-"), "{told}");
+    let stdout = succeeded(&kvnode(&[&common[..], &["--node", "n1"]].concat(), &[]));
+    assert!(stdout.contains("--cluster-id ordeal-"), "{stdout}");
     // A node started with the old cluster name reports the directory's owner.
     cluster.kill(1);
     let output = kvnode(
@@ -467,13 +470,13 @@ fn settings_of_backups_are_checked() {
         (&["--backup-to", "s3://bucket"], "set AWS_ACCESS_KEY_ID"),
         (&["--backup-to", "ftp://bucket"], "is not a backup location"),
     ] {
-        let told = failed(&check(flags), 254);
-        assert!(told.contains(want), "{flags:?}: {told}");
+        let stderr = failed(&check(flags), 254);
+        assert!(stderr.contains(want), "{flags:?}: {stderr}");
     }
-    let told = succeeded(&check(&["--backup-to", "file:///tmp"]));
+    let stdout = succeeded(&check(&["--backup-to", "file:///tmp"]));
     assert!(
-        told.contains("backup_every_s = 3600") && told.contains("backup_keep = 24"),
-        "{told}"
+        stdout.contains("backup_every_s = 3600") && stdout.contains("backup_keep = 24"),
+        "{stdout}"
     );
 }
 

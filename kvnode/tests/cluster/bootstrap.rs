@@ -28,8 +28,8 @@ fn a_cluster_says_for_whom_it_waits() {
     cluster.start(2);
     for node in [1, 2] {
         crate::harness::eventually("the missing one is named", || {
-            let told = cluster.stderr(node);
-            let line = told.lines().find(|line| line.contains("not bootstrapping"))?;
+            let stderr = cluster.stderr(node);
+            let line = stderr.lines().find(|line| line.contains("not bootstrapping"))?;
             assert!(line.contains("silent=\"n3\""), "{line}");
             Some(())
         });
@@ -50,8 +50,8 @@ fn a_node_whose_directory_was_wiped_takes_no_part() {
         cluster.wipe(wiped);
         cluster.start(wiped);
         assert_eq!(cluster.ended(wiped), 254);
-        let told = cluster.stderr(wiped);
-        let line = told.lines().last().unwrap();
+        let stderr = cluster.stderr(wiped);
+        let line = stderr.lines().last().unwrap();
         assert!(line.contains("with a different data directory"), "{line}");
         cluster.leader();
         for node in others {
@@ -106,9 +106,12 @@ fn a_directory_belongs_to_one_node_of_one_cluster() {
             .output()
             .unwrap();
         assert_eq!(output.status.code(), Some(254));
-        let told = String::from_utf8_lossy(&output.stderr);
-        assert!(told.contains("belongs to node n1 of cluster 'ordeal'"), "{told}");
-        assert!(told.contains("--node n1 --cluster-id ordeal"), "{told}");
-        assert_eq!(told.lines().count(), 1, "{told}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            stderr.contains("belongs to node n1 of cluster 'ordeal'"),
+            "{stderr}"
+        );
+        assert!(stderr.contains("--node n1 --cluster-id ordeal"), "{stderr}");
+        assert_eq!(stderr.lines().count(), 1, "{stderr}");
     }
 }

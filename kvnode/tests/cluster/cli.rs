@@ -107,9 +107,9 @@ fn members_are_changed_by_commands() {
     let urls = urls.join(",");
     let admin = |words: &[&str]| kvnode(&[&["admin", "--urls", &urls][..], words].concat());
     let role = |id: &str| {
-        let told = admin(&["members"]);
-        let told: Value = serde_json::from_slice(&told.stdout).expect("JSON");
-        let members = told["members"].as_array().expect("members").clone();
+        let output = admin(&["members"]);
+        let listing: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+        let members = listing["members"].as_array().expect("members").clone();
         let member = members.into_iter().find(|member| member["id"] == id);
         member.map(|member| member["role"].as_str().expect("a role").to_owned())
     };
@@ -139,10 +139,10 @@ fn members_are_changed_by_commands() {
     eventually("it leads", || {
         admin(&["transfer", "n4"]).status.success().then_some(())
     });
-    let told = admin(&["snapshot"]);
+    let output = admin(&["snapshot"]);
     assert!(
-        told.status.success() && text(&told.stdout).contains("\"index\""),
-        "{told:?}"
+        output.status.success() && text(&output.stdout).contains("\"index\""),
+        "{output:?}"
     );
     eventually("it is gone", || {
         let removed = admin(&["remove", "n4"]);
@@ -192,14 +192,14 @@ fn inspect_tells_what_is_on_disk() {
     cluster.kill(1);
     let report = kvnode(&["inspect", directory]);
     assert!(report.status.success(), "{report:?}");
-    let told = text(&report.stdout);
+    let stdout = text(&report.stdout);
     for want in [
         "node \"n1\" of cluster \"ordeal\"",
         "wal-000000000001.log",
         "entries ",
         "50 keys",
     ] {
-        assert!(told.contains(want), "'{want}' is not in:\n{told}");
+        assert!(stdout.contains(want), "'{want}' is not in:\n{stdout}");
     }
     let log = kvnode::env::fs::list(&data.join("log")).unwrap().pop().unwrap();
     let mut bytes = kvnode::env::fs::read_if_there(&log).unwrap().unwrap();
@@ -267,11 +267,11 @@ fn settings_that_make_no_sense_are_one_line_and_254() {
     ];
     for (arguments, want) in cases {
         let output = kvnode(arguments);
-        let told = text(&output.stderr);
-        assert_eq!(output.status.code(), Some(254), "{arguments:?}: {told}");
+        let stderr = text(&output.stderr);
+        assert_eq!(output.status.code(), Some(254), "{arguments:?}: {stderr}");
         assert!(
-            told.contains(want) && told.lines().count() == 1,
-            "{arguments:?}: {told}"
+            stderr.contains(want) && stderr.lines().count() == 1,
+            "{arguments:?}: {stderr}"
         );
     }
     assert_eq!(kvnode(&["--no-such-flag"]).status.code(), Some(254));
@@ -312,7 +312,7 @@ fn the_effective_settings_say_where_they_come_from() {
             .unwrap()
     };
     let output = check(&file);
-    let told = text(&output.stdout);
+    let stdout = text(&output.stdout);
     assert!(output.status.success(), "{output:?}");
     let place = file.display();
     for (setting, source) in [
@@ -325,27 +325,27 @@ fn the_effective_settings_say_where_they_come_from() {
         ("election_max_ms = 120", "default".to_owned()),
         ("node = \"n1\"", format!("file {place}:1")),
     ] {
-        let line = told
+        let line = stdout
             .lines()
             .find(|line| line.starts_with(setting))
-            .unwrap_or_else(|| panic!("{setting}: {told}"));
+            .unwrap_or_else(|| panic!("{setting}: {stdout}"));
         assert!(line.ends_with(&format!("# {source}")), "{line}");
     }
     let again = folder.path().join("again.toml");
-    kvnode::env::fs::write_durably(&again, told.as_bytes()).unwrap();
+    kvnode::env::fs::write_durably(&again, stdout.as_bytes()).unwrap();
     assert!(check(&again).status.success());
 
     let wrong = format!("{text_of_file}colour = \"red\"\nsnapshot_every = \"often\"\nelection_max_ms = 55\n");
     kvnode::env::fs::write_durably(&file, wrong.as_bytes()).unwrap();
     let output = check(&file);
     assert_eq!(output.status.code(), Some(254));
-    let told = text(&output.stderr);
+    let stderr = text(&output.stderr);
     for want in [
         format!("{place}:7: unknown setting 'colour'"),
         format!("{place}:8: snapshot_every: invalid type"),
         "--election-min-ms at least twice that".to_owned(),
     ] {
-        assert!(told.contains(&want), "{want}: {told}");
+        assert!(stderr.contains(&want), "{want}: {stderr}");
     }
-    assert_eq!(told.lines().count(), 3, "{told}");
+    assert_eq!(stderr.lines().count(), 3, "{stderr}");
 }

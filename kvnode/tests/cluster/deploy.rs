@@ -51,8 +51,8 @@ fn the_alerts_ask_for_metrics_that_there_are() {
     let cluster = Cluster::started(1, &["--backup-to", &backups]);
     let served = String::from_utf8(cluster.get(1, "/metrics").body).unwrap();
     for name in wanted {
-        let told = format!("# TYPE {name} ");
-        assert!(served.contains(&told), "{name} is not in\n{served}");
+        let type_line = format!("# TYPE {name} ");
+        assert!(served.contains(&type_line), "{name} is not in\n{served}");
     }
 }
 
@@ -83,7 +83,7 @@ fn the_example_settings_are_settings() {
         .arg("--check-config")
         .output()
         .unwrap();
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(254));
-    assert_eq!(told, "kvnode: /etc/kvnode/node.pem: no such file\n");
+    assert_eq!(stderr, "kvnode: /etc/kvnode/node.pem: no such file\n");
 }

@@ -114,8 +114,8 @@ fn a_damaged_snapshot_is_not_handed_on() {
     }
     cluster.start(away);
     crate::harness::eventually("it is refused", || {
-        let told: String = cluster.numbers().map(|node| cluster.stderr(node)).collect();
-        told.contains("rejected this snapshot").then_some(())
+        let stderr: String = cluster.numbers().map(|node| cluster.stderr(node)).collect();
+        stderr.contains("rejected this snapshot").then_some(())
     });
     assert_eq!(cluster.status(away).expect("it runs")["keys"], 0);
     write(&cluster, "second");
@@ -153,8 +153,8 @@ fn a_damaged_directory_is_refused() {
         kvnode::env::fs::write_durably(&snapshot, &damage).unwrap();
         cluster.start(1);
         assert_eq!(cluster.ended(1), 254, "{name}");
-        let told = cluster.stderr(1);
-        let line = told.lines().last().unwrap();
+        let stderr = cluster.stderr(1);
+        let line = stderr.lines().last().unwrap();
         assert!(
             line.starts_with("kvnode: ") && line.contains("at byte"),
             "{name}: {line}"
@@ -170,11 +170,11 @@ fn a_damaged_directory_is_refused() {
         .output()
         .unwrap();
     assert_eq!(inspected.status.code(), Some(254));
-    for told in [
+    for stderr in [
         cluster.stderr(1),
         String::from_utf8_lossy(&inspected.stderr).into_owned(),
     ] {
-        let line = told.lines().last().unwrap();
+        let line = stderr.lines().last().unwrap();
         assert!(line.contains("snapshots has no snapshot up to entry "), "{line}");
     }
     kvnode::env::fs::write_durably(&snapshot, &whole).unwrap();
@@ -193,8 +193,8 @@ fn a_damaged_directory_is_refused() {
     kvnode::env::fs::write_durably(&log, &bytes).unwrap();
     cluster.start(1);
     assert_eq!(cluster.ended(1), 254);
-    let told = cluster.stderr(1);
-    let line = told.lines().last().unwrap();
+    let stderr = cluster.stderr(1);
+    let line = stderr.lines().last().unwrap();
     assert!(
         line.starts_with("kvnode: ") && line.contains("is damaged at byte"),
         "{line}"
@@ -206,8 +206,11 @@ fn a_damaged_directory_is_refused() {
     }
     cluster.start(1);
     assert_eq!(cluster.ended(1), 254);
-    let told = cluster.stderr(1);
-    assert!(told.lines().last().unwrap().contains("holds no log"), "{told}");
+    let stderr = cluster.stderr(1);
+    assert!(
+        stderr.lines().last().unwrap().contains("holds no log"),
+        "{stderr}"
+    );
 }
 
 /// A torn tail is truncated with a warning, and the node continues.
@@ -240,8 +243,8 @@ fn two_processes_do_not_share_a_directory() {
     let mut cluster = Cluster::started(1, &[]);
     let second = cluster.second_process(1);
     assert_eq!(second.status.code(), Some(254));
-    let told = String::from_utf8_lossy(&second.stderr).into_owned();
-    assert!(told.contains("another kvnode uses this directory"), "{told}");
+    let stderr = String::from_utf8_lossy(&second.stderr).into_owned();
+    assert!(stderr.contains("another kvnode uses this directory"), "{stderr}");
     assert_eq!(cluster.get(1, "/set?key=k&value=v").status, 200);
     cluster.kill(1);
 }

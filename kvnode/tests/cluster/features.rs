@@ -338,9 +338,9 @@ fn a_watcher_sees_every_change_once_and_in_order() {
     }
     for wrong in ["yesterday", "-1", "7.5"] {
         let last = format!("Last-Event-ID: {wrong}\r\n");
-        let told = http::request_with(cluster.http(other), "GET", "/watch", &last, b"").unwrap();
+        let response = http::request_with(cluster.http(other), "GET", "/watch", &last, b"").unwrap();
         assert_eq!(
-            (told.status, &told.json()["error"]),
+            (response.status, &response.json()["error"]),
             (400, &json!("bad_request")),
             "{wrong}"
         );

@@ -17,11 +17,11 @@ const IDLE_BYTES: u64 = 200 << 20;
 /// Waits until the node closes the connection, and returns what it sent before.
 fn hung_up(stream: &mut TcpStream) -> Vec<u8> {
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    let mut told = Vec::new();
-    match stream.read_to_end(&mut told) {
+    let mut received = Vec::new();
+    match stream.read_to_end(&mut received) {
         Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => panic!("the node does not hang up"),
         // A reset also counts as closing.
-        _ => told,
+        _ => received,
     }
 }
 
@@ -67,10 +67,10 @@ fn whoever_dawdles_is_hung_up_on_and_holds_nobody_up() {
         assert_eq!(cluster.get(1, &format!("/set?key=k&value={n}")).status, 200);
     }
     assert!(hung_up(&mut in_head).is_empty());
-    let told = String::from_utf8(hung_up(&mut in_body)).unwrap();
+    let response = String::from_utf8(hung_up(&mut in_body)).unwrap();
     assert!(
-        told.starts_with("HTTP/1.1 504") && told.contains("not_applied"),
-        "{told}"
+        response.starts_with("HTTP/1.1 504") && response.contains("not_applied"),
+        "{response}"
     );
     assert!(hung_up(&mut silent).is_empty());
     assert!(hung_up(&mut kept).starts_with(b"HTTP/1.1 200"));
@@ -153,9 +153,12 @@ fn what_stands_behind_a_request_does_not_hold_its_answer_back() {
             format!("POST /set HTTP/1.1\r\nhost: x\r\ncontent-length: {length}\r\n\r\n{body}{behind}");
         stream.write_all(request.as_bytes()).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        let mut told = [0; 12];
-        stream.read_exact(&mut told).expect("an answer");
-        assert_eq!(&told, b"HTTP/1.1 200", "behind the request stood {behind:?}");
+        let mut status_line = [0; 12];
+        stream.read_exact(&mut status_line).expect("an answer");
+        assert_eq!(
+            &status_line, b"HTTP/1.1 200",
+            "behind the request stood {behind:?}"
+        );
     }
 }
 
@@ -214,16 +217,16 @@ fn more_data_than_may_be_is_refused_and_deletes_pass() {
     }
     for node in cluster.numbers() {
         let refused = set(node, 10);
-        let told = refused.json();
+        let reply = refused.json();
         assert_eq!(
-            (refused.status, &told["error"]),
+            (refused.status, &reply["error"]),
             (507, &"data_full".into()),
-            "{told}"
+            "{reply}"
         );
-        assert_eq!(told["outcome"], "not_applied");
+        assert_eq!(reply["outcome"], "not_applied");
         assert!(
-            told["message"].as_str().unwrap().contains("max_data_bytes"),
-            "{told}"
+            reply["message"].as_str().unwrap().contains("max_data_bytes"),
+            "{reply}"
         );
     }
     assert_eq!(set(2, 3).status, 200, "as long as what it replaces");
@@ -273,9 +276,9 @@ fn all_bodies_together_are_bounded() {
     let refused = eventually("there is no room for another", || {
         Some(set()).filter(|answer| answer.status == 503)
     });
-    let told = refused.json();
+    let reply = refused.json();
     assert_eq!(
-        (&told["error"], &told["outcome"]),
+        (&reply["error"], &reply["outcome"]),
         (&"busy".into(), &"not_applied".into())
     );
     assert_eq!(set_to(1).status, 200, "a short one does not wait for them");

@@ -146,8 +146,9 @@ fn a_replacement_is_taken_in_although_a_member_lags() {
     eventually("it answers", || cluster.status(lags));
     cluster.start(replaced);
     eventually("the new node is turned away by it", || {
-        let told = cluster.stderr(replaced);
-        told.contains("knows this node with a different data directory")
+        let stderr = cluster.stderr(replaced);
+        stderr
+            .contains("knows this node with a different data directory")
             .then_some(())
     });
     added(&cluster, asked, replaced);

@@ -7,7 +7,7 @@ use crate::membership::{added, removed};
 /// A stopping leader transfers leadership first, so there is no election timeout, and no request is refused
 /// or lost, even without retries.
 #[test]
-fn a_leader_that_is_told_to_stop_hands_over_first() {
+fn a_terminated_leader_transfers_leadership_first() {
     let mut cluster = Cluster::started(3, &[]);
     for round in 0..3 {
         let leader = cluster.leader();
@@ -22,8 +22,8 @@ fn a_leader_that_is_told_to_stop_hands_over_first() {
         let set = cluster.get(other, &format!("/set?key=after&value={round}"));
         assert_eq!(set.status, 200, "after {writes} writes: {}", set.json());
         assert_eq!(cluster.ended(leader), 0);
-        let told = cluster.stderr(leader);
-        assert!(told.contains("transferred leadership"), "{told}");
+        let stderr = cluster.stderr(leader);
+        assert!(stderr.contains("transferred leadership"), "{stderr}");
         cluster.start(leader);
         cluster.converged();
     }

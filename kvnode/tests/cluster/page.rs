@@ -97,8 +97,8 @@ fn answer(cluster: &Cluster, asked: &Asked, lines: usize) -> Answer {
     let mut stream = http::connect(to).expect("a connection");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     write!(stream, "{method} {target} HTTP/1.1\r\nhost: x\r\n\r\n").expect("a request");
-    let told = BufReader::new(stream).lines().map(|line| line.expect("a line"));
-    let events = told.filter(|line| line.starts_with("id: ") || line.starts_with("data: "));
+    let stream_lines = BufReader::new(stream).lines().map(|line| line.expect("a line"));
+    let events = stream_lines.filter(|line| line.starts_with("id: ") || line.starts_with("data: "));
     let body = events.take(lines).collect::<Vec<_>>().join("\n").into_bytes();
     let head = String::new();
     Answer {
@@ -138,10 +138,10 @@ fn every_command_of_the_page_is_answered_as_it_says() {
             let address = member[name].as_str().expect("an address");
             asked.body = asked.body.replace(&format!("10.0.0.4:{port}"), address);
         }
-        let told = answer(&cluster, &asked, want.len());
-        let body = String::from_utf8_lossy(&told.body).into_owned();
+        let response = answer(&cluster, &asked, want.len());
+        let body = String::from_utf8_lossy(&response.body).into_owned();
         if want.is_empty() {
-            assert_eq!(told.status, 200, "{command}: {body}");
+            assert_eq!(response.status, 200, "{command}: {body}");
         } else {
             assert_eq!(
                 without_numbers(&body),

@@ -51,8 +51,8 @@ pub(crate) async fn send(stream: &mut Stream, bytes: &[u8]) -> io::Result<()> {
 /// Sends a `Hello` and returns the node's reply; `None` if it closes the connection.
 pub(crate) async fn greet(stream: &mut Stream, hello: &Hello) -> Option<Welcome> {
     send(stream, &framed(hello)).await.ok()?;
-    let told = clock::timeout(ANSWER, frame::read(stream)).await;
-    told.expect("an answer or an end").ok()?
+    let reply = clock::timeout(ANSWER, frame::read(stream)).await;
+    reply.expect("an answer or an end").ok()?
 }
 
 pub(crate) async fn plain(to: SocketAddr) -> Stream {
@@ -121,8 +121,8 @@ fn nodes_know_each_other_by_their_certificates() {
         for (number, own) in strangers.iter().enumerate() {
             // The client finishes its handshake first, so the refusal arrives with the first read.
             if let Ok(mut stream) = encrypted(to, &ca, own.as_ref()).await {
-                let told = greet(&mut stream, &hello("ordeal", "n1")).await;
-                assert_eq!(told, None, "stranger {number}");
+                let welcome = greet(&mut stream, &hello("ordeal", "n1")).await;
+                assert_eq!(welcome, None, "stranger {number}");
             }
         }
         assert!(
@@ -131,17 +131,17 @@ fn nodes_know_each_other_by_their_certificates() {
         );
         let known = authority.certificate("known");
         let mut stream = encrypted(to, &ca, Some(&known)).await.unwrap();
-        let told = greet(&mut stream, &hello("another", "n1")).await;
+        let welcome = greet(&mut stream, &hello("another", "n1")).await;
         assert!(
-            matches!(&told, Some(Welcome::Refused(why)) if why.contains("in cluster 'another'")),
-            "{told:?}"
+            matches!(&welcome, Some(Welcome::Refused(why)) if why.contains("in cluster 'another'")),
+            "{welcome:?}"
         );
         let mut stream = encrypted(to, &ca, Some(&known)).await.unwrap();
-        let told = greet(&mut stream, &hello("ordeal", "n1")).await;
-        assert!(matches!(told, Some(Welcome::Ready { .. })), "{told:?}");
+        let welcome = greet(&mut stream, &hello("ordeal", "n1")).await;
+        assert!(matches!(welcome, Some(Welcome::Ready { .. })), "{welcome:?}");
     });
-    let told = cluster.stderr(1);
-    assert!(told.contains("TLS handshake failed"), "{told}");
+    let stderr = cluster.stderr(1);
+    assert!(stderr.contains("TLS handshake failed"), "{stderr}");
     assert_eq!(cluster.get(2, "/set?key=after&value=v").status, 200);
 }
 
@@ -172,8 +172,8 @@ fn a_member_without_the_right_certificate_takes_no_part() {
     cluster.start(away);
     let leader = cluster.leader();
     eventually("it is refused", || {
-        let told = cluster.stderr(leader) + &cluster.stderr(away);
-        told.contains("TLS handshake failed").then_some(())
+        let stderr = cluster.stderr(leader) + &cluster.stderr(away);
+        stderr.contains("TLS handshake failed").then_some(())
     });
     let index = cluster.get(leader, "/set?key=k&value=v").json()["index"].as_u64();
     eventually("it serves what it has", || cluster.status(away));
@@ -244,10 +244,10 @@ fn whoever_is_no_member_of_this_cluster_is_refused_with_a_reason() {
         ),
     ];
     for (change, want) in cases {
-        let told = wrong(change);
+        let welcome = wrong(change);
         assert!(
-            matches!(&told, Some(Welcome::Refused(why)) if why.contains(want)),
-            "{want}: {told:?}"
+            matches!(&welcome, Some(Welcome::Refused(why)) if why.contains(want)),
+            "{want}: {welcome:?}"
         );
     }
     assert_eq!(
@@ -268,8 +268,8 @@ fn silent_connections_keep_no_peer_out() {
         for _ in 0..1300 {
             silent.push(plain(cluster.raft(1)).await);
         }
-        let told = greet(&mut plain(cluster.raft(1)).await, &hello("ordeal", "n1")).await;
-        assert!(matches!(told, Some(Welcome::Ready { .. })), "{told:?}");
+        let welcome = greet(&mut plain(cluster.raft(1)).await, &hello("ordeal", "n1")).await;
+        assert!(matches!(welcome, Some(Welcome::Ready { .. })), "{welcome:?}");
         assert!(hangs_up(&mut silent[0]).await);
     });
 }
@@ -289,8 +289,8 @@ fn noise_is_hung_up_on() {
         for round in 0..200 {
             let mut stream = plain(cluster.raft(1)).await;
             if round % 2 == 0 {
-                let told = greet(&mut stream, &hello("ordeal", "n1")).await;
-                assert!(matches!(told, Some(Welcome::Ready { .. })), "{told:?}");
+                let welcome = greet(&mut stream, &hello("ordeal", "n1")).await;
+                assert!(matches!(welcome, Some(Welcome::Ready { .. })), "{welcome:?}");
             }
             let noise = match round % 8 / 2 {
                 // Random bytes.

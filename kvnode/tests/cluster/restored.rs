@@ -34,15 +34,15 @@ pub(crate) fn succeeded(output: &Output) -> String {
 
 /// Asserts the exit code and a single line on standard error, and returns that line.
 pub(crate) fn failed(output: &Output, code: i32) -> String {
-    let told = text(&output.stderr);
+    let stderr = text(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "{output:?}");
-    assert_eq!(told.lines().count(), 1, "{told}");
-    told
+    assert_eq!(stderr.lines().count(), 1, "{stderr}");
+    stderr
 }
 
 /// The name in a line that `kvnode backup` printed.
-pub(crate) fn name_of(told: &str) -> String {
-    let place = told.split(": ").next().expect("a line");
+pub(crate) fn name_of(stdout: &str) -> String {
+    let place = stdout.split(": ").next().expect("a line");
     place.rsplit('/').next().expect("a name").to_owned()
 }
 
@@ -94,10 +94,10 @@ pub(crate) fn restored(
 ) -> (Cluster, String) {
     let mut cluster = Cluster::planned(size, &["--cluster-id", "restored", "--join"]);
     let output = restore(from, &cluster.data(1), cluster.spec(), more, variables);
-    let told = succeeded(&output);
+    let stdout = succeeded(&output);
     cluster.start(1);
     cluster.leader();
-    (cluster, told)
+    (cluster, stdout)
 }
 
 /// `kvnode restore` for n1 of a cluster named `restored`.

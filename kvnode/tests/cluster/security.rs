@@ -63,10 +63,10 @@ fn clients_are_served_under_tls_and_certificates_are_renewed() {
     };
     assert!(client(&old.ca(), &["set", "k=v"]).status.success());
     let refused = client(&new.ca(), &["get", "k"]);
-    let told = String::from_utf8_lossy(&refused.stderr).into_owned();
+    let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(
-        !refused.status.success() && told.contains("certificate"),
-        "{told}"
+        !refused.status.success() && stderr.contains("certificate"),
+        "{stderr}"
     );
 
     let read =
@@ -147,8 +147,8 @@ fn a_node_with_a_certificate_that_peers_would_refuse_does_not_start() {
             text(&ca),
         ]);
         assert_eq!(cluster.ended(1), 254, "{want}");
-        let told = cluster.stderr(1);
-        assert!(told.lines().last().unwrap().contains(want), "{want}: {told}");
+        let stderr = cluster.stderr(1);
+        assert!(stderr.lines().last().unwrap().contains(want), "{want}: {stderr}");
     }
 }
 
@@ -233,14 +233,14 @@ fn the_network_is_not_served_by_oversight() {
     ] {
         let output =
             Cluster::planned(1, &[&everywhere[..], &flags, &["--check-config"]].concat()).second_process(1);
-        let told = String::from_utf8_lossy(&output.stderr).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         let code = if lacks.is_empty() { 0 } else { 254 };
-        assert_eq!(output.status.code(), Some(code), "{flags:?}: {told}");
-        assert_eq!(told.lines().count(), lacks.len(), "{flags:?}: {told}");
+        assert_eq!(output.status.code(), Some(code), "{flags:?}: {stderr}");
+        assert_eq!(stderr.lines().count(), lacks.len(), "{flags:?}: {stderr}");
         for lack in lacks {
             assert!(
-                told.contains(&format!("set {lack}")) && told.contains("--insecure"),
-                "{lack}: {told}"
+                stderr.contains(&format!("set {lack}")) && stderr.contains("--insecure"),
+                "{lack}: {stderr}"
             );
         }
     }
@@ -291,8 +291,8 @@ fn logs_are_json_where_that_is_asked_for() {
     let get = http::request_with(cluster.http(1), "GET", "/get?key=none", header, b"").unwrap();
     assert_eq!(get.status, 404);
     let line = eventually("the request is told", || {
-        let told = cluster.stderr(1);
-        let whole = told.rfind('\n').map_or("", |end| &told[..end]);
+        let stderr = cluster.stderr(1);
+        let whole = stderr.rfind('\n').map_or("", |end| &stderr[..end]);
         let mut lines = whole.lines().map(|line| {
             serde_json::from_str::<serde_json::Value>(line).unwrap_or_else(|error| panic!("{error}: {line}"))
         });

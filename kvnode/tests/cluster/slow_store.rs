@@ -77,6 +77,6 @@ fn a_slow_store_does_not_break_a_backup_off() {
         &endpoint,
         "--backup-allow-http",
     ];
-    let told = succeeded(&kvnode(&flags, &variables));
-    assert!(told.contains("900 keys"), "{told}");
+    let stdout = succeeded(&kvnode(&flags, &variables));
+    assert!(stdout.contains("900 keys"), "{stdout}");
 }

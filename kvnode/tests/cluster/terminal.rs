@@ -65,14 +65,14 @@ impl Terminal {
     /// Waits for `want` in the new output, and returns the output up to and including it.
     fn shows(&mut self, want: &str) -> String {
         let (shown, seen) = (self.shown.clone(), self.seen);
-        let told = eventually(want, move || {
+        let output = eventually(want, move || {
             let all = shown.lock().expect("the screen");
             let new = text(&all[seen..]);
             let at = new.find(want)?;
             Some(new[..at + want.len()].to_owned())
         });
-        self.seen += told.len();
-        told
+        self.seen += output.len();
+        output
     }
 }
 
@@ -205,8 +205,8 @@ fn one_line_needs_no_terminal() {
     let cluster = Cluster::started(1, &[]);
     let url = format!("http://{}", cluster.http(1));
     let ask = |words: &[&str]| -> Value {
-        let told = succeeded(&kvnode(&[&["client", "--urls", &url][..], words].concat(), &[]));
-        serde_json::from_str(&told).unwrap_or_else(|error| panic!("{words:?}: {error}: {told}"))
+        let stdout = succeeded(&kvnode(&[&["client", "--urls", &url][..], words].concat(), &[]));
+        serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("{words:?}: {error}: {stdout}"))
     };
     assert_eq!(ask(&["cas", "k", "-", "first"])["ok"], true);
     assert_eq!(ask(&["set", "k=second"])["ok"], true);
@@ -226,7 +226,7 @@ fn one_line_needs_no_terminal() {
         .spawn()
         .expect("kvnode starts");
     let mut events = watch.stdout.take().expect("its output");
-    let told = std::thread::spawn(move || {
+    let reader = std::thread::spawn(move || {
         let (mut line, mut byte) = (Vec::new(), [0]);
         while !line.ends_with(b"\n") && events.read(&mut byte).is_ok_and(|count| count == 1) {
             line.push(byte[0]);
@@ -236,11 +236,11 @@ fn one_line_needs_no_terminal() {
     // The watch starts only once the node receives it, so an early change may be missed.
     eventually("a change is told", || {
         assert_eq!(cluster.get(1, "/set?key=w&value=1").status, 200);
-        told.is_finished().then_some(())
+        reader.is_finished().then_some(())
     });
     let _ = watch.kill();
     let _ = watch.wait();
-    let event: Value = serde_json::from_str(&told.join().expect("a line")).expect("JSON");
+    let event: Value = serde_json::from_str(&reader.join().expect("a line")).expect("JSON");
     assert_eq!(event["changes"][0]["key"], "w", "{event}");
 }
 
@@ -258,8 +258,8 @@ fn a_watch_goes_on_at_another_node() {
         .spawn()
         .expect("kvnode starts");
     let mut events = watch.stdout.take().expect("its output");
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let into = told.clone();
+    let received = Arc::new(Mutex::new(Vec::new()));
+    let into = received.clone();
     std::thread::spawn(move || {
         let mut piece = [0; 1024];
         while let Ok(count @ 1..) = events.read(&mut piece) {
@@ -267,7 +267,7 @@ fn a_watch_goes_on_at_another_node() {
         }
     });
     let heard = |key: &str| {
-        text(&told.lock().expect("events"))
+        text(&received.lock().expect("events"))
             .matches(&format!("\"{key}\""))
             .count()
     };
@@ -357,8 +357,8 @@ fn nobody_need_read_what_is_said() {
     let mut node = unread(&["--node", "n1", "--cluster", &spec, "--data-dir", data]);
     let url = format!("http://127.0.0.1:{http}");
     eventually("it serves although nobody reads its log", || {
-        let told = kvnode(&["client", "--urls", &url, "set", "k=v"], &[]);
-        told.status.success().then_some(())
+        let output = kvnode(&["client", "--urls", &url, "set", "k=v"], &[]);
+        output.status.success().then_some(())
     });
     cluster.kill(1);
     let data = cluster.data(1);

@@ -163,7 +163,7 @@ impl Place {
     }
 
     /// The node's log output.
-    fn told(&self) -> String {
+    fn log_text(&self) -> String {
         let log = fs::read_if_there(&self.log()).expect("a log");
         String::from_utf8_lossy(&log.unwrap_or_default()).into_owned()
     }
@@ -174,14 +174,19 @@ fn a_start_waits_for_room_on_the_disk() {
     let place = Place::free();
     let mut node = place.start(Failure::Full, 2);
     eventually("the node is up", || {
-        assert_eq!(node.0.try_wait().expect("its status"), None, "{}", place.told());
+        assert_eq!(
+            node.0.try_wait().expect("its status"),
+            None,
+            "{}",
+            place.log_text()
+        );
         get(place.http, "/set?key=k&value=v").filter(|(status, _)| *status == 200)
     });
-    let told = place.told();
+    let log_text = place.log_text();
     assert_eq!(
-        told.matches("waiting for free space before starting").count(),
+        log_text.matches("waiting for free space before starting").count(),
         1,
-        "{told}"
+        "{log_text}"
     );
 }
 
@@ -206,10 +211,10 @@ fn another_leads_when_a_disk_hangs() {
         let _ = get(other.http, "/set?key=k&value=1");
         leader(other).filter(|next| *next != first)
     });
-    let told = places[first].told();
+    let log_text = places[first].log_text();
     assert!(
-        told.contains("transferring leadership"),
-        "n{} leads: {told}",
+        log_text.contains("transferring leadership"),
+        "n{} leads: {log_text}",
         next + 1
     );
 }
@@ -243,11 +248,11 @@ fn a_failed_fsync_stops_the_node(fails_at: u64, more: &[&str]) -> i32 {
         }
         failing.0.try_wait().expect("its status")
     });
-    let told = place.told();
-    let mut said = told.lines().filter(|line| line.starts_with("kvnode: "));
+    let log_text = place.log_text();
+    let mut said = log_text.lines().filter(|line| line.starts_with("kvnode: "));
     assert!(
         said.any(|line| line.contains("the disk gave up")),
-        "fsync {fails_at}: {told}"
+        "fsync {fails_at}: {log_text}"
     );
 
     let mut healthy = Command::new(env!("CARGO_BIN_EXE_kvnode"));

@@ -216,15 +216,15 @@ fn a_backup_in_parts_comes_back_whole() {
     let flags = at(moto.address);
     let load = Load::on(&cluster.addresses());
     load.goes_on(50);
-    let told = succeeded(&backup(&cluster, URL, &flags, &moto.variables()));
+    let stdout = succeeded(&backup(&cluster, URL, &flags, &moto.variables()));
     load.goes_on(50);
     load.ends_well(&cluster);
-    let under_load = name_of(&told);
+    let under_load = name_of(&stdout);
     cluster.converged();
     succeeded(&backup(&cluster, URL, &flags, &moto.variables()));
-    let told = succeeded(&list(&flags, &moto.variables()));
-    assert_eq!(told.lines().count(), 2, "{told}");
-    assert!(told.starts_with(&under_load), "{told}");
+    let stdout = succeeded(&list(&flags, &moto.variables()));
+    assert_eq!(stdout.lines().count(), 2, "{stdout}");
+    assert!(stdout.starts_with(&under_load), "{stdout}");
     let more: Vec<&str> = flags.iter().map(String::as_str).collect();
     let (other, _) = restored(URL, 1, &more, &moto.variables());
     let all = everything(&other, 1);
@@ -241,7 +241,7 @@ fn a_backup_in_parts_comes_back_whole() {
 }
 
 #[test]
-fn a_service_that_refuses_is_told_in_a_line_without_secrets() {
+fn a_service_error_is_reported_in_one_line_without_secrets() {
     let moto = Moto::started();
     let cluster = Cluster::started(1, &[]);
     fill(&cluster, 1, 10, 10);
@@ -255,16 +255,16 @@ fn a_service_that_refuses_is_told_in_a_line_without_secrets() {
         (wrong_key, URL, "InvalidAccessKeyId"),
         (moto.variables(), "s3://elsewhere", "NoSuchBucket"),
     ] {
-        let told = failed(&backup(&cluster, url, &flags, &variables), 255);
-        assert!(told.contains(want), "{want}: {told}");
+        let stderr = failed(&backup(&cluster, url, &flags, &variables), 255);
+        assert!(stderr.contains(want), "{want}: {stderr}");
         for (_, value) in &variables[..2] {
-            assert!(!told.contains(value), "it tells a credential: {told}");
+            assert!(!stderr.contains(value), "it tells a credential: {stderr}");
         }
     }
-    let told = failed(&backup(&cluster, URL, &flags[..1], &moto.variables()), 254);
-    assert!(told.contains("--backup-allow-http"), "{told}");
-    let told = failed(&backup(&cluster, URL, &flags, &[]), 254);
-    assert!(told.contains("set AWS_ACCESS_KEY_ID"), "{told}");
+    let stderr = failed(&backup(&cluster, URL, &flags[..1], &moto.variables()), 254);
+    assert!(stderr.contains("--backup-allow-http"), "{stderr}");
+    let stderr = failed(&backup(&cluster, URL, &flags, &[]), 254);
+    assert!(stderr.contains("set AWS_ACCESS_KEY_ID"), "{stderr}");
     assert_eq!(succeeded(&list(&flags, &moto.variables())), "");
 }
 
@@ -285,9 +285,9 @@ fn a_server_that_dies_in_the_middle_leaves_no_backup() {
     let load = Load::on(&cluster.addresses());
 
     proxy.heal();
-    let told = failed(&backup(&cluster, URL, &flags, &moto.variables()), 255);
-    assert!(!told.contains(&moto.secret), "{told}");
-    assert!(proxy.broke(), "the upload was not broken off: {told}");
+    let stderr = failed(&backup(&cluster, URL, &flags, &moto.variables()), 255);
+    assert!(!stderr.contains(&moto.secret), "{stderr}");
+    assert!(proxy.broke(), "the upload was not broken off: {stderr}");
     let metric = |name: &str| metric(&cluster, name);
     eventually("the node tells that it fails", || {
         (metric("backup_failing") > 0.0).then_some(())
@@ -332,13 +332,13 @@ fn an_object_that_was_damaged_there_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     let more: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let told = failed(
+    let stderr = failed(
         &restore(URL, &data, cluster.spec(), &more, &moto.variables()),
         255,
     );
     assert!(
-        told.contains(&format!("{URL}/{name}/snapshot.kv: at byte")),
-        "{told}"
+        stderr.contains(&format!("{URL}/{name}/snapshot.kv: at byte")),
+        "{stderr}"
     );
     assert!(kvnode::env::fs::mark(&data).is_none());
     runtime.block_on(bucket.delete(&path)).unwrap();
@@ -365,12 +365,12 @@ fn under_tls_only_a_server_that_is_vouched_for_gets_backups() {
     let cluster = Cluster::started_with(3, &of_node, &moto.variables());
     // Large enough for several parts.
     fill(&cluster, cluster.leader(), 600, 30_000);
-    let told = succeeded(&backup(&cluster, URL, &flags, &moto.variables()));
+    let stdout = succeeded(&backup(&cluster, URL, &flags, &moto.variables()));
     let listed = eventually("the node's own backup beside it", || {
-        let told = succeeded(&list(&flags, &moto.variables()));
-        (told.lines().count() == 2).then_some(told)
+        let stdout = succeeded(&list(&flags, &moto.variables()));
+        (stdout.lines().count() == 2).then_some(stdout)
     });
-    let ours = name_of(&told);
+    let ours = name_of(&stdout);
     assert!(listed.contains(&ours), "{listed}");
     assert_eq!(metric(&cluster, "backup_failing"), 0.0);
     let from = format!("{URL}/{ours}");
@@ -395,8 +395,8 @@ fn under_tls_only_a_server_that_is_vouched_for_gets_backups() {
             "/nowhere.pem",
         ),
     ] {
-        let told = failed(&backup(&cluster, URL, &flags, &moto.variables()), code);
-        assert!(told.contains(want), "{want}: {told}");
-        assert!(!told.contains(&moto.secret), "it tells a credential: {told}");
+        let stderr = failed(&backup(&cluster, URL, &flags, &moto.variables()), code);
+        assert!(stderr.contains(want), "{want}: {stderr}");
+        assert!(!stderr.contains(&moto.secret), "it tells a credential: {stderr}");
     }
 }

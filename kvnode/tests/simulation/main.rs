@@ -9,17 +9,17 @@
 mod world;
 
 use checker::{CheckOptions, Verdict, check};
-use world::{ONE_GROUP, TWO_GROUPS, Told, live};
+use world::{ONE_GROUP, SimulationResult, TWO_GROUPS, live};
 
 /// A whole number from the environment.
 fn setting(name: &str, otherwise: u64) -> u64 {
-    let told = std::env::var(name).ok();
-    told.map_or(otherwise, |told| told.parse().expect("a whole number"))
+    let value = std::env::var(name).ok();
+    value.map_or(otherwise, |value| value.parse().expect("a whole number"))
 }
 
 /// Checks a history, and returns whether it is linearizable, with an explanation.
-fn judged(told: &Told) -> (bool, String) {
-    let analysis = check(&told.history, &CheckOptions::default()).expect("a history that can be judged");
+fn judged(run: &SimulationResult) -> (bool, String) {
+    let analysis = check(&run.history, &CheckOptions::default()).expect("a history that can be judged");
     match analysis.verdict {
         Verdict::Linearizable(_) => (true, "linearizable".to_owned()),
         Verdict::Illegal(found) => (false, found.sentence.clone()),
@@ -41,21 +41,21 @@ fn all_are_linearizable(nodes: &'static [&'static str]) {
     let first = setting("SIMULATION_SEED", 1);
     let (mut ok, mut faults) = (0, 0);
     for seed in first..first + setting("SIMULATIONS", 10) {
-        let told = live(seed, nodes, &[]);
-        let (valid, said) = judged(&told);
+        let run = live(seed, nodes, &[]);
+        let (valid, said) = judged(&run);
         println!(
             "seed {seed}: {} operations of {} ok, {} faults, {} moves of all slots: {said}",
-            told.ok,
-            told.history.len(),
-            told.faults,
-            told.moves
+            run.ok,
+            run.history.len(),
+            run.faults,
+            run.moves
         );
         assert!(valid, "seed {seed}: {said}");
         assert!(
-            nodes == ONE_GROUP || told.moves > 1,
+            nodes == ONE_GROUP || run.moves > 1,
             "seed {seed}: slots hardly moved"
         );
-        (ok, faults) = (ok + told.ok, faults + told.faults);
+        (ok, faults) = (ok + run.ok, faults + run.faults);
     }
     assert!(
         ok > 100 * faults && faults > 0,

@@ -43,7 +43,7 @@ const TICK: Duration = Duration::from_millis(1);
 type Nodes = &'static [&'static str];
 
 /// The result of a simulation.
-pub(crate) struct Told {
+pub(crate) struct SimulationResult {
     pub(crate) history: History,
     /// The number of operations that succeeded or reported a mismatch.
     pub(crate) ok: usize,
@@ -56,7 +56,7 @@ pub(crate) struct Told {
 type Log = Arc<Mutex<Vec<Event>>>;
 
 /// Runs the simulation for this seed, with these planted bugs.
-pub(crate) fn live(seed: u64, nodes: Nodes, bugs: &[&str]) -> Told {
+pub(crate) fn live(seed: u64, nodes: Nodes, bugs: &[&str]) -> SimulationResult {
     seeded::begin(seed);
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut builder = turmoil::Builder::new();
@@ -107,7 +107,7 @@ pub(crate) fn live(seed: u64, nodes: Nodes, bugs: &[&str]) -> Told {
     drop(sim);
     let events = std::mem::take(&mut *log.lock());
     let definite = |event: &&Event| event.kind == EventKind::Ok || event.error.as_deref() == Some("mismatch");
-    Told {
+    SimulationResult {
         ok: events.iter().filter(definite).count(),
         history: in_order(events),
         faults,
@@ -303,7 +303,7 @@ async fn ask_on(client: u64, nodes: Nodes, mut rng: ChaCha12Rng, log: &Log) {
                 answer = again;
             }
         }
-        let told = match answer {
+        let completion = match answer {
             Ok(Ok((200, body))) if f == "get" => event(EventKind::Ok, Value::from(body["value"].clone())),
             Ok(Ok((200, _))) => event(EventKind::Ok, asked),
             Ok(Ok((404, _))) if f == "get" => event(EventKind::Ok, Value::Nil),
@@ -319,10 +319,10 @@ async fn ask_on(client: u64, nodes: Nodes, mut rng: ChaCha12Rng, log: &Log) {
             Ok(Err(Lost::Unsent)) => event(EventKind::Fail, asked),
             _ => event(EventKind::Info, asked),
         };
-        if told.kind == EventKind::Info {
+        if completion.kind == EventKind::Info {
             process += CLIENTS;
         }
-        note(log, told);
+        note(log, completion);
         clock::sleep(Duration::from_millis(rng.random_range(2..30))).await;
     }
 }

@@ -505,7 +505,7 @@ mod tests {
     }
 
     #[test]
-    fn root_in_a_container_is_told_how_to_start_it() {
+    fn root_in_a_container_is_advised_to_run_it_privileged() {
         for mark in ["/.dockerenv", "/run/.containerenv", "/proc/1/cgroup"] {
             let mut machine = MockMachine::new("CapEff:\t00000000a80425fb\n");
             machine.file(mark, "0::/docker/0123\n");
@@ -515,7 +515,7 @@ mod tests {
     }
 
     #[test]
-    fn what_kernels_lack_is_told_from_what_they_refuse() {
+    fn missing_kernel_support_is_distinguished_from_missing_permission() {
         let machine = MockMachine::new(USER);
         for (errno, expected) in [
             (Errno::ENOSPC, "namespace limit is reached"),
@@ -528,7 +528,7 @@ mod tests {
     }
 
     #[test]
-    fn devices_that_are_missing_or_closed_are_told_apart() {
+    fn missing_and_inaccessible_devices_are_distinguished() {
         for (path, gone, closed) in [
             ("/dev/net/tun", "sudo modprobe tun", "sudo chmod 666 /dev/net/tun"),
             ("/dev/fuse", "sudo modprobe fuse", "sudo chmod 666 /dev/fuse"),
@@ -566,7 +566,7 @@ mod tests {
     }
 
     #[test]
-    fn an_engine_that_is_down_is_told_from_one_that_is_closed() {
+    fn a_stopped_engine_is_distinguished_from_an_inaccessible_one() {
         for (said, mend) in [
             (
                 "Cannot connect to the Docker daemon",

@@ -365,8 +365,8 @@ fn many(lab: &Lab, folder: &Path) {
 fn crash(lab: &Lab, folder: &Path) {
     let n = NodeId::numbered;
     let mut nemesis = Nemesis::new(Box::new(lab.backend()), &folder.join("journal"), 1).expect("a nemesis");
-    let (told, records) = std::sync::mpsc::channel();
-    nemesis.observe(move |record| drop(told.send(record.clone())));
+    let (sender, records) = std::sync::mpsc::channel();
+    nemesis.observe(move |record| drop(sender.send(record.clone())));
     let _ = ask_at(lab, &n(1), "exit 3");
     let crashed = NodeState::Dead {
         asked: false,

@@ -494,11 +494,11 @@ mod tests {
             no_leader,
         };
         let leaderless = |notes: &[&Note]| {
-            let told = notes.iter().map(|note| {
+            let events = notes.iter().map(|note| {
                 let value = serde_json::to_value(note).expect("plain data");
                 (Process::Nemesis, EventKind::Info, "kill", Value::from(value))
             });
-            Conduct::of(&history(told.collect())).leaderless
+            Conduct::of(&history(events.collect())).leaderless
         };
         let nobody = refused("in any words", true);
         assert_eq!(leaderless(&[&nobody, &nobody]), 2);

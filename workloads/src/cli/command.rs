@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn a_doctor_is_told_whom_to_examine_with_or_without_a_flag() {
+    fn doctor_takes_the_system_with_or_without_a_flag() {
         for words in [&["doctor", "etcd"][..], &["doctor", "--system", "etcd"]] {
             let typed = [&["workloads"], words].concat();
             match Command::parse(typed).expect("understood") {

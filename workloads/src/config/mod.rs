@@ -775,7 +775,7 @@ mod tests {
     }
 
     #[test]
-    fn what_shapes_the_load_is_told_and_what_cannot_be_is_refused() {
+    fn load_shaping_flags_are_reported_and_invalid_ones_rejected() {
         let typed = |words: &[&str]| names(&[&["run", "--workload", "register"], words].concat());
         let shaped = typed(&[
             "--arrivals",

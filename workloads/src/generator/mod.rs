@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn final_reads_ask_who_sends_clients_on_only_for_what_nobody_told() {
+    fn final_reads_ask_a_redirecting_node_only_for_unread_keys() {
         let reads = ["a", "b"].map(|key| Invocation::new("get", key, Value::Nil));
         let mut generator = FinalReads::new(|_| reads.to_vec(), 2, Nanos(0), LONG, Nanos(10_000_000_000));
         let mut asked = Vec::new();

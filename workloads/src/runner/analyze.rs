@@ -601,7 +601,7 @@ mod tests {
     }
 
     #[test]
-    fn a_violation_is_told_though_nothing_can_be_written() {
+    fn a_violation_is_reported_even_if_results_cannot_be_written() {
         let dir = tempfile::tempdir().expect("a folder");
         let history = dir.path().join("history.jsonl");
         // Block the temporary file of `results.json`.

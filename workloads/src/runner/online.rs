@@ -169,7 +169,7 @@ mod tests {
     ];
 
     #[test]
-    fn the_load_is_told_to_stop_at_a_violation_whatever_is_judged() {
+    fn a_violation_stops_the_load_for_every_model() {
         thread::scope(|scope| {
             for (model, f, values) in WRONG {
                 scope.spawn(move || {
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn the_view_is_told_how_far_nothing_was_found() {
+    fn the_view_shows_how_far_no_violation_was_found() {
         let found_nothing = |said: &str| said.starts_with("no violation up to ");
         for (model, f, value) in [("register", "get", "null"), ("set", "read", "[]")] {
             let (said, stopped) = heard(model, f, ["null", value, value], found_nothing);

@@ -691,9 +691,9 @@ rev = "header:x-index|int""#;
         }
         let gone = Answer::without_length(404, b"");
         assert_eq!(ruled(&reads, &gone, &nothing), Some(Outcome::told(Value::Nil)));
-        let told = Answer::without_length(200, b"the value");
+        let response = Answer::without_length(200, b"the value");
         let whole = Some(Outcome::told(Value::from("the value")));
-        assert_eq!(ruled(&reads, &told, &nothing), whole);
+        assert_eq!(ruled(&reads, &response, &nothing), whole);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use checker::history::Value;
 use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
-use super::watch::{WATCH, last_told, watch};
+use super::watch::{WATCH, last_revision, watch};
 use super::{Load, LoadOptions, Say, Workload, get, in_vain};
 use crate::generator::{Context, Generator, Invocation, Next, Window, at_once, is_to_be};
 use crate::system::{ErrorCode, Outcome};
@@ -144,7 +144,7 @@ impl Generator for LongWatches {
             Outcome::Fail { error } if ErrorCode::of(error) == Some(ErrorCode::Compacted) => None,
             Outcome::Ok { .. } if stream.ahead > 0 => None,
             // If the stream broke, the client reconnects and resumes there.
-            _ => stream.from.max(last_told(outcome)),
+            _ => stream.from.max(last_revision(outcome)),
         };
     }
 }

@@ -183,7 +183,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn an_increment_returns_what_it_made_and_the_revision_that_the_store_told() {
+    fn an_increment_returns_the_new_value_and_the_reported_revision() {
         let inc = Invocation::new("inc", "m0.1", Value::Nil);
         let four = Outcome::told(Value::Int(4));
         let Say::Ask(asked) = speak(&inc, std::slice::from_ref(&four)) else {

@@ -125,7 +125,7 @@ pub(super) fn watch(from: i64, to: Option<i64>) -> Invocation {
 }
 
 /// The highest revision among the changes that a watch returned.
-pub(super) fn last_told(outcome: &Outcome) -> Option<i64> {
+pub(super) fn last_revision(outcome: &Outcome) -> Option<i64> {
     let Outcome::Ok {
         value: Some(value), ..
     } = outcome
@@ -171,7 +171,7 @@ impl Generator for Listen {
             let Some(mut stream) = self.followed.remove(&context.worker) else {
                 return;
             };
-            match last_told(outcome) {
+            match last_revision(outcome) {
                 Some(last) => {
                     stream.at = stream.at.max(last);
                     stream.fruitless = 0;
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_goes_on_after_the_last_change_that_it_told_and_stays_where_it_failed() {
+    fn a_stream_resumes_after_its_last_change_and_does_not_advance_on_failure() {
         let mut listen = listening();
         for _ in 0..STREAMS {
             let watch = next_watch(&mut listen);
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_store_no_longer_keeps_is_told_as_nothing() {
+    fn a_compacted_watch_returns_no_changes() {
         let asked = watch(3, None);
         let gone = speak(&asked, &[Outcome::told(Value::Nil)]);
         assert_eq!(gone, Say::Over(delivered(&[])));

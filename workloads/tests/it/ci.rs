@@ -84,7 +84,7 @@ fn an_illegal_run_is_an_error_beside_the_change() {
 }
 
 #[test]
-fn a_run_that_is_no_evidence_fails_unless_told_otherwise() {
+fn an_inconclusive_run_fails_by_default() {
     let warned = tempfile::tempdir().expect("a folder");
     let failed = tempfile::tempdir().expect("a folder");
     // The history is valid so far, but truncated.

@@ -61,15 +61,18 @@ fn what_is_watched_counted_and_moved_at_once_is_valid_and_evidence() {
     let events = history
         .lines()
         .map(|line| serde_json::from_str(line).expect("JSON"));
-    let told: Vec<serde_json::Value> = events
+    let watches: Vec<serde_json::Value> = events
         .filter(|event: &serde_json::Value| event["f"] == "watch" && event["type"] == "ok")
         .collect();
-    let changes: usize = told
+    let changes: usize = watches
         .iter()
         .filter_map(|event| event["value"].as_array())
         .map(Vec::len)
         .sum();
-    let nodes: BTreeSet<&str> = told.iter().filter_map(|event| event["node"].as_str()).collect();
+    let nodes: BTreeSet<&str> = watches
+        .iter()
+        .filter_map(|event| event["node"].as_str())
+        .collect();
     assert!(
         changes > 50 && nodes.len() == 3,
         "{changes} changes told by {nodes:?}"
@@ -390,11 +393,11 @@ fn etcd_tells_its_changes_through_its_gateway() {
     let results = run(dir.path(), "watch", &more, 0);
     assert!(done(&results, "watch") >= 5, "{results}");
     let history = std::fs::read_to_string(dir.path().join("store/latest/history.jsonl")).expect("read");
-    let told = history.lines().any(|line| {
+    let has_changes = history.lines().any(|line| {
         let event: serde_json::Value = serde_json::from_str(line).expect("JSON");
         event["f"] == "watch"
             && event["type"] == "ok"
-            && event["value"].as_array().is_some_and(|told| told.len() > 1)
+            && event["value"].as_array().is_some_and(|changes| changes.len() > 1)
     });
-    assert!(told, "nothing was told");
+    assert!(has_changes, "nothing was told");
 }

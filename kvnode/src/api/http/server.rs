@@ -212,7 +212,7 @@ mod tests {
             "{}",
             body.len()
         );
-        let told: serde_json::Value = serde_json::from_str(body).unwrap();
-        assert_eq!(told["outcome"], "not_applied");
+        let reply: serde_json::Value = serde_json::from_str(body).unwrap();
+        assert_eq!(reply["outcome"], "not_applied");
     }
 }

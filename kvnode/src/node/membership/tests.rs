@@ -286,7 +286,7 @@ async fn an_idle_link_bears_a_long_request() {
 
 /// A leader that is deposed before the new node catches up has still added it as a learner.
 #[tokio::test]
-async fn nobody_is_told_that_nothing_was_done_when_a_learner_was_added() {
+async fn a_change_that_added_a_learner_is_not_reported_as_not_applied() {
     let cluster = Cluster::begun(3, 1).await;
     let leader = cluster.leader().await;
     let adding = in_background(&leader, cluster.add(4));
@@ -296,9 +296,9 @@ async fn nobody_is_told_that_nothing_was_done_when_a_learner_was_added() {
     .await;
     assert_eq!(carry_out(&leader, removal(leader.id())).await, Ok(()));
     cluster.gate.send_replace(true);
-    let told = adding.await.expect("an answer");
-    let begun = matches!(told, Err(AdminError::Unknown(_) | AdminError::HalfWay(_)));
-    assert!(begun, "{told:?}");
+    let result = adding.await.expect("an answer");
+    let begun = matches!(result, Err(AdminError::Unknown(_) | AdminError::HalfWay(_)));
+    assert!(begun, "{result:?}");
 }
 
 /// With one voter, writes continue while an empty second node is still a learner.

@@ -353,7 +353,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn static_and_dynamic_programs_are_told_apart() {
+    fn static_and_dynamic_programs_are_distinguished() {
         let this = std::env::current_exe().expect("this program");
         assert_eq!(has_interpreter(&this), Some(true));
         let dir = tempfile::tempdir().expect("a temporary folder");
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_of_go_are_told_by_the_names_of_their_sections() {
+    fn go_programs_are_recognized_by_their_section_names() {
         let this = std::env::current_exe().expect("this program");
         assert_eq!(is_go_binary(&this), Some(false));
         let dir = tempfile::tempdir().expect("a temporary folder");

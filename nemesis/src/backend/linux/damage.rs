@@ -196,11 +196,11 @@ pub(crate) fn damage_among(
     for wound in &wounds {
         seen &= strike(wound)?;
     }
-    Ok((seen, told(&wounds)))
+    Ok((seen, describe(&wounds)))
 }
 
 /// Describes the damage in one line.
-pub(crate) fn told(wounds: &[Wound]) -> String {
+pub(crate) fn describe(wounds: &[Wound]) -> String {
     let all: Vec<String> = wounds.iter().map(Wound::to_string).collect();
     all.join("; ")
 }

@@ -196,8 +196,8 @@ impl Shell for Line {
 
     fn entrance(&self) -> Option<u16> {
         // The last word of SSH_CONNECTION is the server's port.
-        let told = self.script("echo \"${SSH_CONNECTION##* }\"").ok()?;
-        told.trim().parse().ok()
+        let port = self.script("echo \"${SSH_CONNECTION##* }\"").ok()?;
+        port.trim().parse().ok()
     }
 }
 
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_is_not_reached_is_told_in_its_own_words() {
+    fn an_unreachable_machine_is_reported_with_the_error_from_ssh() {
         let line = line(&["sh", "-c", "echo no route >&2; exit 255"]);
         assert_eq!(line.script("true").expect_err("no shell").to_string(), "no route");
     }

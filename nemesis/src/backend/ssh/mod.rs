@@ -489,7 +489,7 @@ impl Backend for SshBackend {
             for wound in &wounds {
                 seen &= strike(line, wound)?;
             }
-            Ok((seen, damage::told(&wounds)))
+            Ok((seen, damage::describe(&wounds)))
         };
         let (as_wanted, seen) =
             strike().map_err(BackendError::system(format!("damaging files of node {node}")))?;

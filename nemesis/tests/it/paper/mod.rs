@@ -373,8 +373,8 @@ fn who_comes_late_hears_of_those_who_have_crashed() {
     scene.sheet.lock().crash(&n(2));
     nemesis.tick();
     let late: Arc<Mutex<Vec<Record>>> = Arc::default();
-    let told = Arc::clone(&late);
-    nemesis.observe(move |record| told.lock().push(record.clone()));
+    let sink = Arc::clone(&late);
+    nemesis.observe(move |record| sink.lock().push(record.clone()));
     assert!(
         matches!(&late.lock()[..], [Record::Crashed { node, .. }] if *node == n(2)),
         "the run's history begins when all are ready, and one of them may have died since"

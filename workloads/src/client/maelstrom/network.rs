@@ -290,7 +290,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_asks_a_service_that_is_not_here_is_told() {
+    async fn a_request_to_an_unknown_service_gets_an_error() {
         let nodes = [NodeId::numbered(1), NodeId::numbered(2)];
         let network = Network::new(&nodes, 1, None, Handle::current());
         let (input, heard) = std::sync::mpsc::channel();

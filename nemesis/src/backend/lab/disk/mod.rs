@@ -498,7 +498,7 @@ impl Disk {
         }
         drop(state);
         self.drop_cached(&struck);
-        (struck.len() == wounds.len(), damage::told(&wounds))
+        (struck.len() == wounds.len(), damage::describe(&wounds))
     }
 
     /// Removes all files. Bypasses the kernel, like [`Disk::trial`].

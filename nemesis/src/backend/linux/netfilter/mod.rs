@@ -342,7 +342,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_kernel_without_netem_is_found_out_and_told() {
+    fn a_kernel_without_netem_is_detected_and_reported() {
         let shell = MockShell::lacking("netem");
         let why = try_out(&shell, Ability::Links).expect_err("there is no netem");
         assert_eq!(
@@ -380,7 +380,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_is_done_everywhere_is_told_in_order() {
+    fn everywhere_returns_results_in_input_order() {
         assert_eq!(everywhere([3, 1, 2], |place| place * 10), [30, 10, 20]);
     }
 }

@@ -264,7 +264,7 @@ filter add dev eth0 parent d1e: protocol ip prio 1 u32 match ip dst 10.0.0.3/32 
     }
 
     #[test]
-    fn netem_is_told_everything_that_it_can_do() {
+    fn netem_is_given_every_setting_that_it_supports() {
         for (json, expected) in [
             ("{}", None),
             (r#"{"loss":0.5}"#, None),
