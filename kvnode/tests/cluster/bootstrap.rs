@@ -22,7 +22,7 @@ fn a_bootstrap_that_is_interrupted_is_taken_up_again() {
 
 /// Two of three nodes must wait, since the third may belong to an existing cluster.
 #[test]
-fn a_cluster_says_for_whom_it_waits() {
+fn a_bootstrapping_node_logs_the_missing_members() {
     let mut cluster = Cluster::planned(3, &[]);
     cluster.start(1);
     cluster.start(2);

@@ -474,8 +474,8 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_forbid_namespaces_are_named_with_the_command_that_mends_them() {
-        for (path, value, mend) in [
+    fn settings_that_forbid_namespaces_are_named_with_the_command_that_fixes_them() {
+        for (path, value, fix) in [
             (
                 "/proc/sys/kernel/apparmor_restrict_unprivileged_userns",
                 "1\n",
@@ -495,7 +495,7 @@ mod tests {
             let mut machine = MockMachine::new(USER);
             machine.file(path, value);
             let said = without_namespaces(machine);
-            assert!(said.ends_with(mend), "{path}: {said}");
+            assert!(said.ends_with(fix), "{path}: {said}");
         }
         // The same settings with permissive values.
         let mut machine = MockMachine::new(USER);
@@ -567,7 +567,7 @@ mod tests {
 
     #[test]
     fn a_stopped_engine_is_distinguished_from_an_inaccessible_one() {
-        for (said, mend) in [
+        for (said, fix) in [
             (
                 "Cannot connect to the Docker daemon",
                 "sudo systemctl start docker",
@@ -580,7 +580,7 @@ mod tests {
             let mut machine = MockMachine::new(ROOT);
             machine.failing.insert("docker", said);
             let lacks = machine.lacks();
-            assert!(lacks[0].0 == "docker" && lacks[0].1.contains(mend), "{lacks:?}");
+            assert!(lacks[0].0 == "docker" && lacks[0].1.contains(fix), "{lacks:?}");
         }
     }
 }

@@ -279,9 +279,9 @@ pub(super) fn node() -> anyhow::Result<bool> {
         let mut line = String::new();
         BufReader::new(&client).read_line(&mut line)?;
         let answer = match line.split_whitespace().collect::<Vec<_>>()[..] {
-            ["rtt", whom, count] => rtt(whom.parse()?, count.parse()?),
-            ["flights", count, ref whom @ ..] => flights(count.parse()?, whom),
-            ["flood", whom, secs] => flood(whom.parse()?, secs.parse()?),
+            ["rtt", target, count] => rtt(target.parse()?, count.parse()?),
+            ["flights", count, ref targets @ ..] => flights(count.parse()?, targets),
+            ["flood", target, secs] => flood(target.parse()?, secs.parse()?),
             ["appends", secs] => appends(secs.parse()?),
             [] => continue,
             _ => bail!("unknown benchmark command: {line}"),
@@ -307,8 +307,8 @@ fn echo_back(mut client: TcpStream) -> std::io::Result<()> {
     }
 }
 
-fn rtt(whom: Ipv4Addr, count: usize) -> anyhow::Result<String> {
-    let mut stream = TcpStream::connect((whom, ECHO))?;
+fn rtt(target: Ipv4Addr, count: usize) -> anyhow::Result<String> {
+    let mut stream = TcpStream::connect((target, ECHO))?;
     stream.set_nodelay(true)?;
     let mut times = Vec::with_capacity(count);
     let mut buffer = [0; 64];
@@ -335,7 +335,7 @@ fn spread(mut times: Vec<f64>) -> String {
 }
 
 /// Measures the one-way delay of single packets to each address, in parallel.
-fn flights(count: usize, whom: &[&str]) -> anyhow::Result<String> {
+fn flights(count: usize, targets: &[&str]) -> anyhow::Result<String> {
     let to_one = |address: &&str| -> anyhow::Result<Vec<f64>> {
         let address: Ipv4Addr = address.parse()?;
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
@@ -349,7 +349,7 @@ fn flights(count: usize, whom: &[&str]) -> anyhow::Result<String> {
         };
         (0..count).map(|_| flight()).collect()
     };
-    let times = netfilter::everywhere(whom, to_one);
+    let times = netfilter::everywhere(targets, to_one);
     let times: Vec<Vec<f64>> = times.into_iter().collect::<anyhow::Result<_>>()?;
     Ok(spread(times.concat()))
 }
@@ -387,13 +387,13 @@ fn clock(socket: &UdpSocket) -> anyhow::Result<()> {
     }
 }
 
-fn flood(whom: Ipv4Addr, secs: u64) -> anyhow::Result<String> {
+fn flood(target: Ipv4Addr, secs: u64) -> anyhow::Result<String> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
     let until = Instant::now() + Duration::from_secs(secs);
     let mut sent = 0u64;
     while Instant::now() < until {
         for _ in 0..32 {
-            sent += u64::from(socket.send_to(&[0; 100], (whom, SINK)).is_ok());
+            sent += u64::from(socket.send_to(&[0; 100], (target, SINK)).is_ok());
         }
     }
     Ok(sent.to_string())

@@ -233,7 +233,7 @@ mod tests {
     use crate::fault::probe::LinkProbe;
 
     #[test]
-    fn the_matrix_shows_who_reaches_whom() {
+    fn the_matrix_shows_reachability_between_nodes() {
         let nodes: Vec<NodeId> = (1..=2).map(NodeId::numbered).collect();
         let probe = |from: usize, to: usize, wanted: Link, arrived: u32, as_wanted: bool| LinkProbe {
             from: nodes[from].clone(),

@@ -33,7 +33,7 @@ mod tests {
     use crate::cli::args::Args;
 
     #[test]
-    fn a_wrong_command_line_is_one_line_that_says_what_mends_it() {
+    fn a_usage_error_is_one_line_that_names_the_fix() {
         for (typed, expected) in [
             (
                 "nemesis partion halves",

@@ -60,9 +60,10 @@ pub(crate) fn serve(id: &str, port: u16) -> ExitCode {
             }
             ["spawn", port] => said(spawn(port)),
             ["sandbox", port] => said(sandbox(port)),
-            ["reach", whom] => {
-                let whom = whom.parse().expect("an address");
-                ask(whom, "id", Duration::from_millis(500)).unwrap_or_else(|error| format!("error {error}"))
+            ["reach", address] => {
+                let address = address.parse().expect("an address");
+                ask(address, "id", Duration::from_millis(500))
+                    .unwrap_or_else(|error| format!("error {error}"))
             }
             _ => "what?".to_owned(),
         };
@@ -108,8 +109,8 @@ fn said(done: std::io::Result<()>) -> String {
 }
 
 /// Sends one request to a node and returns the response.
-pub(crate) fn ask(whom: SocketAddr, what: &str, patience: Duration) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&whom, patience)?;
+pub(crate) fn ask(address: SocketAddr, what: &str, patience: Duration) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect_timeout(&address, patience)?;
     stream.set_read_timeout(Some(patience))?;
     writeln!(stream, "{what}")?;
     let mut line = String::new();

@@ -119,7 +119,7 @@ pub(crate) fn run(name: &str, folder: &Path) -> ExitCode {
         }
         "damage" => damage(&lab, folder),
         "hold" => hold(&lab),
-        "break-all" | "break-iptables" => break_and_mend(&lab, folder),
+        "break-all" | "break-iptables" => break_and_heal(&lab, folder),
         "panic" => panic!("as asked"),
         "exit-9" => return ExitCode::from(9),
         _ => panic!("unknown scenario {name}"),
@@ -428,7 +428,7 @@ fn hold(lab: &Lab) {
 }
 
 /// Injects and undoes every fault that leaves state behind, as fast as possible, until it is killed.
-fn break_and_mend(lab: &Lab, folder: &Path) {
+fn break_and_heal(lab: &Lab, folder: &Path) {
     let mut nemesis = Nemesis::new(Box::new(lab.backend()), &folder.join("journal"), 1).expect("a nemesis");
     let faults: Vec<Fault> = [
         r#"{"fault":"partition","shape":"halves"}"#,
@@ -493,8 +493,8 @@ fn disk(lab: &Lab, folder: &Path) {
         let broken = nemesis.apply(&parse_fault(&broken)).expect("breaks it");
         assert!(broken.bit, "{broken:?}");
         assert!(ask1(tried).contains("os error 5"), "{call}");
-        let mended = nemesis.undo(broken.id).expect("mends it");
-        assert!(mended.healed && !mended.seen.is_empty(), "{mended:?}");
+        let undone = nemesis.undo(broken.id).expect("mends it");
+        assert!(undone.healed && !undone.seen.is_empty(), "{undone:?}");
         assert!(!ask1(tried).contains("error"), "{call}");
     }
 

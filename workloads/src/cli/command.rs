@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_command_line_is_one_line_that_says_what_mends_it() {
+    fn a_usage_error_is_one_line_that_names_the_fix() {
         let cases: [(&[&str], &str); 8] = [
             (&["run", "--sede", "4"], "'--seed'"),
             (&["run", "--cluster", "cloud"], "lab, docker"),

@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_strikes_at_a_leader_whom_nobody_can_name() {
+    fn leader_faults_are_dropped_without_a_leader_query() {
         let knows = SystemSpec::find("kvnode").expect("shipped");
         let mut silent = knows.clone();
         (silent.leader, silent.requests.leader) = (None, None);

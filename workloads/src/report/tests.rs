@@ -491,7 +491,7 @@ fn availability_is_what_was_owed_and_a_quiet_run_claims_no_faults() {
 }
 
 #[test]
-fn faults_that_did_not_bite_stand_out() {
+fn faults_that_had_no_effect_stand_out() {
     let page = html(&samples::unknown().input());
     assert!(page.contains("<span class=\"bad\">had no effect:</span> n2 is still alive"));
     assert!(page.contains("3 of 4</b><span>faults took effect"));

@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_that_shows_nothing_did_not_bite() {
+    fn a_fault_that_is_not_observed_had_no_effect() {
         let lossy = Link {
             loss: "80%".parse().expect("a share"),
             ..Link::default()

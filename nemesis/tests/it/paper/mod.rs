@@ -382,7 +382,7 @@ fn who_comes_late_hears_of_those_who_have_crashed() {
 }
 
 #[test]
-fn what_befalls_only_the_dead_does_not_bite() {
+fn a_fault_that_targets_only_dead_nodes_has_no_effect() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
     nemesis
@@ -537,7 +537,7 @@ fn an_appointment_outlives_the_tool_that_made_it() {
 }
 
 #[test]
-fn a_crash_loop_bites_on_a_machine_slower_than_its_beat() {
+fn a_crash_loop_takes_effect_on_a_machine_slower_than_its_period() {
     let scene = Scene::new(5);
     let mut nemesis = scene.nemesis();
     // Killing three nodes takes much longer than their down time.
@@ -601,7 +601,7 @@ fn every_turn_of_a_rolling_restart_is_looked_at() {
 }
 
 #[test]
-fn a_rolling_restart_that_ends_early_says_whom_it_left_out() {
+fn a_rolling_restart_that_ends_early_reports_the_skipped_nodes() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
     let rolling = nemesis.apply(&fault(r#"{"fault":"restart","target":"all","rolling":"1h"}"#));

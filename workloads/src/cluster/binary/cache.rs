@@ -57,11 +57,11 @@ impl Cache {
         Ok(Self(folder.to_owned()))
     }
 
-    /// Takes the exclusive lock, and reports that it is waiting for `for_whom` while another process has it.
+    /// Takes the exclusive lock, and reports that it is waiting for `holder` while another process has it.
     ///
     /// # Errors
     /// If the lock file cannot be opened or locked.
-    pub(super) fn alone(&self, for_whom: &str) -> Result<CacheLock> {
+    pub(super) fn alone(&self, holder: &str) -> Result<CacheLock> {
         let path = self.0.join(".lock");
         let lock = || {
             let file = File::options().create(true).append(true).open(&path)?;
@@ -73,7 +73,7 @@ impl Cache {
                     Err(TryLockError::Error(error)) => return Err(error),
                 }
                 if reported.is_none_or(|at| at.elapsed() >= HEARTBEAT) {
-                    nemesis::complain!("waiting for {for_whom}");
+                    nemesis::complain!("waiting for {holder}");
                     reported = Some(Instant::now());
                 }
                 std::thread::sleep(RETRY);
