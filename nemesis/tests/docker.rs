@@ -458,18 +458,18 @@ fn containers_are_cut_killed_paused_and_healed() {
             .args(args)
             .output()
             .expect("nemesis runs");
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(
             output.status.success(),
-            "{args:?}: {said}{}",
+            "{args:?}: {stdout}{}",
             String::from_utf8_lossy(&output.stderr)
         );
-        said
+        stdout
     };
-    let said = by_hand(&["partition", "one", "n5", "--for", "1s"]);
+    let stdout = by_hand(&["partition", "one", "n5", "--for", "1s"]);
     assert!(
-        said.contains("undone automatically after 1s") && said.contains("dropped"),
-        "{said}"
+        stdout.contains("undone automatically after 1s") && stdout.contains("dropped"),
+        "{stdout}"
     );
     let until_clean = |what: &str| {
         let deadline = Instant::now() + PATIENCE;
@@ -488,8 +488,8 @@ fn containers_are_cut_killed_paused_and_healed() {
         cluster.docker(&["rm", "-f", &format!("{}-n{n}", cluster.project)]);
     }
     (1..=5).for_each(|n| cluster.run(n));
-    let said = by_hand(&["status"]);
-    assert!(said.contains("no active faults"), "{said}");
+    let stdout = by_hand(&["status"]);
+    assert!(stdout.contains("no active faults"), "{stdout}");
     cluster.wait_until_ready();
     assert!((1..=5).all(|n| !cluster.table(n).contains("ORDEAL")));
 

@@ -390,11 +390,11 @@ mod tests {
 
     #[test]
     fn a_services_answer_is_cut_down() {
-        let said = "Server returned 403: <?xml version=\"1.0\"?>\n<Error><Code>SignatureDoesNotMatch</Code>\
+        let response = "Server returned 403: <?xml version=\"1.0\"?>\n<Error><Code>SignatureDoesNotMatch</Code>\
             <Message>It does not match</Message><AWSAccessKeyId>AKIA</AWSAccessKeyId></Error>";
         let error = object_store::Error::Generic {
             store: "S3",
-            source: said.into(),
+            source: response.into(),
         };
         let description = describe(&error);
         assert!(

@@ -97,7 +97,7 @@ impl<'a> Settings<'a> {
         self.known.push(name);
         let filed = self.file.remove(name);
         let (value, source) = match (flag, filed) {
-            (Some(value), _) => (value, self.said(name)),
+            (Some(value), _) => (value, self.source_of(name)),
             (None, Some((line, value))) => {
                 let source = format!("{}:{line}", self.path);
                 match value.try_into::<T>() {
@@ -172,7 +172,7 @@ impl<'a> Settings<'a> {
         out
     }
 
-    fn said(&self, name: &str) -> Source {
+    fn source_of(&self, name: &str) -> Source {
         match self.matches.value_source(name) {
             Some(ValueSource::EnvVariable) => Source::Variable(format!("KVNODE_{}", name.to_uppercase())),
             _ => Source::Flag,

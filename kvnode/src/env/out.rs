@@ -70,9 +70,9 @@ mod tests {
 
     #[test]
     fn a_closed_pipe_is_distinguished_from_a_full_disk() {
-        let mut said = Vec::new();
-        assert_eq!(write(&mut said, &"a line").unwrap(), Reader::There);
-        assert_eq!(said, b"a line\n");
+        let mut written = Vec::new();
+        assert_eq!(write(&mut written, &"a line").unwrap(), Reader::There);
+        assert_eq!(written, b"a line\n");
         let gone = write(Refusing(io::ErrorKind::BrokenPipe), &"x").unwrap();
         assert_eq!(gone, Reader::Gone);
         let full = write(Refusing(io::ErrorKind::StorageFull), &"x").unwrap_err();

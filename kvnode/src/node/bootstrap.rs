@@ -216,16 +216,16 @@ mod tests {
 
     /// Whether the rejection is believed at each of these times (ms), given the members' reports at that
     /// time.
-    fn believed(said: &[(u64, &[Standing])]) -> Vec<bool> {
+    fn believed(rounds: &[(u64, &[Standing])]) -> Vec<bool> {
         const OWN: u64 = 7;
         let (begun, mut rejections, mut standings) = (clock::now(), Rejections::default(), BTreeMap::new());
-        let look = |(after_ms, said): &(u64, &[Standing])| {
+        let look = |(after_ms, reports): &(u64, &[Standing])| {
             let names = (2..).map(|n| format!("n{n}").parse().unwrap());
-            standings.extend(names.zip(said.iter().cloned()));
+            standings.extend(names.zip(reports.iter().cloned()));
             let now = begun + Duration::from_millis(*after_ms);
             rejections.believed(&standings, OWN, now).is_some()
         };
-        said.iter().map(look).collect()
+        rounds.iter().map(look).collect()
     }
 
     const WIPED: Option<u64> = Some(9);

@@ -150,8 +150,12 @@ fn a_store_is_read_out_of_the_directory_of_a_node_that_is_left() {
 
     // A damaged owner file stops the node from starting, but the data can still be salvaged.
     let owner = cluster.data(left).join("node.json");
-    let said = text(&fs::read_if_there(&owner).unwrap().expect("a file"));
-    fs::write_durably(&owner, said.replace(&format!("\"n{left}\""), "\"m1\"").as_bytes()).unwrap();
+    let owner_text = text(&fs::read_if_there(&owner).unwrap().expect("a file"));
+    fs::write_durably(
+        &owner,
+        owner_text.replace(&format!("\"n{left}\""), "\"m1\"").as_bytes(),
+    )
+    .unwrap();
     cluster.start(left);
     assert_eq!(cluster.ended(left), 254);
     let stderr = cluster.stderr(left);

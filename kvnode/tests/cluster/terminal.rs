@@ -305,7 +305,7 @@ fn a_watch_goes_on_at_another_node() {
 /// With standard output and standard error closed, as in `kvnode ... | head -1`, a command still does its
 /// work, and exits silently with its usual code.
 #[test]
-fn nobody_need_read_what_is_said() {
+fn commands_tolerate_closed_output_pipes() {
     let mut cluster = Cluster::started(1, &[]);
     let url = format!("http://{}", cluster.http(1));
     let folder = tempfile::tempdir().unwrap();

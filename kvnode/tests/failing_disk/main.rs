@@ -249,9 +249,9 @@ fn a_failed_fsync_stops_the_node(fails_at: u64, more: &[&str]) -> i32 {
         failing.0.try_wait().expect("its status")
     });
     let log_text = place.log_text();
-    let mut said = log_text.lines().filter(|line| line.starts_with("kvnode: "));
+    let mut messages = log_text.lines().filter(|line| line.starts_with("kvnode: "));
     assert!(
-        said.any(|line| line.contains("the disk gave up")),
+        messages.any(|line| line.contains("the disk gave up")),
         "fsync {fails_at}: {log_text}"
     );
 

@@ -28,7 +28,7 @@ fn judged(run: &SimulationResult) -> (bool, String) {
 }
 
 #[test]
-fn whatever_befalls_a_cluster_it_is_linearizable() {
+fn one_group_is_linearizable_under_faults() {
     all_are_linearizable(ONE_GROUP);
 }
 
@@ -42,15 +42,15 @@ fn all_are_linearizable(nodes: &'static [&'static str]) {
     let (mut ok, mut faults) = (0, 0);
     for seed in first..first + setting("SIMULATIONS", 10) {
         let run = live(seed, nodes, &[]);
-        let (valid, said) = judged(&run);
+        let (valid, explanation) = judged(&run);
         println!(
-            "seed {seed}: {} operations of {} ok, {} faults, {} moves of all slots: {said}",
+            "seed {seed}: {} operations of {} ok, {} faults, {} moves of all slots: {explanation}",
             run.ok,
             run.history.len(),
             run.faults,
             run.moves
         );
-        assert!(valid, "seed {seed}: {said}");
+        assert!(valid, "seed {seed}: {explanation}");
         assert!(
             nodes == ONE_GROUP || run.moves > 1,
             "seed {seed}: slots hardly moved"
@@ -93,8 +93,8 @@ fn what_is_wrong_is_found() {
     ] {
         let mut seeds = first..first + 40;
         let found = seeds.find_map(|seed| {
-            let (valid, said) = judged(&live(seed, nodes, &[bug]));
-            (!valid).then(|| println!("{bug}, seed {seed}: {said}"))
+            let (valid, explanation) = judged(&live(seed, nodes, &[bug]));
+            (!valid).then(|| println!("{bug}, seed {seed}: {explanation}"))
         });
         assert!(found.is_some(), "{bug} was not found from seed {first} on");
     }

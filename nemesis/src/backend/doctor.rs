@@ -65,11 +65,11 @@ impl Host for ThisMachine {
             .stdin(std::process::Stdio::null())
             .output()
             .ok()?;
-        let said = String::from_utf8_lossy(&output.stderr).trim().replace('\n', "; ");
+        let stderr = String::from_utf8_lossy(&output.stderr).trim().replace('\n', "; ");
         Some(if output.status.success() {
             Ok(())
         } else {
-            Err(said)
+            Err(stderr)
         })
     }
 
@@ -431,8 +431,8 @@ mod tests {
             if command[0] == "unshare" && !command.contains(&"--user") && !administers(self) {
                 return Some(Err("unshare failed: Operation not permitted".to_owned()));
             }
-            let said = self.failing.get(command[0]);
-            Some(said.map_or(Ok(()), |said| Err((*said).to_owned())))
+            let stderr = self.failing.get(command[0]);
+            Some(stderr.map_or(Ok(()), |stderr| Err((*stderr).to_owned())))
         }
 
         fn links(&self, _: Ability) -> Result<(), Unsupported> {
@@ -494,8 +494,8 @@ mod tests {
         ] {
             let mut machine = MockMachine::new(USER);
             machine.file(path, value);
-            let said = without_namespaces(machine);
-            assert!(said.ends_with(fix), "{path}: {said}");
+            let message = without_namespaces(machine);
+            assert!(message.ends_with(fix), "{path}: {message}");
         }
         // The same settings with permissive values.
         let mut machine = MockMachine::new(USER);
@@ -509,8 +509,8 @@ mod tests {
         for mark in ["/.dockerenv", "/run/.containerenv", "/proc/1/cgroup"] {
             let mut machine = MockMachine::new("CapEff:\t00000000a80425fb\n");
             machine.file(mark, "0::/docker/0123\n");
-            let said = without_namespaces(machine);
-            assert!(said.contains("docker run --privileged"), "{mark}: {said}");
+            let message = without_namespaces(machine);
+            assert!(message.contains("docker run --privileged"), "{mark}: {message}");
         }
     }
 
@@ -522,8 +522,8 @@ mod tests {
             (Errno::EINVAL, "CONFIG_USER_NS"),
             (Errno::EPERM, "run as root"),
         ] {
-            let said = no_namespaces(&machine, errno).to_string();
-            assert!(said.contains(expected), "{errno}: {said}");
+            let message = no_namespaces(&machine, errno).to_string();
+            assert!(message.contains(expected), "{errno}: {message}");
         }
     }
 
@@ -552,8 +552,8 @@ mod tests {
         let mut machine = MockMachine::new(ROOT);
         machine.files.retain(|path, _| path.starts_with("/proc"));
         machine.missing.extend(["docker", "ssh", "unshare"]);
-        let said: Vec<String> = machine.lacks().into_iter().map(|(_, why)| why).collect();
-        let said = said.join("\n");
+        let reasons: Vec<String> = machine.lacks().into_iter().map(|(_, why)| why).collect();
+        let message = reasons.join("\n");
         for expected in [
             "util-linux",
             "libfaketime",
@@ -561,13 +561,13 @@ mod tests {
             "iptables",
             "openssh-client",
         ] {
-            assert!(said.contains(expected), "{expected}: {said}");
+            assert!(message.contains(expected), "{expected}: {message}");
         }
     }
 
     #[test]
     fn a_stopped_engine_is_distinguished_from_an_inaccessible_one() {
-        for (said, fix) in [
+        for (stderr, fix) in [
             (
                 "Cannot connect to the Docker daemon",
                 "sudo systemctl start docker",
@@ -578,7 +578,7 @@ mod tests {
             ),
         ] {
             let mut machine = MockMachine::new(ROOT);
-            machine.failing.insert("docker", said);
+            machine.failing.insert("docker", stderr);
             let lacks = machine.lacks();
             assert!(lacks[0].0 == "docker" && lacks[0].1.contains(fix), "{lacks:?}");
         }

@@ -139,16 +139,16 @@ impl Connection {
                 return Ok(Connection { client });
             }
             if let Some(status) = warden.try_wait()? {
-                let said = std::fs::read_to_string(&log).unwrap_or_default();
-                let said = said
+                let message = std::fs::read_to_string(&log).unwrap_or_default();
+                let message = message
                     .lines()
                     .last()
                     .unwrap_or("the background nemesis exited without a message")
                     .trim_start_matches("nemesis: ");
                 return Err(if status.code() == Some(254) {
-                    bad(said)
+                    bad(message)
                 } else {
-                    anyhow::anyhow!("{said}")
+                    anyhow::anyhow!("{message}")
                 });
             }
             if limit.is_some_and(|limit| begun.elapsed() > limit) {

@@ -78,10 +78,10 @@ pub fn serve_if_watchdog() -> Option<ExitCode> {
     let Ok(order) = serde_json::from_str::<Order>(&order) else {
         return Some(ExitCode::from(254));
     };
-    let mut said = Vec::new();
+    let mut input = Vec::new();
     // The pipe closes when the owner exits, for whatever reason.
-    let heard = std::io::stdin().read_to_end(&mut said);
-    if heard.is_ok() && said.contains(&GOODBYE) {
+    let heard = std::io::stdin().read_to_end(&mut input);
+    if heard.is_ok() && input.contains(&GOODBYE) {
         return Some(ExitCode::SUCCESS);
     }
     Some(if heal(&order) {
@@ -112,8 +112,8 @@ fn heal(order: &Order) -> bool {
             true
         }
         Err(error) => {
-            let said = format!("{}: not healed: {error}; run: nemesis heal\n", order.site);
-            let _ = std::fs::write(order.journal.with_file_name(LOG), said);
+            let message = format!("{}: not healed: {error}; run: nemesis heal\n", order.site);
+            let _ = std::fs::write(order.journal.with_file_name(LOG), message);
             false
         }
         Ok(()) => true,

@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_torn_last_line_was_never_applied_and_damage_before_it_is_said() {
+    fn a_torn_last_line_was_never_applied_and_damage_before_it_is_reported() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let path = dir.path().join("journal");
         let (mut journal, _) = Journal::open(&path).expect("opens");

@@ -17,33 +17,33 @@ static GONE: AtomicBool = AtomicBool::new(false);
 #[macro_export]
 macro_rules! say {
     () => { $crate::os::out::text("\n") };
-    ($($said:tt)*) => { $crate::os::out::line(::std::format_args!($($said)*)) };
+    ($($arg:tt)*) => { $crate::os::out::line(::std::format_args!($($arg)*)) };
 }
 
 /// Prints a line to standard error like `eprintln!`, but tolerates a closed pipe.
 #[macro_export]
 macro_rules! complain {
-    ($($said:tt)*) => { $crate::os::out::complaint(::std::format_args!($($said)*)) };
+    ($($arg:tt)*) => { $crate::os::out::complaint(::std::format_args!($($arg)*)) };
 }
 
 /// Prints an escaped line to standard output.
-pub fn line(said: Arguments<'_>) {
-    text(format_args!("{}\n", inert(&said.to_string())));
+pub fn line(message: Arguments<'_>) {
+    text(format_args!("{}\n", inert(&message.to_string())));
 }
 
 /// Prints text unescaped and without adding a newline. Anything from a store must already be [`inert`].
-pub fn text(said: impl Display) {
+pub fn text(message: impl Display) {
     if GONE.load(Ordering::Relaxed) {
         return;
     }
     // Write it in one piece, because another process may share the terminal.
-    let said = said.to_string();
-    heard(write(io::stdout().lock(), &said), &GONE);
+    let message = message.to_string();
+    heard(write(io::stdout().lock(), &message), &GONE);
 }
 
 /// Prints an escaped line to standard error, ignoring write errors.
-pub fn complaint(said: Arguments<'_>) {
-    let _ = write(io::stderr().lock(), &format!("{}\n", inert(&said.to_string())));
+pub fn complaint(message: Arguments<'_>) {
+    let _ = write(io::stderr().lock(), &format!("{}\n", inert(&message.to_string())));
 }
 
 /// Escapes everything in `text` that a terminal or a CI system would interpret.
@@ -87,19 +87,19 @@ pub fn is_read() -> bool {
 pub fn chain(error: &anyhow::Error) -> String {
     let mut line = String::new();
     for cause in error.chain() {
-        let said = cause.to_string();
-        if !line.contains(&said) {
+        let cause_text = cause.to_string();
+        if !line.contains(&cause_text) {
             if !line.is_empty() {
                 line.push_str(": ");
             }
-            line.push_str(&said);
+            line.push_str(&cause_text);
         }
     }
     line
 }
 
-fn write(mut to: impl Write, said: &str) -> io::Result<()> {
-    to.write_all(said.as_bytes())?;
+fn write(mut to: impl Write, message: &str) -> io::Result<()> {
+    to.write_all(message.as_bytes())?;
     to.flush()
 }
 
@@ -150,10 +150,10 @@ mod tests {
     #[test]
     fn a_reader_that_has_gone_is_remembered() {
         let gone = AtomicBool::new(false);
-        let mut said = Vec::new();
-        heard(write(&mut said, "a line\n"), &gone);
+        let mut written = Vec::new();
+        heard(write(&mut written, "a line\n"), &gone);
         assert_eq!(
-            (said, gone.load(Ordering::Relaxed)),
+            (written, gone.load(Ordering::Relaxed)),
             (b"a line\n".to_vec(), false)
         );
         heard(write(Refusing(io::ErrorKind::BrokenPipe), "x"), &gone);
@@ -161,15 +161,15 @@ mod tests {
     }
 
     #[test]
-    fn a_cause_that_was_said_already_is_not_said_again() {
+    fn a_cause_is_not_repeated() {
         let missing = || io::Error::from_raw_os_error(2);
-        let said = missing().to_string();
-        let error = anyhow::anyhow!("plan.json: {said}; give another");
-        assert_eq!(chain(&error), format!("plan.json: {said}; give another"));
+        let cause = missing().to_string();
+        let error = anyhow::anyhow!("plan.json: {cause}; give another");
+        assert_eq!(chain(&error), format!("plan.json: {cause}; give another"));
         let error = Err::<(), _>(missing())
             .context("plan.json")
             .expect_err("an error");
-        assert_eq!(chain(&error), format!("plan.json: {said}"));
+        assert_eq!(chain(&error), format!("plan.json: {cause}"));
         #[derive(Debug, thiserror::Error)]
         #[error("{path}: {source}; give another")]
         struct Read {
@@ -180,6 +180,6 @@ mod tests {
             path: "plan.json",
             source: missing(),
         });
-        assert_eq!(chain(&error), format!("plan.json: {said}; give another"));
+        assert_eq!(chain(&error), format!("plan.json: {cause}; give another"));
     }
 }

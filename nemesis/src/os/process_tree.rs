@@ -363,7 +363,7 @@ mod tests {
         let program = std::env::current_exe().expect("this program");
         let name = "os::process_tree::tests::workers_are_found_however_they_detach";
         let done = apart(&program, &["--exact", name]);
-        let said = String::from_utf8_lossy(&done.stdout);
-        assert!(done.status.success() && said.contains("1 passed"), "{done:?}");
+        let stdout = String::from_utf8_lossy(&done.stdout);
+        assert!(done.status.success() && stdout.contains("1 passed"), "{done:?}");
     }
 }

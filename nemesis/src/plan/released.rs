@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn everything_that_cannot_be_done_is_said_at_once() {
+    fn all_unsupported_abilities_are_reported_at_once() {
         let families = ["kill", "clock", "disk-full"].map(|name| faults_named(name).expect("a name"));
         let options = PlanOptions::for_length(Duration::from_secs(120), families.into());
         let plan = Plan::make(5, &options).expect("a plan");

@@ -28,8 +28,8 @@ impl Playground {
             .stdout(Stdio::piped())
             .spawn()
             .expect("nemesis runs");
-        let said = BufReader::new(lab.stdout.take().expect("piped"));
-        if said
+        let stdout = BufReader::new(lab.stdout.take().expect("piped"));
+        if stdout
             .lines()
             .map_while(Result::ok)
             .any(|line| line.starts_with("ready"))
@@ -48,22 +48,22 @@ impl Playground {
 
     fn says(&self, args: &[&str], what: &str) -> String {
         let output = self.run(args);
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
         assert_eq!(
             output.status.code(),
             Some(0),
             "{args:?}: {}",
             String::from_utf8_lossy(&output.stderr)
         );
-        assert!(said.contains(what), "{args:?} does not say {what:?}: {said}");
-        said
+        assert!(stdout.contains(what), "{args:?} does not say {what:?}: {stdout}");
+        stdout
     }
 
     fn refuses(&self, args: &[&str], what: &str) {
         let output = self.run(args);
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert_eq!(output.status.code(), Some(254), "{args:?}: {said}");
-        assert!(said.contains(what), "{args:?} does not say {what:?}: {said}");
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert_eq!(output.status.code(), Some(254), "{args:?}: {stderr}");
+        assert!(stderr.contains(what), "{args:?} does not say {what:?}: {stderr}");
     }
 }
 
@@ -170,10 +170,10 @@ fn faults_by_hand() {
         playground.folder.path(),
         &["lab", "--nodes", "1", "--", "sleep", "1000"],
     );
-    let said = String::from_utf8_lossy(&again.stderr).into_owned();
+    let stderr = String::from_utf8_lossy(&again.stderr).into_owned();
     assert!(
-        again.status.code() == Some(254) && said.contains("another nemesis"),
-        "{said}"
+        again.status.code() == Some(254) && stderr.contains("another nemesis"),
+        "{stderr}"
     );
     playground.says(&["status"], "3 nodes");
     kill(Pid::from_raw(playground.lab.id() as i32), Signal::SIGKILL).expect("our child");
@@ -227,8 +227,8 @@ fn without_doing_it(playground: &Playground) {
         "nothing was done"
     );
 
-    let said = playground.says(&["pause", "n2"], "until `nemesis undo ");
-    let number = said.split(['#', ' ']).nth(1).expect("a number").to_owned();
+    let stdout = playground.says(&["pause", "n2"], "until `nemesis undo ");
+    let number = stdout.split(['#', ' ']).nth(1).expect("a number").to_owned();
     playground.says(&["heal", "--dry-run"], &format!("#{number} pause n2"));
     playground.says(&["undo", &number, "--dry-run"], &format!("#{number} pause n2"));
     playground.says(&["resume", "all", "--dry-run"], "currently paused: n2");
@@ -286,10 +286,10 @@ fn without_a_cluster_there_is_nothing_to_break() {
     );
     assert_eq!(run_in(folder.path(), &["--help"]).status.code(), Some(0));
     let misspelt = run_in(folder.path(), &["kill", "n1", "--fro", "3s"]);
-    let said = String::from_utf8_lossy(&misspelt.stderr).into_owned();
-    assert_eq!(misspelt.status.code(), Some(254), "{said}");
-    assert_eq!(said.lines().count(), 1, "{said}");
-    assert!(said.contains("nemesis kill --help"), "{said}");
+    let stderr = String::from_utf8_lossy(&misspelt.stderr).into_owned();
+    assert_eq!(misspelt.status.code(), Some(254), "{stderr}");
+    assert_eq!(stderr.lines().count(), 1, "{stderr}");
+    assert!(stderr.contains("nemesis kill --help"), "{stderr}");
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
         let script = run_in(folder.path(), &["completion", shell]);
         let text = String::from_utf8_lossy(&script.stdout).into_owned();
@@ -325,12 +325,12 @@ fn somebody_else_may_not_break_the_cluster() {
         .arg("heal")
         .output()
         .expect("nemesis runs");
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(254), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(254), "{stderr}");
     assert!(
-        said.contains("permission") || said.contains("Permission"),
-        "{said}"
+        stderr.contains("permission") || stderr.contains("Permission"),
+        "{stderr}"
     );
-    assert_eq!(said.trim().lines().count(), 1, "{said}");
+    assert_eq!(stderr.trim().lines().count(), 1, "{stderr}");
     playground.says(&["status"], "no active faults");
 }

@@ -263,11 +263,11 @@ pub(crate) fn play(lab: &Lab, folder: &Path) {
 
     // Manual commands: a warden owns the cluster. When it is killed, its watchdog heals the cluster, and
     // retries what fails at first.
-    let said = by_hand(&path, &["partition", "one", "n1"]);
-    assert!(said.contains("observed: n1 -/-> n2"), "{said}");
+    let stdout = by_hand(&path, &["partition", "one", "n1"]);
+    assert!(stdout.contains("observed: n1 -/-> n2"), "{stdout}");
     assert!(tables(&file, 2).contains("-j DROP"));
-    let said = by_hand(&path, &["kill", "n3"]);
-    assert!(said.contains("observed: n3 is dead"), "{said}");
+    let stdout = by_hand(&path, &["kill", "n3"]);
+    assert!(stdout.contains("observed: n3 is dead"), "{stdout}");
     let refuses = folder.join("n3").join(REFUSES);
     std::fs::write(&refuses, "").expect("writable");
     let warden = processes_named("warden");
@@ -421,13 +421,13 @@ fn by_hand(cluster: &Path, args: &[&str]) -> String {
         .args(args)
         .output()
         .expect("nemesis runs");
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(
         output.status.success(),
-        "{args:?}: {said}{}",
+        "{args:?}: {stdout}{}",
         String::from_utf8_lossy(&output.stderr)
     );
-    said
+    stdout
 }
 
 /// The `nemesis` processes whose command line or environment contains `word`.

@@ -38,14 +38,14 @@ pub(crate) fn serve(id: &str, port: u16) -> ExitCode {
                 let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
                 since.as_secs_f64().to_string()
             }
-            ["append", text] => said(append(text, true)),
-            ["append-unsynced", text] => said(append(text, false)),
+            ["append", text] => to_reply(append(text, true)),
+            ["append-unsynced", text] => to_reply(append(text, false)),
             ["rename-unsynced"] => {
                 let made = std::fs::write("data/new", "x")
                     .and_then(|()| std::fs::rename("data/new", "data/renamed"));
-                said(made)
+                to_reply(made)
             }
-            ["remove", name] => said(std::fs::remove_file(std::path::Path::new("data").join(name))),
+            ["remove", name] => to_reply(std::fs::remove_file(std::path::Path::new("data").join(name))),
             ["read"] => match std::fs::read("data/log") {
                 Ok(bytes) => bytes.escape_ascii().to_string(),
                 Err(error) => format!("error {error}"),
@@ -58,8 +58,8 @@ pub(crate) fn serve(id: &str, port: u16) -> ExitCode {
                 names.sort();
                 names.join(" ")
             }
-            ["spawn", port] => said(spawn(port)),
-            ["sandbox", port] => said(sandbox(port)),
+            ["spawn", port] => to_reply(spawn(port)),
+            ["sandbox", port] => to_reply(sandbox(port)),
             ["reach", address] => {
                 let address = address.parse().expect("an address");
                 ask(address, "id", Duration::from_millis(500))
@@ -104,7 +104,7 @@ fn append(text: &str, sync: bool) -> std::io::Result<()> {
     if sync { file.sync_data() } else { Ok(()) }
 }
 
-fn said(done: std::io::Result<()>) -> String {
+fn to_reply(done: std::io::Result<()>) -> String {
     done.map_or_else(|error| format!("error {error}"), |()| "ok".to_owned())
 }
 

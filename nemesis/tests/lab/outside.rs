@@ -169,17 +169,17 @@ impl Scene {
     fn exits(&self, scenario: &str, code: i32) {
         let mut child = self.start(scenario);
         let status = wait(&mut child);
-        let mut said = String::new();
+        let mut output = String::new();
         child
             .stdout
             .take()
             .expect("piped")
-            .read_to_string(&mut said)
+            .read_to_string(&mut output)
             .expect("text");
         if status.code() == Some(77) {
             std::panic::resume_unwind(Box::new(Skipped));
         }
-        assert_eq!(status.code(), Some(code), "{scenario}: {said}");
+        assert_eq!(status.code(), Some(code), "{scenario}: {output}");
     }
 
     /// Starts a lab that runs until it is killed, and returns its nodes' forwarded addresses.

@@ -33,8 +33,8 @@ fn pause_and_kill(lab: &Lab, folder: &Path, start: &str, name: &str) {
     let mut nemesis = Nemesis::new(Box::new(lab.backend()), &folder.join("journal"), 1).expect("a nemesis");
     let at = |port| SocketAddr::from((lab.address(&n1).expect("a node of the lab"), port));
     let second = |what: &str| ask(at(SECOND), what, Duration::from_secs(1));
-    let said = ask(at(PORT), &format!("{start} {SECOND}"), PATIENCE).expect("answers");
-    assert_eq!(said, "ok");
+    let response = ask(at(PORT), &format!("{start} {SECOND}"), PATIENCE).expect("answers");
+    assert_eq!(response, "ok");
     lab.wait_until(&n1, || second("id").is_ok(), PATIENCE)
         .expect("it listens");
 

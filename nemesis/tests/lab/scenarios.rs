@@ -410,9 +410,9 @@ fn replaced(lab: &Lab, folder: &Path) {
     copy_ourselves(&folder.join("another"));
     std::fs::rename(folder.join("another"), folder.join("program")).expect("replaced");
     let refused = nemesis.heal();
-    let said = format!("{refused:?}");
-    assert!(said.contains("the binary has changed"), "{said}");
-    assert!(!refused.is_ok_and(|healed| healed.healed), "{said}");
+    let message = format!("{refused:?}");
+    assert!(message.contains("the binary has changed"), "{message}");
+    assert!(!refused.is_ok_and(|healed| healed.healed), "{message}");
     assert!(ask_at(lab, &n(2), "id").is_err(), "nobody is started");
 }
 

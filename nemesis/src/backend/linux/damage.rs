@@ -251,15 +251,15 @@ mod tests {
         let folder = folder();
         let mut rng = ChaCha8Rng::seed_from_u64(5);
         let below = [folder.path().to_owned()];
-        let (seen, said) =
+        let (seen, description) =
             damage_folders(Damage::BitFlip { bits: 3 }, &below, &mut rng).expect("files of ours");
-        assert!(seen, "{said}");
+        assert!(seen, "{description}");
         let ones = contents(&folder)
             .iter()
             .map(|byte| (byte ^ 7).count_ones())
             .sum::<u32>();
         // Two flips of one bit would undo each other: not with this seed.
-        assert_eq!((contents(&folder).len(), ones), (150, 3), "{said}");
+        assert_eq!((contents(&folder).len(), ones), (150, 3), "{description}");
     }
 
     #[test]
@@ -268,10 +268,10 @@ mod tests {
             let folder = folder();
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
             let below = [folder.path().to_owned()];
-            let (seen, said) =
+            let (seen, description) =
                 damage_folders(Damage::Truncate { bytes: 60 }, &below, &mut rng).expect("files of ours");
-            assert!(seen, "{said}");
-            assert!([90, 100].contains(&contents(&folder).len()), "{said}");
+            assert!(seen, "{description}");
+            assert!([90, 100].contains(&contents(&folder).len()), "{description}");
         }
         let nothing = [Found {
             path: "empty".into(),

@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// work on the other machines.
 const AWAY: Duration = Duration::from_secs(3);
 /// The number of lines of ssh's standard error to include in an error.
-const SAID: usize = 5;
+const STDERR_LINES: usize = 5;
 
 /// A connection to one machine. It is opened on first use, and reopened after a failure.
 #[derive(Debug)]
@@ -64,13 +64,13 @@ impl Line {
         if status == "0" {
             return Ok(printed);
         }
-        let said = printed.trim().replace('\n', "; ");
-        let said = if said.is_empty() {
+        let message = printed.trim().replace('\n', "; ");
+        let message = if message.is_empty() {
             format!("exit code {status}")
         } else {
-            said
+            message
         };
-        Err(Error::other(said))
+        Err(Error::other(message))
     }
 
     fn reach(&self) -> std::io::Result<Open> {
@@ -159,17 +159,17 @@ impl Open {
     fn broken(&mut self) -> Error {
         let _ = self.ssh.kill();
         let stderr = self.ssh.stderr.take();
-        let said: Vec<String> = stderr
+        let lines: Vec<String> = stderr
             .into_iter()
             .flat_map(|stderr| BufReader::new(stderr).lines().map_while(Result::ok))
             .collect();
-        let said = said[said.len().saturating_sub(SAID)..].join("; ");
+        let message = lines[lines.len().saturating_sub(STDERR_LINES)..].join("; ");
         Error::new(
             ErrorKind::NotConnected,
-            if said.is_empty() {
+            if message.is_empty() {
                 "the ssh connection was lost".to_owned()
             } else {
-                said
+                message
             },
         )
     }

@@ -211,9 +211,9 @@ pub(super) fn lay(shell: &impl Shell, sent: &[(Ipv4Addr, Link)]) -> std::io::Res
 
 /// Whether the error means that tc is missing or cannot list qdiscs, locally or in a remote shell.
 fn is_missing(error: &std::io::Error) -> bool {
-    let said = error.to_string();
+    let message = error.to_string();
     let missing = ["not found", "not supported"];
-    error.kind() == std::io::ErrorKind::NotFound || missing.iter().any(|words| said.contains(words))
+    error.kind() == std::io::ErrorKind::NotFound || missing.iter().any(|words| message.contains(words))
 }
 
 /// Devices and the handles of their roots, from `qdisc htb d1e: dev eth0 root ...`.
