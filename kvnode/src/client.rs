@@ -22,7 +22,7 @@ const ANSWER: Duration = Duration::from_secs(10);
 /// Timeout for a membership change, which is long because a new node first copies all data.
 const CHANGE: Duration = Duration::from_secs(65);
 /// The total time for retries across all nodes.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// The pause after every node has failed once.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -138,7 +138,7 @@ impl Client {
     pub async fn ask(&mut self, method: Method, target: &str, body: Option<&Value>) -> io::Result<Answer> {
         self.number += 1;
         let name = format!("{}:{}", self.name, self.number);
-        let deadline = clock::now() + PATIENCE;
+        let deadline = clock::now() + TIMEOUT;
         // Whether an earlier attempt may have been applied.
         let mut doubtful = false;
         loop {
@@ -416,7 +416,7 @@ impl Client {
                 Ended::Compacted(why) => (why, compacted + 1),
             };
             position.failures += 1;
-            let timed_out = position.failures >= self.nodes.len() && position.served_at.elapsed() > PATIENCE;
+            let timed_out = position.failures >= self.nodes.len() && position.served_at.elapsed() > TIMEOUT;
             if timed_out || compacted == self.nodes.len() {
                 return anyhow::anyhow!("{node}: {why}");
             }

@@ -27,7 +27,7 @@ const PORT: u16 = 7000;
 /// Holds the project and the journal path in the child process that the test starts and kills.
 const OWNER: &str = "NEMESIS_TEST_OWNER";
 /// A timeout that is generous even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The Docker objects that the test creates, named after its pid.
 struct Cluster {
@@ -134,7 +134,7 @@ impl Cluster {
     }
 
     fn wait_until_ready(&self) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         for n in 1..=5 {
             while self.ask(n, "id").ok() != Some(format!("n{n}")) {
                 assert!(Instant::now() < deadline, "n{n} does not answer");
@@ -256,7 +256,7 @@ fn killed_at_any_moment(cluster: &Cluster, folder: &Path) {
         owner.wait().expect("our child");
         match is_in_force(&journal) {
             true => struck += 1,
-            false => latest = latest.mul_f64(1.2).min(PATIENCE),
+            false => latest = latest.mul_f64(1.2).min(TIMEOUT),
         }
         drop(watchdog.stdin.take());
         assert!(
@@ -322,7 +322,7 @@ fn containers_are_cut_killed_paused_and_healed() {
     let undone = nemesis.undo(killed.id).expect("starts it");
     assert!(undone.healed, "{undone:?}");
     cluster.wait_until_ready();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while cluster.table(1).matches("-A ORDEAL -s").count() != 3 {
         nemesis.tick();
         assert!(Instant::now() < deadline, "{}", cluster.table(1));
@@ -432,7 +432,7 @@ fn containers_are_cut_killed_paused_and_healed() {
         asked: false,
         status: Some(EndStatus::Exited(3)),
     };
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while backend.state(&n[2]).expect("a node") != crashed {
         assert!(Instant::now() < deadline, "{:?}", backend.state(&n[2]));
     }
@@ -472,7 +472,7 @@ fn containers_are_cut_killed_paused_and_healed() {
         "{stdout}"
     );
     let until_clean = |what: &str| {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while (1..=5).any(|n| cluster.table(n).contains("ORDEAL")) {
             assert!(Instant::now() < deadline, "{what}");
             std::thread::sleep(Duration::from_millis(50));
@@ -494,7 +494,7 @@ fn containers_are_cut_killed_paused_and_healed() {
     assert!((1..=5).all(|n| !cluster.table(n).contains("ORDEAL")));
 
     // If the owner exits without cleaning up, its watchdog heals the cluster.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let backend = loop {
         match DockerBackend::find(Some(&cluster.project)) {
             Ok(backend) => break backend,

@@ -328,7 +328,7 @@ impl<S: Service> Session<S> {
                 self.service.node().note_call();
                 // The reply waits until this and all earlier entries are on disk. The timeout keeps
                 // connections from piling up while the disk is full.
-                let patience = match request.entries.is_empty() {
+                let timeout = match request.entries.is_empty() {
                     true => HEARTBEAT,
                     false => APPEND,
                 };
@@ -343,7 +343,7 @@ impl<S: Service> Session<S> {
                     let _place = place;
                     service.append_entries(request).await
                 });
-                let in_time = clock::timeout(patience, taken).await;
+                let in_time = clock::timeout(timeout, taken).await;
                 let answer = in_time.map_err(|_| late())?.map_err(text)??;
                 if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
                     self.service.node().note_heard(at, committed);

@@ -30,14 +30,14 @@ impl<S: AsyncRead + Unpin> Sniffed<S> {
         }
     }
 
-    /// Reads until the protocol is known, waiting `idle` for the first byte and `patience` for each further one.
-    pub(super) async fn is_http2(&mut self, idle: Duration, patience: Duration) -> io::Result<bool> {
+    /// Reads until the protocol is known, waiting `idle` for the first byte and `timeout` for each further one.
+    pub(super) async fn is_http2(&mut self, idle: Duration, timeout: Duration) -> io::Result<bool> {
         loop {
             let (arrived, rest) = self.first.split_at_mut(self.unread.end);
             if rest.is_empty() || !PREFACE.starts_with(arrived) {
                 return Ok(arrived == PREFACE);
             }
-            let limit = if arrived.is_empty() { idle } else { patience };
+            let limit = if arrived.is_empty() { idle } else { timeout };
             match clock::timeout(limit, self.stream.read(rest)).await {
                 Ok(Ok(0)) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(read) => self.unread.end += read?,

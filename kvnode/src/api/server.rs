@@ -61,11 +61,11 @@ pub async fn serve<S: Service>(service: Arc<S>, listener: net::TcpListener) {
 
 async fn connection<S: Service>(service: Arc<S>, grpc: Arc<grpc::routes::Router<S>>, stream: net::TcpStream) {
     let node = service.node().clone();
-    let (idle, patience) = (node.config().idle, node.config().patience);
+    let (idle, timeout) = (node.config().idle, node.config().patience);
     let stream = match node.keyring().http() {
         None => Stream::Plain(stream),
         // Boxed, so that the handshake does not enlarge the connection's task for its whole life.
-        Some(tls) => match Box::pin(clock::timeout(patience, tls.accept(stream))).await {
+        Some(tls) => match Box::pin(clock::timeout(timeout, tls.accept(stream))).await {
             Ok(Ok(stream)) => Stream::Accepted(Box::new(stream)),
             Ok(Err(error)) => return debug!(%error, "a client's TLS handshake failed"),
             Err(_) => return debug!("a client's TLS handshake timed out"),
@@ -75,7 +75,7 @@ async fn connection<S: Service>(service: Arc<S>, grpc: Arc<grpc::routes::Router<
     let mut stream = Sniffed::new(stream);
     let is_http2 = tokio::select! {
         biased;
-        is_http2 = stream.is_http2(idle, patience) => is_http2,
+        is_http2 = stream.is_http2(idle, timeout) => is_http2,
         () = node.work().ending() => return,
     };
     match is_http2 {

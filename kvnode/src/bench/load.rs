@@ -19,7 +19,7 @@ const KEYS: usize = 1000;
 /// Connections over which a store is filled.
 pub(super) const FILLERS: usize = 128;
 /// How long a filler retries one key, enough to outlast an election or a snapshot.
-pub(super) const FILL_PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const FILL_TIMEOUT: Duration = Duration::from_secs(10);
 const FILL_PAUSE: Duration = Duration::from_millis(20);
 /// Bytes of a value.
 pub(super) const VALUE_BYTES: usize = 64;
@@ -230,7 +230,7 @@ pub(super) async fn fill(address: &str, writes: usize, keys: usize) -> io::Resul
                     let key = number % keys;
                     let begun = clock::now();
                     while let Err(error) = node.get(format!("/set?key=fill-{key}&value={value}")).await {
-                        if begun.elapsed() > FILL_PATIENCE {
+                        if begun.elapsed() > FILL_TIMEOUT {
                             return Err(io::Error::other(format!(
                                 "filling key {key} at {address}: {error}"
                             )));

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use super::figures::failovers;
-use super::load::{FILL_PATIENCE, FILLERS, Http, VALUE_BYTES, at};
+use super::load::{FILL_TIMEOUT, FILLERS, Http, VALUE_BYTES, at};
 use super::servers::{Servers, this_program};
 use super::{Benchmark, Tell};
 use crate::client::Client;
@@ -40,7 +40,7 @@ const PROBES: usize = 32;
 /// The pause between two writes of a probe, and between attempts at anything else.
 const PAUSE: Duration = Duration::from_millis(10);
 /// How long a move may take.
-const MOVE_PATIENCE: Duration = Duration::from_secs(300);
+const MOVE_TIMEOUT: Duration = Duration::from_secs(300);
 /// How often to poll for a move's completion.
 const POLL: Duration = Duration::from_millis(100);
 
@@ -96,8 +96,8 @@ impl Cluster {
                 return Ok(table);
             }
             ensure!(
-                begun.elapsed() < MOVE_PATIENCE,
-                "{what} did not end within {MOVE_PATIENCE:?}: {table}"
+                begun.elapsed() < MOVE_TIMEOUT,
+                "{what} did not end within {MOVE_TIMEOUT:?}: {table}"
             );
             clock::sleep(POLL).await;
         }
@@ -131,7 +131,7 @@ impl Cluster {
                 for key in keys.iter().skip(first).step_by(FILLERS) {
                     let begun = clock::now();
                     while let Err(error) = writer.set(key).await {
-                        ensure!(begun.elapsed() < FILL_PATIENCE, "cannot write {key}: {error}");
+                        ensure!(begun.elapsed() < FILL_TIMEOUT, "cannot write {key}: {error}");
                         clock::sleep(PAUSE).await;
                     }
                 }

@@ -33,7 +33,7 @@ pub(crate) const GROUP_PROTOCOL: u32 = 1001;
 /// Addresses a node whatever its group.
 pub(crate) const ANY_GROUP: GroupId = 0;
 /// How long to keep trying the members of a group. After that, the client should try another node.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long after a failure the member that answered is preferred to the leader, which may be out of this node's reach.
 const DETOUR: Duration = Duration::from_secs(5);
 
@@ -138,7 +138,7 @@ impl Message for Call {
     fn probe() -> Call {
         Call {
             group: ANY_GROUP,
-            timeout: PATIENCE,
+            timeout: TIMEOUT,
             request: GroupRequest::Ping,
             extension: None,
         }
@@ -274,7 +274,7 @@ impl Groups {
             if let Some(fenced) = fenced.take_if(|_| tried_all || is_late) {
                 return Err(fenced);
             }
-            if is_late || (tried_all && begun.elapsed() >= PATIENCE) {
+            if is_late || (tried_all && begun.elapsed() >= TIMEOUT) {
                 return Err(RouteError::Unreachable(format!("group {}: {error}", group.name)));
             }
             if tried_all {
@@ -327,13 +327,13 @@ mod tests {
     fn calls_and_responses_are_understood_across_release_5551782() {
         type OldCall = (GroupId, Duration, GroupRequest);
         type OldResponse = (Option<NodeId>, Result<GroupReply, RouteError>);
-        let old: OldCall = (7, PATIENCE, GroupRequest::Status);
+        let old: OldCall = (7, TIMEOUT, GroupRequest::Status);
         let mut call: Call = postcard::from_bytes(&postcard::to_stdvec(&old).unwrap()).unwrap();
         assert!(call.group == 7 && call.extension.is_none());
         call.extension = Some(Extension::Survey(Table::new(1, Members::new()).version()));
         let bytes = postcard::to_stdvec(&call).unwrap();
         let old: OldCall = postcard::from_bytes(&bytes).unwrap();
-        assert!(matches!(old, (7, PATIENCE, GroupRequest::Status)));
+        assert!(matches!(old, (7, TIMEOUT, GroupRequest::Status)));
         assert!(postcard::from_bytes::<Call>(&bytes).unwrap().extension.is_some());
 
         let old: OldResponse = (None, Ok(GroupReply::Pong));

@@ -13,7 +13,7 @@
 //! Invariants:
 //! - a command is submitted to Raft at most once, and in arrival order;
 //! - a command whose client has left before then is never submitted;
-//! - a group without a response delays the next by at most `PATIENCE`.
+//! - a group without a response delays the next by at most `MAX_DELAY`.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -37,7 +37,7 @@ const DEPTH: usize = 1;
 /// just answered.
 const TURNS: usize = 16;
 /// How long a group without a response, as on a cut-off leader, may delay the next.
-const PATIENCE: Duration = Duration::from_millis(20);
+const MAX_DELAY: Duration = Duration::from_millis(20);
 
 /// The result of a proposal.
 pub type Answer = Result<WriteResponse<TypeConfig>, Refused>;
@@ -165,7 +165,7 @@ fn drive(raft: Raft, gate: Arc<Mutex<Gate>>, mut group: Vec<Proposal>) -> Drivin
                         None => return,
                     }
                 }
-                () = clock::sleep(PATIENCE) => {
+                () = clock::sleep(MAX_DELAY) => {
                     let next = gate.lock().end();
                     if let Some(next) = next {
                         tokio::spawn(drive(raft.clone(), gate.clone(), next));

@@ -21,7 +21,7 @@ use crate::node::watch::{self as local, Batch, KEEP_ALIVE, Keys, Update, WatchEr
 use crate::state::table::{Group, Table};
 
 /// How long a group may be out of reach before the watch ends. A failover takes a fraction of it.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A position in the changes of the whole cluster.
 pub(crate) struct Watch<S> {
@@ -35,7 +35,7 @@ pub(crate) struct Watch<S> {
 impl<S: Service> Watch<S> {
     /// Starts after the revision `from`, or else after every write that was acknowledged before the call.
     pub(crate) async fn start(service: Arc<S>, keys: Keys, from: Option<u64>) -> Result<Self, WatchError> {
-        let admitted = service.node().admit(clock::now() + PATIENCE).await;
+        let admitted = service.node().admit(clock::now() + TIMEOUT).await;
         admitted.map_err(|error| ended(error, from.unwrap_or(0)))?;
         let local = local::Watch::start(service.clone(), keys.clone(), from).await;
         let mut watch = Watch {
@@ -49,7 +49,7 @@ impl<S: Service> Watch<S> {
             (watch.after, watch.local) = (local.after(), Some(local));
             return Ok(watch);
         };
-        let deadline = clock::now() + PATIENCE;
+        let deadline = clock::now() + TIMEOUT;
         let now = watch.synchronize(&shard.table, deadline).await;
         let now = now.map_err(|error| ended(error, watch.after))?;
         watch.after = from.unwrap_or(now);
@@ -81,7 +81,7 @@ impl<S: Service> Watch<S> {
 
     async fn next_merged(&mut self) -> Result<Update, WatchError> {
         let keep_alive = clock::now() + KEEP_ALIVE;
-        let mut deadline = clock::now() + PATIENCE;
+        let mut deadline = clock::now() + TIMEOUT;
         loop {
             let shard = self.service.node().shard().expect("a cluster stays sharded");
             let table = &shard.table;
@@ -128,7 +128,7 @@ impl<S: Service> Watch<S> {
                 // Only the waiting matters: the next round asks every group again.
                 let _ = select_all(polls).await;
             }
-            deadline = clock::now() + PATIENCE;
+            deadline = clock::now() + TIMEOUT;
         }
     }
 

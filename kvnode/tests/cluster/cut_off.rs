@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use serde_json::{Value, json};
 
 use crate::features::watch;
-use crate::harness::{Cluster, PATIENCE, eventually, now, read};
+use crate::harness::{Cluster, TIMEOUT, eventually, now, read};
 use crate::partition::Links;
 
 /// Timings that a busy machine can keep, through the proxies too.
@@ -30,7 +30,7 @@ fn set(cluster: &Cluster, node: usize, key: &str, number: u64) -> u64 {
 
 /// Reads a watch to its end, which must be an error event; returns the event's id.
 fn error_event(stream: impl BufRead) -> u64 {
-    let deadline = now() + PATIENCE;
+    let deadline = now() + TIMEOUT;
     let mut lines = stream.lines().map(|line| line.expect("a line"));
     while lines.next().expect("an error before the end") != "event: error" {
         assert!(now() < deadline, "the watch keeps going");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Cluster, PATIENCE, eventually, now};
+use crate::harness::{Cluster, TIMEOUT, eventually, now};
 use crate::http;
 
 #[test]
@@ -282,7 +282,7 @@ pub(crate) fn watch(cluster: &Cluster, node: usize, target: &str) -> BufReader<T
 /// The same with header lines, each ended by `\r\n`.
 fn watch_with(cluster: &Cluster, node: usize, target: &str, headers: &str) -> BufReader<TcpStream> {
     let mut stream = http::connect(cluster.http(node)).expect("a connection");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     write!(stream, "GET {target} HTTP/1.1\r\nhost: x\r\n{headers}\r\n").expect("a request");
     let mut reader = BufReader::new(stream);
     let mut head = String::new();

@@ -21,7 +21,7 @@ use tonic_reflection::pb::v1::{ServerReflectionRequest, ServerReflectionResponse
 use crate::certs::{Authority, write};
 use crate::grpc_client::pb::{self, cas_request, comparison, step, watch_request};
 use crate::grpc_client::{Channel, Responses, framed, trailer};
-use crate::harness::{Cluster, PATIENCE, eventually};
+use crate::harness::{Cluster, TIMEOUT, eventually};
 use crate::shards::{HIGH, LOW, two_groups};
 
 /// A deadline that a slow machine meets.
@@ -86,8 +86,8 @@ async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
         }
     };
     assert!(
-        clock::timeout(PATIENCE, waiting).await.is_ok(),
-        "{what}: not within {PATIENCE:?}"
+        clock::timeout(TIMEOUT, waiting).await.is_ok(),
+        "{what}: not within {TIMEOUT:?}"
     );
 }
 
@@ -692,7 +692,7 @@ async fn a_stream_ends_at_its_timeout() {
                 }
             }
         };
-        let status = clock::timeout(PATIENCE, ending).await.expect("the stream ends");
+        let status = clock::timeout(TIMEOUT, ending).await.expect("the stream ends");
         assert_eq!(status.code(), Code::DeadlineExceeded, "{method}");
         assert!(begun.elapsed() >= Duration::from_millis(300));
         let invalid = channel.with("grpc-timeout", "soon").error(method, &()).await;

@@ -11,7 +11,7 @@ use prost::Message;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::{Code, Status};
 
-use crate::harness::PATIENCE;
+use crate::harness::TIMEOUT;
 
 #[allow(unreachable_pub, clippy::all)]
 #[rustfmt::skip]
@@ -69,7 +69,7 @@ impl Channel {
         let request = request.body(()).expect("a request");
         let (response, mut requests) = sender.send_request(request, false).expect("a stream");
         requests.send_data(body, ends).expect("the stream is open");
-        let response = clock::timeout(PATIENCE, response)
+        let response = clock::timeout(TIMEOUT, response)
             .await
             .expect("a response in time");
         let (head, body) = response.expect("a response").into_parts();
@@ -123,7 +123,7 @@ impl Responses {
             if let Some(status) = Status::from_header_map(&self.headers) {
                 return Err(status);
             }
-            match clock::timeout(PATIENCE, self.body.data())
+            match clock::timeout(TIMEOUT, self.body.data())
                 .await
                 .expect("data in time")
             {

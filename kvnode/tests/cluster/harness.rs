@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::http::{self, Answer};
 
 /// How long anything that must happen may take on a loaded machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A test cluster. Dropping it kills the nodes and removes its directory.
 pub(crate) struct Cluster {
@@ -37,12 +37,12 @@ pub(crate) fn now() -> Instant {
 /// Waits until `found` finds something.
 #[expect(clippy::disallowed_methods, reason = "the tests are the outside world")]
 pub(crate) fn eventually<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
-    let deadline = now() + PATIENCE;
+    let deadline = now() + TIMEOUT;
     loop {
         if let Some(found) = found() {
             return found;
         }
-        assert!(now() < deadline, "{what}: not within {PATIENCE:?}");
+        assert!(now() < deadline, "{what}: not within {TIMEOUT:?}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }

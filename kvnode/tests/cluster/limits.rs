@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-use crate::harness::{Cluster, PATIENCE, eventually, now, read};
+use crate::harness::{Cluster, TIMEOUT, eventually, now, read};
 use crate::http::{self, connect};
 
 /// The number of idle connections.
@@ -16,7 +16,7 @@ const IDLE_BYTES: u64 = 200 << 20;
 
 /// Waits until the node closes the connection, and returns what it sent before.
 fn hung_up(stream: &mut TcpStream) -> Vec<u8> {
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut received = Vec::new();
     match stream.read_to_end(&mut received) {
         Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => panic!("the node does not hang up"),
@@ -54,7 +54,7 @@ fn whoever_dawdles_is_hung_up_on_and_holds_nobody_up() {
                 let begun = now();
                 let mut byte = [0];
                 while stream.write_all(b"x").is_ok() {
-                    assert!(begun.elapsed() < PATIENCE, "a slow head is never ended");
+                    assert!(begun.elapsed() < TIMEOUT, "a slow head is never ended");
                     match stream.read(&mut byte) {
                         Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {}
                         _ => return,
@@ -152,7 +152,7 @@ fn what_stands_behind_a_request_does_not_hold_its_answer_back() {
         let request =
             format!("POST /set HTTP/1.1\r\nhost: x\r\ncontent-length: {length}\r\n\r\n{body}{behind}");
         stream.write_all(request.as_bytes()).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut status_line = [0; 12];
         stream.read_exact(&mut status_line).expect("an answer");
         assert_eq!(

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 
-use crate::harness::{Cluster, PATIENCE, eventually, read};
+use crate::harness::{Cluster, TIMEOUT, eventually, read};
 use crate::http::{self, Answer};
 
 /// A `curl` command from the page, and its documented output.
@@ -95,7 +95,7 @@ fn answer(cluster: &Cluster, asked: &Asked, lines: usize) -> Answer {
         return answer.expect("an answer");
     }
     let mut stream = http::connect(to).expect("a connection");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     write!(stream, "{method} {target} HTTP/1.1\r\nhost: x\r\n\r\n").expect("a request");
     let stream_lines = BufReader::new(stream).lines().map(|line| line.expect("a line"));
     let events = stream_lines.filter(|line| line.starts_with("id: ") || line.starts_with("data: "));

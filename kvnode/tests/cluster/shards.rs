@@ -14,7 +14,7 @@ use kvnode::secure::tokens::{Role, fresh};
 use serde_json::{Value, json};
 
 use crate::certs::{Authority, write};
-use crate::harness::{Cluster, PATIENCE, eventually};
+use crate::harness::{Cluster, TIMEOUT, eventually};
 use crate::http;
 use crate::load::Load;
 use crate::peers::{block_on, framed, greet, hello, plain, send};
@@ -106,7 +106,7 @@ fn key_counts(cluster: &Cluster) -> Vec<u64> {
 /// Opens a watch; returns each change as its revision, key and value.
 fn watch(node: SocketAddr, query: &str) -> impl Iterator<Item = (u64, String, Value)> + use<> {
     let mut stream = http::connect(node).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     write!(stream, "GET /watch?{query} HTTP/1.1\r\nhost: x\r\n\r\n").unwrap();
     let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
     assert_eq!(lines.next().unwrap(), "HTTP/1.1 200 OK");

@@ -56,7 +56,7 @@ impl Leader {
 
     async fn is_followed(&mut self) {
         let heartbeats = async { while !self.appends(Vec::new()).await {} };
-        clock::timeout(crate::PATIENCE, heartbeats)
+        clock::timeout(crate::TIMEOUT, heartbeats)
             .await
             .expect("a heartbeat is acknowledged");
     }

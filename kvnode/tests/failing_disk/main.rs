@@ -24,7 +24,7 @@ use kvnode::seams::Seams;
 use disk::{FailingDisk, Failure, HANGS};
 
 /// How long anything that must happen may take on a loaded machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The highest fsync number to fail. The first few fsyncs belong to startup, and each later one to a write.
 const LAST: u64 = 16;
 /// Flags for a snapshot every few writes, with no log kept behind it.
@@ -283,12 +283,12 @@ impl Drop for Running {
 
 #[expect(clippy::disallowed_methods, reason = "the tests are the outside world")]
 fn eventually<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = found() {
             return found;
         }
-        assert!(Instant::now() < deadline, "{what}: not within {PATIENCE:?}");
+        assert!(Instant::now() < deadline, "{what}: not within {TIMEOUT:?}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -297,7 +297,7 @@ fn eventually<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
 #[expect(clippy::disallowed_methods, reason = "the tests are the outside world")]
 fn get(from: SocketAddr, target: &str) -> Option<(u16, String)> {
     let mut stream = TcpStream::connect(from).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    stream.set_read_timeout(Some(TIMEOUT)).ok()?;
     let request = format!("GET {target} HTTP/1.1\r\nhost: {from}\r\nconnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).ok()?;
     let mut answer = String::new();

@@ -35,7 +35,7 @@ const FIRST: Duration = Duration::from_secs(2);
 const CALM: Duration = Duration::from_secs(16);
 const END: Duration = Duration::from_secs(20);
 /// How long a client waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// turmoil advances each machine's clock by this step, one machine after another, so events within a tick
 /// have no known order.
 const TICK: Duration = Duration::from_millis(1);
@@ -213,7 +213,7 @@ async fn move_slots(mut rng: ChaCha12Rng, joined: &AtomicBool) -> usize {
     let mut insist = async |route: &str, request: serde_json::Value| loop {
         assert!(now() < END + END / 2, "{route} did not finish after the faults");
         let node = TWO_GROUPS[..GROUP_SIZE].choose(&mut rng).expect("three nodes");
-        let answer = clock::timeout(2 * PATIENCE, ask(node, route, "", "", request.clone())).await;
+        let answer = clock::timeout(2 * TIMEOUT, ask(node, route, "", "", request.clone())).await;
         clock::sleep(Duration::from_millis(rng.random_range(20..200))).await;
         if matches!(answer, Ok(Ok((200, _)))) {
             break;
@@ -294,11 +294,11 @@ async fn ask_on(client: u64, nodes: Nodes, mut rng: ChaCha12Rng, log: &Log) {
         };
         note(log, event(EventKind::Invoke, asked.clone()));
         let name = format!("c{client}:{number}");
-        let mut answer = clock::timeout(PATIENCE, ask(node, f, &key, &name, request.clone())).await;
+        let mut answer = clock::timeout(TIMEOUT, ask(node, f, &key, &name, request.clone())).await;
         // As if the response were lost: the retry must find the first attempt, even in another group.
         if f != "get" && matches!(answer, Ok(Ok((200, _)))) && rng.random_bool(0.1) {
             clock::sleep(Duration::from_millis(rng.random_range(0..500))).await;
-            let again = clock::timeout(PATIENCE, ask(node, f, &key, &name, request)).await;
+            let again = clock::timeout(TIMEOUT, ask(node, f, &key, &name, request)).await;
             if matches!(again, Ok(Ok((200 | 409, _)))) {
                 answer = again;
             }

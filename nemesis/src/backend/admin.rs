@@ -216,17 +216,17 @@ impl AdminClient {
     }
 
     /// Queries all nodes concurrently and returns the leader that most of them report. Only responses that
-    /// arrive within `patience` and have the newest term count.
-    pub fn leader(&self, patience: Duration) -> Option<NodeId> {
+    /// arrive within `timeout` and have the newest term count.
+    pub fn leader(&self, timeout: Duration) -> Option<NodeId> {
         if let Some(ask) = &self.other {
-            return elect(ask(patience));
+            return elect(ask(timeout));
         }
-        let views = self.views(patience).into_iter();
+        let views = self.views(timeout).into_iter();
         elect(views.filter_map(|view| Some((view.term, view.leader?))).collect())
     }
 
-    /// Queries all nodes concurrently and returns the views of those that respond within `patience`.
-    pub fn views(&self, patience: Duration) -> Vec<View> {
+    /// Queries all nodes concurrently and returns the views of those that respond within `timeout`.
+    pub fn views(&self, timeout: Duration) -> Vec<View> {
         let Some(query) = self.requests.leader.as_ref() else {
             return Vec::new();
         };
@@ -234,7 +234,7 @@ impl AdminClient {
             let asked: Vec<_> = self
                 .endpoints
                 .keys()
-                .map(|node| scope.spawn(move || self.view(query, node, patience)))
+                .map(|node| scope.spawn(move || self.view(query, node, timeout)))
                 .collect();
             asked
                 .into_iter()
@@ -243,8 +243,8 @@ impl AdminClient {
         })
     }
 
-    fn view(&self, query: &LeaderQuery, node: &NodeId, patience: Duration) -> Option<View> {
-        let answer = self.send(&query.request, node, node, patience).ok()?;
+    fn view(&self, query: &LeaderQuery, node: &NodeId, timeout: Duration) -> Option<View> {
+        let answer = self.send(&query.request, node, node, timeout).ok()?;
         let json: Value = serde_json::from_str(&answer).ok()?;
         let term = query.term_pointer.as_ref().and_then(|pointer| {
             let term = json.pointer(pointer)?;
@@ -289,21 +289,21 @@ impl AdminClient {
     ///
     /// # Errors
     /// The error from the last node that was tried.
-    pub fn members(&self, patience: Duration) -> Result<Vec<NodeId>, String> {
+    pub fn members(&self, timeout: Duration) -> Result<Vec<NodeId>, String> {
         if let Some(other) = self
             .member_requests
             .as_ref()
             .filter(|other| other.knows_members())
         {
-            return self.ask_in_turn(None, patience, |asked| other.members(asked));
+            return self.ask_in_turn(None, timeout, |asked| other.members(asked));
         }
         let query = self
             .requests
             .members
             .as_ref()
             .ok_or("the system file has no [requests.members]")?;
-        self.ask_in_turn(None, patience, |asked| {
-            query.names(&self.send(&query.request, asked, asked, patience)?)
+        self.ask_in_turn(None, timeout, |asked| {
+            query.names(&self.send(&query.request, asked, asked, timeout)?)
         })
     }
 
@@ -342,10 +342,10 @@ impl AdminClient {
         &self,
         change: MembershipChange,
         node: &NodeId,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<String, String> {
         if let Some(other) = self.member_requests.as_ref().filter(|other| other.knows(change)) {
-            return self.ask_in_turn(Some(node), patience, |asked| {
+            return self.ask_in_turn(Some(node), timeout, |asked| {
                 other.change(change, asked, node)?;
                 Ok(format!("{asked} accepted the request"))
             });
@@ -353,8 +353,8 @@ impl AdminClient {
         let request = self
             .request(change)
             .ok_or_else(|| format!("the system file has no request for the membership change {change:?}"))?;
-        self.ask_in_turn(Some(node), patience, |asked| {
-            let answer = self.send(request, asked, node, patience)?;
+        self.ask_in_turn(Some(node), timeout, |asked| {
+            let answer = self.send(request, asked, node, timeout)?;
             Ok(format!("{asked} accepted the request: {}", answer.trim()))
         })
     }
@@ -363,10 +363,10 @@ impl AdminClient {
     fn ask_in_turn<T>(
         &self,
         skipped: Option<&NodeId>,
-        patience: Duration,
+        timeout: Duration,
         ask: impl Fn(&NodeId) -> Result<T, String>,
     ) -> Result<T, String> {
-        let leader = self.leader(patience);
+        let leader = self.leader(timeout);
         let is_other = |node: &&NodeId| Some(*node) != skipped && Some(*node) != leader.as_ref();
         let mut last = "there is no node to send the request to".to_owned();
         for asked in leader.iter().chain(self.endpoints.keys().filter(is_other)) {
@@ -383,7 +383,7 @@ impl AdminClient {
         request: &Request,
         asked: &NodeId,
         about: &NodeId,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<String, String> {
         let fill = |text: &str| {
             let base = |node: &NodeId| self.endpoints.get(node).map_or("", |end| end.url.as_str());
@@ -395,7 +395,7 @@ impl AdminClient {
         };
         let method =
             reqwest::Method::from_bytes(request.method.as_bytes()).map_err(|error| error.to_string())?;
-        let mut call = self.http.request(method, fill(&request.url)).timeout(patience);
+        let mut call = self.http.request(method, fill(&request.url)).timeout(timeout);
         if let Some(body) = &request.body {
             call = call.header("content-type", "application/json").body(fill(body));
         }

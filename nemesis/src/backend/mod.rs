@@ -18,7 +18,7 @@ use crate::fault::probe::{LinkProbe, Probe};
 use crate::fault::{Ability, ClockFault, Damage, DiskFault, FilePattern, LostFile, Trigger};
 
 /// How long a container engine or a remote machine may take to change a node's state.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A cluster into which faults can be injected.
 ///
@@ -261,12 +261,12 @@ pub(crate) fn await_state_by<B: Backend>(
     done: impl Fn(NodeState) -> bool,
     mut meanwhile: impl FnMut(&mut B) -> Result<(), BackendError>,
 ) -> Result<(), BackendError> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !done(backend.state(node)?) {
         if Instant::now() > deadline {
             return Err(BackendError::Late {
                 what: what.to_owned(),
-                waited: PATIENCE,
+                waited: TIMEOUT,
             });
         }
         meanwhile(backend)?;

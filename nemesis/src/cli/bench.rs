@@ -33,7 +33,7 @@ const SINK: u16 = 7002;
 const CLOCK: u16 = 7003;
 /// The one benchmark that does not use a lab.
 const DOCKER: &str = "docker";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The lab benchmarks, each with its number of nodes.
 const PARTS: [(&str, usize); 9] = [
@@ -98,7 +98,7 @@ pub(super) fn part(name: &str) -> anyhow::Result<bool> {
     let up = before.elapsed();
     for node in lab.nodes() {
         let address = SocketAddr::from((lab.address(node).expect("a node of it"), ORDERS));
-        lab.wait_until(node, || TcpStream::connect(address).is_ok(), PATIENCE)?;
+        lab.wait_until(node, || TcpStream::connect(address).is_ok(), TIMEOUT)?;
     }
     let measured = match name {
         "partition" | "partition-iptables" => partition(Box::new(lab.backend()), &folder, 50),
@@ -141,7 +141,7 @@ fn specs(folder: &Path, nodes: usize) -> anyhow::Result<Vec<NodeSpec>> {
 fn order(lab: &Lab, place: usize, what: &str) -> anyhow::Result<String> {
     let address = lab.address(&lab.nodes()[place]).context("no such node")?;
     let mut stream = TcpStream::connect((address, ORDERS))?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     writeln!(stream, "{what}")?;
     let mut line = String::new();
     BufReader::new(stream).read_line(&mut line)?;
@@ -340,7 +340,7 @@ fn flights(count: usize, targets: &[&str]) -> anyhow::Result<String> {
         let address: Ipv4Addr = address.parse()?;
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
         socket.connect((address, CLOCK))?;
-        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
         let mut took = [0; 8];
         let mut flight = || -> anyhow::Result<f64> {
             socket.send(&since_1970()?.to_be_bytes())?;

@@ -28,7 +28,7 @@ use crate::injector::ticker::Ticker;
 use crate::os::current_exe::this_program;
 
 /// How long to wait for a warden to start.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a warden stays idle before it exits.
 const IDLE: Duration = Duration::from_secs(3);
 
@@ -106,7 +106,7 @@ impl Connection {
 
     fn of_site(site: &Site) -> anyhow::Result<Connection> {
         // Reaching machines takes as long as the user's ssh timeouts allow; the warden exits when they expire.
-        let limit = matches!(site, Site::Project { .. }).then_some(PATIENCE);
+        let limit = matches!(site, Site::Project { .. }).then_some(TIMEOUT);
         Connection::of_warden(&warden_folder(site), site, limit)
     }
 

@@ -13,7 +13,7 @@ use crate::control::cluster_file::SOCKET_NAME;
 use crate::control::{Answer, Question, short_path};
 
 /// Default response timeout. Killing and probing take seconds at worst.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why a request got no response.
 #[derive(Debug, thiserror::Error)]
@@ -62,7 +62,7 @@ impl Client {
         };
         let (_open, path) = short_path(folder, SOCKET_NAME).map_err(gone)?;
         let stream = UnixStream::connect(path).map_err(gone)?;
-        stream.set_read_timeout(Some(PATIENCE)).map_err(gone)?;
+        stream.set_read_timeout(Some(TIMEOUT)).map_err(gone)?;
         Ok(Client {
             stream: BufReader::new(stream),
         })

@@ -21,7 +21,7 @@ const ORDER: &str = "NEMESIS_WATCHDOG";
 /// The byte that the owner sends to dismiss the watchdog.
 const GOODBYE: u8 = b'.';
 /// How long to retry healing. Hosts may be unreachable for a while, and the dead owner's locks take time to clear.
-const PATIENCE: Duration = Duration::from_secs(300);
+const HEAL_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum backoff between attempts.
 const PAUSE: Duration = Duration::from_secs(2);
 /// The file next to the journal that records why healing failed.
@@ -93,7 +93,7 @@ pub fn serve_if_watchdog() -> Option<ExitCode> {
 
 fn heal(order: &Order) -> bool {
     let healed = heal_within(
-        PATIENCE,
+        HEAL_TIMEOUT,
         || order.site.open(&order.journal, 0),
         SiteError::is_passing,
         |nemesis| match nemesis.heal() {
@@ -120,14 +120,14 @@ fn heal(order: &Order) -> bool {
     }
 }
 
-/// Opens a cluster and heals it, retrying until that succeeds or `patience` expires. Returns the last error.
+/// Opens a cluster and heals it, retrying until that succeeds or `timeout` expires. Returns the last error.
 fn heal_within<C, E>(
-    patience: Duration,
+    timeout: Duration,
     mut open: impl FnMut() -> Result<C, E>,
     is_passing: impl Fn(&E) -> bool,
     mut heal: impl FnMut(&mut C) -> Result<(), E>,
 ) -> Result<(), E> {
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     let mut pause = Duration::from_millis(50);
     let mut was_open = false;
     loop {
@@ -155,7 +155,7 @@ mod tests {
 
     /// Heals a cluster that is busy `busy` times and fails to heal `failing` times. Returns whether it was healed,
     /// and the number of attempts to open and to heal it.
-    fn tried(patience: Duration, busy: u32, failing: u32) -> (bool, u32, u32) {
+    fn tried(timeout: Duration, busy: u32, failing: u32) -> (bool, u32, u32) {
         let (mut opens, mut heals) = (0, 0);
         let open = || {
             opens += 1;
@@ -165,7 +165,7 @@ mod tests {
             heals += 1;
             if heals > failing { Ok(()) } else { Err("not yet") }
         };
-        let healed = heal_within(patience, open, |error| *error == "busy", heal);
+        let healed = heal_within(timeout, open, |error| *error == "busy", heal);
         (healed.is_ok(), opens, heals)
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{LEADER_PATIENCE, Nemesis, NemesisError};
+use super::{LEADER_TIMEOUT, Nemesis, NemesisError};
 use crate::backend::admin::View;
 use crate::fault::effect::ProcessChange;
 use crate::fault::node::NodeId;
@@ -10,14 +10,14 @@ use crate::fault::probe::Probe;
 use crate::fault::record::FaultId;
 
 /// How long to wait for an election after the leader is killed. Slow failure detectors take seconds.
-const PATIENCE: Duration = Duration::from_secs(15);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout of each poll for a node's role and term.
 const ANSWER: Duration = Duration::from_millis(250);
 
 impl Nemesis {
     /// The highest term that any node reports.
     pub(super) fn newest_term(&self) -> u64 {
-        let views = self.asker.as_ref().map(|asker| asker.views(LEADER_PATIENCE));
+        let views = self.asker.as_ref().map(|asker| asker.views(LEADER_TIMEOUT));
         views
             .unwrap_or_default()
             .iter()
@@ -37,7 +37,7 @@ impl Nemesis {
             .clone();
         let started = Instant::now();
         let Some((victim, how)) = self.await_candidate(&dead, old_term) else {
-            let seen = format!("no election was observed within {PATIENCE:?} after it was killed");
+            let seen = format!("no election was observed within {ELECTION_TIMEOUT:?} after it was killed");
             return Ok(Probe::trial(&dead, seen, false));
         };
         let after = started.elapsed();
@@ -67,7 +67,7 @@ impl Nemesis {
 
     fn await_candidate(&self, dead: &NodeId, old_term: u64) -> Option<(NodeId, String)> {
         let asker = self.asker.as_ref()?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + ELECTION_TIMEOUT;
         while self.may_wait(deadline) {
             if let Some(found) = candidate(&asker.views(ANSWER), dead, old_term) {
                 return Some(found);

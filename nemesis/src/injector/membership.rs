@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Active, LEADER_PATIENCE, Nemesis, NemesisError};
+use super::{Active, LEADER_TIMEOUT, Nemesis, NemesisError};
 use crate::backend::Unsupported;
 use crate::backend::admin::AdminClient;
 use crate::fault::effect::Effect;
@@ -71,24 +71,24 @@ impl Nemesis {
     fn ask_and_look(&self, node: &NodeId, change: MembershipChange) -> Result<String, String> {
         let asker = self.asker.as_ref().ok_or("no admin requests are configured")?;
         // Wait for a leader: a cluster without one refuses every change.
-        let deadline = Instant::now() + LEADER_PATIENCE * 5;
-        while asker.knows_leader() && asker.leader(LEADER_PATIENCE).is_none() && self.may_wait(deadline) {
+        let deadline = Instant::now() + LEADER_TIMEOUT * 5;
+        while asker.knows_leader() && asker.leader(LEADER_TIMEOUT).is_none() && self.may_wait(deadline) {
             std::thread::sleep(LOOK);
         }
-        let answer = asker.change(change, node, self.member_patience)?;
+        let answer = asker.change(change, node, self.member_timeout)?;
         let answer = answer.chars().take(120).collect::<String>();
-        let deadline = Instant::now() + self.member_patience;
+        let deadline = Instant::now() + self.member_timeout;
         loop {
             let seen = match change {
                 MembershipChange::Transfer => asker
-                    .leader(LEADER_PATIENCE)
+                    .leader(LEADER_TIMEOUT)
                     .map(|leader| (leader == *node, format!("{leader} leads"))),
                 _ if !asker.knows_members() => {
                     return Ok(format!(
                         "{answer} (not verified: the system file has no [requests.members])"
                     ));
                 }
-                _ => asker.members(LEADER_PATIENCE).ok().map(|members| {
+                _ => asker.members(LEADER_TIMEOUT).ok().map(|members| {
                     let there = members.contains(node);
                     let names = join(&members);
                     (
@@ -142,7 +142,7 @@ impl Nemesis {
     /// Retries adding a node until that succeeds or times out. The node may still be starting, or a member that has
     /// not yet learned of the removal may reject it.
     fn take_in(&mut self, node: &NodeId) -> Result<Result<String, String>, NemesisError> {
-        let deadline = Instant::now() + self.member_patience;
+        let deadline = Instant::now() + self.member_timeout;
         loop {
             if !self.backend.state(node)?.is_alive() {
                 self.backend.start(node)?;
@@ -228,7 +228,7 @@ impl Nemesis {
             return None;
         }
         let asker = self.asker.as_ref().filter(|asker| asker.knows_members())?;
-        let members = asker.members(LEADER_PATIENCE).ok()?;
+        let members = asker.members(LEADER_TIMEOUT).ok()?;
         let there = change != MembershipChange::Add;
         (members.contains(node) == there).then(|| format!("members are {}", join(&members)))
     }

@@ -40,11 +40,11 @@ const KILLED: NodeState = NodeState::Dead {
     status: None,
 };
 /// Timeout for finding the leader.
-const LEADER_PATIENCE: Duration = Duration::from_secs(1);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay before a failed undo or enforcement is retried.
 const AGAIN: Duration = Duration::from_secs(2);
 /// See [`Nemesis::set_member_patience`].
-const MEMBER_PATIENCE: Duration = Duration::from_secs(20);
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long after a disk fault ends a node's exit is still attributed to it.
 const LAST_WORDS: Duration = Duration::from_secs(2);
 
@@ -124,7 +124,7 @@ pub struct Nemesis {
     ended: BTreeSet<NodeId>,
     /// Replaced nodes that have not rejoined the cluster yet. Their fault stays active until they do.
     outside: BTreeSet<NodeId>,
-    member_patience: Duration,
+    member_timeout: Duration,
     /// When to retry a failed enforcement.
     again: Option<Instant>,
     observers: Vec<Observer>,
@@ -234,7 +234,7 @@ impl Nemesis {
             crashed: BTreeMap::new(),
             ended: BTreeSet::new(),
             outside: BTreeSet::new(),
-            member_patience: MEMBER_PATIENCE,
+            member_timeout: MEMBER_TIMEOUT,
             again: None,
             observers: Vec::new(),
             loss_observers: Vec::new(),
@@ -309,8 +309,8 @@ impl Nemesis {
 
     /// Sets the timeout for a membership request, and for the member list to show the change. The default is 20 s,
     /// because a new member first copies all data.
-    pub fn set_member_patience(&mut self, patience: Duration) {
-        self.member_patience = patience;
+    pub fn set_member_patience(&mut self, timeout: Duration) {
+        self.member_timeout = timeout;
     }
 
     /// Calls `observer` with every [`Record`], whether a schedule, the control socket or a timer caused it. Nodes
@@ -426,7 +426,7 @@ impl Nemesis {
 
     /// The current leader, if the cluster reports one.
     pub fn leader(&self) -> Option<NodeId> {
-        self.asker.as_ref()?.leader(LEADER_PATIENCE)
+        self.asker.as_ref()?.leader(LEADER_TIMEOUT)
     }
 
     /// The nodes that `target` selects now.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 struct Playground {
     folder: tempfile::TempDir,
@@ -112,7 +112,7 @@ fn faults_by_hand() {
         &["kill", "n1", "--for", "200ms"],
         "undone automatically after 200ms",
     );
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !String::from_utf8_lossy(&playground.run(&["status"]).stdout).contains("n1  running") {
         assert!(Instant::now() < deadline, "it is still dead");
     }
@@ -179,7 +179,7 @@ fn faults_by_hand() {
     kill(Pid::from_raw(playground.lab.id() as i32), Signal::SIGKILL).expect("our child");
     playground.lab.wait().expect("our child");
     // The runner inside dies a moment later.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while playground.run(&["status"]).status.code() != Some(254) {
         assert!(Instant::now() < deadline, "it still answers");
     }

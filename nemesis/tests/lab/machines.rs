@@ -21,7 +21,7 @@ use crate::node::ask;
 
 const PORT: u16 = 7000;
 /// A timeout that is generous even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) const NODES: usize = 3;
 const SSHD: &str = "/usr/sbin/sshd";
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
@@ -152,7 +152,7 @@ fn reach(from: usize, to: usize) -> String {
 }
 
 fn until(what: &str, mut done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !done() {
         assert!(Instant::now() < deadline, "{what}");
         std::thread::sleep(Duration::from_millis(10));
@@ -206,7 +206,7 @@ fn assert_clean(file: &ClusterFile) {
 pub(crate) fn play(lab: &Lab, folder: &Path) {
     for node in lab.nodes() {
         let address = SocketAddr::from((lab.address(node).expect("a node"), 22));
-        lab.wait_until(node, || std::net::TcpStream::connect(address).is_ok(), PATIENCE)
+        lab.wait_until(node, || std::net::TcpStream::connect(address).is_ok(), TIMEOUT)
             .expect("sshd gets ready");
     }
     let file = cluster_file(folder);

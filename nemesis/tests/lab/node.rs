@@ -109,9 +109,9 @@ fn to_reply(done: std::io::Result<()>) -> String {
 }
 
 /// Sends one request to a node and returns the response.
-pub(crate) fn ask(address: SocketAddr, what: &str, patience: Duration) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&address, patience)?;
-    stream.set_read_timeout(Some(patience))?;
+pub(crate) fn ask(address: SocketAddr, what: &str, timeout: Duration) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect_timeout(&address, timeout)?;
+    stream.set_read_timeout(Some(timeout))?;
     writeln!(stream, "{what}")?;
     let mut line = String::new();
     BufReader::new(stream).read_line(&mut line)?;

@@ -14,7 +14,7 @@ use rand::{RngExt, SeedableRng};
 use crate::node::ask;
 
 /// A timeout that is generous even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 /// Every process of a scenario has this environment variable, so that leftovers are found even after they
 /// were reparented.
 const MARK: &str = "NEMESIS_TEST_MARK";
@@ -220,7 +220,7 @@ impl Scene {
     }
 
     fn wait_until_gone(&self) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !self.processes().is_empty() {
             assert!(Instant::now() < deadline, "still there: {:?}", self.processes());
             std::thread::sleep(Duration::from_millis(5));
@@ -237,14 +237,14 @@ fn carries(pid: i32, mark: &str) -> bool {
 }
 
 fn wait(child: &mut Child) -> ExitStatus {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(status) = child.try_wait().expect("a child of ours") {
             return status;
         }
         if Instant::now() > deadline {
             let _ = child.kill();
-            panic!("it did not end within {PATIENCE:?}");
+            panic!("it did not end within {TIMEOUT:?}");
         }
         std::thread::sleep(Duration::from_millis(5));
     }
@@ -255,13 +255,13 @@ fn reached_from_the_host(scene: &Scene) {
     assert_eq!(addresses.len(), 5);
     for (place, address) in addresses.iter().enumerate() {
         assert!(address.ip().is_loopback());
-        let answer = ask(*address, "id", PATIENCE).expect("reached");
+        let answer = ask(*address, "id", TIMEOUT).expect("reached");
         assert_eq!(answer, format!("n{}", place + 1));
     }
     let pid = Pid::from_raw(child.id() as i32);
     kill(pid, Signal::SIGTERM).expect("our child");
     assert_eq!(wait(&mut child).code(), Some(128 + 15));
-    assert!(ask(addresses[0], "id", PATIENCE).is_err(), "the port is closed");
+    assert!(ask(addresses[0], "id", TIMEOUT).is_err(), "the port is closed");
 }
 
 fn ended_by(scene: &Scene, signal: Signal) {

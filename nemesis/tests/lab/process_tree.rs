@@ -15,7 +15,7 @@ use crate::node::ask;
 const PORT: u16 = 7000;
 /// Where the other process listens.
 const SECOND: u16 = 7001;
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) fn play(lab: &Lab, folder: &Path) {
     pause_and_kill(lab, folder, "spawn", "second");
@@ -33,9 +33,9 @@ fn pause_and_kill(lab: &Lab, folder: &Path, start: &str, name: &str) {
     let mut nemesis = Nemesis::new(Box::new(lab.backend()), &folder.join("journal"), 1).expect("a nemesis");
     let at = |port| SocketAddr::from((lab.address(&n1).expect("a node of the lab"), port));
     let second = |what: &str| ask(at(SECOND), what, Duration::from_secs(1));
-    let response = ask(at(PORT), &format!("{start} {SECOND}"), PATIENCE).expect("answers");
+    let response = ask(at(PORT), &format!("{start} {SECOND}"), TIMEOUT).expect("answers");
     assert_eq!(response, "ok");
-    lab.wait_until(&n1, || second("id").is_ok(), PATIENCE)
+    lab.wait_until(&n1, || second("id").is_ok(), TIMEOUT)
         .expect("it listens");
 
     let target = "n1".parse().expect("a target");
@@ -47,14 +47,14 @@ fn pause_and_kill(lab: &Lab, folder: &Path, start: &str, name: &str) {
         "a paused node answers nobody, whoever of it is asked"
     );
     assert!(nemesis.undo(paused.id).expect("resumes").healed);
-    assert_eq!(ask(at(SECOND), "id", PATIENCE).expect("answers"), name);
+    assert_eq!(ask(at(SECOND), "id", TIMEOUT).expect("answers"), name);
 
     let target = "n1".parse().expect("a target");
     let killed = nemesis.apply(&Fault::Kill { target }).expect("kills");
     assert!(killed.bit, "{killed:?}");
     assert!(second("id").is_err(), "the whole machine is dead");
     assert!(nemesis.undo(killed.id).expect("starts it").healed);
-    lab.wait_until(&n1, || ask(at(PORT), "id", PATIENCE).is_ok(), PATIENCE)
+    lab.wait_until(&n1, || ask(at(PORT), "id", TIMEOUT).is_ok(), TIMEOUT)
         .expect("is back");
     assert!(nemesis.heal().expect("heals").healed);
 }

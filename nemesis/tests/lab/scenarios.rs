@@ -14,7 +14,7 @@ use crate::node::ask;
 use crate::{machines, process_tree};
 
 const PORT: u16 = 7000;
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) fn run(name: &str, folder: &Path) -> ExitCode {
     let seat = match lab::enter() {
@@ -71,7 +71,7 @@ pub(crate) fn run(name: &str, folder: &Path) -> ExitCode {
     if name == "broken" {
         let n3 = NodeId::numbered(3);
         let error = lab
-            .wait_until(&n3, || false, PATIENCE)
+            .wait_until(&n3, || false, TIMEOUT)
             .expect_err("it is broken")
             .to_string();
         assert_eq!(
@@ -85,7 +85,7 @@ pub(crate) fn run(name: &str, folder: &Path) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     for node in lab.nodes() {
-        lab.wait_until(node, || ask_at(&lab, node, "id").is_ok(), PATIENCE)
+        lab.wait_until(node, || ask_at(&lab, node, "id").is_ok(), TIMEOUT)
             .expect("the node gets ready");
     }
     match name {
@@ -243,7 +243,7 @@ fn everything(lab: &Lab, folder: &Path) {
     assert_eq!(lab.state(&n(2)).expect("a node"), dead);
     assert!(ask_at(lab, &n(2), "id").is_err());
     nemesis.undo(killed.id).expect("starts it");
-    lab.wait_until(&n(2), || ask_at(lab, &n(2), "id").is_ok(), PATIENCE)
+    lab.wait_until(&n(2), || ask_at(lab, &n(2), "id").is_ok(), TIMEOUT)
         .expect("is back");
     assert_ne!(
         ask_at(lab, &n(2), "pid").expect("answers"),
@@ -264,7 +264,7 @@ fn everything(lab: &Lab, folder: &Path) {
         .apply(&parse_fault(r#"{"fault":"restart","target":"n3"}"#))
         .expect("restarts");
     assert!(restarted.bit && restarted.over, "{restarted:?}");
-    lab.wait_until(&n(3), || ask_at(lab, &n(3), "id").is_ok(), PATIENCE)
+    lab.wait_until(&n(3), || ask_at(lab, &n(3), "id").is_ok(), TIMEOUT)
         .expect("is back");
     assert_ne!(
         ask_at(lab, &n(3), "pid").expect("answers"),
@@ -305,7 +305,7 @@ fn many(lab: &Lab, folder: &Path) {
     assert_eq!(alive(), 2, "three of five are dead");
     assert!(nemesis.undo(killed.id).expect("starts them").healed);
     for node in &all {
-        lab.wait_until(node, || ask_at(lab, node, "id").is_ok(), PATIENCE)
+        lab.wait_until(node, || ask_at(lab, node, "id").is_ok(), TIMEOUT)
             .expect("is back");
     }
 
@@ -316,7 +316,7 @@ fn many(lab: &Lab, folder: &Path) {
         ))
         .expect("begins");
     assert!(rolling.bit && !rolling.over, "{rolling:?}");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut order = Vec::new();
     while !nemesis.in_force().is_empty() {
         nemesis.tick();
@@ -330,13 +330,13 @@ fn many(lab: &Lab, folder: &Path) {
     }
     for (node, before) in all.iter().zip(&before) {
         let again = || ask_at(lab, node, "pid").is_ok_and(|pid| Some(pid) != *before);
-        lab.wait_until(node, again, PATIENCE)
+        lab.wait_until(node, again, TIMEOUT)
             .expect("every one is another process");
     }
     assert!(order.is_sorted(), "in the order of the nodes: {order:?}");
     assert!(nemesis.heal().expect("heals").healed);
     for node in &all {
-        lab.wait_until(node, || ask_at(lab, node, "id").is_ok(), PATIENCE)
+        lab.wait_until(node, || ask_at(lab, node, "id").is_ok(), TIMEOUT)
             .expect("is back");
     }
 
@@ -349,14 +349,14 @@ fn many(lab: &Lab, folder: &Path) {
     assert!(looping.bit && !looping.over, "{looping:?}");
     assert!(ask_at(lab, &all[1], "id").is_err(), "it begins dead");
     let mut lives = std::collections::BTreeSet::new();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while lives.len() < 3 {
         nemesis.tick();
         lives.extend(ask_at(lab, &all[1], "pid"));
         assert!(Instant::now() < deadline, "it lived as {lives:?}");
     }
     assert!(nemesis.heal().expect("heals").healed);
-    lab.wait_until(&all[1], || ask_at(lab, &all[1], "id").is_ok(), PATIENCE)
+    lab.wait_until(&all[1], || ask_at(lab, &all[1], "id").is_ok(), TIMEOUT)
         .expect("it is left running");
     let others = |pids: Vec<Option<String>>| [&pids[..1], &pids[2..]].concat();
     assert_eq!(others(pids()), others(before), "nobody else was touched");
@@ -372,7 +372,7 @@ fn crash(lab: &Lab, folder: &Path) {
         asked: false,
         status: Some(EndStatus::Exited(3)),
     };
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while lab.state(&n(1)).expect("a node") != crashed {
         assert!(Instant::now() < deadline, "{:?}", lab.state(&n(1)));
         std::thread::yield_now();
@@ -404,7 +404,7 @@ fn replaced(lab: &Lab, folder: &Path) {
     };
     let killed = nemesis.apply(&kill).expect("kills");
     assert!(nemesis.undo(killed.id).expect("starts it").healed);
-    lab.wait_until(&n(2), || ask_at(lab, &n(2), "id").is_ok(), PATIENCE)
+    lab.wait_until(&n(2), || ask_at(lab, &n(2), "id").is_ok(), TIMEOUT)
         .expect("the same is started again");
     nemesis.apply(&kill).expect("kills");
     copy_ourselves(&folder.join("another"));
@@ -467,7 +467,7 @@ fn disk(lab: &Lab, folder: &Path) {
         .expect("fails it");
     assert!(failed.bit, "{failed:?}");
     assert!(nemesis.undo(failed.id).expect("starts it").healed);
-    lab.wait_until(&n1, || ask_at(lab, &n1, "id").is_ok(), PATIENCE)
+    lab.wait_until(&n1, || ask_at(lab, &n1, "id").is_ok(), TIMEOUT)
         .expect("is back");
     assert_eq!(ask1("read"), "synced");
     assert_eq!(ask1("list"), "log", "the new name was never synced");
@@ -514,7 +514,7 @@ fn disk(lab: &Lab, folder: &Path) {
     let in_sync = format!("{} ", nix::libc::SYS_fdatasync);
     let call = format!("/proc/{}/syscall", ask1("pid"));
     let address = SocketAddr::from((lab.address(&n1).expect("a node of the lab"), PORT));
-    let waiting = std::thread::spawn(move || ask(address, "append cut-short", PATIENCE));
+    let waiting = std::thread::spawn(move || ask(address, "append cut-short", TIMEOUT));
     while !waiting.is_finished()
         && !std::fs::read_to_string(&call).is_ok_and(|call| call.starts_with(&in_sync))
     {
@@ -529,7 +529,7 @@ fn disk(lab: &Lab, folder: &Path) {
         "{answer:?}"
     );
     assert!(nemesis.heal().expect("mends it").healed);
-    lab.wait_until(&n1, || ask_at(lab, &n1, "id").is_ok(), PATIENCE)
+    lab.wait_until(&n1, || ask_at(lab, &n1, "id").is_ok(), TIMEOUT)
         .expect("is back");
     let kept = ask1("read");
     assert!(
@@ -556,7 +556,7 @@ fn disk(lab: &Lab, folder: &Path) {
     let torn = nemesis.apply(&torn).expect("fails all");
     assert!(torn.bit, "{torn:?}");
     nemesis.heal().expect("starts all");
-    lab.wait_until(&n1, || ask_at(lab, &n1, "id").is_ok(), PATIENCE)
+    lab.wait_until(&n1, || ask_at(lab, &n1, "id").is_ok(), TIMEOUT)
         .expect("is back");
     drop(nemesis);
     lab.stop();
@@ -588,7 +588,7 @@ fn clock(lab: &Lab, folder: &Path) {
     let rate = parse_fault(r#"{"fault":"clock","target":"n1","clock":{"kind":"rate","rate":50.0}}"#);
     let rated = nemesis.apply(&rate).expect("hurries");
     assert!(rated.bit, "{rated:?}");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while off(&n1) < 5.0 {
         assert!(Instant::now() < deadline, "{}", off(&n1));
     }
@@ -629,7 +629,7 @@ fn damage(lab: &Lab, folder: &Path) {
     );
     assert!(nemesis.undo(missed.id).expect("starts it").healed);
     let again = || {
-        lab.wait_until(&n1, || ask_at(lab, &n1, "id").is_ok(), PATIENCE)
+        lab.wait_until(&n1, || ask_at(lab, &n1, "id").is_ok(), TIMEOUT)
             .expect("is back");
     };
     again();
@@ -686,7 +686,7 @@ fn links(lab: &Lab, folder: &Path, all: &[&str]) {
     let flapping = nemesis.apply(&flap).expect("applies");
     assert!(flapping.bit, "{flapping:?}");
     let (mut turns, mut last) = (0, nemesis.desired_links().is_good());
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while turns < 4 {
         nemesis.tick();
         let now = nemesis.desired_links().is_good();

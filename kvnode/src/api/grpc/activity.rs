@@ -21,7 +21,7 @@ use crate::node::body_budget::Untaken;
 
 /// What one connection is doing.
 pub(super) struct Activity {
-    patience: Duration,
+    read_timeout: Duration,
     inner: Mutex<Inner>,
 }
 
@@ -35,14 +35,14 @@ struct Inner {
 }
 
 impl Activity {
-    pub(super) fn new(patience: Duration) -> Arc<Activity> {
+    pub(super) fn new(read_timeout: Duration) -> Arc<Activity> {
         let inner = Mutex::new(Inner {
             calls: 0,
             since: clock::now(),
             unsent: BTreeSet::new(),
             serial: 0,
         });
-        Arc::new(Activity { patience, inner })
+        Arc::new(Activity { read_timeout, inner })
     }
 
     /// Whether nothing has been in progress for `duration`.
@@ -82,7 +82,7 @@ impl InProgress {
 
     /// Wraps `bytes` so that they count as unsent until HTTP/2 drops them.
     fn track(&mut self, bytes: Bytes) -> Bytes {
-        let deadline = read_deadline(bytes.len(), self.activity.patience);
+        let deadline = read_deadline(bytes.len(), self.activity.read_timeout);
         let mut inner = self.activity.inner.lock();
         inner.serial += 1;
         let entry = (deadline, inner.serial);

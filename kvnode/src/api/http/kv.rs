@@ -250,7 +250,7 @@ pub async fn get<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
 async fn in_turn(
     node: &Node,
     length: usize,
-    (patience, deadline): (Duration, clock::Instant),
+    (timeout, deadline): (Duration, clock::Instant),
     write: impl FnOnce() -> Reply + Send + 'static,
 ) -> Result<Reply, Failure> {
     if length < LONG_BYTES {
@@ -259,7 +259,7 @@ async fn in_turn(
     let turn = clock::until(deadline, node.long_answers().acquire());
     let _turn = turn
         .await
-        .map_err(|_| Failure::deadline(patience, Fate::NotApplied))?;
+        .map_err(|_| Failure::deadline(timeout, Fate::NotApplied))?;
     Ok(aside(write).await.expect("answers encode"))
 }
 

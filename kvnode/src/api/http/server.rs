@@ -52,7 +52,7 @@ pub(crate) async fn refuse(mut stream: net::TcpStream) {
 /// Serves requests until the connection or the node ends.
 pub(crate) async fn connection<S: Service>(service: Arc<S>, stream: impl AsyncRead + AsyncWrite + Unpin) {
     let node = service.node().clone();
-    let patience = Patience {
+    let timeouts = Patience {
         idle: node.config().idle,
         busy: node.config().patience,
     };
@@ -89,7 +89,7 @@ pub(crate) async fn connection<S: Service>(service: Arc<S>, stream: impl AsyncRe
         .max_headers(MAX_HEADERS)
         // `pipeline_flush` is not used: it delays a response while any bytes follow the request.
         .writev(false)
-        .serve_connection(TokioIo::new(Paced::new(stream, stage, patience)), handler);
+        .serve_connection(TokioIo::new(Paced::new(stream, stage, timeouts)), handler);
     tokio::pin!(served);
     let ended = tokio::select! {
         ended = &mut served => ended,

@@ -27,8 +27,8 @@ const SERVING: u8 = 2;
 const SLOWEST: u32 = 32 << 10;
 
 /// The deadline for a client to read a response of `bytes` bytes that is ready now.
-pub(crate) fn read_deadline(bytes: usize, patience: Duration) -> Instant {
-    clock::now() + patience + Duration::from_secs(1) * u32::try_from(bytes).unwrap_or(u32::MAX) / SLOWEST
+pub(crate) fn read_deadline(bytes: usize, timeout: Duration) -> Instant {
+    clock::now() + timeout + Duration::from_secs(1) * u32::try_from(bytes).unwrap_or(u32::MAX) / SLOWEST
 }
 
 /// The state of a connection, shared with its request handler.
@@ -46,9 +46,9 @@ impl Stage {
         self.0.store(IDLE, Ordering::Relaxed);
     }
 
-    /// Records a large response, which the client must read within `patience` plus an allowance for its size.
-    pub fn answers(&self, untaken: Untaken, bytes: usize, patience: Duration) {
-        *self.1.lock() = Some((read_deadline(bytes, patience), untaken));
+    /// Records a large response, which the client must read within `timeout` plus an allowance for its size.
+    pub fn answers(&self, untaken: Untaken, bytes: usize, timeout: Duration) {
+        *self.1.lock() = Some((read_deadline(bytes, timeout), untaken));
     }
 
     fn is_late(&self) -> bool {
@@ -76,7 +76,7 @@ pub struct Patience {
 pub struct Paced<S> {
     stream: S,
     stage: Stage,
-    patience: Patience,
+    timeouts: Patience,
     /// The read timer, and the stage in which it was started.
     reading: Option<(u8, Timer)>,
     writing: Option<Timer>,
@@ -84,11 +84,11 @@ pub struct Paced<S> {
 
 impl<S> Paced<S> {
     /// Applies the timeouts to `stream`.
-    pub fn new(stream: S, stage: Stage, patience: Patience) -> Paced<S> {
+    pub fn new(stream: S, stage: Stage, timeouts: Patience) -> Paced<S> {
         Paced {
             stream,
             stage,
-            patience,
+            timeouts,
             reading: None,
             writing: None,
         }
@@ -120,8 +120,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for Paced<S> {
         }
         if this.reading.as_ref().is_none_or(|(since, _)| *since != stage) {
             let limit = match stage {
-                HEAD => this.patience.busy,
-                _ => this.patience.idle,
+                HEAD => this.timeouts.busy,
+                _ => this.timeouts.idle,
             };
             this.reading = Some((stage, clock::timer(limit)));
         }
@@ -141,7 +141,7 @@ impl<S: AsyncWrite + Unpin> Paced<S> {
     /// timer is rearmed rather than dropped, because the stream may not be read again before it expires.
     fn note_taken(&mut self, wrote: &Poll<io::Result<usize>>) {
         if let (Poll::Ready(Ok(1..)), Some((IDLE, timer))) = (wrote, &mut self.reading) {
-            clock::rearm(timer, self.patience.idle);
+            clock::rearm(timer, self.timeouts.idle);
         }
     }
 
@@ -154,7 +154,7 @@ impl<S: AsyncWrite + Unpin> Paced<S> {
         if self.stage.is_late() {
             return Poll::Ready(Err(timeout_error("the client read the response too slowly")));
         }
-        let limit = self.patience.busy;
+        let limit = self.timeouts.busy;
         let timer = self.writing.get_or_insert_with(|| clock::timer(limit));
         match timer.as_mut().poll(context) {
             Poll::Ready(()) => Poll::Ready(Err(timeout_error("timed out writing the response"))),

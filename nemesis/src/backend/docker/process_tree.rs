@@ -10,7 +10,7 @@ use crate::fault::node::{NodeId, NodeState};
 use crate::os::process_tree::{Member, NamespaceId, with_descendants};
 
 /// How long all processes may take to stop.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 impl DockerBackend {
     /// Stops every process of a node's container.
@@ -35,10 +35,10 @@ impl DockerBackend {
         let begun = Instant::now();
         // Repeat, because a process may have forked just before it was stopped.
         while self.state(node)? != NodeState::Paused {
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > TIMEOUT {
                 return Err(BackendError::Late {
                     what,
-                    waited: PATIENCE,
+                    waited: TIMEOUT,
                 });
             }
             self.signal_others(node, Signal::SIGSTOP);

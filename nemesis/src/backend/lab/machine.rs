@@ -30,7 +30,7 @@ use crate::os::namespace::Namespace;
 use crate::os::process_tree::ProcessTree;
 
 /// How long a signal may take to have its effect.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of log lines shown when a node does not start.
 const LOG_LINES: usize = 20;
 
@@ -370,7 +370,7 @@ impl Machine {
         words.any(|word| word.to_string_lossy().contains(&*data.to_string_lossy()))
     }
 
-    /// Sends SIGTERM to the node's process group, kills what is left after [`PATIENCE`], and selects the `version` for
+    /// Sends SIGTERM to the node's process group, kills what is left after [`TIMEOUT`], and selects the `version` for
     /// the next start. Describes how the node exited.
     pub(crate) fn terminate(&self, version: Option<usize>) -> Result<String, BackendError> {
         let leader = match *self.process.lock() {
@@ -390,7 +390,7 @@ impl Machine {
             self.version.store(version, Ordering::Relaxed);
         }
         Ok(match self.state()?.end_status() {
-            _ if !is_graceful => format!("it was killed {PATIENCE:?} after SIGTERM"),
+            _ if !is_graceful => format!("it was killed {TIMEOUT:?} after SIGTERM"),
             Some(status) => format!("it exited with {status}"),
             None => "it exited".to_owned(),
         })
@@ -401,14 +401,14 @@ impl Machine {
         self.kill_and(|| ())
     }
 
-    /// Sends SIGTERM to the process, and waits at most `patience` for its exit.
-    pub(crate) fn request_exit(&self, patience: Duration) {
+    /// Sends SIGTERM to the process, and waits at most `timeout` for its exit.
+    pub(crate) fn request_exit(&self, timeout: Duration) {
         let mut process = self.process.lock();
         if let Process::Alive(pid) = *process {
             *self.asked.lock() = true;
             let _ = nix::sys::signal::kill(pid, Signal::SIGTERM);
             let alive = |process: &mut Process| matches!(process, Process::Alive(_));
-            self.ended.wait_while_for(&mut process, alive, patience);
+            self.ended.wait_while_for(&mut process, alive, timeout);
         }
     }
 
@@ -438,7 +438,7 @@ impl Machine {
         let alive = |process: &mut Process| matches!(process, Process::Alive(_));
         if self
             .ended
-            .wait_while_for(&mut process, alive, PATIENCE)
+            .wait_while_for(&mut process, alive, TIMEOUT)
             .timed_out()
         {
             return Err(self.late("the exit"));
@@ -517,7 +517,7 @@ impl Machine {
     fn late(&self, what: &str) -> BackendError {
         BackendError::Late {
             what: format!("{what} of node {}", self.spec.id),
-            waited: PATIENCE,
+            waited: TIMEOUT,
         }
     }
 
@@ -526,7 +526,7 @@ impl Machine {
         what: &str,
         mut done: impl FnMut() -> Result<bool, BackendError>,
     ) -> Result<(), BackendError> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut pause = Duration::from_micros(50);
         while !done()? {
             if Instant::now() > deadline {
@@ -542,9 +542,9 @@ impl Machine {
     pub(crate) fn wait_until(
         &self,
         mut ready: impl FnMut() -> bool,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), BackendError> {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         loop {
             if ready() {
                 return Ok(());
@@ -554,7 +554,7 @@ impl Machine {
                     status: Some(status), ..
                 } => format!("it exited with {status}"),
                 NodeState::Dead { status: None, .. } => "it exited".to_owned(),
-                _ if Instant::now() > deadline => format!("it was not ready after {patience:?}"),
+                _ if Instant::now() > deadline => format!("it was not ready after {timeout:?}"),
                 _ => {
                     std::thread::sleep(Duration::from_millis(5));
                     continue;

@@ -383,14 +383,14 @@ impl Lab {
     /// Polls until `ready` returns true.
     ///
     /// # Errors
-    /// If the node dies first, or `patience` expires. The error includes the last lines of its log.
+    /// If the node dies first, or `timeout` expires. The error includes the last lines of its log.
     pub fn wait_until(
         &self,
         node: &NodeId,
         ready: impl FnMut() -> bool,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), BackendError> {
-        self.machine(node)?.wait_until(ready, patience)
+        self.machine(node)?.wait_until(ready, timeout)
     }
 
     /// Whether the nodes' data is on simulated disks.

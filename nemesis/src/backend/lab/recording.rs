@@ -38,10 +38,10 @@ impl Lab {
         self.machine(node).ok()?.with_disk(Disk::take_trace)?
     }
 
-    /// Sends SIGTERM to a node's program, and waits at most `patience` for it to exit.
-    pub fn terminate(&self, node: &NodeId, patience: Duration) {
+    /// Sends SIGTERM to a node's program, and waits at most `timeout` for it to exit.
+    pub fn terminate(&self, node: &NodeId, timeout: Duration) {
         if let Ok(machine) = self.machine(node) {
-            machine.request_exit(patience);
+            machine.request_exit(timeout);
         }
     }
 }

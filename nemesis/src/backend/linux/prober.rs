@@ -25,7 +25,7 @@ const SAMPLE: u32 = 20;
 /// The longest that a probe waits for a delayed packet.
 const LONGEST_FLIGHT: Duration = Duration::from_secs(5);
 /// How long a packet may take over a link without delay, on a busy machine.
-const PATIENCE: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_millis(200);
 /// How long to wait for a packet to cross a cut link when there are no switch counters. The kernel delivers
 /// within the send call or never, so by then the packet would be in our socket.
 const SILENCE: Duration = Duration::from_millis(30);
@@ -144,7 +144,7 @@ impl Prober {
                     Err(error) if error.kind() != ErrorKind::WouldBlock => return Err(error),
                     _ => {}
                 }
-                trial.due = now + trial.patience(seen + 1 == most, board.is_some());
+                trial.due = now + trial.wait_time(seen + 1 == most, board.is_some());
             }
         }
         // Without switch counters, duplicates can be detected only by waiting until the timeout.
@@ -163,7 +163,7 @@ impl Prober {
         let longest = if open.iter().any(|trial| trial.wanted.cut) {
             Duration::from_micros(200)
         } else {
-            PATIENCE
+            TIMEOUT
         };
         let wait = due.saturating_duration_since(Instant::now()).min(longest);
         let mut fds: Vec<PollFd<'_>> = self
@@ -249,12 +249,12 @@ impl Trial {
     }
 
     /// How long to wait after a packet before the next, or before giving up.
-    fn patience(&self, is_last: bool, counted: bool) -> Duration {
+    fn wait_time(&self, is_last: bool, counted: bool) -> Duration {
         let flight = flight(&self.wanted);
         match (self.wanted.is_good(), is_last) {
-            (true, _) => PATIENCE,
+            (true, _) => TIMEOUT,
             (false, true) if self.wanted.cut && !counted => SILENCE,
-            (false, true) => PATIENCE + flight,
+            (false, true) => TIMEOUT + flight,
             (false, false) if self.wanted.cut && !counted => Duration::from_millis(5),
             (false, false) if self.wanted.cut => Duration::from_millis(20),
             // Send in one burst, to saturate the link.

@@ -15,7 +15,7 @@ use super::command::SshCommand;
 use crate::backend::linux::netfilter::Shell;
 
 /// How long a script may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait before reconnecting to an unreachable machine. An attempt can take seconds, and delays
 /// work on the other machines.
 const AWAY: Duration = Duration::from_secs(3);
@@ -59,7 +59,7 @@ impl Line {
             Some(open) => open,
             None => self.reach()?,
         };
-        let (status, printed) = open.script(script, PATIENCE)?;
+        let (status, printed) = open.script(script, SCRIPT_TIMEOUT)?;
         *slot = Some(open);
         if status == "0" {
             return Ok(printed);
@@ -116,7 +116,7 @@ impl Open {
             scripts: 0,
         };
         let prelude = "PATH=$PATH:/usr/sbin:/sbin; LC_ALL=C; export PATH LC_ALL";
-        open.script(prelude, command.connect_timeout + PATIENCE)?;
+        open.script(prelude, command.connect_timeout + SCRIPT_TIMEOUT)?;
         Ok(open)
     }
 

@@ -21,7 +21,7 @@ use rand::rngs::ChaCha8Rng;
 use cluster::{Paper, Sheet, Store, Taking};
 
 /// A timeout that is generous even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Scene {
     folder: tempfile::TempDir,
@@ -85,7 +85,7 @@ impl Scene {
     }
 
     fn ticks_until(&self, nemesis: &mut Nemesis, what: &str, done: impl Fn(&Nemesis, &Sheet) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !done(nemesis, &self.sheet.lock()) {
             assert!(Instant::now() < deadline, "{what}");
             let due = nemesis.tick().unwrap_or(Duration::from_millis(5));
@@ -488,20 +488,20 @@ fn who_runs_again_is_not_killed_by_whoever_comes_to_look() {
 fn whoever_waits_for_the_cluster_to_agree_waits_no_longer_than_the_cluster_lasts() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
-    nemesis.set_member_patience(PATIENCE);
+    nemesis.set_member_patience(TIMEOUT);
     *scene.store.taking.lock() = Taking::Nobody;
     let nemesis = Arc::new(Mutex::new(nemesis));
     let mut keeper = nemesis::Keeper::start(Arc::clone(&nemesis)).expect("a thread");
     let begun = Instant::now();
     let waiting = std::thread::spawn(move || nemesis.lock().apply(&fault(REPLACE)));
     while scene.sheet.lock().count("wipe n3") == 0 {
-        assert!(begun.elapsed() < PATIENCE, "it is replaced");
+        assert!(begun.elapsed() < TIMEOUT, "it is replaced");
         std::thread::yield_now();
     }
     keeper.retire();
     let applied = waiting.join().expect("no panic").expect("it is out, at least");
     drop(keeper);
-    assert!(!applied.bit && begun.elapsed() < PATIENCE / 2, "{applied:?}");
+    assert!(!applied.bit && begun.elapsed() < TIMEOUT / 2, "{applied:?}");
     assert!(scene.records.lock().is_empty(), "nobody wants to know any more");
 }
 
