@@ -392,16 +392,16 @@ impl Position {
 }
 
 impl Client {
-    /// Calls `tell` with each event of a watch. When a node stops, fails or is cut off from its cluster, the watch
+    /// Calls `deliver` with each event of a watch. When a node stops, fails or is cut off from its cluster, the watch
     /// resumes at another: each event is delivered once, and none is left out.
     ///
     /// # Errors
-    /// Returns only on error: `tell` failed, a node refused the watch, all nodes have compacted the changes,
+    /// Returns only on error: `deliver` failed, a node refused the watch, all nodes have compacted the changes,
     /// or no node has served the watch for 15 s.
     pub async fn watch(
         &mut self,
         target: &str,
-        tell: &mut (dyn FnMut(&str) -> anyhow::Result<()> + Send),
+        deliver: &mut (dyn FnMut(&str) -> anyhow::Result<()> + Send),
     ) -> anyhow::Error {
         let mut position = Position::new();
         // Nodes in a row that had compacted the changes.
@@ -409,7 +409,7 @@ impl Client {
         loop {
             let node = self.nodes[self.favourite].clone();
             let why;
-            (why, compacted) = match self.listen(&node, target, &mut position, tell).await {
+            (why, compacted) = match self.listen(&node, target, &mut position, deliver).await {
                 Ended::Fatal(error) => return error,
                 Ended::Unavailable(why) => (why, 0),
                 Ended::Compacted(why) if position.failures == 0 => (why, 1),
@@ -431,7 +431,7 @@ impl Client {
         node: &str,
         target: &str,
         position: &mut Position,
-        tell: &mut (dyn FnMut(&str) -> anyhow::Result<()> + Send),
+        deliver: &mut (dyn FnMut(&str) -> anyhow::Result<()> + Send),
     ) -> Ended {
         let listened = async {
             let mut request = authorized(&self.access, target);
@@ -456,7 +456,7 @@ impl Client {
                 let frame = frame.map_err(io::Error::other)?;
                 events.push(frame.data_ref().map_or(&[][..], |bytes| bytes));
                 while let Some(event) = events.next() {
-                    take(&event, position, tell)?;
+                    take(&event, position, deliver)?;
                 }
             }
             Ok(())
@@ -498,7 +498,7 @@ impl Events {
 fn take(
     event: &str,
     position: &mut Position,
-    tell: &mut (dyn FnMut(&str) -> anyhow::Result<()> + Send),
+    deliver: &mut (dyn FnMut(&str) -> anyhow::Result<()> + Send),
 ) -> Result<(), Ended> {
     let field = |name: &str| {
         let value = event.lines().find_map(|line| line.strip_prefix(name))?;
@@ -507,7 +507,7 @@ fn take(
     let after = field("id:").or_else(|| field(": from")).or_else(|| field(": at"));
     let ended = match field("event:") {
         None => {
-            field("data:").map_or(Ok(()), tell).map_err(Ended::Fatal)?;
+            field("data:").map_or(Ok(()), deliver).map_err(Ended::Fatal)?;
             (position.served_at, position.failures) = (clock::now(), 0);
             Ok(())
         }
@@ -523,7 +523,7 @@ fn take(
         // A later version's event is not a change.
         Some(_) => Ok(()),
     };
-    // After `tell`: an event that was not delivered is requested again.
+    // After `deliver`: an event that was not delivered is requested again.
     position.after = after.and_then(|after| after.parse().ok()).or(position.after);
     ended
 }
@@ -552,7 +552,7 @@ mod tests {
 
     #[test]
     fn a_watch_resumes_after_the_last_delivered_event() {
-        let mut heard = Position::new();
+        let mut position = Position::new();
         let mut delivered = Vec::new();
         for (event, after, count) in [
             (": from 7\n\n", 7, 0),
@@ -560,22 +560,22 @@ mod tests {
             (": at 12\n\n", 12, 1),
             ("id: 13\ndata: {\"index\":13}\n\n", 13, 2),
         ] {
-            let mut tell = |data: &str| {
+            let mut deliver = |data: &str| {
                 delivered.push(data.to_owned());
                 Ok(())
             };
-            take(event, &mut heard, &mut tell).unwrap();
-            assert_eq!((heard.after, delivered.len()), (Some(after), count), "{event}");
+            take(event, &mut position, &mut deliver).unwrap();
+            assert_eq!((position.after, delivered.len()), (Some(after), count), "{event}");
         }
         assert_eq!(delivered, ["{\"index\":9}", "{\"index\":13}"]);
         let mut refuse = |_: &str| anyhow::bail!("nobody reads");
-        assert!(take("id: 20\ndata: {}\n\n", &mut heard, &mut refuse).is_err());
-        assert_eq!(heard.after, Some(13), "what was not told is not behind us");
-        let gap = take("event: gap\nid: 20\ndata: {}\n\n", &mut heard, &mut refuse);
+        assert!(take("id: 20\ndata: {}\n\n", &mut position, &mut refuse).is_err());
+        assert_eq!(position.after, Some(13), "what was not told is not behind us");
+        let gap = take("event: gap\nid: 20\ndata: {}\n\n", &mut position, &mut refuse);
         assert!(matches!(gap, Err(Ended::Compacted(why)) if why.contains("after index 20")));
         let error = "event: error\nid: 21\ndata:{\"message\":\"cut off\"}\n\n";
-        let error = take(error, &mut heard, &mut refuse);
+        let error = take(error, &mut position, &mut refuse);
         assert!(matches!(error, Err(Ended::Unavailable(why)) if why == "cut off"));
-        assert_eq!(heard.after, Some(21));
+        assert_eq!(position.after, Some(21));
     }
 }

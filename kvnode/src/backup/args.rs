@@ -224,7 +224,9 @@ pub async fn backup(args: BackupArgs) -> anyhow::Result<bool> {
             }
             let mut client = args.nodes.client()?;
             let (mut fetched, mut stored) = (Progress::new("downloaded"), Progress::new("uploaded"));
-            let (fetching, storing) = (&mut |bytes| fetched.tell(bytes), &mut |bytes| stored.tell(bytes));
+            let (fetching, storing) = (&mut |bytes| fetched.report(bytes), &mut |bytes| {
+                stored.report(bytes)
+            });
             let made = take::from_node(&mut client, store.clone(), fetching, storing).await;
             drop((fetched, stored));
             let made = made?;
@@ -444,7 +446,7 @@ impl Source {
             Source::Stored(store, manifest) => {
                 let mut progress = Progress::new("downloaded");
                 let (meta, state) =
-                    restore::fetch(&store, &manifest, &mut |bytes| progress.tell(bytes)).await?;
+                    restore::fetch(&store, &manifest, &mut |bytes| progress.report(bytes)).await?;
                 Ok((*manifest, meta, state))
             }
         }
@@ -536,7 +538,7 @@ impl Progress {
         Progress { what, shown_mb: None }
     }
 
-    fn tell(&mut self, bytes: u64) {
+    fn report(&mut self, bytes: u64) {
         let megabytes = bytes >> 20;
         if std::io::stderr().is_terminal() && self.shown_mb != Some(megabytes) {
             self.shown_mb = Some(megabytes);

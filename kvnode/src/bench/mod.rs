@@ -36,11 +36,11 @@ pub struct Plan {
 /// A callback for each line of output. An error from it stops the benchmark.
 pub type Tell<'a> = &'a mut dyn FnMut(&str) -> anyhow::Result<()>;
 
-/// Runs the benchmark, passing each line to `tell` as it is ready, and returns the whole table.
+/// Runs the benchmark, passing each line to `emit` as it is ready, and returns the whole table.
 ///
 /// # Errors
-/// If a kvnode cluster cannot be started, or `tell` fails.
-pub async fn bench(plan: &Plan, tell: Tell<'_>) -> anyhow::Result<String> {
+/// If a kvnode cluster cannot be started, or `emit` fails.
+pub async fn bench(plan: &Plan, emit: Tell<'_>) -> anyhow::Result<String> {
     let benchmark = Benchmark {
         plan: plan.clone(),
         measurements: plan.figures.iter().copied().map(Measurement::Figure).collect(),
@@ -48,7 +48,7 @@ pub async fn bench(plan: &Plan, tell: Tell<'_>) -> anyhow::Result<String> {
         repeat: 1,
         shard_keys: 0,
     };
-    benchmark.run(tell).await
+    benchmark.run(emit).await
 }
 
 /// The values of `--figure`. [`Figure`] is part of the released API and cannot gain variants.
@@ -77,15 +77,15 @@ impl Benchmark {
     /// Like [`bench()`].
     ///
     /// # Errors
-    /// If a kvnode cluster cannot be started, or `tell` fails.
-    pub async fn run(&self, tell: Tell<'_>) -> anyhow::Result<String> {
+    /// If a kvnode cluster cannot be started, or `emit` fails.
+    pub async fn run(&self, emit: Tell<'_>) -> anyhow::Result<String> {
         let mut all = String::new();
         for &measurement in &self.measurements {
             let folder = tempfile::tempdir()?;
-            tell(&format!("method: {}", measurement.method()))?;
+            emit(&format!("method: {}", measurement.method()))?;
             let mut result = |line: &str| {
                 let _ = writeln!(all, "{line}");
-                tell(line)
+                emit(line)
             };
             match measurement {
                 Measurement::Figure(Figure::Throughput) => {

@@ -300,16 +300,16 @@ fn keys_in(slots: Range<Slot>, count: usize) -> Arc<[String]> {
 }
 
 /// Compares each node of two groups with a node of one group.
-pub(super) async fn shares(benchmark: &Benchmark, folder: &Path, tell: Tell<'_>) -> anyhow::Result<()> {
+pub(super) async fn shares(benchmark: &Benchmark, folder: &Path, emit: Tell<'_>) -> anyhow::Result<()> {
     let keys = keys_in(0..SLOTS, benchmark.shard_keys);
     let mut one = Cluster::start(&folder.join("one"), 0..0).await?;
     let mut two = Cluster::start(&folder.join("two"), UPPER_HALF).await?;
     one.fill(&keys).await?;
     two.fill(&keys).await?;
-    tell("| each node's | one group | two groups | largest ratio |")?;
-    tell("|---|---|---|---|")?;
+    emit("| each node's | one group | two groups | largest ratio |")?;
+    emit("|---|---|---|---|")?;
     let name = format!("MB of data, {} keys", keys.len());
-    tell(&row(&name, &one.data().await?[0], &two.data().await?))?;
+    emit(&row(&name, &one.data().await?[0], &two.data().await?))?;
     let all = [keys.clone()];
     let halves = [0..UPPER_HALF.start, UPPER_HALF].map(|slots| {
         let half = keys.iter().filter(|key| slots.contains(&slot_of(key)));
@@ -342,7 +342,7 @@ pub(super) async fn shares(benchmark: &Benchmark, folder: &Path, tell: Tell<'_>)
                 two.rate,
                 one.failed + two.failed
             );
-            tell(&row(&name, &one.cpu[0], &two.cpu))?;
+            emit(&row(&name, &one.cpu[0], &two.cpu))?;
         }
     }
     Ok(())
@@ -365,7 +365,7 @@ fn row(name: &str, single: &[f64], sharded: &[Vec<f64>]) -> String {
 }
 
 /// Moves half of the slots under load, and compares their unavailability with a failover.
-pub(super) async fn moves(benchmark: &Benchmark, folder: &Path, tell: Tell<'_>) -> anyhow::Result<()> {
+pub(super) async fn moves(benchmark: &Benchmark, folder: &Path, emit: Tell<'_>) -> anyhow::Result<()> {
     let mut cluster = Cluster::start(folder, 0..SLOTS / 4).await?;
     let count = benchmark.shard_keys;
     cluster.fill(&keys_in(UPPER_HALF, count)).await?;
@@ -392,7 +392,7 @@ pub(super) async fn moves(benchmark: &Benchmark, folder: &Path, tell: Tell<'_>) 
     );
 
     let ms = |duration: Duration| duration.as_secs_f64() * 1e3;
-    tell(&format!(
+    emit(&format!(
         "{count} keys moved in {took:.1} s; other slots: {} of {} sets failed, longest gap {:.0} ms",
         bystanders.failed,
         bystanders.failed + bystanders.written,
@@ -401,7 +401,7 @@ pub(super) async fn moves(benchmark: &Benchmark, folder: &Path, tell: Tell<'_>) 
     let mut took = failovers(benchmark.plan.amounts.rounds, &folder.join("failover")).await?;
     took.sort_unstable();
     let (gap, failover) = (ms(probes.longest_gap), at(&took, 0.5));
-    tell(&format!(
+    emit(&format!(
         "moving slots: {} of {} sets failed, unavailable for at most {gap:.0} ms: {:.2} times the median failover of \
          {failover:.0} ms",
         probes.failed,

@@ -55,11 +55,11 @@ impl Store {
     }
 }
 
-/// Measures every store, and passes each row to `tell` when it is ready.
-pub(super) async fn table(benchmark: &Benchmark, folder: &Path, tell: Tell<'_>) -> anyhow::Result<()> {
-    let mut stores = start(benchmark, folder, tell).await?;
-    tell("| store | operation | connections | per second | p50 ms | p99 ms | CPU us/op | MB |")?;
-    tell("|---|---|---|---|---|---|---|---|")?;
+/// Measures every store, and passes each row to `emit` when it is ready.
+pub(super) async fn table(benchmark: &Benchmark, folder: &Path, emit: Tell<'_>) -> anyhow::Result<()> {
+    let mut stores = start(benchmark, folder, emit).await?;
+    emit("| store | operation | connections | per second | p50 ms | p99 ms | CPU us/op | MB |")?;
+    emit("|---|---|---|---|---|---|---|---|")?;
     for kind in [Kind::Set, Kind::Get] {
         for &connections in &benchmark.plan.connections {
             let mut samples: Vec<_> = stores.iter().map(|store| (store.name, Vec::new())).collect();
@@ -69,14 +69,14 @@ pub(super) async fn table(benchmark: &Benchmark, folder: &Path, tell: Tell<'_>) 
                 }
             }
             for (name, cells) in rows(samples) {
-                tell(&format!("| {name} | {kind:?} | {connections} | {cells} |"))?;
+                emit(&format!("| {name} | {kind:?} | {connections} | {cells} |"))?;
             }
         }
     }
     Ok(())
 }
 
-async fn start(benchmark: &Benchmark, folder: &Path, tell: Tell<'_>) -> anyhow::Result<Vec<Store>> {
+async fn start(benchmark: &Benchmark, folder: &Path, emit: Tell<'_>) -> anyhow::Result<Vec<Store>> {
     let mut stores = Vec::new();
     for (name, subfolder) in [(HTTP, "http"), (GRPC, "grpc")] {
         let servers = Servers::kvnode(&folder.join(subfolder)).await?;
@@ -92,7 +92,7 @@ async fn start(benchmark: &Benchmark, folder: &Path, tell: Tell<'_>) -> anyhow::
             )
         };
         servers.find_leader().await.with_context(context)?;
-        tell(&format!(
+        emit(&format!(
             "baseline: {} ({})",
             program.display(),
             version(program)?
@@ -101,10 +101,10 @@ async fn start(benchmark: &Benchmark, folder: &Path, tell: Tell<'_>) -> anyhow::
     }
     match Servers::etcd(&benchmark.plan.etcd, folder).await {
         Ok(servers) => {
-            tell(&version(&benchmark.plan.etcd)?)?;
+            emit(&version(&benchmark.plan.etcd)?)?;
             stores.push(Store { name: ETCD, servers });
         }
-        Err(error) => tell(&format!("skipping etcd: {error:#}"))?,
+        Err(error) => emit(&format!("skipping etcd: {error:#}"))?,
     }
     Ok(stores)
 }

@@ -42,8 +42,8 @@ impl FromStr for NodeId {
     type Err = ClusterError;
 
     fn from_str(text: &str) -> Result<NodeId, ClusterError> {
-        let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
-        if text.is_empty() || text.len() > 32 || !text.bytes().all(legal) {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
+        if text.is_empty() || text.len() > 32 || !text.bytes().all(is_allowed) {
             return Err(ClusterError::Name(text.to_owned()));
         }
         Ok(NodeId(Arc::from(text)))

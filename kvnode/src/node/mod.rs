@@ -92,14 +92,14 @@ const MOST_BEHIND: u64 = 64 << 20;
 
 /// Tracks how up to date this node is, from the leader's messages.
 #[derive(Debug, Default)]
-struct Heard {
+struct Recency {
     /// The latest time for which all writes acknowledged by then are applied here.
     current: Option<Instant>,
     /// The next such time, and the commit index that must be applied to reach it.
     pending: Option<(u64, Instant)>,
 }
 
-impl Heard {
+impl Recency {
     fn settle(&mut self, applied: u64) {
         if let Some((_, at)) = self.pending.take_if(|(committed, _)| *committed <= applied) {
             // The time may be older, because an idle connection knows only when it was last used.
@@ -136,7 +136,7 @@ pub struct Node {
     intake: Intake,
     long_answers: Semaphore,
     backups: Backups,
-    heard: Mutex<Heard>,
+    recency: Mutex<Recency>,
     /// When a leader last called, or this node started.
     called: Mutex<Instant>,
     /// The disk reports of other nodes that are short of space, with the time of each.
@@ -184,7 +184,7 @@ impl Node {
             intake: Intake::default(),
             long_answers: Semaphore::new(LONG_ANSWERS),
             backups: Backups::default(),
-            heard: Mutex::default(),
+            recency: Mutex::default(),
             called: Mutex::new(clock::now()),
             rooms: Mutex::default(),
             config,
@@ -498,9 +498,9 @@ impl Node {
     /// `committed`.
     pub fn note_heard(&self, at: Instant, committed: u64) {
         let applied = self.machine.look(State::applied);
-        let mut heard = self.heard.lock();
-        heard.settle(applied);
-        heard.pending.get_or_insert((committed, at));
+        let mut recency = self.recency.lock();
+        recency.settle(applied);
+        recency.pending.get_or_insert((committed, at));
     }
 
     /// An upper bound on the age of this node's state, if one is known. On a follower, it is the time since
@@ -518,9 +518,9 @@ impl Node {
             return Some(asked.map_or(Duration::ZERO, |at| at.elapsed()));
         }
         let applied = self.machine.look(State::applied);
-        let mut heard = self.heard.lock();
-        heard.settle(applied);
-        heard.current.map(|at| at.elapsed())
+        let mut recency = self.recency.lock();
+        recency.settle(applied);
+        recency.current.map(|at| at.elapsed())
     }
 
     /// The leader, unless it is another node that has been silent for so long that a request would probably

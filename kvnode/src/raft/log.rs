@@ -123,7 +123,7 @@ enum Done {
 }
 
 impl Done {
-    fn tell(self, written: &io::Result<()>) {
+    fn notify(self, written: &io::Result<()>) {
         let result = match written {
             Ok(()) => Ok(()),
             Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
@@ -486,7 +486,7 @@ impl Queued for Writer {
             if written.is_err() {
                 // Fail the jobs that were queued before the error was known.
                 while let Ok(job) = self.jobs.next(None) {
-                    job.done.tell(&written);
+                    job.done.notify(&written);
                 }
                 return;
             }
@@ -499,7 +499,7 @@ impl Queued for Writer {
             if written.is_err() {
                 // As in `run`, nothing is written after a failure.
                 while let Some(job) = self.jobs.waiting() {
-                    job.done.tell(&written);
+                    job.done.notify(&written);
                 }
             }
         }
@@ -541,7 +541,7 @@ impl Writer {
         if let Err(error) = &written {
             let _ = self.failure.set(error.to_string());
         }
-        self.waiting.drain(..).for_each(|done| done.tell(&written));
+        self.waiting.drain(..).for_each(|done| done.notify(&written));
         if written.is_ok() {
             self.untidy = self.wal.tidy().err();
             self.publish_space();

@@ -189,7 +189,7 @@ impl Wal {
         let mut replay = Replay::default();
         let mut segments = segments(&*disk, directory).map_err(failed)?;
         let count = segments.len();
-        let mut last = Found::default();
+        let mut last = FileScan::default();
         for (position, segment) in segments.iter_mut().enumerate() {
             last = read_segment(&*disk, segment, Place::of(position, count), &mut replay)?;
         }
@@ -456,7 +456,7 @@ fn read_segment(
     segment: &mut Segment,
     place: Place,
     replay: &mut Replay,
-) -> Result<Found, WalError> {
+) -> Result<FileScan, WalError> {
     let path = segment.path.clone();
     let failed = |error| WalError::Io {
         path: path.clone(),
@@ -470,9 +470,9 @@ fn read_segment(
     };
     let Some((salt, mut offset)) = Salt::of(&bytes) else {
         if place != Place::Inner && Salt::was_just_begun(&bytes, replay.next) {
-            return Ok(Found {
+            return Ok(FileScan {
                 torn: bytes.len() as u64,
-                ..Found::default()
+                ..FileScan::default()
             });
         }
         return Err(damaged(0, "not a kvnode log file"));
@@ -530,7 +530,7 @@ fn read_segment(
         batches += 1;
     }
     bytes.truncate(if batches > 0 { offset } else { 0 });
-    Ok(Found {
+    Ok(FileScan {
         whole: bytes,
         batches,
         torn,
@@ -557,7 +557,7 @@ impl Place {
 
 /// What was found in a file.
 #[derive(Debug, Default)]
-struct Found {
+struct FileScan {
     /// The file's header and intact batches; empty if even the start of the file is torn.
     whole: Vec<u8>,
     /// How many batches.

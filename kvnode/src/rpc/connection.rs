@@ -59,15 +59,15 @@ pub struct Line {
     peer: Peer,
     /// Idle connections: one, or a few if heartbeats have overlapped.
     idle: Vec<Connection>,
-    given_up: Option<Asked>,
+    given_up: Option<BackgroundCall>,
     /// Abandoned calls that a later one did not wait for. Each has a timeout, so there are few.
-    overtaken: Vec<Asked>,
+    overtaken: Vec<BackgroundCall>,
     /// The number of consecutive calls whose replies arrived after they were abandoned.
     late: u32,
 }
 
 /// A call that continues in the background.
-struct Asked {
+struct BackgroundCall {
     /// The encoded request, if a late reply can be reused.
     question: Option<Vec<u8>>,
     begun: Instant,
@@ -76,7 +76,7 @@ struct Asked {
     answer: JoinHandle<io::Result<(Connection, Reply)>>,
 }
 
-impl Drop for Asked {
+impl Drop for BackgroundCall {
     fn drop(&mut self) {
         self.answer.abort();
     }
@@ -149,7 +149,7 @@ impl Line {
         let (caller, to, peer) = (self.caller.clone(), self.to.clone(), self.peer.clone());
         let kept = self.idle.pop();
         let welcomed = Arc::new(AtomicBool::new(kept.is_some()));
-        let tell = welcomed.clone();
+        let welcomed_flag = welcomed.clone();
         let answer = tokio::spawn(within(limit, async move {
             // The connection may have been closed by a restart of the peer. Resending is harmless, and a lost
             // vote request would cost a whole election round.
@@ -159,11 +159,11 @@ impl Line {
                 return Ok((connection, reply));
             }
             let mut connection = caller.connect(&to, &peer).await?;
-            tell.store(true, Ordering::Relaxed);
+            welcomed_flag.store(true, Ordering::Relaxed);
             let reply = connection.call(&request).await?;
             Ok((connection, reply))
         }));
-        let asked = self.given_up.insert(Asked {
+        let asked = self.given_up.insert(BackgroundCall {
             question,
             begun: clock::now(),
             welcomed,
@@ -180,7 +180,7 @@ impl Line {
     /// Lets the call in flight continue alongside the next one, and reclaims the connections of finished
     /// calls.
     async fn overtake(&mut self) {
-        let welcomed = |asked: &mut Asked| asked.welcomed.load(Ordering::Relaxed);
+        let welcomed = |asked: &mut BackgroundCall| asked.welcomed.load(Ordering::Relaxed);
         self.overtaken.extend(self.given_up.take_if(welcomed));
         let ended = self.overtaken.extract_if(.., |asked| asked.answer.is_finished());
         for mut asked in ended.collect::<Vec<_>>() {
@@ -206,7 +206,7 @@ impl Line {
 }
 
 /// Waits for a background call.
-async fn finished(asked: &mut Asked) -> io::Result<(Connection, Reply)> {
+async fn finished(asked: &mut BackgroundCall) -> io::Result<(Connection, Reply)> {
     (&mut asked.answer).await.map_err(io::Error::other)?
 }
 

@@ -194,8 +194,8 @@ impl LinkTask {
         pending: &mut mpsc::Receiver<Pending<M>>,
     ) {
         let waiting: Waiting<M::Reply> = Arc::default();
-        let heard = Arc::new(Mutex::new(clock::now()));
-        let mut replies = tokio::spawn(read_replies(reader, waiting.clone(), heard.clone()));
+        let last_activity = Arc::new(Mutex::new(clock::now()));
+        let mut replies = tokio::spawn(read_replies(reader, waiting.clone(), last_activity.clone()));
         let (mut number, mut bytes, mut next) = (0, Vec::new(), Some(first));
         loop {
             // tokio runs a newly woken task before all others, so each request would get its own packet.
@@ -210,7 +210,7 @@ impl LinkTask {
                     frame::encode(&(number, &request), &mut bytes);
                     if !probe && is_first(&waiting, number, answer) {
                         // Silence counts only from the first unanswered request.
-                        *heard.lock() = clock::now();
+                        *last_activity.lock() = clock::now();
                     }
                 }
                 if bytes.len() < WRITE_BYTES {
@@ -223,7 +223,7 @@ impl LinkTask {
             }
             if begun.elapsed() > CHECK {
                 // A slow write that completed shows that the peer is reading.
-                *heard.lock() = clock::now();
+                *last_activity.lock() = clock::now();
             }
             tokio::select! {
                 _ = &mut replies => break,
@@ -232,7 +232,7 @@ impl LinkTask {
                     None => break,
                 },
                 () = clock::sleep(CHECK) => {
-                    let silent = heard.lock().elapsed();
+                    let silent = last_activity.lock().elapsed();
                     if waiting.lock().is_empty() {
                         continue;
                     }
@@ -276,10 +276,10 @@ fn is_first<R>(waiting: &Waiting<R>, number: u64, answer: oneshot::Sender<Result
 async fn read_replies<R: DeserializeOwned>(
     mut reader: ReadHalf<tokio::io::BufReader<Stream>>,
     waiting: Waiting<R>,
-    heard: Arc<Mutex<clock::Instant>>,
+    last_activity: Arc<Mutex<clock::Instant>>,
 ) -> io::Result<()> {
     while let Some((number, reply)) = frame::read::<(u64, R)>(&mut reader).await? {
-        *heard.lock() = clock::now();
+        *last_activity.lock() = clock::now();
         if let Some(answer) = waiting.lock().remove(&number) {
             let _ = answer.send(Ok(reply));
         }

@@ -34,10 +34,10 @@ impl Default for Tags {
 impl Tags {
     /// Returns the client's request id if it is short and printable, and a new one otherwise.
     pub fn of(&self, given: Option<&[u8]>) -> Arc<str> {
-        let legal =
+        let is_valid =
             |text: &&[u8]| (1..=LONGEST).contains(&text.len()) && text.iter().all(u8::is_ascii_graphic);
         match given
-            .filter(legal)
+            .filter(is_valid)
             .and_then(|text| std::str::from_utf8(text).ok())
         {
             Some(text) => Arc::from(text),

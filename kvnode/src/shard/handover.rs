@@ -49,12 +49,13 @@ pub(super) async fn hand_over<S: Service>(
         chunks: 0,
     };
     if is_cancelled(shard, &moving) {
-        copy.tell(copy.from, Control::Abandon(moving.id)).await?;
+        copy.send_control(copy.from, Control::Abandon(moving.id)).await?;
         return Ok(None);
     }
-    copy.tell(copy.to, Control::Install(table.clone())).await?;
+    copy.send_control(copy.to, Control::Install(table.clone()))
+        .await?;
     let (id, attempt) = (moving.id, copy.attempt);
-    match copy.tell(copy.to, Control::Receive { id, attempt }).await {
+    match copy.send_control(copy.to, Control::Receive { id, attempt }).await {
         Ok(()) => copy.run().await?,
         Err(RouteError::Rejected(Rejection::Received)) => {}
         Err(error) => return Err(error),
@@ -115,7 +116,10 @@ impl<S: Service> Handover<'_, S> {
             }
             // The first round reads all of the state, so much may have changed during it however little it sent.
             if (round > 1 && count <= FEW_CHUNKS) || round >= MAX_ROUNDS {
-                match self.tell(self.from, Control::Freeze(self.moving.id)).await {
+                match self
+                    .send_control(self.from, Control::Freeze(self.moving.id))
+                    .await
+                {
                     // The next round decides whether to try again.
                     Ok(()) | Err(RouteError::Rejected(_)) => {}
                     Err(error) => return Err(error),
@@ -138,10 +142,10 @@ impl<S: Service> Handover<'_, S> {
         };
         self.chunks += 1;
         let import = Control::Import(chunk);
-        match self.tell(self.to, import.clone()).await {
+        match self.send_control(self.to, import.clone()).await {
             // A failover in the destination need not restart the copy.
             Err(RouteError::Write(WriteError::Unknown(_) | WriteError::Timeout)) => {
-                self.tell(self.to, import).await
+                self.send_control(self.to, import).await
             }
             sent => sent,
         }
@@ -160,7 +164,7 @@ impl<S: Service> Handover<'_, S> {
         }
     }
 
-    async fn tell(&self, group: &Group, control: Control) -> Result<(), RouteError> {
+    async fn send_control(&self, group: &Group, control: Control) -> Result<(), RouteError> {
         group::control(self.service, group, &control, clock::now() + STEP).await
     }
 }

@@ -14,7 +14,7 @@ struct Example {
 
 /// A request that `curl` would send.
 #[derive(Default)]
-struct Asked {
+struct CurlRequest {
     method: Option<String>,
     target: String,
     headers: String,
@@ -62,10 +62,10 @@ fn words(command: &str) -> Vec<String> {
     words
 }
 
-fn asked(command: &str) -> Asked {
+fn asked(command: &str) -> CurlRequest {
     let mut words = words(command).into_iter();
     assert_eq!(words.next().as_deref(), Some("curl"), "{command}");
-    let mut asked = Asked::default();
+    let mut asked = CurlRequest::default();
     while let Some(word) = words.next() {
         let mut value = || words.next().expect("a value after its flag");
         match word.as_str() {
@@ -86,7 +86,7 @@ fn asked(command: &str) -> Asked {
 }
 
 /// Sends the request to the first node. Reads only `lines` lines of a streamed response.
-fn answer(cluster: &Cluster, asked: &Asked, lines: usize) -> Answer {
+fn answer(cluster: &Cluster, asked: &CurlRequest, lines: usize) -> Answer {
     let usual = if asked.body.is_empty() { "GET" } else { "POST" };
     let method = asked.method.as_deref().unwrap_or(usual);
     let (to, target) = (cluster.http(1), &asked.target);

@@ -266,7 +266,7 @@ fn a_watch_goes_on_at_another_node() {
             into.lock().expect("events").extend_from_slice(&piece[..count]);
         }
     });
-    let heard = |key: &str| {
+    let events_for = |key: &str| {
         text(&received.lock().expect("events"))
             .matches(&format!("\"{key}\""))
             .count()
@@ -283,21 +283,21 @@ fn a_watch_goes_on_at_another_node() {
     // The watch starts only once the node receives it, so an early change may be missed.
     eventually("it watches", || {
         write(&cluster, "w-first");
-        (heard("w-first") > 0).then_some(())
+        (events_for("w-first") > 0).then_some(())
     });
     write(&cluster, "w-before");
     eventually("a change at the first node", || {
-        (heard("w-before") == 1).then_some(())
+        (events_for("w-before") == 1).then_some(())
     });
     cluster.kill(1);
     for n in 0..20 {
         write(&cluster, &format!("w-{n}-after"));
     }
-    eventually("the last change", || (heard("w-19-after") > 0).then_some(()));
+    eventually("the last change", || (events_for("w-19-after") > 0).then_some(()));
     for n in 0..20 {
-        assert_eq!(heard(&format!("w-{n}-after")), 1, "{n}");
+        assert_eq!(events_for(&format!("w-{n}-after")), 1, "{n}");
     }
-    assert_eq!(heard("w-before"), 1);
+    assert_eq!(events_for("w-before"), 1);
     let _ = watch.kill();
     let _ = watch.wait();
 }

@@ -18,7 +18,7 @@ fn setting(name: &str, otherwise: u64) -> u64 {
 }
 
 /// Checks a history, and returns whether it is linearizable, with an explanation.
-fn judged(run: &SimulationResult) -> (bool, String) {
+fn check_history(run: &SimulationResult) -> (bool, String) {
     let analysis = check(&run.history, &CheckOptions::default()).expect("a history that can be judged");
     match analysis.verdict {
         Verdict::Linearizable(_) => (true, "linearizable".to_owned()),
@@ -42,7 +42,7 @@ fn all_are_linearizable(nodes: &'static [&'static str]) {
     let (mut ok, mut faults) = (0, 0);
     for seed in first..first + setting("SIMULATIONS", 10) {
         let run = live(seed, nodes, &[]);
-        let (valid, explanation) = judged(&run);
+        let (valid, explanation) = check_history(&run);
         println!(
             "seed {seed}: {} operations of {} ok, {} faults, {} moves of all slots: {explanation}",
             run.ok,
@@ -93,7 +93,7 @@ fn what_is_wrong_is_found() {
     ] {
         let mut seeds = first..first + 40;
         let found = seeds.find_map(|seed| {
-            let (valid, explanation) = judged(&live(seed, nodes, &[bug]));
+            let (valid, explanation) = check_history(&live(seed, nodes, &[bug]));
             (!valid).then(|| println!("{bug}, seed {seed}: {explanation}"))
         });
         assert!(found.is_some(), "{bug} was not found from seed {first} on");

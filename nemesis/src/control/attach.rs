@@ -75,10 +75,10 @@ impl Site {
     /// # Errors
     /// If the cluster is gone, unreachable, or held by another nemesis.
     pub fn open(&self, journal: &Path, seed: u64) -> Result<Nemesis, SiteError> {
-        let (backend, asker): (Box<dyn Backend>, _) = match self {
+        let (backend, admin): (Box<dyn Backend>, _) = match self {
             Site::Project { project, described } => {
                 let mut backend = DockerBackend::find(Some(project))?;
-                let asker = match described {
+                let admin = match described {
                     Some(path) => {
                         let file = ClusterFile::read(path)?;
                         let nodes: Vec<_> = file.nodes.iter().map(|node| node.id.clone()).collect();
@@ -87,7 +87,7 @@ impl Site {
                     }
                     None => backend.asker().map_err(SiteError::Http)?,
                 };
-                (Box::new(backend), asker)
+                (Box::new(backend), admin)
             }
             Site::Machines { described } => {
                 let file = ClusterFile::read(described)?;
@@ -99,7 +99,7 @@ impl Site {
             }
         };
         let mut nemesis = Nemesis::new(backend, journal, seed)?;
-        nemesis.set_asker(asker);
+        nemesis.set_asker(admin);
         Ok(nemesis)
     }
 

@@ -80,8 +80,8 @@ pub fn serve_if_watchdog() -> Option<ExitCode> {
     };
     let mut input = Vec::new();
     // The pipe closes when the owner exits, for whatever reason.
-    let heard = std::io::stdin().read_to_end(&mut input);
-    if heard.is_ok() && input.contains(&GOODBYE) {
+    let read = std::io::stdin().read_to_end(&mut input);
+    if read.is_ok() && input.contains(&GOODBYE) {
         return Some(ExitCode::SUCCESS);
     }
     Some(if heal(&order) {

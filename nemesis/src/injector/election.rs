@@ -17,7 +17,7 @@ const ANSWER: Duration = Duration::from_millis(250);
 impl Nemesis {
     /// The highest term that any node reports.
     pub(super) fn newest_term(&self) -> u64 {
-        let views = self.asker.as_ref().map(|asker| asker.views(LEADER_TIMEOUT));
+        let views = self.admin.as_ref().map(|admin| admin.views(LEADER_TIMEOUT));
         views
             .unwrap_or_default()
             .iter()
@@ -66,10 +66,10 @@ impl Nemesis {
     }
 
     fn await_candidate(&self, dead: &NodeId, old_term: u64) -> Option<(NodeId, String)> {
-        let asker = self.asker.as_ref()?;
+        let admin = self.admin.as_ref()?;
         let deadline = Instant::now() + ELECTION_TIMEOUT;
         while self.may_wait(deadline) {
-            if let Some(found) = candidate(&asker.views(ANSWER), dead, old_term) {
+            if let Some(found) = candidate(&admin.views(ANSWER), dead, old_term) {
                 return Some(found);
             }
             std::thread::sleep(Duration::from_millis(1));

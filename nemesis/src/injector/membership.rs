@@ -26,7 +26,7 @@ impl Nemesis {
                 (MembershipChange::Remove, "remove"),
             ],
         };
-        let knows = |change| self.asker.as_ref().is_some_and(|asker| asker.knows(change));
+        let knows = |change| self.admin.as_ref().is_some_and(|admin| admin.knows(change));
         let missing: Vec<String> = needed
             .iter()
             .filter(|(change, _)| !knows(*change))
@@ -69,26 +69,26 @@ impl Nemesis {
     }
 
     fn ask_and_look(&self, node: &NodeId, change: MembershipChange) -> Result<String, String> {
-        let asker = self.asker.as_ref().ok_or("no admin requests are configured")?;
+        let admin = self.admin.as_ref().ok_or("no admin requests are configured")?;
         // Wait for a leader: a cluster without one refuses every change.
         let deadline = Instant::now() + LEADER_TIMEOUT * 5;
-        while asker.knows_leader() && asker.leader(LEADER_TIMEOUT).is_none() && self.may_wait(deadline) {
+        while admin.knows_leader() && admin.leader(LEADER_TIMEOUT).is_none() && self.may_wait(deadline) {
             std::thread::sleep(LOOK);
         }
-        let answer = asker.change(change, node, self.member_timeout)?;
+        let answer = admin.change(change, node, self.member_timeout)?;
         let answer = answer.chars().take(120).collect::<String>();
         let deadline = Instant::now() + self.member_timeout;
         loop {
             let seen = match change {
-                MembershipChange::Transfer => asker
+                MembershipChange::Transfer => admin
                     .leader(LEADER_TIMEOUT)
                     .map(|leader| (leader == *node, format!("{leader} leads"))),
-                _ if !asker.knows_members() => {
+                _ if !admin.knows_members() => {
                     return Ok(format!(
                         "{answer} (not verified: the system file has no [requests.members])"
                     ));
                 }
-                _ => asker.members(LEADER_TIMEOUT).ok().map(|members| {
+                _ => admin.members(LEADER_TIMEOUT).ok().map(|members| {
                     let there = members.contains(node);
                     let names = join(&members);
                     (
@@ -213,7 +213,7 @@ impl Nemesis {
 
     /// Completes a replacement that failed partway or was interrupted by a crash of the nemesis.
     fn replace_the_rest(&mut self, node: &NodeId) -> Result<Result<String, String>, NemesisError> {
-        let knows_members = self.asker.as_ref().is_some_and(AdminClient::knows_members);
+        let knows_members = self.admin.as_ref().is_some_and(AdminClient::knows_members);
         if knows_members || self.outside.contains(node) {
             return self.make_new(node);
         }
@@ -227,8 +227,8 @@ impl Nemesis {
         if change == MembershipChange::Transfer {
             return None;
         }
-        let asker = self.asker.as_ref().filter(|asker| asker.knows_members())?;
-        let members = asker.members(LEADER_TIMEOUT).ok()?;
+        let admin = self.admin.as_ref().filter(|admin| admin.knows_members())?;
+        let members = admin.members(LEADER_TIMEOUT).ok()?;
         let there = change != MembershipChange::Add;
         (members.contains(node) == there).then(|| format!("members are {}", join(&members)))
     }

@@ -98,7 +98,7 @@ type Observer = Box<dyn FnMut(&Record) + Send>;
 /// - every application and every undo is verified by probes.
 pub struct Nemesis {
     backend: Box<dyn Backend>,
-    asker: Option<AdminClient>,
+    admin: Option<AdminClient>,
     journal: Journal,
     seed: u64,
     /// The RNG stream of the next fault. Each fault has its own, so that its draws do not affect later faults.
@@ -218,7 +218,7 @@ impl Nemesis {
         let choices = journal.next();
         let mut nemesis = Nemesis {
             backend,
-            asker: None,
+            admin: None,
             journal,
             seed,
             choices,
@@ -303,8 +303,8 @@ impl Nemesis {
     }
 
     /// Sets the client for leader queries and membership changes.
-    pub fn set_asker(&mut self, asker: AdminClient) {
-        self.asker = Some(asker);
+    pub fn set_asker(&mut self, admin: AdminClient) {
+        self.admin = Some(admin);
     }
 
     /// Sets the timeout for a membership request, and for the member list to show the change. The default is 20 s,
@@ -426,7 +426,7 @@ impl Nemesis {
 
     /// The current leader, if the cluster reports one.
     pub fn leader(&self) -> Option<NodeId> {
-        self.asker.as_ref()?.leader(LEADER_TIMEOUT)
+        self.admin.as_ref()?.leader(LEADER_TIMEOUT)
     }
 
     /// The nodes that `target` selects now.

@@ -38,7 +38,7 @@ pub fn text(message: impl Display) {
     }
     // Write it in one piece, because another process may share the terminal.
     let message = message.to_string();
-    heard(write(io::stdout().lock(), &message), &GONE);
+    handle_write_result(write(io::stdout().lock(), &message), &GONE);
 }
 
 /// Prints an escaped line to standard error, ignoring write errors.
@@ -105,7 +105,7 @@ fn write(mut to: impl Write, message: &str) -> io::Result<()> {
 
 /// Disables further output after a failed write. Reports the error unless it is a broken pipe, for example if
 /// the disk is full.
-fn heard(outcome: io::Result<()>, gone: &AtomicBool) {
+fn handle_write_result(outcome: io::Result<()>, gone: &AtomicBool) {
     let Err(error) = outcome else { return };
     if !gone.swap(true, Ordering::Relaxed) && error.kind() != io::ErrorKind::BrokenPipe {
         complaint(format_args!("standard output: {error}"));
@@ -151,12 +151,12 @@ mod tests {
     fn a_reader_that_has_gone_is_remembered() {
         let gone = AtomicBool::new(false);
         let mut written = Vec::new();
-        heard(write(&mut written, "a line\n"), &gone);
+        handle_write_result(write(&mut written, "a line\n"), &gone);
         assert_eq!(
             (written, gone.load(Ordering::Relaxed)),
             (b"a line\n".to_vec(), false)
         );
-        heard(write(Refusing(io::ErrorKind::BrokenPipe), "x"), &gone);
+        handle_write_result(write(Refusing(io::ErrorKind::BrokenPipe), "x"), &gone);
         assert!(gone.load(Ordering::Relaxed));
     }
 

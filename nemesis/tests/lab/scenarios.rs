@@ -17,8 +17,8 @@ const PORT: u16 = 7000;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) fn run(name: &str, folder: &Path) -> ExitCode {
-    let seat = match lab::enter() {
-        Ok(seat) => seat,
+    let handle = match lab::enter() {
+        Ok(handle) => handle,
         Err(error) => {
             eprintln!("{error}");
             return ExitCode::from(77);
@@ -60,7 +60,7 @@ pub(crate) fn run(name: &str, folder: &Path) -> ExitCode {
         "port-in-use" => specs[1].forward[0].host_port = taken_port(folder),
         _ => {}
     }
-    let lab = match Lab::start(seat, &options, specs) {
+    let lab = match Lab::start(handle, &options, specs) {
         Ok(lab) => lab,
         Err(lab::LabError::Unsupported(why)) if name != "no-tun-switch" => {
             eprintln!("{why}");

@@ -31,7 +31,7 @@ impl Slow {
     async fn listening() -> Slow {
         let listener = net::listen("127.0.0.1:0").await.expect("a port");
         let raft = listener.local_addr().expect("an address").to_string();
-        let (tell, asked) = mpsc::unbounded_channel();
+        let (request_sender, asked) = mpsc::unbounded_channel();
         let (answers, given) = mpsc::unbounded_channel();
         let (connections, given) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(given)));
         let open = Arc::new(parking_lot::Mutex::new(Vec::new()));
@@ -39,7 +39,7 @@ impl Slow {
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 count.fetch_add(1, Ordering::SeqCst);
-                let served = tokio::spawn(serve(stream, tell.clone(), given.clone()));
+                let served = tokio::spawn(serve(stream, request_sender.clone(), given.clone()));
                 serving.lock().push(served);
             }
         });
@@ -87,7 +87,7 @@ impl Slow {
 
 async fn serve(
     stream: net::TcpStream,
-    tell: mpsc::UnboundedSender<Request>,
+    request_sender: mpsc::UnboundedSender<Request>,
     answers: Arc<Mutex<mpsc::UnboundedReceiver<Reply>>>,
 ) {
     let (mut stream, mut bytes) = (BufReader::new(stream), Vec::new());
@@ -95,7 +95,7 @@ async fn serve(
     frame::encode(&Welcome::Ready { incarnation: 1 }, &mut bytes);
     stream.write_all(&bytes).await.expect("it is there");
     while let Ok(Some((number, request))) = frame::read::<(u64, Request)>(&mut stream).await {
-        let _ = tell.send(request);
+        let _ = request_sender.send(request);
         let Some(reply) = answers.lock().await.recv().await else {
             return;
         };

@@ -16,7 +16,7 @@ pub(crate) const NOTHING: &str = "it has no data to damage";
 
 /// A file that could be damaged.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Found {
+pub(crate) struct DataFile {
     pub(crate) path: PathBuf,
     /// Its length in bytes without trailing zeros, which are unused preallocated space.
     pub(crate) length: u64,
@@ -55,8 +55,8 @@ impl std::fmt::Display for Wound {
 
 /// Chooses what to damage among the non-empty files, without any I/O. A bit flip picks a byte uniformly, and
 /// a truncation picks a file uniformly.
-pub(crate) fn choose(damage: Damage, found: &[Found], rng: &mut ChaCha8Rng) -> Option<Vec<Wound>> {
-    let mut files: Vec<&Found> = found.iter().filter(|file| file.length > 0).collect();
+pub(crate) fn choose(damage: Damage, found: &[DataFile], rng: &mut ChaCha8Rng) -> Option<Vec<Wound>> {
+    let mut files: Vec<&DataFile> = found.iter().filter(|file| file.length > 0).collect();
     // Make the choice independent of the order in which the file system lists them.
     files.sort();
     if files.is_empty() {
@@ -93,7 +93,7 @@ pub(crate) fn choose(damage: Damage, found: &[Found], rng: &mut ChaCha8Rng) -> O
 }
 
 /// The files below these folders.
-pub(crate) fn files_below(folders: &[PathBuf]) -> std::io::Result<Vec<Found>> {
+pub(crate) fn files_below(folders: &[PathBuf]) -> std::io::Result<Vec<DataFile>> {
     let mut found = Vec::new();
     let mut folders = folders.to_vec();
     while let Some(folder) = folders.pop() {
@@ -108,7 +108,7 @@ pub(crate) fn files_below(folders: &[PathBuf]) -> std::io::Result<Vec<Found>> {
                 folders.push(entry.path());
             } else if kind.is_file() {
                 let length = used(&File::open(entry.path())?)?;
-                found.push(Found {
+                found.push(DataFile {
                     path: entry.path(),
                     length,
                 });
@@ -167,7 +167,7 @@ pub(crate) fn damage_folders(
 }
 
 /// Those of the files below `folder` that match the pattern; all of them without one.
-pub(crate) fn select(mut found: Vec<Found>, folder: &Path, files: Option<&FilePattern>) -> Vec<Found> {
+pub(crate) fn select(mut found: Vec<DataFile>, folder: &Path, files: Option<&FilePattern>) -> Vec<DataFile> {
     found.retain(|file| {
         let relative = file.path.strip_prefix(folder).unwrap_or(&file.path);
         files.is_none_or(|files| files.matches(relative))
@@ -185,7 +185,7 @@ pub(crate) fn nothing(files: Option<&FilePattern>) -> String {
 /// Like [`damage_folders`], for the files that `files` has selected.
 pub(crate) fn damage_among(
     damage: Damage,
-    found: &[Found],
+    found: &[DataFile],
     files: Option<&FilePattern>,
     rng: &mut ChaCha8Rng,
 ) -> std::io::Result<(bool, String)> {
@@ -273,7 +273,7 @@ mod tests {
             assert!(seen, "{description}");
             assert!([90, 100].contains(&contents(&folder).len()), "{description}");
         }
-        let nothing = [Found {
+        let nothing = [DataFile {
             path: "empty".into(),
             length: 0,
         }];

@@ -50,7 +50,7 @@ pub(crate) struct Prober {
 }
 
 /// One link being probed.
-struct Trial {
+struct LinkTrial {
     from: usize,
     to: usize,
     wanted: Link,
@@ -96,13 +96,13 @@ impl Prober {
     ) -> std::io::Result<Vec<LinkProbe>> {
         self.round = self.round.wrapping_add(1);
         let now = Instant::now();
-        let mut trials: Vec<Trial> = links
+        let mut trials: Vec<LinkTrial> = links
             .iter()
             .filter_map(|(from, to)| Some((wanted.index_of(from)?, wanted.index_of(to)?)))
             .filter(|(from, to)| {
                 from != to && self.addresses[*from].is_some() && self.addresses[*to].is_some()
             })
-            .map(|(from, to)| Trial::new(from, to, *wanted.at(from, to), board, now))
+            .map(|(from, to)| LinkTrial::new(from, to, *wanted.at(from, to), board, now))
             .collect();
         while trials.iter().any(|trial| !trial.over) {
             for (number, trial) in (0u32..).zip(&mut trials) {
@@ -117,7 +117,7 @@ impl Prober {
     }
 
     /// Sends the next packet if it is due, and ends the trial once its result is known.
-    fn advance(&self, number: u32, trial: &mut Trial, board: Option<&Board>) -> std::io::Result<()> {
+    fn advance(&self, number: u32, trial: &mut LinkTrial, board: Option<&Board>) -> std::io::Result<()> {
         let now = Instant::now();
         let seen = trial.sent.len() as u32;
         let most = trial.most;
@@ -154,8 +154,8 @@ impl Prober {
     }
 
     /// Receives packets until the next trial is due.
-    fn receive(&self, trials: &mut [Trial]) -> std::io::Result<()> {
-        let open: Vec<&Trial> = trials.iter().filter(|trial| !trial.over).collect();
+    fn receive(&self, trials: &mut [LinkTrial]) -> std::io::Result<()> {
+        let open: Vec<&LinkTrial> = trials.iter().filter(|trial| !trial.over).collect();
         let Some(due) = open.iter().map(|trial| trial.due).min() else {
             return Ok(());
         };
@@ -206,8 +206,8 @@ fn decode(packet: &[u8]) -> Option<(u32, u32, u32)> {
     Some((word(0)?, word(4)?, word(8)?))
 }
 
-impl Trial {
-    fn new(from: usize, to: usize, wanted: Link, board: Option<&Board>, now: Instant) -> Trial {
+impl LinkTrial {
+    fn new(from: usize, to: usize, wanted: Link, board: Option<&Board>, now: Instant) -> LinkTrial {
         let count = board.map(|board| board.count(from, to));
         let plain = wanted.is_good() || wanted.cut;
         let (size, most) = match wanted.bandwidth {
@@ -216,7 +216,7 @@ impl Trial {
             _ if plain => (0, TRIES),
             _ => (0, SAMPLE),
         };
-        Trial {
+        LinkTrial {
             from,
             to,
             wanted,

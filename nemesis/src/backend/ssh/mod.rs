@@ -17,7 +17,7 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
-use crate::backend::linux::damage::{self, Found, Wound};
+use crate::backend::linux::damage::{self, DataFile, Wound};
 use crate::backend::linux::netfilter::{self, Addresses, Count, Counting};
 use crate::backend::linux::prober;
 use crate::backend::{Backend, BackendError, Unsupported, await_state, await_state_by};
@@ -472,13 +472,13 @@ impl Backend for SshBackend {
         let line = self.line(node)?;
         let strike = || {
             let listed = line.script(&format!("find -H {data} -type f -exec sh -c '{USED}' sh {{}} +"))?;
-            let found: Vec<Found> = listed
+            let found: Vec<DataFile> = listed
                 .lines()
                 .filter_map(|line| line.split_once(' '))
                 .filter_map(|(length, path)| {
                     let length = length.parse().ok()?;
                     let path = path.into();
-                    Some(Found { path, length })
+                    Some(DataFile { path, length })
                 })
                 .collect();
             let mut rng = ChaCha8Rng::seed_from_u64(seed);

@@ -12,29 +12,29 @@ const HEADERS: u32 = 28;
 
 /// The ping parameters for a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Trial {
+struct PingSettings {
     count: u32,
     size: u32,
     gap_ms: u32,
 }
 
-impl Trial {
-    fn of(link: &Link) -> Trial {
+impl PingSettings {
+    fn of(link: &Link) -> PingSettings {
         if link.cut || link.is_good() {
-            return Trial {
+            return PingSettings {
                 count: 3,
                 size: 16,
                 gap_ms: 5,
             };
         }
         if link.bandwidth.is_some() {
-            return Trial {
+            return PingSettings {
                 count: 20,
                 size: 1372,
                 gap_ms: 2,
             };
         }
-        Trial {
+        PingSettings {
             count: 20,
             size: 16,
             gap_ms: 5,
@@ -60,7 +60,7 @@ pub(super) struct Pings {
 /// If the machine is unreachable, or ping is not installed.
 pub(super) fn ping(line: &Line, targets: &[(Ipv4Addr, Link)]) -> std::io::Result<BTreeMap<Ipv4Addr, Pings>> {
     let one = |(address, link): &(Ipv4Addr, Link)| {
-        let Trial { count, size, gap_ms } = Trial::of(link);
+        let PingSettings { count, size, gap_ms } = PingSettings::of(link);
         let gap = f64::from(gap_ms) / 1000.0;
         let upper = crate::backend::linux::prober::flight(link).as_secs_f64();
         let squeezed = link
@@ -136,7 +136,7 @@ fn parse(printed: &str, links: &BTreeMap<Ipv4Addr, Link>) -> BTreeMap<Ipv4Addr, 
                 continue;
             };
             pings.mean = Some(Duration::from_secs_f64(mean / 1000.0));
-            let Trial { count, size, .. } = Trial::of(link);
+            let PingSettings { count, size, .. } = PingSettings::of(link);
             if pings.answered == count && link.bandwidth.is_some() {
                 let took_ms = (sending_ms + longest).max(0.001);
                 pings.rate = Some((f64::from(count * (size + HEADERS) * 8) / took_ms * 1000.0) as u64);

@@ -272,7 +272,7 @@ impl Store {
         }
     }
 
-    pub(crate) fn asker(&self, nodes: &[NodeId], requests: Requests) -> Asker {
+    pub(crate) fn admin_client(&self, nodes: &[NodeId], requests: Requests) -> Asker {
         let endpoint = |node: &NodeId| {
             let end = Endpoint {
                 url: format!("http://{}", self.address),

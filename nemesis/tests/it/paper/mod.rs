@@ -56,7 +56,7 @@ impl Scene {
     fn nemesis_with(&self, requests: Requests) -> Nemesis {
         let backend = Paper::over(&self.nodes, &self.sheet);
         let mut nemesis = Nemesis::new(Box::new(backend), &self.journal(), 1).expect("a nemesis");
-        nemesis.set_asker(self.store.asker(&self.nodes, requests));
+        nemesis.set_asker(self.store.admin_client(&self.nodes, requests));
         // Tests with a rejected member wait this long. It must still suffice for an accepted one on a busy
         // machine.
         nemesis.set_member_patience(Duration::from_secs(2));
@@ -491,16 +491,16 @@ fn whoever_waits_for_the_cluster_to_agree_waits_no_longer_than_the_cluster_lasts
     nemesis.set_member_patience(TIMEOUT);
     *scene.store.taking.lock() = Taking::Nobody;
     let nemesis = Arc::new(Mutex::new(nemesis));
-    let mut keeper = nemesis::Keeper::start(Arc::clone(&nemesis)).expect("a thread");
+    let mut ticker = nemesis::Keeper::start(Arc::clone(&nemesis)).expect("a thread");
     let begun = Instant::now();
     let waiting = std::thread::spawn(move || nemesis.lock().apply(&fault(REPLACE)));
     while scene.sheet.lock().count("wipe n3") == 0 {
         assert!(begun.elapsed() < TIMEOUT, "it is replaced");
         std::thread::yield_now();
     }
-    keeper.retire();
+    ticker.retire();
     let applied = waiting.join().expect("no panic").expect("it is out, at least");
-    drop(keeper);
+    drop(ticker);
     assert!(!applied.bit && begun.elapsed() < TIMEOUT / 2, "{applied:?}");
     assert!(scene.records.lock().is_empty(), "nobody wants to know any more");
 }

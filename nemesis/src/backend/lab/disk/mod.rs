@@ -22,7 +22,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use crate::backend::lab::launch::NodeExtras;
-use crate::backend::linux::damage::{self, Found, Wound};
+use crate::backend::linux::damage::{self, DataFile, Wound};
 use crate::backend::{DiskTrap, OnDiskCall};
 use crate::disk::{Call, Image, Inode, Kind, Model, Node, Pages, Rules, SyncScope, Trace};
 use crate::fault::link::Probability;
@@ -474,13 +474,13 @@ impl Disk {
         let mut state = self.shared.state.lock();
         let model = &mut state.model;
         let file = |(path, _, node): (PathBuf, Inode, &Node)| match &node.kind {
-            Kind::File(pages) => Some(Found {
+            Kind::File(pages) => Some(DataFile {
                 path: self.path.join(path),
                 length: pages.used(),
             }),
             _ => None,
         };
-        let found: Vec<Found> = model.live().walk().into_iter().filter_map(file).collect();
+        let found: Vec<DataFile> = model.live().walk().into_iter().filter_map(file).collect();
         let found = damage::select(found, &self.path, files);
         let Some(wounds) = damage::choose(damage, &found, rng) else {
             return (false, damage::nothing(files));

@@ -36,7 +36,7 @@ pub(crate) struct Count {
 /// existing jumps from `INPUT` to our chain: saving and restoring a table may have duplicated the jump.
 /// Traffic on the TCP port `entrance` always passes.
 pub(crate) fn restore_text(
-    heard: &[(Ipv4Addr, Link)],
+    incoming: &[(Ipv4Addr, Link)],
     counting: Counting,
     hooks: usize,
     entrance: Option<u16>,
@@ -44,7 +44,7 @@ pub(crate) fn restore_text(
     let mut text = format!("*filter\n:{CHAIN} - [0:0]\n");
     let begun = text.len();
     let mut empty = true;
-    for (sender, link) in heard {
+    for (sender, link) in incoming {
         let fate = match (link.cut, link.loss) {
             (true, _) => " -j DROP".to_owned(),
             (false, Probability::NEVER) if counting == Counting::Stopped => continue,
@@ -80,19 +80,23 @@ pub(crate) fn restore_text(
     text + "COMMIT\n"
 }
 
-/// Replaces our rules on a node with those for the incoming links `heard`.
-pub(super) fn lay(shell: &impl Shell, heard: &[(Ipv4Addr, Link)], counting: Counting) -> std::io::Result<()> {
+/// Replaces our rules on a node with those for the incoming links `incoming`.
+pub(super) fn lay(
+    shell: &impl Shell,
+    incoming: &[(Ipv4Addr, Link)],
+    counting: Counting,
+) -> std::io::Result<()> {
     let saved = shell.run(&["iptables-save", "-t", "filter"], None)?;
     let hook = format!("-A INPUT -j {CHAIN}");
     let hooks = saved.lines().filter(|line| *line == hook).count();
     let exists = hooks > 0 || saved.lines().any(|line| line.starts_with(&format!(":{CHAIN} ")));
-    let good = heard
+    let good = incoming
         .iter()
         .all(|(_, link)| !link.cut && link.loss == Probability::NEVER);
     if good && counting == Counting::Stopped && !exists {
         return Ok(());
     }
-    let text = restore_text(heard, counting, hooks, shell.entrance());
+    let text = restore_text(incoming, counting, hooks, shell.entrance());
     shell
         .run(&["iptables-restore", "--noflush", "--wait", "5"], Some(&text))
         .map(drop)
@@ -141,9 +145,9 @@ mod tests {
 
     #[test]
     fn one_text_replaces_the_chain_as_a_whole() {
-        let heard = [(N2, Link::CUT), (N3, lossy("12.5%")), (N3, lossy("100%"))];
+        let incoming = [(N2, Link::CUT), (N3, lossy("12.5%")), (N3, lossy("100%"))];
         assert_eq!(
-            restore_text(&heard, Counting::Stopped, 0, None),
+            restore_text(&incoming, Counting::Stopped, 0, None),
             "*filter\n:ORDEAL - [0:0]\n-A ORDEAL -s 172.28.0.12/32 -j DROP\n\
              -A ORDEAL -s 172.28.0.13/32 -m statistic --mode random --probability 0.12500000 -j DROP\n\
              -A ORDEAL -s 172.28.0.13/32 -j DROP\n-I INPUT 1 -j ORDEAL\nCOMMIT\n"

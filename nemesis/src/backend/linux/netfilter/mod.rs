@@ -58,9 +58,9 @@ pub(crate) fn lay(
             .flat_map(|(addresses, link)| addresses.iter().map(move |address| (*address, link)))
             .collect()
     };
-    let heard = peers(&|other| links.get(other, node).copied());
+    let incoming = peers(&|other| links.get(other, node).copied());
     let sent = peers(&|other| links.get(node, other).copied());
-    chain::lay(shell, &heard, counting)?;
+    chain::lay(shell, &incoming, counting)?;
     queues::lay(shell, &sent)
 }
 
