@@ -21,7 +21,7 @@ use workloads::report::{FaultSpan, NodeReport, ReportInput, RunInfo, html, junit
 const OPERATIONS: u64 = 1_000_000;
 /// Faults of it, one after the other.
 const FAULTS: u64 = 200;
-/// How often a page is opened; the median is told.
+/// How many times a page is opened; the median is reported.
 const TIMES: usize = 5;
 
 fn main() {

@@ -51,7 +51,7 @@ fn mark(headers: &mut BTreeMap<String, Template>) {
     headers.insert(CONTENT_TYPE.0.to_owned(), marker());
 }
 
-/// In `[ready]`, `rpc` is another name for `path`. A method's name is told from a path by its first character.
+/// In `[ready]`, `rpc` is another name for `path`. The first character distinguishes a method name from a path.
 pub(super) fn adopt_ready(ready: &mut Ready) {
     if ready
         .path
