@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 
-use crate::harness::{Cluster, PATIENCE, eventually, read};
+use crate::harness::{Cluster, TIMEOUT, eventually, read};
 use crate::http::{self, Answer};
 
 /// A `curl` command from the page, and its documented output.
@@ -14,7 +14,7 @@ struct Example {
 
 /// A request that `curl` would send.
 #[derive(Default)]
-struct Asked {
+struct CurlRequest {
     method: Option<String>,
     target: String,
     headers: String,
@@ -62,10 +62,10 @@ fn words(command: &str) -> Vec<String> {
     words
 }
 
-fn asked(command: &str) -> Asked {
+fn asked(command: &str) -> CurlRequest {
     let mut words = words(command).into_iter();
     assert_eq!(words.next().as_deref(), Some("curl"), "{command}");
-    let mut asked = Asked::default();
+    let mut asked = CurlRequest::default();
     while let Some(word) = words.next() {
         let mut value = || words.next().expect("a value after its flag");
         match word.as_str() {
@@ -86,7 +86,7 @@ fn asked(command: &str) -> Asked {
 }
 
 /// Sends the request to the first node. Reads only `lines` lines of a streamed response.
-fn answer(cluster: &Cluster, asked: &Asked, lines: usize) -> Answer {
+fn answer(cluster: &Cluster, asked: &CurlRequest, lines: usize) -> Answer {
     let usual = if asked.body.is_empty() { "GET" } else { "POST" };
     let method = asked.method.as_deref().unwrap_or(usual);
     let (to, target) = (cluster.http(1), &asked.target);
@@ -95,10 +95,10 @@ fn answer(cluster: &Cluster, asked: &Asked, lines: usize) -> Answer {
         return answer.expect("an answer");
     }
     let mut stream = http::connect(to).expect("a connection");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     write!(stream, "{method} {target} HTTP/1.1\r\nhost: x\r\n\r\n").expect("a request");
-    let told = BufReader::new(stream).lines().map(|line| line.expect("a line"));
-    let events = told.filter(|line| line.starts_with("id: ") || line.starts_with("data: "));
+    let stream_lines = BufReader::new(stream).lines().map(|line| line.expect("a line"));
+    let events = stream_lines.filter(|line| line.starts_with("id: ") || line.starts_with("data: "));
     let body = events.take(lines).collect::<Vec<_>>().join("\n").into_bytes();
     let head = String::new();
     Answer {
@@ -138,10 +138,10 @@ fn every_command_of_the_page_is_answered_as_it_says() {
             let address = member[name].as_str().expect("an address");
             asked.body = asked.body.replace(&format!("10.0.0.4:{port}"), address);
         }
-        let told = answer(&cluster, &asked, want.len());
-        let body = String::from_utf8_lossy(&told.body).into_owned();
+        let response = answer(&cluster, &asked, want.len());
+        let body = String::from_utf8_lossy(&response.body).into_owned();
         if want.is_empty() {
-            assert_eq!(told.status, 200, "{command}: {body}");
+            assert_eq!(response.status, 200, "{command}: {body}");
         } else {
             assert_eq!(
                 without_numbers(&body),

@@ -65,14 +65,14 @@ impl Terminal {
     /// Waits for `want` in the new output, and returns the output up to and including it.
     fn shows(&mut self, want: &str) -> String {
         let (shown, seen) = (self.shown.clone(), self.seen);
-        let told = eventually(want, move || {
+        let output = eventually(want, move || {
             let all = shown.lock().expect("the screen");
             let new = text(&all[seen..]);
             let at = new.find(want)?;
             Some(new[..at + want.len()].to_owned())
         });
-        self.seen += told.len();
-        told
+        self.seen += output.len();
+        output
     }
 }
 
@@ -205,8 +205,8 @@ fn one_line_needs_no_terminal() {
     let cluster = Cluster::started(1, &[]);
     let url = format!("http://{}", cluster.http(1));
     let ask = |words: &[&str]| -> Value {
-        let told = succeeded(&kvnode(&[&["client", "--urls", &url][..], words].concat(), &[]));
-        serde_json::from_str(&told).unwrap_or_else(|error| panic!("{words:?}: {error}: {told}"))
+        let stdout = succeeded(&kvnode(&[&["client", "--urls", &url][..], words].concat(), &[]));
+        serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("{words:?}: {error}: {stdout}"))
     };
     assert_eq!(ask(&["cas", "k", "-", "first"])["ok"], true);
     assert_eq!(ask(&["set", "k=second"])["ok"], true);
@@ -226,7 +226,7 @@ fn one_line_needs_no_terminal() {
         .spawn()
         .expect("kvnode starts");
     let mut events = watch.stdout.take().expect("its output");
-    let told = std::thread::spawn(move || {
+    let reader = std::thread::spawn(move || {
         let (mut line, mut byte) = (Vec::new(), [0]);
         while !line.ends_with(b"\n") && events.read(&mut byte).is_ok_and(|count| count == 1) {
             line.push(byte[0]);
@@ -236,11 +236,11 @@ fn one_line_needs_no_terminal() {
     // The watch starts only once the node receives it, so an early change may be missed.
     eventually("a change is told", || {
         assert_eq!(cluster.get(1, "/set?key=w&value=1").status, 200);
-        told.is_finished().then_some(())
+        reader.is_finished().then_some(())
     });
     let _ = watch.kill();
     let _ = watch.wait();
-    let event: Value = serde_json::from_str(&told.join().expect("a line")).expect("JSON");
+    let event: Value = serde_json::from_str(&reader.join().expect("a line")).expect("JSON");
     assert_eq!(event["changes"][0]["key"], "w", "{event}");
 }
 
@@ -258,16 +258,16 @@ fn a_watch_goes_on_at_another_node() {
         .spawn()
         .expect("kvnode starts");
     let mut events = watch.stdout.take().expect("its output");
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let into = told.clone();
+    let received = Arc::new(Mutex::new(Vec::new()));
+    let into = received.clone();
     std::thread::spawn(move || {
         let mut piece = [0; 1024];
         while let Ok(count @ 1..) = events.read(&mut piece) {
             into.lock().expect("events").extend_from_slice(&piece[..count]);
         }
     });
-    let heard = |key: &str| {
-        text(&told.lock().expect("events"))
+    let events_for = |key: &str| {
+        text(&received.lock().expect("events"))
             .matches(&format!("\"{key}\""))
             .count()
     };
@@ -283,21 +283,21 @@ fn a_watch_goes_on_at_another_node() {
     // The watch starts only once the node receives it, so an early change may be missed.
     eventually("it watches", || {
         write(&cluster, "w-first");
-        (heard("w-first") > 0).then_some(())
+        (events_for("w-first") > 0).then_some(())
     });
     write(&cluster, "w-before");
     eventually("a change at the first node", || {
-        (heard("w-before") == 1).then_some(())
+        (events_for("w-before") == 1).then_some(())
     });
     cluster.kill(1);
     for n in 0..20 {
         write(&cluster, &format!("w-{n}-after"));
     }
-    eventually("the last change", || (heard("w-19-after") > 0).then_some(()));
+    eventually("the last change", || (events_for("w-19-after") > 0).then_some(()));
     for n in 0..20 {
-        assert_eq!(heard(&format!("w-{n}-after")), 1, "{n}");
+        assert_eq!(events_for(&format!("w-{n}-after")), 1, "{n}");
     }
-    assert_eq!(heard("w-before"), 1);
+    assert_eq!(events_for("w-before"), 1);
     let _ = watch.kill();
     let _ = watch.wait();
 }
@@ -305,7 +305,7 @@ fn a_watch_goes_on_at_another_node() {
 /// With standard output and standard error closed, as in `kvnode ... | head -1`, a command still does its
 /// work, and exits silently with its usual code.
 #[test]
-fn nobody_need_read_what_is_said() {
+fn commands_tolerate_closed_output_pipes() {
     let mut cluster = Cluster::started(1, &[]);
     let url = format!("http://{}", cluster.http(1));
     let folder = tempfile::tempdir().unwrap();
@@ -357,8 +357,8 @@ fn nobody_need_read_what_is_said() {
     let mut node = unread(&["--node", "n1", "--cluster", &spec, "--data-dir", data]);
     let url = format!("http://127.0.0.1:{http}");
     eventually("it serves although nobody reads its log", || {
-        let told = kvnode(&["client", "--urls", &url, "set", "k=v"], &[]);
-        told.status.success().then_some(())
+        let output = kvnode(&["client", "--urls", &url, "set", "k=v"], &[]);
+        output.status.success().then_some(())
     });
     cluster.kill(1);
     let data = cluster.data(1);

@@ -65,11 +65,11 @@ impl Host for ThisMachine {
             .stdin(std::process::Stdio::null())
             .output()
             .ok()?;
-        let said = String::from_utf8_lossy(&output.stderr).trim().replace('\n', "; ");
+        let stderr = String::from_utf8_lossy(&output.stderr).trim().replace('\n', "; ");
         Some(if output.status.success() {
             Ok(())
         } else {
-            Err(said)
+            Err(stderr)
         })
     }
 
@@ -431,8 +431,8 @@ mod tests {
             if command[0] == "unshare" && !command.contains(&"--user") && !administers(self) {
                 return Some(Err("unshare failed: Operation not permitted".to_owned()));
             }
-            let said = self.failing.get(command[0]);
-            Some(said.map_or(Ok(()), |said| Err((*said).to_owned())))
+            let stderr = self.failing.get(command[0]);
+            Some(stderr.map_or(Ok(()), |stderr| Err((*stderr).to_owned())))
         }
 
         fn links(&self, _: Ability) -> Result<(), Unsupported> {
@@ -474,8 +474,8 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_forbid_namespaces_are_named_with_the_command_that_mends_them() {
-        for (path, value, mend) in [
+    fn settings_that_forbid_namespaces_are_named_with_the_command_that_fixes_them() {
+        for (path, value, fix) in [
             (
                 "/proc/sys/kernel/apparmor_restrict_unprivileged_userns",
                 "1\n",
@@ -494,8 +494,8 @@ mod tests {
         ] {
             let mut machine = MockMachine::new(USER);
             machine.file(path, value);
-            let said = without_namespaces(machine);
-            assert!(said.ends_with(mend), "{path}: {said}");
+            let message = without_namespaces(machine);
+            assert!(message.ends_with(fix), "{path}: {message}");
         }
         // The same settings with permissive values.
         let mut machine = MockMachine::new(USER);
@@ -505,30 +505,30 @@ mod tests {
     }
 
     #[test]
-    fn root_in_a_container_is_told_how_to_start_it() {
+    fn root_in_a_container_is_advised_to_run_it_privileged() {
         for mark in ["/.dockerenv", "/run/.containerenv", "/proc/1/cgroup"] {
             let mut machine = MockMachine::new("CapEff:\t00000000a80425fb\n");
             machine.file(mark, "0::/docker/0123\n");
-            let said = without_namespaces(machine);
-            assert!(said.contains("docker run --privileged"), "{mark}: {said}");
+            let message = without_namespaces(machine);
+            assert!(message.contains("docker run --privileged"), "{mark}: {message}");
         }
     }
 
     #[test]
-    fn what_kernels_lack_is_told_from_what_they_refuse() {
+    fn missing_kernel_support_is_distinguished_from_missing_permission() {
         let machine = MockMachine::new(USER);
         for (errno, expected) in [
             (Errno::ENOSPC, "namespace limit is reached"),
             (Errno::EINVAL, "CONFIG_USER_NS"),
             (Errno::EPERM, "run as root"),
         ] {
-            let said = no_namespaces(&machine, errno).to_string();
-            assert!(said.contains(expected), "{errno}: {said}");
+            let message = no_namespaces(&machine, errno).to_string();
+            assert!(message.contains(expected), "{errno}: {message}");
         }
     }
 
     #[test]
-    fn devices_that_are_missing_or_closed_are_told_apart() {
+    fn missing_and_inaccessible_devices_are_distinguished() {
         for (path, gone, closed) in [
             ("/dev/net/tun", "sudo modprobe tun", "sudo chmod 666 /dev/net/tun"),
             ("/dev/fuse", "sudo modprobe fuse", "sudo chmod 666 /dev/fuse"),
@@ -552,8 +552,8 @@ mod tests {
         let mut machine = MockMachine::new(ROOT);
         machine.files.retain(|path, _| path.starts_with("/proc"));
         machine.missing.extend(["docker", "ssh", "unshare"]);
-        let said: Vec<String> = machine.lacks().into_iter().map(|(_, why)| why).collect();
-        let said = said.join("\n");
+        let reasons: Vec<String> = machine.lacks().into_iter().map(|(_, why)| why).collect();
+        let message = reasons.join("\n");
         for expected in [
             "util-linux",
             "libfaketime",
@@ -561,13 +561,13 @@ mod tests {
             "iptables",
             "openssh-client",
         ] {
-            assert!(said.contains(expected), "{expected}: {said}");
+            assert!(message.contains(expected), "{expected}: {message}");
         }
     }
 
     #[test]
-    fn an_engine_that_is_down_is_told_from_one_that_is_closed() {
-        for (said, mend) in [
+    fn a_stopped_engine_is_distinguished_from_an_inaccessible_one() {
+        for (stderr, fix) in [
             (
                 "Cannot connect to the Docker daemon",
                 "sudo systemctl start docker",
@@ -578,9 +578,9 @@ mod tests {
             ),
         ] {
             let mut machine = MockMachine::new(ROOT);
-            machine.failing.insert("docker", said);
+            machine.failing.insert("docker", stderr);
             let lacks = machine.lacks();
-            assert!(lacks[0].0 == "docker" && lacks[0].1.contains(mend), "{lacks:?}");
+            assert!(lacks[0].0 == "docker" && lacks[0].1.contains(fix), "{lacks:?}");
         }
     }
 }

@@ -33,7 +33,7 @@ const SINK: u16 = 7002;
 const CLOCK: u16 = 7003;
 /// The one benchmark that does not use a lab.
 const DOCKER: &str = "docker";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The lab benchmarks, each with its number of nodes.
 const PARTS: [(&str, usize); 9] = [
@@ -98,7 +98,7 @@ pub(super) fn part(name: &str) -> anyhow::Result<bool> {
     let up = before.elapsed();
     for node in lab.nodes() {
         let address = SocketAddr::from((lab.address(node).expect("a node of it"), ORDERS));
-        lab.wait_until(node, || TcpStream::connect(address).is_ok(), PATIENCE)?;
+        lab.wait_until(node, || TcpStream::connect(address).is_ok(), TIMEOUT)?;
     }
     let measured = match name {
         "partition" | "partition-iptables" => partition(Box::new(lab.backend()), &folder, 50),
@@ -141,7 +141,7 @@ fn specs(folder: &Path, nodes: usize) -> anyhow::Result<Vec<NodeSpec>> {
 fn order(lab: &Lab, place: usize, what: &str) -> anyhow::Result<String> {
     let address = lab.address(&lab.nodes()[place]).context("no such node")?;
     let mut stream = TcpStream::connect((address, ORDERS))?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     writeln!(stream, "{what}")?;
     let mut line = String::new();
     BufReader::new(stream).read_line(&mut line)?;
@@ -279,9 +279,9 @@ pub(super) fn node() -> anyhow::Result<bool> {
         let mut line = String::new();
         BufReader::new(&client).read_line(&mut line)?;
         let answer = match line.split_whitespace().collect::<Vec<_>>()[..] {
-            ["rtt", whom, count] => rtt(whom.parse()?, count.parse()?),
-            ["flights", count, ref whom @ ..] => flights(count.parse()?, whom),
-            ["flood", whom, secs] => flood(whom.parse()?, secs.parse()?),
+            ["rtt", target, count] => rtt(target.parse()?, count.parse()?),
+            ["flights", count, ref targets @ ..] => flights(count.parse()?, targets),
+            ["flood", target, secs] => flood(target.parse()?, secs.parse()?),
             ["appends", secs] => appends(secs.parse()?),
             [] => continue,
             _ => bail!("unknown benchmark command: {line}"),
@@ -307,8 +307,8 @@ fn echo_back(mut client: TcpStream) -> std::io::Result<()> {
     }
 }
 
-fn rtt(whom: Ipv4Addr, count: usize) -> anyhow::Result<String> {
-    let mut stream = TcpStream::connect((whom, ECHO))?;
+fn rtt(target: Ipv4Addr, count: usize) -> anyhow::Result<String> {
+    let mut stream = TcpStream::connect((target, ECHO))?;
     stream.set_nodelay(true)?;
     let mut times = Vec::with_capacity(count);
     let mut buffer = [0; 64];
@@ -335,12 +335,12 @@ fn spread(mut times: Vec<f64>) -> String {
 }
 
 /// Measures the one-way delay of single packets to each address, in parallel.
-fn flights(count: usize, whom: &[&str]) -> anyhow::Result<String> {
+fn flights(count: usize, targets: &[&str]) -> anyhow::Result<String> {
     let to_one = |address: &&str| -> anyhow::Result<Vec<f64>> {
         let address: Ipv4Addr = address.parse()?;
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
         socket.connect((address, CLOCK))?;
-        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
         let mut took = [0; 8];
         let mut flight = || -> anyhow::Result<f64> {
             socket.send(&since_1970()?.to_be_bytes())?;
@@ -349,7 +349,7 @@ fn flights(count: usize, whom: &[&str]) -> anyhow::Result<String> {
         };
         (0..count).map(|_| flight()).collect()
     };
-    let times = netfilter::everywhere(whom, to_one);
+    let times = netfilter::everywhere(targets, to_one);
     let times: Vec<Vec<f64>> = times.into_iter().collect::<anyhow::Result<_>>()?;
     Ok(spread(times.concat()))
 }
@@ -387,13 +387,13 @@ fn clock(socket: &UdpSocket) -> anyhow::Result<()> {
     }
 }
 
-fn flood(whom: Ipv4Addr, secs: u64) -> anyhow::Result<String> {
+fn flood(target: Ipv4Addr, secs: u64) -> anyhow::Result<String> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
     let until = Instant::now() + Duration::from_secs(secs);
     let mut sent = 0u64;
     while Instant::now() < until {
         for _ in 0..32 {
-            sent += u64::from(socket.send_to(&[0; 100], (whom, SINK)).is_ok());
+            sent += u64::from(socket.send_to(&[0; 100], (target, SINK)).is_ok());
         }
     }
     Ok(sent.to_string())

@@ -28,7 +28,7 @@ use crate::injector::ticker::Ticker;
 use crate::os::current_exe::this_program;
 
 /// How long to wait for a warden to start.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a warden stays idle before it exits.
 const IDLE: Duration = Duration::from_secs(3);
 
@@ -106,7 +106,7 @@ impl Connection {
 
     fn of_site(site: &Site) -> anyhow::Result<Connection> {
         // Reaching machines takes as long as the user's ssh timeouts allow; the warden exits when they expire.
-        let limit = matches!(site, Site::Project { .. }).then_some(PATIENCE);
+        let limit = matches!(site, Site::Project { .. }).then_some(TIMEOUT);
         Connection::of_warden(&warden_folder(site), site, limit)
     }
 
@@ -139,16 +139,16 @@ impl Connection {
                 return Ok(Connection { client });
             }
             if let Some(status) = warden.try_wait()? {
-                let said = std::fs::read_to_string(&log).unwrap_or_default();
-                let said = said
+                let message = std::fs::read_to_string(&log).unwrap_or_default();
+                let message = message
                     .lines()
                     .last()
                     .unwrap_or("the background nemesis exited without a message")
                     .trim_start_matches("nemesis: ");
                 return Err(if status.code() == Some(254) {
-                    bad(said)
+                    bad(message)
                 } else {
-                    anyhow::anyhow!("{said}")
+                    anyhow::anyhow!("{message}")
                 });
             }
             if limit.is_some_and(|limit| begun.elapsed() > limit) {

@@ -21,7 +21,7 @@ use crate::node::ask;
 
 const PORT: u16 = 7000;
 /// A timeout that is generous even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) const NODES: usize = 3;
 const SSHD: &str = "/usr/sbin/sshd";
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
@@ -152,7 +152,7 @@ fn reach(from: usize, to: usize) -> String {
 }
 
 fn until(what: &str, mut done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !done() {
         assert!(Instant::now() < deadline, "{what}");
         std::thread::sleep(Duration::from_millis(10));
@@ -206,7 +206,7 @@ fn assert_clean(file: &ClusterFile) {
 pub(crate) fn play(lab: &Lab, folder: &Path) {
     for node in lab.nodes() {
         let address = SocketAddr::from((lab.address(node).expect("a node"), 22));
-        lab.wait_until(node, || std::net::TcpStream::connect(address).is_ok(), PATIENCE)
+        lab.wait_until(node, || std::net::TcpStream::connect(address).is_ok(), TIMEOUT)
             .expect("sshd gets ready");
     }
     let file = cluster_file(folder);
@@ -263,11 +263,11 @@ pub(crate) fn play(lab: &Lab, folder: &Path) {
 
     // Manual commands: a warden owns the cluster. When it is killed, its watchdog heals the cluster, and
     // retries what fails at first.
-    let said = by_hand(&path, &["partition", "one", "n1"]);
-    assert!(said.contains("observed: n1 -/-> n2"), "{said}");
+    let stdout = by_hand(&path, &["partition", "one", "n1"]);
+    assert!(stdout.contains("observed: n1 -/-> n2"), "{stdout}");
     assert!(tables(&file, 2).contains("-j DROP"));
-    let said = by_hand(&path, &["kill", "n3"]);
-    assert!(said.contains("observed: n3 is dead"), "{said}");
+    let stdout = by_hand(&path, &["kill", "n3"]);
+    assert!(stdout.contains("observed: n3 is dead"), "{stdout}");
     let refuses = folder.join("n3").join(REFUSES);
     std::fs::write(&refuses, "").expect("writable");
     let warden = processes_named("warden");
@@ -421,13 +421,13 @@ fn by_hand(cluster: &Path, args: &[&str]) -> String {
         .args(args)
         .output()
         .expect("nemesis runs");
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(
         output.status.success(),
-        "{args:?}: {said}{}",
+        "{args:?}: {stdout}{}",
         String::from_utf8_lossy(&output.stderr)
     );
-    said
+    stdout
 }
 
 /// The `nemesis` processes whose command line or environment contains `word`.

@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_command_line_is_one_line_that_says_what_mends_it() {
+    fn a_usage_error_is_one_line_that_names_the_fix() {
         let cases: [(&[&str], &str); 8] = [
             (&["run", "--sede", "4"], "'--seed'"),
             (&["run", "--cluster", "cloud"], "lab, docker"),
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn a_doctor_is_told_whom_to_examine_with_or_without_a_flag() {
+    fn doctor_takes_the_system_with_or_without_a_flag() {
         for words in [&["doctor", "etcd"][..], &["doctor", "--system", "etcd"]] {
             let typed = [&["workloads"], words].concat();
             match Command::parse(typed).expect("understood") {

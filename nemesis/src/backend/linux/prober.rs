@@ -25,7 +25,7 @@ const SAMPLE: u32 = 20;
 /// The longest that a probe waits for a delayed packet.
 const LONGEST_FLIGHT: Duration = Duration::from_secs(5);
 /// How long a packet may take over a link without delay, on a busy machine.
-const PATIENCE: Duration = Duration::from_millis(200);
+const TIMEOUT: Duration = Duration::from_millis(200);
 /// How long to wait for a packet to cross a cut link when there are no switch counters. The kernel delivers
 /// within the send call or never, so by then the packet would be in our socket.
 const SILENCE: Duration = Duration::from_millis(30);
@@ -50,7 +50,7 @@ pub(crate) struct Prober {
 }
 
 /// One link being probed.
-struct Trial {
+struct LinkTrial {
     from: usize,
     to: usize,
     wanted: Link,
@@ -96,13 +96,13 @@ impl Prober {
     ) -> std::io::Result<Vec<LinkProbe>> {
         self.round = self.round.wrapping_add(1);
         let now = Instant::now();
-        let mut trials: Vec<Trial> = links
+        let mut trials: Vec<LinkTrial> = links
             .iter()
             .filter_map(|(from, to)| Some((wanted.index_of(from)?, wanted.index_of(to)?)))
             .filter(|(from, to)| {
                 from != to && self.addresses[*from].is_some() && self.addresses[*to].is_some()
             })
-            .map(|(from, to)| Trial::new(from, to, *wanted.at(from, to), board, now))
+            .map(|(from, to)| LinkTrial::new(from, to, *wanted.at(from, to), board, now))
             .collect();
         while trials.iter().any(|trial| !trial.over) {
             for (number, trial) in (0u32..).zip(&mut trials) {
@@ -117,7 +117,7 @@ impl Prober {
     }
 
     /// Sends the next packet if it is due, and ends the trial once its result is known.
-    fn advance(&self, number: u32, trial: &mut Trial, board: Option<&Board>) -> std::io::Result<()> {
+    fn advance(&self, number: u32, trial: &mut LinkTrial, board: Option<&Board>) -> std::io::Result<()> {
         let now = Instant::now();
         let seen = trial.sent.len() as u32;
         let most = trial.most;
@@ -144,7 +144,7 @@ impl Prober {
                     Err(error) if error.kind() != ErrorKind::WouldBlock => return Err(error),
                     _ => {}
                 }
-                trial.due = now + trial.patience(seen + 1 == most, board.is_some());
+                trial.due = now + trial.wait_time(seen + 1 == most, board.is_some());
             }
         }
         // Without switch counters, duplicates can be detected only by waiting until the timeout.
@@ -154,8 +154,8 @@ impl Prober {
     }
 
     /// Receives packets until the next trial is due.
-    fn receive(&self, trials: &mut [Trial]) -> std::io::Result<()> {
-        let open: Vec<&Trial> = trials.iter().filter(|trial| !trial.over).collect();
+    fn receive(&self, trials: &mut [LinkTrial]) -> std::io::Result<()> {
+        let open: Vec<&LinkTrial> = trials.iter().filter(|trial| !trial.over).collect();
         let Some(due) = open.iter().map(|trial| trial.due).min() else {
             return Ok(());
         };
@@ -163,7 +163,7 @@ impl Prober {
         let longest = if open.iter().any(|trial| trial.wanted.cut) {
             Duration::from_micros(200)
         } else {
-            PATIENCE
+            TIMEOUT
         };
         let wait = due.saturating_duration_since(Instant::now()).min(longest);
         let mut fds: Vec<PollFd<'_>> = self
@@ -206,8 +206,8 @@ fn decode(packet: &[u8]) -> Option<(u32, u32, u32)> {
     Some((word(0)?, word(4)?, word(8)?))
 }
 
-impl Trial {
-    fn new(from: usize, to: usize, wanted: Link, board: Option<&Board>, now: Instant) -> Trial {
+impl LinkTrial {
+    fn new(from: usize, to: usize, wanted: Link, board: Option<&Board>, now: Instant) -> LinkTrial {
         let count = board.map(|board| board.count(from, to));
         let plain = wanted.is_good() || wanted.cut;
         let (size, most) = match wanted.bandwidth {
@@ -216,7 +216,7 @@ impl Trial {
             _ if plain => (0, TRIES),
             _ => (0, SAMPLE),
         };
-        Trial {
+        LinkTrial {
             from,
             to,
             wanted,
@@ -249,12 +249,12 @@ impl Trial {
     }
 
     /// How long to wait after a packet before the next, or before giving up.
-    fn patience(&self, is_last: bool, counted: bool) -> Duration {
+    fn wait_time(&self, is_last: bool, counted: bool) -> Duration {
         let flight = flight(&self.wanted);
         match (self.wanted.is_good(), is_last) {
-            (true, _) => PATIENCE,
+            (true, _) => TIMEOUT,
             (false, true) if self.wanted.cut && !counted => SILENCE,
-            (false, true) => PATIENCE + flight,
+            (false, true) => TIMEOUT + flight,
             (false, false) if self.wanted.cut && !counted => Duration::from_millis(5),
             (false, false) if self.wanted.cut => Duration::from_millis(20),
             // Send in one burst, to saturate the link.
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_that_shows_nothing_did_not_bite() {
+    fn a_fault_that_is_not_observed_had_no_effect() {
         let lossy = Link {
             loss: "80%".parse().expect("a share"),
             ..Link::default()

@@ -15,12 +15,12 @@ use super::command::SshCommand;
 use crate::backend::linux::netfilter::Shell;
 
 /// How long a script may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait before reconnecting to an unreachable machine. An attempt can take seconds, and delays
 /// work on the other machines.
 const AWAY: Duration = Duration::from_secs(3);
 /// The number of lines of ssh's standard error to include in an error.
-const SAID: usize = 5;
+const STDERR_LINES: usize = 5;
 
 /// A connection to one machine. It is opened on first use, and reopened after a failure.
 #[derive(Debug)]
@@ -59,18 +59,18 @@ impl Line {
             Some(open) => open,
             None => self.reach()?,
         };
-        let (status, printed) = open.script(script, PATIENCE)?;
+        let (status, printed) = open.script(script, SCRIPT_TIMEOUT)?;
         *slot = Some(open);
         if status == "0" {
             return Ok(printed);
         }
-        let said = printed.trim().replace('\n', "; ");
-        let said = if said.is_empty() {
+        let message = printed.trim().replace('\n', "; ");
+        let message = if message.is_empty() {
             format!("exit code {status}")
         } else {
-            said
+            message
         };
-        Err(Error::other(said))
+        Err(Error::other(message))
     }
 
     fn reach(&self) -> std::io::Result<Open> {
@@ -116,7 +116,7 @@ impl Open {
             scripts: 0,
         };
         let prelude = "PATH=$PATH:/usr/sbin:/sbin; LC_ALL=C; export PATH LC_ALL";
-        open.script(prelude, command.connect_timeout + PATIENCE)?;
+        open.script(prelude, command.connect_timeout + SCRIPT_TIMEOUT)?;
         Ok(open)
     }
 
@@ -159,17 +159,17 @@ impl Open {
     fn broken(&mut self) -> Error {
         let _ = self.ssh.kill();
         let stderr = self.ssh.stderr.take();
-        let said: Vec<String> = stderr
+        let lines: Vec<String> = stderr
             .into_iter()
             .flat_map(|stderr| BufReader::new(stderr).lines().map_while(Result::ok))
             .collect();
-        let said = said[said.len().saturating_sub(SAID)..].join("; ");
+        let message = lines[lines.len().saturating_sub(STDERR_LINES)..].join("; ");
         Error::new(
             ErrorKind::NotConnected,
-            if said.is_empty() {
+            if message.is_empty() {
                 "the ssh connection was lost".to_owned()
             } else {
-                said
+                message
             },
         )
     }
@@ -196,8 +196,8 @@ impl Shell for Line {
 
     fn entrance(&self) -> Option<u16> {
         // The last word of SSH_CONNECTION is the server's port.
-        let told = self.script("echo \"${SSH_CONNECTION##* }\"").ok()?;
-        told.trim().parse().ok()
+        let port = self.script("echo \"${SSH_CONNECTION##* }\"").ok()?;
+        port.trim().parse().ok()
     }
 }
 
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_is_not_reached_is_told_in_its_own_words() {
+    fn an_unreachable_machine_is_reported_with_the_error_from_ssh() {
         let line = line(&["sh", "-c", "echo no route >&2; exit 255"]);
         assert_eq!(line.script("true").expect_err("no shell").to_string(), "no route");
     }

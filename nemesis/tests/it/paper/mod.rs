@@ -21,7 +21,7 @@ use rand::rngs::ChaCha8Rng;
 use cluster::{Paper, Sheet, Store, Taking};
 
 /// A timeout that is generous even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Scene {
     folder: tempfile::TempDir,
@@ -56,7 +56,7 @@ impl Scene {
     fn nemesis_with(&self, requests: Requests) -> Nemesis {
         let backend = Paper::over(&self.nodes, &self.sheet);
         let mut nemesis = Nemesis::new(Box::new(backend), &self.journal(), 1).expect("a nemesis");
-        nemesis.set_asker(self.store.asker(&self.nodes, requests));
+        nemesis.set_asker(self.store.admin_client(&self.nodes, requests));
         // Tests with a rejected member wait this long. It must still suffice for an accepted one on a busy
         // machine.
         nemesis.set_member_patience(Duration::from_secs(2));
@@ -85,7 +85,7 @@ impl Scene {
     }
 
     fn ticks_until(&self, nemesis: &mut Nemesis, what: &str, done: impl Fn(&Nemesis, &Sheet) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !done(nemesis, &self.sheet.lock()) {
             assert!(Instant::now() < deadline, "{what}");
             let due = nemesis.tick().unwrap_or(Duration::from_millis(5));
@@ -373,8 +373,8 @@ fn who_comes_late_hears_of_those_who_have_crashed() {
     scene.sheet.lock().crash(&n(2));
     nemesis.tick();
     let late: Arc<Mutex<Vec<Record>>> = Arc::default();
-    let told = Arc::clone(&late);
-    nemesis.observe(move |record| told.lock().push(record.clone()));
+    let sink = Arc::clone(&late);
+    nemesis.observe(move |record| sink.lock().push(record.clone()));
     assert!(
         matches!(&late.lock()[..], [Record::Crashed { node, .. }] if *node == n(2)),
         "the run's history begins when all are ready, and one of them may have died since"
@@ -382,7 +382,7 @@ fn who_comes_late_hears_of_those_who_have_crashed() {
 }
 
 #[test]
-fn what_befalls_only_the_dead_does_not_bite() {
+fn a_fault_that_targets_only_dead_nodes_has_no_effect() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
     nemesis
@@ -488,20 +488,20 @@ fn who_runs_again_is_not_killed_by_whoever_comes_to_look() {
 fn whoever_waits_for_the_cluster_to_agree_waits_no_longer_than_the_cluster_lasts() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
-    nemesis.set_member_patience(PATIENCE);
+    nemesis.set_member_patience(TIMEOUT);
     *scene.store.taking.lock() = Taking::Nobody;
     let nemesis = Arc::new(Mutex::new(nemesis));
-    let mut keeper = nemesis::Keeper::start(Arc::clone(&nemesis)).expect("a thread");
+    let mut ticker = nemesis::Keeper::start(Arc::clone(&nemesis)).expect("a thread");
     let begun = Instant::now();
     let waiting = std::thread::spawn(move || nemesis.lock().apply(&fault(REPLACE)));
     while scene.sheet.lock().count("wipe n3") == 0 {
-        assert!(begun.elapsed() < PATIENCE, "it is replaced");
+        assert!(begun.elapsed() < TIMEOUT, "it is replaced");
         std::thread::yield_now();
     }
-    keeper.retire();
+    ticker.retire();
     let applied = waiting.join().expect("no panic").expect("it is out, at least");
-    drop(keeper);
-    assert!(!applied.bit && begun.elapsed() < PATIENCE / 2, "{applied:?}");
+    drop(ticker);
+    assert!(!applied.bit && begun.elapsed() < TIMEOUT / 2, "{applied:?}");
     assert!(scene.records.lock().is_empty(), "nobody wants to know any more");
 }
 
@@ -537,7 +537,7 @@ fn an_appointment_outlives_the_tool_that_made_it() {
 }
 
 #[test]
-fn a_crash_loop_bites_on_a_machine_slower_than_its_beat() {
+fn a_crash_loop_takes_effect_on_a_machine_slower_than_its_period() {
     let scene = Scene::new(5);
     let mut nemesis = scene.nemesis();
     // Killing three nodes takes much longer than their down time.
@@ -601,7 +601,7 @@ fn every_turn_of_a_rolling_restart_is_looked_at() {
 }
 
 #[test]
-fn a_rolling_restart_that_ends_early_says_whom_it_left_out() {
+fn a_rolling_restart_that_ends_early_reports_the_skipped_nodes() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
     let rolling = nemesis.apply(&fault(r#"{"fault":"restart","target":"all","rolling":"1h"}"#));

@@ -211,9 +211,9 @@ pub(super) fn lay(shell: &impl Shell, sent: &[(Ipv4Addr, Link)]) -> std::io::Res
 
 /// Whether the error means that tc is missing or cannot list qdiscs, locally or in a remote shell.
 fn is_missing(error: &std::io::Error) -> bool {
-    let said = error.to_string();
+    let message = error.to_string();
     let missing = ["not found", "not supported"];
-    error.kind() == std::io::ErrorKind::NotFound || missing.iter().any(|words| said.contains(words))
+    error.kind() == std::io::ErrorKind::NotFound || missing.iter().any(|words| message.contains(words))
 }
 
 /// Devices and the handles of their roots, from `qdisc htb d1e: dev eth0 root ...`.
@@ -264,7 +264,7 @@ filter add dev eth0 parent d1e: protocol ip prio 1 u32 match ip dst 10.0.0.3/32 
     }
 
     #[test]
-    fn netem_is_told_everything_that_it_can_do() {
+    fn netem_is_given_every_setting_that_it_supports() {
         for (json, expected) in [
             ("{}", None),
             (r#"{"loss":0.5}"#, None),
