@@ -161,8 +161,8 @@ impl Grpc {
         Ok(process)
     }
 
-    /// Compares the methods and fields in the file of `system` with the schema, unless that was done before or needs
-    /// reflection from a node that is not up yet.
+    /// Checks the methods and fields that the file of `system` uses against the schema. The check is skipped if it has
+    /// passed before, or if it needs reflection from a node that is not up yet.
     ///
     /// # Errors
     /// The first mistake, with its table.
@@ -228,7 +228,7 @@ impl Grpc {
                     self.idle.give(node, process);
                     return end.answer(Json::Null).map(WatchResult::Other);
                 }
-                // Silence might be a dead node, so it is no evidence that nothing has changed.
+                // The node may be dead, so report a timeout: an empty result would claim that nothing has changed.
                 Err(_) if !responded => return Err(Lost::underway("timeout")),
                 Err(_) if watch.stream.is_some() => {
                     self.open.keep(watch, &changes, process);

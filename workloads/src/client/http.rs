@@ -287,7 +287,7 @@ mod tests {
         };
         let change = r#""changes":[{"key":"k","value":"1"}]}"#;
         let start = format!("HTTP/1.1 200 OK\r\n\r\ndata: {{\"index\":4,{change}\n\ndata: {{\"index\":5,");
-        // On a busy machine the client may give up on a connection, so the last one is the stream.
+        // On a busy machine the client may time out and reconnect, so keep the last connection: it is the stream.
         let mut last = None;
         let serve = async {
             loop {

@@ -52,19 +52,20 @@ impl KeySpace {
         keys.unwrap_or(&OF_PROCESS).prefix.trim_start_matches(STEM)
     }
 
-    /// Makes watches start no earlier than `revision`. The store may have compacted older ones, which hold none of our keys.
+    /// Makes watches start no earlier than `revision`. Older revisions hold none of this run's keys, and the store may
+    /// have compacted them.
     pub(crate) fn start_at(&self, revision: i64) {
         self.first_revision.get_or_init(|| revision);
     }
 
-    /// The invocation as the store must see it.
+    /// Translates `invocation` from the workload's keys to the store's.
     pub(super) fn enter(&self, invocation: &Invocation) -> Invocation {
         let mut sent = invocation.clone();
         if let Some(repeat) = &mut sent.repeat {
-            // The store would answer a known request id with an earlier run's response.
+            // Prefix the request id too, or the store could deduplicate it against a request of an earlier run.
             repeat.name.insert_str(0, &self.prefix);
         }
-        // Lease ids are not scoped by their key: revoking lease 1 would end another application's.
+        // Lease ids are global, so offset them too. Otherwise revoking lease 1 could end another application's lease.
         if let ("grant" | "lock" | "revoke", Value::Int(lease)) = (sent.f, &mut sent.value) {
             *lease += self.offset;
         }
@@ -105,7 +106,7 @@ impl KeySpace {
         sent
     }
 
-    /// The outcome of `invocation` as the workload must see it.
+    /// Translates the outcome of `invocation` from the store's keys back to the workload's.
     pub(super) fn leave(&self, invocation: &Invocation, outcome: Outcome) -> Outcome {
         let (
             Outcome::Ok {
@@ -119,7 +120,8 @@ impl KeySpace {
         };
         let mut value = value.to_json();
         match (invocation.f, &mut value) {
-            // Both a step and a change have their key second. A foreign key stays, for the checker to reject.
+            // The key is the second element of both a transaction's step and a watch's change. A key from outside this
+            // run is left unchanged, so that the checker rejects it.
             ("txn" | "watch", Json::Array(entries)) => {
                 for key in entries.iter_mut().filter_map(|entry| entry.get_mut(1)) {
                     if let Some(own) = self.own_key(key) {
@@ -127,7 +129,7 @@ impl KeySpace {
                     }
                 }
             }
-            // A bank's read returns all accounts, those of earlier runs too.
+            // A bank's read also returns the accounts of earlier runs. Keep only those of this run.
             ("read", Json::Object(accounts)) => {
                 let own = |(account, balance): (&String, &Json)| {
                     let account = self.own_key(&account.parse::<i64>().ok()?.into())?;

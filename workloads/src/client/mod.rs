@@ -101,7 +101,7 @@ pub enum ClientError {
     /// The native client was left out of this build.
     #[error("this build has no {name} client: build workloads with `--features {name}`")]
     LeftOut {
-        /// The feature.
+        /// The name of the client, which is also the cargo feature that enables it.
         name: &'static str,
     },
 }
@@ -133,7 +133,7 @@ enum Sending {
     Encoded,
     /// With values and results unchanged.
     Verbatim,
-    /// Likewise, as a user's own operations, of which these are read-only.
+    /// Like `Verbatim`, for a user's own workload. Holds the names of its read-only functions.
     Own(Arc<[&'static str]>),
 }
 
@@ -150,7 +150,7 @@ enum Wire {
     StdinJson(maelstrom::Inside),
 }
 
-/// Says that a native client was left out, where it was.
+/// Returns the error for a native client whose cargo feature is disabled. Unused if all of them are enabled.
 #[allow(unused_macros)]
 macro_rules! left_out {
     ($name:literal) => {
@@ -216,7 +216,7 @@ impl Client {
         Self { sending, ..self }
     }
 
-    /// Whether `f` is a write, if it is a function of a user's own workload.
+    /// For a user's own workload, whether its function `f` is a write. `None` for any other workload.
     pub(crate) fn is_own_write(&self, f: &str) -> Option<bool> {
         match &self.sending {
             Sending::Own(reads) => Some(!reads.contains(&f)),
@@ -283,8 +283,8 @@ impl Client {
         client
     }
 
-    /// Starts the client programs of `workers` workers, each for its first node, so that the load does not wait for
-    /// them. One that fails here is started again by its first operation.
+    /// Starts the client program of each of `workers` workers for that worker's first node, so that the load does not
+    /// wait for them. A program that fails here is started again by its first operation.
     pub(crate) async fn start_workers(&self, workers: usize, nodes: &[SocketAddr]) {
         let mut starting = tokio::task::JoinSet::new();
         for (worker, &node) in (0..workers).zip(nodes.iter().cycle()) {
@@ -434,7 +434,7 @@ impl Client {
             bindings = bindings.text("run", KeySpace::run_id(self.keys.as_ref()));
         }
         let deadline = Instant::now() + self.patience;
-        // Whether a request that may have changed something has been answered already.
+        // Whether an earlier step, which has had its response, may have changed something.
         let mut wrote = false;
         for step in &operation.steps {
             let reads_only = semantics.reads_only || step.reads_only;
@@ -746,7 +746,8 @@ fn bind<'a>(system: &'a System, operation: &Operation, invocation: &'a Invocatio
     }
 }
 
-/// What a watch asks for: the keys that begin with `prefix`, changes after revision `from`, up to `to`.
+/// Binds the placeholders of a watch, which asks for the changes to the keys that begin with `prefix`, after revision
+/// `from` and up to `to`.
 fn bind_watch<'a>(bindings: Bindings<'a>, asked: &'a [(Value, Value)]) -> Bindings<'a> {
     asked.iter().fold(bindings, |bindings, (name, asked)| {
         match (name.as_str().unwrap_or_default(), asked) {
@@ -756,7 +757,8 @@ fn bind_watch<'a>(bindings: Bindings<'a>, asked: &'a [(Value, Value)]) -> Bindin
             ("to", Value::Int(to)) => bindings.json("to", Json::from(*to)),
             ("stream", Value::Int(number)) => bindings.json(STREAM, Json::from(*number)),
             ("prefix", Value::Str(prefix)) => {
-                // The last character always has a successor, because workload keys are ASCII.
+                // `after` is the first string after all keys with the prefix. Incrementing the last character always
+                // works, because workload keys are ASCII.
                 let mut after = prefix.to_string();
                 let last = after.pop().and_then(|last| char::from_u32(u32::from(last) + 1));
                 after.extend(last);

@@ -27,7 +27,7 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    /// Whether it reads on after `changes`.
+    /// Whether the watch should keep reading, because none of `changes` has reached the revision `to`.
     pub(super) fn wants_more(&self, changes: &[Change]) -> bool {
         self.to.is_none_or(|to| changes.iter().all(|(rev, ..)| *rev < to))
     }

@@ -133,7 +133,7 @@ async fn handshake(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
 ) -> Result<SendRequest<Bytes>, Failure> {
     let (connection, driver) = h2::client::handshake(stream).await.map_err(unsent)?;
-    // Its error reaches the calls on this connection.
+    // The task's result is not needed: a connection error also fails the calls on the connection.
     tokio::spawn(driver);
     connection.ready().await.map_err(unsent)
 }

@@ -116,7 +116,7 @@ async fn serve_lines() -> Result<()> {
 fn reply(id: u64, reply: &Reply) {
     let mut line = serde_json::json!(reply);
     line["id"] = id.into();
-    // If the runner has gone, standard input ends too.
+    // A failed write can be ignored: if the runner has exited, standard input ends too, and this process stops.
     let _ = writeln!(io::stdout(), "{line}");
 }
 

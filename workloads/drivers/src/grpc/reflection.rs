@@ -101,7 +101,7 @@ pub(super) async fn describe(
         }
         files.insert(file.name().to_owned(), file);
     }
-    // An import that the server cannot supply usually defines only options, which are not needed.
+    // Drop the imports that the server could not supply. They usually define only options, which are not needed.
     let names: Vec<String> = files.keys().cloned().collect();
     for file in files.values_mut() {
         file.dependency.retain(|import| names.contains(import));
@@ -118,7 +118,8 @@ pub(super) async fn describe(
     Ok(pool)
 }
 
-/// Reflection precedes the call that it is for, so after any failure that call is unsent.
+/// Sends one reflection request. A failure counts as unsent, because the call that needs the schema has not started
+/// yet.
 async fn ask(
     channel: &mut Channel,
     metadata: &[(String, String)],

@@ -45,7 +45,7 @@ impl Protos {
         let mut compiler = protox::Compiler::with_file_resolver(resolver);
         Some(match compiler.open_files(&self.files) {
             Ok(compiler) => Ok(compiler.descriptor_pool()),
-            // The debug format is the one with the file, line and column.
+            // Errors are formatted with `Debug`, which includes the file, line and column.
             Err(error) if error.is_file_not_found() => Err(format!(
                 "{error:?}; `include` in [grpc] lists the folders to search"
             )),
@@ -76,7 +76,8 @@ pub(super) fn find(pool: &DescriptorPool, service: &str, method: &str) -> Result
         .ok_or_else(|| unknown("method", &format!("{service}/{method}"), names))
 }
 
-/// Checks that the method streams its responses only if the caller expects that, and that the request's fields exist.
+/// Checks that the method streams its responses exactly if the caller expects a stream, and that the request's fields
+/// exist.
 pub(super) fn check_call(method: &MethodDescriptor, stream: bool, request: &Json) -> Result<(), String> {
     match (method.is_server_streaming(), stream) {
         (true, false) => Err("the method returns a stream, which only [operation.watch] can read".to_owned()),
@@ -87,7 +88,7 @@ pub(super) fn check_call(method: &MethodDescriptor, stream: bool, request: &Json
 
 fn check_fields(message: &MessageDescriptor, json: &Json) -> Result<(), String> {
     match json {
-        // The well-known types have JSON forms of their own.
+        // Protobuf's well-known types have special JSON formats, so their fields are not checked.
         _ if message.package_name() == "google.protobuf" => Ok(()),
         Json::Array(elements) => elements
             .iter()

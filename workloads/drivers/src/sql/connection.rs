@@ -97,9 +97,10 @@ impl From<mysql::Error> for SqlError {
 }
 
 impl Server {
-    /// Errors do not repeat the URL, which may hold a password.
+    /// Parses a server's URL. Errors do not quote the URL, because it may hold a password.
     pub(super) fn parse(url: &str, password: Option<String>, tls: &Tls<'_>) -> Result<Self> {
-        // For MySQL too, whose library would read the files only when it connects.
+        // Only PostgreSQL uses this config. Building it for MySQL too reports a bad certificate or key now; MySQL's
+        // library would read those files only when it connects.
         let tls_config = crate::tls::client_config(tls.identity)?;
         match url.split_once("://") {
             Some(("postgres" | "postgresql", _)) => {

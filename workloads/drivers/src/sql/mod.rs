@@ -98,7 +98,7 @@ pub(crate) fn serve(args: &Args) -> Result<()> {
             Err(Failure::NoEffect(error)) => json!({ "id": id, "type": "fail", "error": error }),
             Err(Failure::Indeterminate(error)) => json!({ "id": id, "type": "info", "error": error }),
         };
-        // Also after a failure, which may have left some of the tables.
+        // Ask for `teardown` even if `setup` failed, because it may have created some of the tables.
         if request.f == "setup" && request.run.is_some() {
             response["teardown"] = true.into();
         }

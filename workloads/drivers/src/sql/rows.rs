@@ -98,7 +98,8 @@ impl Row {
     fn replace(&self, session: &mut Session, change: Change) -> Result<(), Failure> {
         let value = match change {
             Change::Set(value) => value.to_string(),
-            // Without the lock, weak isolation levels could lose an append, and it would be the driver's fault.
+            // FOR UPDATE locks the row. Without it, this read and rewrite could lose an append at a weak isolation
+            // level, and the driver would be to blame, not the server.
             Change::Append(element) => match session.value(&format!("{} FOR UPDATE", self.select()))? {
                 Some(list) if is_literal(&list) => format!("{list},{element}"),
                 Some(other) => return Err(Failure::NoEffect(format!("`{other}` is not a list"))),

@@ -45,7 +45,7 @@ pub(super) enum Failure {
 }
 
 impl Failure {
-    /// A transaction that was rolled back by a healthy server. The runner recognises the prefix.
+    /// A transaction that a healthy server rolled back. The runner recognises it by the error's `aborted` prefix.
     pub(super) fn aborted(why: &str) -> Self {
         Self::NoEffect(format!("aborted: {why}"))
     }
@@ -81,7 +81,8 @@ impl Session {
         }
     }
 
-    /// `operation` is the request without the run's id, which is random.
+    /// Logs the request `line`, and seeds the random choices from `operation`. That is the request without the run's
+    /// id, which is random and would make the choices unrepeatable.
     pub(super) fn start_request(&mut self, line: &str, operation: impl Hash, run: Option<String>) {
         self.run = run;
         self.choices = DefaultHasher::new();

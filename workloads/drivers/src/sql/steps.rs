@@ -52,7 +52,8 @@ fn copy(session: &Session, key: i64) -> Option<Row> {
     (key % 3 == 0 && session.uses(Technique::Delete)).then(|| Row::new(session, COPIES, key))
 }
 
-/// The value that a step probes for, if any. It is read before the transaction, so the read takes no locks in it.
+/// The value that a step will probe for, if any. It is read before the transaction starts, so that this read adds no
+/// locks to the transaction.
 fn guess(session: &mut Session, &Step(kind, key, _): &Step) -> Result<Option<String>, Failure> {
     let probes = kind == Kind::R && session.uses(Technique::Probe) && session.choose(4) > 0;
     match copy(session, key).filter(|_| probes) {

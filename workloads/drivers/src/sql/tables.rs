@@ -11,10 +11,11 @@ pub(super) const COPIES: &str = "copies";
 /// One row for each account.
 pub(super) const ACCOUNTS: &str = "accounts";
 
-/// Keys and copies are each spread over this many tables. PostgreSQL detects conflicts by index page: in one table, the
-/// keys in use would share a page, and the many false conflicts would hide those that it misses.
+/// Keys and copies are each spread over this many tables. PostgreSQL detects conflicts by index page. In a single
+/// table, the keys in use would share a page, and the many false conflicts would hide any real conflict that PostgreSQL
+/// misses.
 const SHARDS: i64 = 11;
-/// PostgreSQL cuts off a longer name, and with it the parts that make it unique.
+/// The longest table name. PostgreSQL truncates a longer one, which would cut off the suffix that makes it unique.
 const LONGEST_NAME: usize = 63;
 const LONGEST_RUN: usize = 32;
 
@@ -23,7 +24,7 @@ pub(super) fn is_run_id(run: &str) -> bool {
     (1..=LONGEST_RUN).contains(&run.len()) && run.chars().all(|c| c.is_ascii_alphanumeric())
 }
 
-/// The name of the table that holds `key` among `rows`.
+/// The name of the table that holds `key`. `rows` is the kind of table: `KEYS`, `COPIES` or `ACCOUNTS`.
 pub(super) fn name(session: &Session, rows: &str, key: i64) -> String {
     let run = session.run().map_or_else(String::new, |run| format!("_{run}"));
     let suffix = match rows {

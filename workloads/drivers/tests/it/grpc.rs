@@ -72,7 +72,7 @@ async fn answer(request: http::Request<h2::RecvStream>, mut respond: h2::server:
         Some("truncated") => vec![frame.slice(..6)],
         Some("empty") => vec![],
         Some("gzip" | "zstd") => vec![compressed(&frame[5..])],
-        // Valid: a field that is repeated keeps its last value.
+        // Repeating the message's bytes gives a huge but valid message: in protobuf, a field's last value wins.
         Some("gzip-huge") => vec![compressed(&frame[5..].repeat(1 << 20))],
         Some("gzip-corrupt") => vec![[&[1], &frame[1..]].concat().into()],
         Some("stream") => vec![frame.slice(..3), [&frame[3..], &frame[..]].concat().into()],

@@ -14,7 +14,8 @@ pub(crate) struct IntegerKeys {
 }
 
 impl IntegerKeys {
-    /// None if the system sends messages beyond `lin-kv`: its nodes were written for its file, and get keys by name.
+    /// The mapping for a system that sends only `lin-kv` messages. Any other system gets `None`: its nodes were written
+    /// for its system file, and accept keys by name.
     pub(crate) fn of(system: &System) -> Option<Self> {
         let is_lin_kv = |call: &CallTemplate| match call {
             CallTemplate::Command(words) => {

@@ -57,7 +57,7 @@ pub(crate) struct Network {
     /// The unknown recipients that nodes have sent messages to.
     missed: Mutex<BTreeSet<String>>,
     next_id: AtomicU64,
-    /// None where keys are sent by name.
+    /// Maps keys to integers; `None` if the nodes accept keys by name.
     keys: Option<Mutex<IntegerKeys>>,
 }
 

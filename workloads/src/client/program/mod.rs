@@ -28,7 +28,8 @@ pub(super) use session::Session;
 
 /// The pause before a program that crashed or broke the protocol is started again.
 const BACKOFF: Duration = Duration::from_millis(100);
-/// How long a program that has never responded may keep failing. One that connects eagerly crashes until its node listens.
+/// How long a program that has never responded may keep failing. The grace is for programs that connect at startup, and
+/// so crash until their node listens.
 const GRACE: Duration = Duration::from_secs(3);
 /// How long programs have to exit after their standard input is closed, and again after they are killed.
 const EXITING: Duration = Duration::from_millis(500);
@@ -64,10 +65,10 @@ struct Slot {
     not_before: Option<Instant>,
 }
 
-/// How the program has failed while it has never responded.
+/// The failures of a program that has not responded to any request yet.
 #[derive(Debug)]
 struct Failing {
-    /// The first failure that was not a timeout.
+    /// The time of the first failure that was not a timeout.
     since: Option<Instant>,
     last: String,
 }
@@ -80,14 +81,15 @@ pub(crate) struct Programs {
     launches: Mutex<Arc<HashMap<SocketAddr, Launch>>>,
     /// The id of the run, which every request carries.
     run: String,
-    /// The node at which a response to `setup` asked for `teardown`.
+    /// The node whose response to `setup` asked for a `teardown`.
     teardown_node: Mutex<Option<SocketAddr>>,
     /// How long a new process may take to read its first request.
     start_limit: Duration,
     log: Arc<Log>,
     tree: ProcessTree,
     slots: Mutex<HashMap<(Owner, SocketAddr), SharedSlot>>,
-    /// Ids are unique in a run, so that a constant response cannot match after each restart.
+    /// The id of the next request. It is not reset when a process restarts, or else a program that always returns the
+    /// same id could match the first request after every restart.
     next_id: AtomicU64,
     responded: AtomicBool,
     warned: AtomicBool,
@@ -132,7 +134,8 @@ impl Programs {
         timeout: Duration,
         parse: impl FnOnce(Message) -> Result<T, String>,
     ) -> Result<T, Lost> {
-        // Lock in the opposite order to `relaunch`, so that a slot that survives it never gets an outdated launch.
+        // Take the slot before the launches; `relaunch` updates them in the opposite order. That way, a slot that
+        // `relaunch` leaves in the map is never used with an outdated launch.
         let slot = self.slots.lock().entry((owner, node)).or_default().clone();
         let launches = self.launches.lock().clone();
         let launch = launches.get(&node);
@@ -239,7 +242,8 @@ impl Programs {
         })
     }
 
-    /// Has the program remove what `setup` created, if it asked for that. Prints a warning if every node fails to.
+    /// Sends `teardown`, which removes what `setup` created, if the program asked for one. Tries each node in turn, and
+    /// prints a warning if it fails at all of them.
     pub(crate) fn tear_down(self: &Arc<Self>) {
         let Some(first) = self.teardown_node.lock().take() else {
             return;

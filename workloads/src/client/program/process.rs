@@ -69,7 +69,7 @@ impl fmt::Display for Launch {
     }
 }
 
-/// Why there is no response. Each text continues "the client program".
+/// Why there is no response. Each message is worded to follow the words "the client program".
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
     /// The request was not written.
@@ -86,9 +86,9 @@ pub(super) enum Failure {
 #[derive(Debug)]
 pub(super) struct Child {
     pid: Pid,
-    /// How it exited.
+    /// Receives a description of how the process exited.
     exit: oneshot::Receiver<String>,
-    /// It is not reaped while this exists, so that `pid` cannot name another process.
+    /// The process is not reaped while this sender exists, so `pid` cannot be reused for another process.
     _unreaped: mpsc::Sender<()>,
 }
 
@@ -110,7 +110,7 @@ impl Child {
 impl Drop for Child {
     fn drop(&mut self) {
         let _ = killpg(self.pid, Signal::SIGKILL);
-        // It may have left its group.
+        // Also kill the process itself, in case it has left its group.
         let _ = kill(self.pid, Signal::SIGKILL);
     }
 }
@@ -120,7 +120,7 @@ impl Drop for Child {
 struct Pending {
     id: u64,
     timeout: Duration,
-    /// None until a new process has read the request.
+    /// When the request times out. `None` until a newly started process has read the request.
     deadline: Option<Instant>,
 }
 
@@ -135,7 +135,7 @@ pub(super) struct Process {
     /// What has been read and not yet returned.
     input: Vec<u8>,
     pending: Option<Pending>,
-    /// When it started and how long that may take, until it has read its first request.
+    /// When the process was started, and how long it may take to read its first request. `None` once it has read it.
     starting: Option<(Instant, Duration)>,
 }
 
@@ -230,7 +230,7 @@ impl Process {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
                     ready(&self.stdin, Interest::WRITABLE).await?;
                 }
-                // Without its newline, a request that was written in part is not a request.
+                // A partly written request lacks its newline, so the program cannot act on it and it counts as unsent.
                 Err(_) => return Err(Broken::Input),
             }
         }
@@ -247,7 +247,7 @@ impl Process {
                 )));
             }
             ready(&self.stdout, Interest::READABLE).await?;
-            // A short response needs a small buffer, and a long one few reads.
+            // Grow the buffer with the response, so that a short one takes little memory and a long one few reads.
             self.input.resize(searched + searched.clamp(1 << 10, 1 << 16), 0);
             let read = self.stdout.read(&mut self.input[searched..]);
             self.input

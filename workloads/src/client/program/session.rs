@@ -129,7 +129,8 @@ impl Session {
 fn request(invocation: &Invocation) -> Message {
     let mut value = invocation.value.to_json();
     if invocation.f == "txn" {
-        // Workloads write the integers of a conditional transaction as strings; a program sees them as in `set`.
+        // Workloads put a conditional transaction's integers in strings. Convert them back, so that a program gets the
+        // same values as in `set`.
         for (list, field) in [("compare", "expected"), ("then", "value")] {
             let steps = value
                 .get_mut(list)
