@@ -221,7 +221,7 @@ pub struct AnalyzeArgs {
 }
 
 impl Command {
-    /// The command of a command line that [`interface`] has accepted.
+    /// Extracts the command from `matches`, which [`interface`] has produced. Without a subcommand, it is `run`.
     pub(super) fn of(matches: &ArgMatches) -> Result<Self, clap::Error> {
         if matches.subcommand().is_some() {
             Self::from_arg_matches(matches)

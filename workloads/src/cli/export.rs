@@ -154,7 +154,7 @@ mod tests {
             self::run(&ExportArgs { run, out: None }).expect("exported");
             for name in ["history.jsonl", "history.edn", "knossos.edn"] {
                 let history = History::open(dir.path().join(name), &Default::default()).expect(name);
-                // For Knossos, a write of the initial value takes the place of the failed cas.
+                // `knossos.edn` has three operations too: it lacks the failed cas, but writes the initial value.
                 assert_eq!(history.len(), 3, "{name}");
                 let analysis = checker::check(&history, &CheckOptions::default()).expect(name);
                 assert_eq!(

@@ -64,7 +64,7 @@ impl<A: Args> Flags for WithOptions<A> {
             ..RunOptions::from_arg_matches(matches)?
         };
         if options.jobs.is_some() {
-            // They describe the Job, not the cluster of each run.
+            // With `--on kubernetes`, the pod flags describe the Job, so they must not apply to each run's cluster.
             options.placement.pods = PodFlags::default();
         }
         let args = A::from_arg_matches(matches)?;
@@ -106,7 +106,7 @@ impl Flags for DoctorFlags {
 /// The [`Placement`] of a command that also has `--nodes`.
 pub(super) fn placement(matches: &ArgMatches) -> Result<Placement, clap::Error> {
     let mut placement = Placement::from_arg_matches(matches)?;
-    // `ClusterKind` does not tell Kubernetes from Docker.
+    // Read the raw value, because `ClusterKind` has one variant for both Kubernetes and Docker.
     let names_kubernetes = matches
         .get_raw("cluster")
         .is_some_and(|mut words| words.any(|word| word == "kubernetes"));

@@ -84,7 +84,7 @@ impl HuntFlags {
         let Some(options) = jobs::options(matches).map_err(refused)? else {
             return Hunt::new(args, &pins, store);
         };
-        // These describe the Job, or differ in each pod.
+        // The listed flags are not passed on to the pods: they describe the Job, or differ in each pod.
         let is_passed_on =
             |name: &str| !["image", "namespace", "context", "yes", "seed", "out", "fresh"].contains(&name);
         pins.retain(|name, _| is_passed_on(name));

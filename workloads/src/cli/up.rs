@@ -140,7 +140,7 @@ fn supervise(args: &UpArgs, system: &SystemSpec) -> Result<()> {
     let owner = std::process::id();
     let binary = Binary::of(system, args.bug.map(|bug| bug.name))?;
     let seat = cluster::enter()?;
-    // A cluster can be found only once it runs, so a lock must keep two from starting at once.
+    // A cluster is not visible to other commands until it runs, so only a lock keeps two from starting at once.
     let _taken = take(&args.store)?;
     let dir = RunDir::create(
         &args.store,
@@ -247,7 +247,8 @@ pub fn down(store: &Path) -> Result<()> {
             file.owner
         );
     }
-    // The process id in the file may be from another PID namespace, such as a container's, so ask the socket.
+    // Get the owner's process id from the control socket. The id in the file may be from another PID namespace, such as
+    // a container's.
     let owner = Client::connect(&folder)?.owner().with_context(|| {
         let number = file.owner;
         format!(

@@ -47,7 +47,7 @@ impl Janitor {
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
-            // Out of reach of Ctrl-C.
+            // In a process group of its own, the janitor does not receive the terminal's Ctrl-C.
             .process_group(0)
             .spawn()
             .context("cannot start the process that cleans up after the run")?;
@@ -80,7 +80,7 @@ impl Janitor {
 
     fn send(&mut self, line: &str) {
         if let Some(input) = &mut self.process.stdin {
-            // A janitor that was killed is reported by `finish`.
+            // The write fails if the janitor was killed, which `finish` reports.
             let _ = input.write_all(format!("{line}\n").as_bytes());
         }
     }

@@ -144,7 +144,7 @@ impl Cluster {
                 .any(|fault| abilities.contains(&fault.kind.needs()))
         };
         if wants(&[Ability::Clock]) {
-            // The lab sees only the first word of the command, which may be a shell.
+            // Check the program itself here. The lab checks only the command's first word, which may be a shell.
             lab::can_be_fooled(&plan.binary.path).context("clock faults are not possible here")?;
         }
         let watches_disk =

@@ -74,7 +74,7 @@ impl MemberRequests for Membership {
     fn members(&self, asked: &NodeId) -> Result<Vec<NodeId>, String> {
         let response = self.send(MemberCall::Members, asked, asked)?;
         let named = named_in(&response, &self.members);
-        // An empty list would allow the nemesis to wipe a node that is still a member.
+        // Treat an empty list as an error. Otherwise the nemesis could wipe a node that is still a member.
         if named.is_empty() {
             return Err(format!("the list of members names no node: {response:.200}"));
         }
@@ -82,7 +82,7 @@ impl MemberRequests for Membership {
     }
 }
 
-/// The members whose name is a word of `text`, or whose address is, if no other member has it.
+/// The members that `text` mentions as a whole word: by name, or by an address that no other member shares.
 fn named_in(text: &str, members: &[Member]) -> Vec<NodeId> {
     let is_word = |word: &str| {
         let is_inside = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);

@@ -67,8 +67,8 @@ const READY_EVERY: Duration = Duration::from_millis(20);
 const DEATH_EVERY: Duration = Duration::from_millis(250);
 /// How long nodes may take to stop when they are asked to.
 const STOPPING: Duration = Duration::from_secs(5);
-/// How long shutdown waits for a fault in progress. One that is waiting for a node's response ends when that
-/// node stops.
+/// How long shutdown waits for a fault in progress. If the fault is still waiting for a node's response after that,
+/// stopping the node ends it.
 const LAST_FAULT: Duration = Duration::from_secs(2);
 /// How long `[setup]` is sent only to the first node.
 const SETUP_TURN: Duration = Duration::from_secs(1);
@@ -346,7 +346,7 @@ impl Cluster {
             return Ok(());
         };
         let within = system.ready_within();
-        // Steps may leave work half done on a node, so the first node has longer to finish them.
+        // A setup with several steps may be left half done on a node, so the first node gets longer to finish it.
         let first_turn = match system.clients {
             Clients::First => within,
             Clients::All if setup.steps.len() > 1 => within / 2,

@@ -62,12 +62,12 @@ pub(super) trait Provisioned: Send + Sync {
         false
     }
 
-    /// The port at which the runner reaches another port of a node than its client port.
+    /// The port that the runner connects to in order to reach a further `port` of a node, such as that of `[ready]`.
     fn mapped_port(&self, _node: &NodeId, port: u16) -> u16 {
         port
     }
 
-    /// Where a request for this port of a node goes, for messages. `None` stands for the client port.
+    /// Describes, for error messages, where a request to this port of a node goes. `None` stands for the client port.
     fn describe_port(&self, member: &Member, port: Option<u16>) -> String {
         let mut address = member.client;
         address.set_port(port.unwrap_or(address.port()));

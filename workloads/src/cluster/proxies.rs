@@ -35,7 +35,7 @@ impl Cluster {
             ..member.clone()
         };
         let mut launches = std::collections::HashMap::new();
-        // The runner's own requests still go straight to the nodes.
+        // Keep launches for both the proxies and the nodes, because the runner's own requests bypass the proxies.
         for members in [self.members.iter().map(proxied).collect(), self.members.clone()] {
             let addresses = members.iter().map(|member| member.client);
             launches.extend(addresses.zip(programs::launches(system, &members, dir)?));

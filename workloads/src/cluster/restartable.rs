@@ -76,8 +76,8 @@ impl Restartable {
         })
     }
 
-    /// Starts the nodes for the first time, on disks that each record up to `limit` bytes. From now on it belongs to the
-    /// calling thread. Returns what each node's directory holds besides its data and its log.
+    /// Starts the nodes for the first time, on disks that each record up to `limit` bytes. From then on, the cluster
+    /// belongs to the calling thread. Returns what each node's directory holds besides its data and its log.
     pub(crate) fn start_recording(&mut self, handle: &LabHandle, limit: u64) -> Result<Vec<Image>> {
         let handle = handle.isolate_thread(&[]).context("cannot create namespaces")?;
         self.specs
@@ -88,7 +88,7 @@ impl Restartable {
             ..LabOptions::default()
         };
         self.lab = Some(Lab::start_with(handle, &options, self.specs.clone())?);
-        // A node that is starting may remove a file while its directory is read.
+        // Try twice, because a node that is starting may remove a file while its directory is being read.
         let load = |dir: &PathBuf| Image::load(dir, &[DATA, LOG]).or_else(|_| Image::load(dir, &[DATA, LOG]));
         Ok(self.dirs().iter().map(load).collect::<Result<_, _>>()?)
     }
@@ -107,7 +107,7 @@ impl Restartable {
         Ok(())
     }
 
-    /// The calls of each node's disk.
+    /// Takes the file-system calls that each node's disk has recorded.
     pub(crate) fn take_traces(&self) -> Vec<Trace> {
         let lab = self.lab.iter();
         lab.flat_map(|lab| lab.nodes().iter().filter_map(|node| lab.take_trace(node)))
@@ -144,7 +144,8 @@ impl Restartable {
             .context("cannot write a state of the disk to memory")
     }
 
-    /// Starts the nodes with these directories and these data in them, under a fork server if `forks` is set.
+    /// Starts each node with its entry of `dirs` as its directory and its entry of `data` as its data. If `forks` is
+    /// set, the program runs under a fork server.
     pub(crate) fn start_on(&mut self, dirs: &[Image], data: &[Image], forks: bool) -> Result<()> {
         self.kill()?;
         for ((spec, _), dir) in self.specs.iter().zip(dirs) {

@@ -15,7 +15,7 @@ use crate::system::Member;
 /// Time between two attempts of an `after_start` command.
 const RETRY: Duration = Duration::from_millis(250);
 
-/// The roles of a running cluster. The default is that of a cluster without any.
+/// The roles of a running cluster. The default value describes a cluster without roles.
 #[derive(Debug, Default)]
 pub(super) struct Roles {
     /// How many members, at the end of the list, have no clients.
@@ -32,7 +32,7 @@ impl Cluster {
         &self.members[..self.members.len() - self.roles.internal]
     }
 
-    /// Runs the `after_start` commands, the first time, and waits until the roles' ports accept connections.
+    /// Runs the `after_start` commands, on the first call only, and waits until the roles' ports accept connections.
     pub(super) async fn await_roles(&self, within: Duration) -> Result<()> {
         let scripts = std::mem::take(&mut *self.roles.after_start.lock());
         for (node, script) in scripts {

@@ -71,7 +71,8 @@ impl ClusterSpec {
 
     /// Finds or builds what the nodes run.
     pub(crate) fn provisioner(self, system: &SystemSpec, bug: Option<&str>) -> Result<Box<dyn Provisioner>> {
-        // A missing client program is reported before anything starts. For pods it has to be in the runner's image.
+        // Report a missing client program before anything starts. The launcher of a Kubernetes run skips this check,
+        // because the program has to be in the runner's image, not on this machine.
         let is_remote = matches!(&self, Self::Kubernetes(pods) if pods.selection().is_some());
         if let Some(client) = system.client.as_ref().filter(|_| !is_remote) {
             client_program(system, client)?;

@@ -148,7 +148,7 @@ pub(super) fn usual(args: &RunArgs, system: &SystemSpec, spec: &ClusterSpec) -> 
         name if name.starts_with("partition") && nodes < PARTED => {
             Some(format!("needs {PARTED} nodes, and the cluster has {nodes}"))
         }
-        // A static build of `workloads` comes with a static kvnode. Other systems are examined below.
+        // A static build of `workloads` comes with a static kvnode. The next arm checks the programs of other systems.
         name if name.starts_with("clock")
             && cfg!(target_feature = "crt-static")
             && system.node.cargo.is_some() =>
@@ -156,7 +156,7 @@ pub(super) fn usual(args: &RunArgs, system: &SystemSpec, spec: &ClusterSpec) -> 
             Some("this kvnode is statically linked, so libfaketime cannot change its clock".to_owned())
         }
         name if name.starts_with("clock") => {
-            // The first word of the command may be a shell that starts the program.
+            // Check both the command's first word and `program`, because the former may be just a shell.
             let programs = [program(system), system.program()];
             let fooled = find_faketime().and_then(|_| programs.iter().try_for_each(|it| can_be_fooled(it)));
             fooled.err().map(|why| why.to_string())
@@ -235,7 +235,7 @@ fn all_named(system: &SystemSpec, names: &[impl AsRef<str>]) -> Vec<FaultSpec> {
 /// Whether `fault`, or a milder form of it, is among the `excluded` faults.
 pub(crate) fn is_excluded(fault: &FaultSpec, excluded: &[FaultSpec]) -> bool {
     let kind = match &fault.kind {
-        // It ends in a power failure.
+        // `hold-fsync` ends in a power failure, so excluding power failures excludes it too.
         FaultKind::HoldFsync { .. } => &FaultKind::PowerFailure {
             target: Target::All,
             torn: false,

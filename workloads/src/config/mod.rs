@@ -89,7 +89,7 @@ pub(crate) struct Settings {
     /// Whether `--time-limit` was omitted, so that the load may last longer.
     pub(crate) open_ended: bool,
     pub(crate) extend_to: Option<Duration>,
-    /// The shortest gap in a plan in which the keys are read through every node.
+    /// The keys are read through every node in each gap between a plan's faults that is at least this long.
     pub(crate) check_gap: Option<Duration>,
     /// The number of operations after which the load ends early.
     pub(crate) ops: Option<u64>,
@@ -243,7 +243,8 @@ impl Settings {
             Some(plan) if options.open_ended && !plan.length.0.is_zero() => plan.length.0,
             _ => args.time_limit,
         };
-        // The plan of a run is replayed with that run's seed, which chose the nodes of each fault.
+        // By default, a plan is replayed with the seed of the run that recorded it, because that seed chose each
+        // fault's nodes.
         let recorded_seed = replayed.map(|plan| plan.seed ^ schedule::STREAM);
         let seed = args
             .seed
@@ -303,7 +304,8 @@ impl Settings {
     /// The provisioner that starts the cluster.
     pub(crate) fn provisioner(&self) -> Result<Box<dyn Provisioner>> {
         let pods = &self.placement.pods;
-        // A single run asks for confirmation on the terminal, and reaches this point only inside its pod.
+        // Only a campaign can fail this check. A single run asks for confirmation on the terminal, and reaches this
+        // point only inside its pod.
         if pods.selector.is_some() && !pods.yes && !self.families.is_empty() && Link::get().is_none() {
             bail!("a campaign cannot ask before it injects faults into pods: add --yes");
         }
@@ -419,7 +421,7 @@ fn fitting_workload(
         _ if matches!(consistency, Consistency::Queue(_)) => named("broker"),
         // The default workload overwrites its values, so it cannot show that every write has survived.
         _ if consistency == Consistency::Durable => named("set"),
-        // The client program has only transactions.
+        // The client program runs transactions but has no `get`, so it cannot run the default workload.
         lists if lists.is_interactive(system) && !system.operation.contains_key("get") => lists,
         _ => own_first
             .filter(|_| unsupported_by(given, system).is_some())

@@ -19,7 +19,7 @@ pub(crate) const STREAM: u64 = 0x6e65_6d65_7369_7321;
 pub(crate) const FAULT_LIMIT: Duration = Duration::from_secs(30);
 /// The minimum number of required faults in a run, however few families it has.
 const FEWEST: usize = 6;
-/// Enough rounds through all families for every fault of the largest family to come twice.
+/// How many extra rounds through all families are planned: enough for every fault of the largest family to occur twice.
 const ROUNDS: u32 = 16;
 
 /// One fault of a schedule.
@@ -30,7 +30,7 @@ pub(crate) struct Turn {
     pub(crate) lasting: Duration,
     /// The minimum time from its start to the start of the next turn.
     pub(crate) period: Duration,
-    /// Whether it may be held until the other nodes have taken over.
+    /// Whether the fault may be held, that is, kept active beyond `lasting` until the other nodes have taken over.
     pub(crate) may_hold: bool,
     /// Whether the run is incomplete without it. Other turns only fill the time that is left.
     pub(crate) owed: bool,
@@ -41,13 +41,13 @@ pub(crate) struct Turn {
 pub(crate) struct Schedule {
     pub(crate) seed: u64,
     pub(crate) turns: VecDeque<Turn>,
-    /// Quiet time at the start.
+    /// The time without faults at the start of the load.
     pub(crate) first: Duration,
-    /// Quiet time at the end.
+    /// The time without faults at the end of the load.
     pub(crate) calm: Duration,
-    /// The longest that a turn lasts without being held.
+    /// The longest that a turn lasts if it is not held for a failover.
     pub(crate) short: Duration,
-    /// The longest that a turn is held.
+    /// The longest that a turn lasts if it is held for a failover.
     pub(crate) limit: Duration,
     pub(crate) at_once: usize,
 }
@@ -67,7 +67,7 @@ impl Schedule {
         if config.families.is_empty() {
             return Ok(Self::replaying(&FaultPlan::calm(seed, config.time_limit), limit));
         }
-        // Under --ops the load may end as early as this, or as late as the time limit.
+        // The shortest that the load can last. With --ops, it ends between this time and the time limit.
         let load = config.timing().at_least();
         let extends = config.open_ended && config.ops.is_none();
         let mut drawn = durations(config, load);
@@ -76,7 +76,7 @@ impl Schedule {
             true => usize::MAX,
             false => within_load.with_context(|| too_short(config, load))?,
         };
-        // A longer plan of the same seed starts with the same steps.
+        // Draw the plan again, long enough for the longest load. With the same seed, it starts with the same steps.
         let round = (drawn.lasting.1.0 + drawn.recovery.1.0) * config.families.len() as u32;
         drawn.length = Span(config.longest_load() + round * ROUNDS);
         let mut schedule = Self {
@@ -116,8 +116,9 @@ impl Schedule {
         }
     }
 
-    /// Orders the upgrades and downgrades so that all nodes reach the newest version, and then the oldest again. Without
-    /// downgrades, the later turns only stop a node. Returns the number of turns in one such round.
+    /// Orders the upgrades and downgrades so that all nodes reach the newest version, and then the oldest again. If the
+    /// run has no downgrades, the turns after the last upgrade only stop a node. Returns the number of turns in one
+    /// such round.
     fn roll_versions(&mut self, config: &Settings) -> usize {
         let steps = config.nodes * config.system.deployment.upgrades.len();
         let mut faults = config.families.iter().flatten();
@@ -137,8 +138,8 @@ impl Schedule {
         steps * (1 + usize::from(returns))
     }
 
-    /// Moves a fault that removes the leader to the front, since it measures the failover time. Then marks which of the
-    /// first `within_load` turns are required.
+    /// Moves a fault that removes the leader to the front, so that the run measures the failover time first. Then marks
+    /// which of the first `within_load` turns are required.
     fn prioritise(&mut self, config: &Settings, within_load: usize) {
         let knows_leader = config.knows_leader();
         let finds_leader = |fault: &FaultSpec| match knows_leader {
@@ -148,7 +149,7 @@ impl Schedule {
         let turns = &mut self.turns;
         let found = (0..turns.len()).filter(|place| finds_leader(&turns[*place].fault));
         if let Some(best) = found.min_by_key(|place| turns[*place].fault.kind.name() != "partition") {
-            // It replaces the first turn of its family, so that no other family is delayed.
+            // Swap it with the first turn of its family before moving it, so that no other family is delayed.
             let fault = turns[best].fault.clone();
             let of_its_kind = turns
                 .iter()

@@ -19,7 +19,8 @@ pub(super) fn check(config: &Settings) -> Result<()> {
         return Ok(());
     };
     for (number, step) in (1..).zip(&plan.steps) {
-        // A run records no length for a fault that began as its load ended.
+        // A zero `lasting` is allowed at the very end of a plan: a run records that for a fault that began as its load
+        // ended.
         let endless = (holds_fsyncs(&step.fault) && step.lasting.0.is_zero() && step.at < plan.length)
             .then(|| "`lasting` is the longest hold, and must be above zero".to_owned());
         if let Some(why) = endless.or_else(|| unsupported(config, &step.fault)) {
@@ -38,7 +39,7 @@ pub(crate) fn unsupported(config: &Settings, fault: &FaultSpec) -> Option<String
         return Some(why);
     }
     let Some(trigger) = &fault.trigger else {
-        // The nodes of other clusters may have any name.
+        // Only checked in the lab: in other clusters, a node may really be named `trigger` or `others`.
         let lacks_event = in_lab && fault.caused_by(&NodeId::numbered(1), &[NodeId::numbered(2)]) != *fault;
         return lacks_event
             .then(|| "the targets `trigger` and `others` require an event; add `when`".to_owned());

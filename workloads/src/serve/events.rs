@@ -18,7 +18,7 @@ use super::response::{Body, response};
 pub(super) const TYPE: &str = "text/event-stream";
 /// How often a view is sent.
 const EVERY: Duration = Duration::from_millis(500);
-/// A history that has not grown for this long belongs to a killed run. It allows for the longest check, plus healing.
+/// If a history has not grown for this long, its run was killed. This leaves time for the longest check, plus healing.
 const LOST: Duration = Duration::from_secs(300);
 
 /// Sends a view twice a second, until the run in `folder` has finished or was killed, or the client disconnects.
@@ -28,7 +28,7 @@ pub(super) fn stream(mut tail: Tail, folder: PathBuf, place: OwnedSemaphorePermi
         let mut still = Duration::ZERO;
         let mut last = None;
         loop {
-            // Checked first, so that everything written before the results is read.
+            // Look for the results before reading the history, so that the last view includes all of the history.
             let over = folder.join(crate::record::results::FILE).is_file();
             let read = tokio::task::block_in_place(|| tail.read());
             let view = tail.view();

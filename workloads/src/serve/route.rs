@@ -68,7 +68,7 @@ pub(super) fn query(text: &str) -> Query {
         .map(|(name, value)| (name.into_owned(), value.trim().to_owned()))
         .filter(|(_, value)| !value.is_empty())
         .map(|(name, value)| match (&*name, &*value) {
-            // Bookmarks may have the released spelling.
+            // Old bookmarks may still say `illegal`, as an earlier release did.
             ("verdict", "illegal") => (name, "invalid".to_owned()),
             _ => (name, value),
         })

@@ -18,7 +18,8 @@ pub fn too_trusting(system: &System) -> Vec<Finding> {
     unsafe_rules(system, false)
 }
 
-/// Like [`too_trusting`]. With `bare_404`, the system's own 404 has no body, so a rule cannot require one.
+/// Like [`too_trusting`]. `bare_404` says that the system's own 404 has an empty body, so a rule for that status cannot
+/// be expected to check the body.
 pub(super) fn unsafe_rules(system: &System, bare_404: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (name, operation) in &system.operation {

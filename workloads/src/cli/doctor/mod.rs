@@ -116,7 +116,7 @@ pub fn run_with(args: &DoctorArgs, system: &System, placement: &Placement) -> Re
 /// See [`run_with`].
 pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: &Placement) -> Result<u8> {
     if args.check {
-        // Only a running node shows whether its 404 has a body that a rule could require.
+        // Assume that the system's 404 has no body: only a running node could show otherwise.
         let findings = unsafe_rules(system, true).into_iter().chain(no_load(system));
         return Ok(report(args, system, &findings.collect::<Vec<_>>()));
     }
@@ -128,7 +128,8 @@ pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: 
             ref sizes => nodes = sizes[0],
         }
     }
-    // Use the same disk as a run would: a system may work only on a real one.
+    // Planning a power failure turns on the simulated disk. Do so only if a default run would, because a system may
+    // work only on a real disk.
     let power = FaultKind::PowerFailure {
         target: Target::All,
         torn: false,
@@ -306,7 +307,7 @@ async fn check_leader(system: &System, client: &Client, cluster: &Cluster) -> Op
     while leaders.len() != 1 && begun.elapsed() < ELECTED {
         tokio::time::sleep(Duration::from_millis(200)).await;
         let reported = prober.leaders(ELECTED).await;
-        // Before an election, a system may use any name for "no leader".
+        // An unknown name is remembered but is not an error yet: before an election, it may mean "no leader".
         stranger = reported.iter().find_map(|(_, it)| it.clone().err()).or(stranger);
         let known = reported
             .iter()
@@ -331,7 +332,7 @@ async fn check_leader(system: &System, client: &Client, cluster: &Cluster) -> Op
             format!("{name:?} is reported as leader, but no node has that name or address"),
             "Remove `value` and make the rule match only on the leader",
         ),
-        // A single node may not call itself a leader.
+        // This is not a finding, because a node without peers might never report itself as the leader.
         _ if cluster.members.len() == 1 => ("?", "none reported; try --nodes 3".to_owned(), ""),
         _ => (
             "!",
@@ -382,7 +383,8 @@ pub async fn on_a_node(system: &System, client: &Client, node: SocketAddr) -> Ve
     findings
 }
 
-/// Whether an operation, or for a read the preceding `set`, is sent with GET, the default method.
+/// Whether the write behind the operation `f` is sent with GET, the default method. If `f` is a read, that write is the
+/// `set` before it.
 fn is_written_by_get(system: &System, f: &str) -> bool {
     let f = if is_read(f) { "set" } else { f };
     let by_get = |step: &Step| {

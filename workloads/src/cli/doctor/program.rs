@@ -1,7 +1,8 @@
-//! What the doctor does differently for a client program: its advice, and a `fail` for a write to a paused node.
+//! The doctor's special cases for a client program: different advice, and how a `fail` for a write to a paused node is
+//! checked.
 //!
-//! Unlike a rule, a program may know that it sent nothing, for example because its handshake timed out. Only the write
-//! taking effect shows that it was wrong.
+//! Unlike a rule, a program may know that it sent nothing, for example because its handshake timed out. So its `fail`
+//! counts as wrong only if the write later takes effect.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -15,7 +16,7 @@ use crate::system::{Outcome, System};
 
 /// The key of the write to a paused node.
 pub(super) const KEY: &str = "doctor-stopped";
-/// How long after the node resumes the write is looked for.
+/// How long the doctor keeps reading the key after the node resumes, to see whether the write took effect.
 const WINDOW: Duration = Duration::from_secs(1);
 
 /// The finding for a write to a paused node that failed with `error`. Call it once the node has resumed.

@@ -23,7 +23,7 @@ pub(super) fn build(
     heartbeat: Duration,
     mut report: impl FnMut(&str),
 ) -> Result<()> {
-    // Cargo set these for this program. Build scripts that watch them would run again.
+    // Remove the variables that cargo set for this program. Otherwise build scripts that watch them would run again.
     for (name, _) in env::vars_os().filter(|(name, _)| set_by_cargo_run(name)) {
         cargo.env_remove(name);
     }

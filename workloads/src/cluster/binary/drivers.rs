@@ -87,7 +87,7 @@ impl Search {
     }
 }
 
-/// Another project may have a `drivers` folder too, and must not be built.
+/// Whether `manifest` is that of `ordeal-drivers`. Another project's `drivers` folder must not be built.
 fn is_ours(manifest: &Path) -> bool {
     std::fs::read_to_string(manifest).is_ok_and(|text| text.contains(&format!("name = \"{NAME}\"")))
 }

@@ -86,7 +86,8 @@ impl ComposeProvisioner {
         })
     }
 
-    /// For our own file, on a subnet that no other run on this machine is likely to use.
+    /// The provisioner for the built-in compose file. It picks a random subnet, which no other run on this machine is
+    /// likely to use.
     pub(super) fn built_in() -> Result<Self> {
         image()?;
         let subnet = format!("10.198.{}", rand::make_rng::<ChaCha12Rng>().random_range(1..=250));
@@ -164,7 +165,7 @@ struct Containers {
     ids: BTreeMap<String, String>,
     client_port: u16,
     published: Published,
-    /// Copies of mounts may hold other data.
+    /// The keys that clients must stay within, because the copied mounts may already hold data.
     keys: Option<KeySpace>,
     janitor: Janitor,
 }

@@ -112,12 +112,13 @@ pub(super) fn make_private(model: &mut Json, engine: &mut impl Engine) -> Result
     }
     for (name, volume) in section(model, "volumes").filter(|(name, _)| sources.contains(*name)) {
         if let Some(path) = bound_folder(volume) {
-            // Even if it is mounted read-only: Docker fills an empty volume from the image.
+            // It counts as writable even if it is mounted read-only, because Docker fills an empty volume from the
+            // image.
             consider(format!("volume {name}"), path, true);
         }
     }
 
-    // Sorted, a folder comes before what is in it.
+    // Sorting puts a folder before its contents, which then need no copies of their own.
     written.sort();
     let mut copies = Copies::default();
     for path in written {
@@ -149,7 +150,7 @@ pub(super) fn make_private(model: &mut Json, engine: &mut impl Engine) -> Result
 
 /// Replaces each `volumes_from: container:NAME` by that container's mounts, with copies of its volumes.
 fn inline_other_containers(model: &mut Json, engine: &mut impl Engine) -> Result<()> {
-    // By the name of the original.
+    // Maps the name of each original volume to that of its copy.
     let mut copies: BTreeMap<String, String> = BTreeMap::new();
     for (name, service) in section_mut(model, "services") {
         let (outside, inside): (Vec<String>, Vec<String>) = strings(&service["volumes_from"])
@@ -159,7 +160,7 @@ fn inline_other_containers(model: &mut Json, engine: &mut impl Engine) -> Result
             continue;
         }
         let mut entries = service["volumes"].as_array().cloned().unwrap_or_default();
-        // At one target, the service's own mount wins, and then that of the last container.
+        // If several mounts have the same target, the service's own wins, and otherwise that of the last container.
         for entry in outside.iter().rev() {
             let container = entry.split(':').nth(1).unwrap_or_default();
             let mounts = (engine.mounts_of(container))
@@ -237,7 +238,7 @@ fn existing(volume: &str) -> Json {
     json!({ "name": volume, "external": true })
 }
 
-/// Compose doubles a `$` that starts no variable.
+/// Escapes each `$` as `$$`, so that Compose does not read it as the start of a variable.
 fn escape(text: &str) -> String {
     text.replace('$', "$$")
 }
@@ -277,7 +278,8 @@ fn is_outside_storage(volume: &Json) -> bool {
     options.get("device").is_some() && options["type"] != "tmpfs" && !is_read_only
 }
 
-/// False for sockets, devices and the system's folders of them, and for a folder that would contain its own copy.
+/// Whether `path` can be copied. Sockets, devices, the system folders that hold them, and a folder that would contain
+/// its own copy cannot.
 fn can_be_copied(path: &Path, engine_root: &Path) -> bool {
     let is_special = path
         .metadata()

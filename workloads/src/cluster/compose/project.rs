@@ -45,7 +45,7 @@ impl Project {
     /// Resolves the text of a compose file with one variable set.
     pub(super) fn from_text(text: &str, (name, value): (&str, &str)) -> Result<Self> {
         let mut config = tool::compose(RESOLVING)?;
-        // Away from any `.env` file.
+        // Run in `/`, so that Compose does not pick up an `.env` file from the working directory.
         config.current_dir("/").env(name, value).args(["--file", "-"]);
         Self::new(resolve(config, text)?, "", &[], 0)
     }
@@ -118,7 +118,8 @@ impl Project {
         fixed.unwrap_or(node.as_str()).to_owned()
     }
 
-    /// The project with no fixed name of a container, volume or network, and no port of the host but those in `published`.
+    /// A copy of the project that can run beside the original. Its containers, volumes and networks have no fixed
+    /// names, and the only host ports that it uses are those in `published`.
     pub(super) fn private_copy(&self, published: &Published) -> Json {
         let mut model = self.model.clone();
         remove(&mut model, &["name"]);
@@ -138,7 +139,7 @@ impl Project {
             let Some((_, ports)) = published.iter().find(|(node, _)| node.as_str() == name) else {
                 continue;
             };
-            // A fixed port of the host leads to the node whatever address its container gets at a restart.
+            // Clients use a fixed host port, which still reaches the node if its container restarts at a new address.
             let publish = |(inside, outside)| format!("127.0.0.1:{outside}:{inside}");
             service["ports"] = ports.iter().map(publish).collect();
             // A restart by Docker would hide a crash, and cut a kill short.
@@ -169,13 +170,14 @@ fn resolve_once(file: &Path) -> Result<(Json, String)> {
     Ok((model, profiles))
 }
 
-/// The profiles in `model` that are active. Compose 1, whose output has no `name`, also prints the others.
+/// The active profiles, or `*` if every service in `model` is active. Only Compose 1, whose output has no `name`, also
+/// prints the services of inactive profiles.
 fn active_profiles(file: &Path, model: &Json) -> Result<String> {
     let has_profiles = section(model, "services").any(|(_, service)| service.get("profiles").is_some());
     if !has_profiles || model.get("name").is_some() {
         return Ok("*".to_owned());
     }
-    // Compose itself reads the variable, from the environment or from `.env`.
+    // Let Compose expand `COMPOSE_PROFILES` in a dummy project, since it may be set in the environment or in `.env`.
     let question =
         json!({"services": {"s": {"image": "i", "labels": {"profiles": "${COMPOSE_PROFILES:-}"}}}});
     let mut config = tool::compose(RESOLVING)?;
@@ -279,7 +281,8 @@ fn networks_of(service: &Json) -> Map<String, Json> {
     }
 }
 
-/// Other services may look a container up by its `container_name`, which must not be its name in the engine.
+/// Adds a service's `container_name` to its network aliases. The private copy cannot give its container that name, but
+/// other services may still look it up.
 fn keep_name_as_alias(service: &mut Json) {
     let (Some(name), None) = (service["container_name"].as_str(), service.get("network_mode")) else {
         return;
@@ -292,7 +295,8 @@ fn keep_name_as_alias(service: &mut Json) {
     service["networks"] = networks.into();
 }
 
-/// Replaces each `container:NAME` that refers to a project container by its service, since NAME belongs to the original.
+/// Replaces each `container:NAME` that refers to one of the project's containers with a reference to its service. In
+/// the private copy, NAME would refer to the original project's container.
 fn refer_to_services(model: &mut Json) {
     let named = section(model, "services").filter_map(|(name, service)| {
         Some((

@@ -141,7 +141,7 @@ impl CommandBackend {
         self.shared.clone()
     }
 
-    /// A `reach` command that always fails would confirm every partition.
+    /// Checks that `reach` succeeds before any fault. If it always failed, it would confirm every partition.
     fn check_reach(&self) -> Result<()> {
         let good = LinkMatrix::good(&self.nodes);
         let pairs: Vec<_> = good
@@ -217,7 +217,8 @@ impl CommandBackend {
         janitor.set_script((!self.active.is_empty()).then_some(&script))
     }
 
-    /// A command whose output goes to the log. A pipe would stay open as long as a node that it starts.
+    /// A command whose output goes to the log file. A pipe would not do: a node that the command starts would keep it
+    /// open.
     fn command(&self, words: &[String]) -> Result<(Command, File)> {
         let (program, args) = words
             .split_first()
@@ -293,7 +294,8 @@ impl CommandBackend {
         }
         let [_, words] = self.commands_of(fault);
         self.run(&words)?;
-        // Not [ready]: that may need a quorum of nodes that are started after this one.
+        // Wait only until the node accepts connections. [ready] may need a quorum, and the other nodes may not have
+        // been restarted yet.
         if let Injected::Kill(node) = fault
             && !eventually(self.startup, || self.endpoints[node].accepts_connections())
         {
@@ -349,7 +351,8 @@ impl CommandBackend {
             let (sender, receiver) = (self.place(from)?, self.place(to)?);
             let link: Link = *wanted.at(sender, receiver);
             let is_down = |node| self.process_state(node) != NodeState::Running;
-            // `reach` needs a reply, so it cannot test these links.
+            // `reach` needs a reply, so it cannot test a link to or from a node that is down, or an intact link whose
+            // reverse direction is cut.
             if is_down(sender) || is_down(receiver) || !link.cut && wanted.at(receiver, sender).cut {
                 return Ok(None);
             }
@@ -435,7 +438,8 @@ impl Backend for CommandBackend {
     }
 
     fn kill(&mut self, node: &NodeId) -> Result<(), BackendError> {
-        // A paused node fails [ready] already, and may not react to the command.
+        // Resume the node first. While paused, it may not react to the command, and it already fails [ready], so the
+        // kill could not be confirmed.
         self.resume(node)?;
         (self.inject(Injected::Kill(self.place(node)?))).map_err(refused(format!("killing {node}")))
     }

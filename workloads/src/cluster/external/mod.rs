@@ -53,7 +53,7 @@ impl External {
         self.faults.ssh.is_none() && self.faults.commands == FaultCommands::default()
     }
 
-    /// Why a fault is impossible. What the machines behind ssh support is known only once they are connected.
+    /// Why `fault` is impossible, as far as that is known before ssh has connected to the machines.
     pub(super) fn cannot(&self, fault: &FaultSpec) -> Option<String> {
         match (&self.faults.ssh, fault.kind.needs()) {
             (_, ability @ (Ability::PowerFailure | Ability::Disk | Ability::Clock)) => {
@@ -115,7 +115,7 @@ impl Provisioner for External {
         };
         let (backend, backend_kind): (Box<dyn Backend>, _) = match faults.ssh.take() {
             Some(mut ssh) => {
-                // ssh looks up keys and settings by the name that the user knows.
+                // Give ssh each host name as the user typed it, because ssh looks up keys and settings by that name.
                 for endpoint in &self.endpoints {
                     ssh.hosts.entry(endpoint.node()).or_insert(endpoint.host.clone());
                 }
@@ -126,7 +126,7 @@ impl Provisioner for External {
             None => {
                 let backend = CommandBackend::new(faults.commands, &self.endpoints, plan, runtime.handle())?;
                 deployment.commands = Some(backend.shared());
-                // Like a lab, it can be reached only through the runner.
+                // Recorded as a lab, because other processes can reach this backend only through the runner.
                 (Box::new(backend), BackendKind::Lab)
             }
         };
@@ -171,7 +171,7 @@ impl Provisioned for Running {
     }
 
     fn stop(&mut self, healed: bool) {
-        // A watchdog that is dropped instead keeps trying to heal.
+        // If faults remain, the watchdog is dropped without being dismissed, and so keeps trying to heal them.
         if let Some(watchdog) = self.watchdog.take().filter(|_| healed) {
             watchdog.dismiss();
         }

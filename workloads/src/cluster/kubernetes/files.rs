@@ -13,9 +13,9 @@ use base64::engine::general_purpose::STANDARD;
 use super::protocol::Chunk;
 
 const CHUNK: u64 = 1 << 18;
-/// A file of these kinds may import the files of its kind beside it.
+/// The extensions of files that may import other files with the same extension from their folder.
 const IMPORTING: [&str; 6] = ["py", "proto", "js", "mjs", "rb", "sh"];
-/// The tables that only say how to start nodes or reach machines.
+/// The tables that the runner in the pod does not use: they only say how to start nodes or reach machines.
 const UNUSED: [&str; 3] = ["node", "role", "external"];
 
 /// What a system file needs in the runner's pod.
@@ -41,7 +41,8 @@ pub(super) fn of_system(file: &Path) -> Result<Needs> {
         files.extend(all.filter(|path| path.extension().is_some_and(|kind| kind == "proto")));
     }
     for text in strings(&table.into()) {
-        // A bare word, such as a header's value, may happen to be a folder's name too.
+        // A string without `{here}` counts as a path only if it names a file. A bare word, such as a header's value,
+        // may match a folder's name by accident.
         let is_file = folder.join(&text).is_file();
         let after_here = text.split("{here}/").skip(1);
         let paths = after_here.filter_map(|rest| rest.split([' ', '\n', ':', ';', ',', '"', '\'']).next());

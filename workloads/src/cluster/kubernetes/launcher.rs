@@ -22,7 +22,7 @@ use crate::system::{System, quoted};
 const SYSTEM: &str = "system";
 /// The fault plan's file in the runner's pod.
 const PLAN: &str = "plan.json";
-/// How long the runner may take to respond at first.
+/// How long the launcher waits for the runner's first response.
 const GREETING: Duration = Duration::from_secs(30);
 /// How often the pods' states are compared with those that the runner has.
 const REPORT_EVERY: Duration = Duration::from_millis(20);
@@ -53,7 +53,7 @@ impl Kubernetes {
             .context("the runner in a pod cannot launch another")?;
         let pod = Pods::own_pod(selection, &["workloads", IN_POD]);
         let _janitor = deleter(selection, &pod, run.dir)?;
-        // Before the agents: this pod can be removed if the image is wrong, and they cannot.
+        // Start this pod before the fault agents. If the image is wrong, this pod can be removed, but they cannot.
         pod.start()?;
         let stream = attach(selection, &pod, run.dir)?;
         let mut pods = Pods::watch(selection.clone());
@@ -96,7 +96,7 @@ impl Kubernetes {
             arguments[at + 1] = value;
         };
         if let (Some(file), Some(here)) = (&run.system.file, &run.system.here) {
-            // `file` may be the target of a link in another folder.
+            // Use the file name that the user typed: if that is a symbolic link, `file` may be in another folder.
             let (typed, variant) = match run.system_name.rsplit_once(':') {
                 Some((path, variant)) if !variant.contains('/') => (path, format!(":{variant}")),
                 _ => (run.system_name, String::new()),
@@ -132,7 +132,7 @@ fn deleter(selection: &Selection, pod: &OwnPod, dir: &RunDir) -> Result<Janitor>
     let kubectl = selection.kubectl().words();
     let words = kubectl.iter().map(String::as_str).chain(pod.deletion());
     let command: Vec<String> = words.map(quoted).collect();
-    // KUBECONFIG may be relative.
+    // The script returns to the current directory first, because KUBECONFIG may be a relative path.
     let here = quoted(&std::env::current_dir()?.to_string_lossy());
     let janitor = Janitor::start(dir.path(), Duration::ZERO)?;
     janitor.set_script(Some(&format!("cd {here}\n{}\n", command.join(" "))))?;
@@ -200,7 +200,8 @@ impl Session {
             let outcome = self.receive_all(dir);
             self.is_over.store(true, Ordering::Relaxed);
             if outcome.is_err() {
-                // Without `Done`, the history may be incomplete.
+                // Without `Done`, the history may be incomplete, so rename it to keep it from being taken for a whole
+                // one.
                 let _ = std::fs::rename(dir.join("history.jsonl"), dir.join("history.part"));
             }
             outcome
@@ -218,7 +219,8 @@ impl Session {
                 Ok(FromRunner::File(chunk)) => files::receive(dir.path(), &chunk)?,
                 Ok(FromRunner::Done(outcome)) => return Ok(outcome),
                 Ok(other) => bail!("the runner in the pod sent {other:?}"),
-                // A run without faults is silent. A dead connection fails when the heartbeats are not acknowledged.
+                // Keep waiting: in a run without faults, the runner sends nothing for a long time. A dead connection is
+                // detected separately, when its heartbeats are not acknowledged.
                 Err(error) if error.kind() == ErrorKind::TimedOut => {}
                 Err(error) => {
                     return Err(anyhow!(error).context("the runner's pod was lost, and the history with it"));

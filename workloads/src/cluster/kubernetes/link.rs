@@ -25,7 +25,7 @@ static LINK: OnceLock<Link> = OnceLock::new();
 pub(crate) struct Link {
     pub(crate) order: Order,
     output: Mutex<File>,
-    /// Locked for a whole call.
+    /// The launcher's replies. A call holds this lock until it has its reply, so that calls do not interleave.
     replies: Mutex<Receiver<Result<Json, String>>>,
     states: Mutex<Vec<PodState>>,
 }
@@ -43,7 +43,7 @@ impl Link {
         dup2_stdout(io::stderr())?;
         let (mut input, mut states) = (LeasedInput::start(), Vec::new());
         let order = loop {
-            // The launcher has failed, and reports why.
+            // If the input ends here, the launcher has failed. It reports the error itself, so exit quietly.
             let Some(line) = input.next() else {
                 std::process::exit(0)
             };

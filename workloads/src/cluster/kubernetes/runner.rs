@@ -46,7 +46,7 @@ pub(super) fn start(link: &'static Link, plan: &StartPlan<'_>) -> Result<Cluster
             moves: moves.clone(),
         }),
         backend: Box::new(Remote(link)),
-        // Like a lab, it can be reached only through the runner.
+        // Recorded as a lab, because other processes can reach this backend only through the runner.
         backend_kind: BackendKind::Lab,
         stops: Vec::new(),
         seed: plan.seed,
@@ -105,7 +105,8 @@ impl Follower {
                 );
             }
             is_nemesis_behind |= !moved.is_empty();
-            // The nemesis is locked while it deletes a pod, and the clients must not wait for that.
+            // Do not block on the nemesis: it stays locked while it deletes a pod, which would delay the clients'
+            // address updates.
             if is_nemesis_behind && let Some(mut nemesis) = nemesis.try_lock() {
                 for (node, member) in self.file.nodes.iter_mut().zip(&members) {
                     node.address = member.client.ip().to_string();
