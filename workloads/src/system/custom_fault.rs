@@ -11,7 +11,7 @@ use super::template::Template;
 #[derive(Debug, Clone, Deserialize)]
 #[serde(try_from = "RawFault")]
 pub(crate) struct CustomFault {
-    /// A single name may be that of a role.
+    /// The nodes that the fault targets. If this is a single name, it may name a role instead of a node.
     pub(crate) target: Target,
     pub(crate) kind: CustomKind,
 }
@@ -28,7 +28,7 @@ pub(crate) enum CustomKind {
 }
 
 impl CustomFault {
-    /// The fault that a schedule holds for it.
+    /// This fault as a schedule holds it, called `name` and aimed at `target`.
     pub(super) fn aimed_at(&self, name: &str, target: Target) -> FaultSpec {
         FaultSpec::from(match self.kind.clone() {
             CustomKind::Damage(damage, files) => FaultKind::Damage {

@@ -1,4 +1,4 @@
-//! The errors of operations on which behaviour depends.
+//! Codes for the operation errors that change what Ordeal does.
 //!
 //! A history, like [`Outcome`](super::Outcome), holds an error as one string. Its code is a prefix of that string, and a
 //! part of the history format: stored histories are analysed again, so a prefix never changes. Only this file knows them.

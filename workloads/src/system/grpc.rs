@@ -51,7 +51,8 @@ fn mark(headers: &mut BTreeMap<String, Template>) {
     headers.insert(CONTENT_TYPE.0.to_owned(), marker());
 }
 
-/// In `[ready]`, `rpc` is another name for `path`. The first character distinguishes a method name from a path.
+/// Marks `[ready]` as a gRPC call if it names a method. In that table `rpc` is an alias of `path`, so a value that does
+/// not start with `/` is taken for a method name.
 pub(super) fn adopt_ready(ready: &mut Ready) {
     if ready
         .path
@@ -112,8 +113,8 @@ impl System {
             .filter(|request| request.call.is_rpc())
     }
 
-    /// The metadata of its gRPC calls that depends on nothing but params, such as a token. Reflection may need it even for
-    /// a call that does not, such as a health check.
+    /// The metadata of the system's gRPC calls that depends only on params, such as a token. It is sent with reflection
+    /// requests, which may need it even if the call itself, such as a health check, does not.
     pub(crate) fn constant_metadata(&self, params: &Bindings<'_>) -> Vec<(String, String)> {
         let names: Vec<&str> = self.params.keys().map(String::as_str).collect();
         let requests = self

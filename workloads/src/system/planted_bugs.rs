@@ -184,8 +184,8 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "readindex-before-first-commit",
-        // Slow links lengthen the time before a new leader's first commit, and a restarted node is furthest behind.
-        // With appends, later reads show that the missed write was not lost.
+        // Slow links lengthen the time before a new leader's first commit, and a restarted node is furthest behind. The
+        // workload appends, so later reads show that a missed write was only stale, and not lost.
         preset: Preset {
             workload: "append",
             nemesis: "restart,delay",
@@ -206,7 +206,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "snapshot-stale-membership",
-        // No membership changes: the log entries after the snapshot would correct its membership.
+        // The preset has no membership faults: their log entries would correct the snapshot's stale membership.
         preset: preset("append", "kill-one"),
         causes: LOST_OR_STOPPED,
     },

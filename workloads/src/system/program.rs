@@ -79,7 +79,7 @@ pub(super) fn check(
     }
 }
 
-/// A table that the program replaces would have no effect.
+/// Rejects the tables that a client program replaces, because they would have no effect.
 fn check_replaced(system: &System) -> Result<(), Problem> {
     let varied = system.variant.iter().flat_map(|(variant, change)| {
         let names = change.operation.keys();
@@ -147,7 +147,8 @@ impl ClientProgram {
         self.operations.iter().any(|listed| listed == name)
     }
 
-    /// Gives `system` the tables from which workloads learn what it can do. Their requests are never sent.
+    /// Fills `system` with stand-in tables, from which workloads learn what the program can do. The requests in them
+    /// are never sent.
     pub(super) fn describe(&self, system: &mut System) {
         const VALID: &str = "a constant, which the tests parse";
         let elsewhere = match self.leader_only {

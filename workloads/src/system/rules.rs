@@ -140,8 +140,8 @@ pub struct Rule {
     pub capture: BTreeMap<String, Pointer>,
 }
 
-/// A rule as it is written. [`Rule`] and [`OutcomeKind`] are frozen by the public API, so `lost` becomes an `info` rule
-/// with a `current`, which a file cannot write.
+/// A rule as it is written in the file. [`Rule`] and [`OutcomeKind`] are frozen by the public API and have no `lost`
+/// outcome. So `lost` is encoded as an `info` rule with a `current`, a combination that a file cannot write.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RawRule {
@@ -429,11 +429,12 @@ impl Rule {
                     && encoding.decode(current) == encoding.decode(old)
                 {
                     let why = match current != old {
-                        // The system distinguishes two values that are equal in the history, so this is no observation.
+                        // The two values differ on the wire but are equal in the history, so this must not be recorded
+                        // as a mismatch.
                         true => {
                             format!("the system distinguishes {current} from {old}; check `values.encode`")
                         }
-                        // The comparison belongs to a later step, which was not reached.
+                        // The value is the expected one, and the step that does the cas was never reached.
                         false => {
                             format!(
                                 "the value was {old} as expected, but no rule with outcome \"next\" matched"

@@ -6,7 +6,8 @@ use std::path::PathBuf;
 use super::problem::nearest;
 use super::{Operation, System};
 
-/// The names of the built-in systems, in the order of `workloads list`. A name comes after any that is its prefix.
+/// The names of the built-in systems, in the order of `workloads list`. If one name is a prefix of another, the shorter
+/// one must come first.
 pub(super) const NAMES: &[&str] = &[
     "kvnode",
     "kvnode-grpc",

@@ -84,8 +84,9 @@ impl Stream {
 impl StreamForm {
     /// Removes the complete messages from the front of the buffer, and leaves an incomplete one.
     ///
-    /// The last byte of the last line ending stays too. So a CR still pairs with an LF in the next chunk, and a byte order
-    /// mark is at the front of the buffer only at the start of the stream.
+    /// The last byte of the last removed line ending is left in the buffer too. That way, a CR still pairs with an LF
+    /// that arrives in the next chunk, and a byte order mark is at the front of the buffer only at the start of the
+    /// stream.
     fn take_pieces(self, arrived: &mut Vec<u8>) -> Vec<String> {
         const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
         let mut rest = arrived.strip_prefix(BYTE_ORDER_MARK).unwrap_or(arrived);
@@ -131,8 +132,8 @@ impl Event {
         match name {
             "event" => self.is_named = !matches!(value, "" | "message"),
             "data" => self.data.extend([value, "\n"]),
-            // Comments and unknown fields mean nothing. `id` and `retry` serve reconnection, and a watch resumes by
-            // revision instead.
+            // Ignore comments and unknown fields. `id` and `retry` are ignored too: they are for reconnecting, and a
+            // watch resumes by revision instead.
             _ => {}
         }
     }
@@ -210,7 +211,7 @@ mod tests {
                 &[1, 2, 3, 4],
             ),
             ("\u{feff}data: @1\n\n", &[1]),
-            // Anywhere else the mark is part of an unknown field's name.
+            // A byte order mark anywhere but at the start becomes part of a field's name, so that field is ignored.
             (
                 "\u{feff}\u{feff}data: @1\n\ndata: @2\n\n\u{feff}data: @3\n\n",
                 &[2],

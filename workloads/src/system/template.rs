@@ -147,7 +147,8 @@ impl Template {
             .collect()
     }
 
-    /// As a shell command: the paths among the placeholders are quoted, since the file's author cannot know them.
+    /// Fills the template in as a shell command. The placeholders that are paths are quoted, because the file's author
+    /// cannot know which characters they will contain.
     pub(crate) fn fill_shell(&self, bindings: &Bindings<'_>) -> String {
         let mut safe = bindings.clone();
         for name in ["data", "here", "program"] {

@@ -152,7 +152,7 @@ impl Load for Transfers {
     }
 
     fn shares(&self) -> Vec<(&'static str, f64)> {
-        // Many transfers lose the race for an account, or find too little in it.
+        // Only a fifth of the transfers is expected to succeed: many lose a race, or find too little in the account.
         vec![("read", READS), ("transfer", (1.0 - READS) / 5.0)]
     }
 }

@@ -124,7 +124,7 @@ impl Load for Traffic {
     }
 }
 
-/// Empties the queues after the faults are healed. A queue has one operation at a time, so that no client holds a
+/// Empties the queues after the faults are healed. Each queue gets one operation at a time, so that no client holds a
 /// message while another finds the queue empty.
 pub(crate) struct Drain {
     /// The queues that are not known to be empty.
@@ -137,7 +137,7 @@ pub(crate) struct Drain {
 struct Queue {
     is_busy: bool,
     not_before: Nanos,
-    /// Since when it has returned nothing.
+    /// The time since which the queue has returned no message.
     quiet_since: Option<Nanos>,
 }
 
@@ -197,7 +197,7 @@ impl Generator for Drain {
                 queue.quiet_since.get_or_insert(now);
                 queue.not_before = Nanos(now.0 + PAUSE_NS);
             }
-            // Another node may serve it.
+            // A redirect says nothing about the queue, so keep `quiet_since`. Another node may serve the request.
             (_, Outcome::Fail { error }) if crate::system::is_elsewhere(error) => {}
             _ => queue.quiet_since = None,
         }

@@ -81,7 +81,8 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
     }
 }
 
-/// Uses each lock once: a first holder, and then two waiters, or one waiter whose lease is revoked.
+/// The load, which uses each lock for one contest. A first holder takes the lock. Then either two waiters ask for it,
+/// or one waiter asks and has its lease revoked.
 struct Contend {
     rng: ChaCha12Rng,
     /// The most locks in use at once.
@@ -112,7 +113,7 @@ impl Contend {
         if let Some(place) = (self.due.iter()).position(|(at, it)| *at <= context.now && is_wanted(it.f)) {
             return at_once(context, self.due.remove(place).1);
         }
-        // Waiters block their workers, and must leave one for each holder.
+        // Limit the locks in use: each waiter blocks a worker, and one worker must remain for each lock's holder.
         let room = (self.workers / LEASES as usize).clamp(1, self.keys);
         if !is_wanted("set") || self.open.len() >= room {
             return soon(context);
@@ -149,7 +150,7 @@ impl Contend {
                 vec![(hold, "get", Value::from(marked))]
             }
             ("append", Outcome::Fail { .. }) => vec![(hold, "get", holder(lease - 1))],
-            // The remaining leases expire.
+            // After any other outcome nothing follows, and the remaining leases are left to expire.
             _ => Vec::new(),
         }
     }
@@ -182,7 +183,8 @@ impl Load for Contend {
     }
 
     fn shares(&self) -> Vec<(&'static str, f64)> {
-        // Hold times limit this load, not the rate. A cas rarely succeeds.
+        // The shares are low because the hold times, not the rate, limit this load. A cas rarely succeeds, so it has no
+        // share.
         vec![("set", 0.1), ("get", 0.1), ("append", 0.02)]
     }
 }

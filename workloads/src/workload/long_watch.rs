@@ -37,7 +37,7 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
     match (invocation.f, answers.last()) {
         ("watch", Some(Outcome::Ok { value, .. })) => match value.as_ref().and_then(Value::as_list) {
             None => Say::Over(Outcome::fail(ErrorCode::Compacted.with(""))),
-            // An open connection to a paused node is silent too, so this does not count as a response.
+            // An empty result does not count as a response: a connection to a paused node is just as silent.
             Some([]) => Say::Over(in_vain("no change")),
             Some(_) => (WATCH.speak)(invocation, answers),
         },
@@ -49,7 +49,7 @@ struct Stream {
     node: usize,
     /// The revision after which it wants changes; none if it must start again.
     from: Option<i64>,
-    /// How far after the newest revision it starts.
+    /// How many revisions beyond the newest one the stream starts.
     ahead: i64,
 }
 
@@ -58,7 +58,7 @@ struct LongWatches {
     operations_per_key: u32,
     /// The last value of each key.
     window: Window<i64>,
-    /// Every worker so far, and its stream if it has one. The worker's number is the stream's.
+    /// Every worker seen so far, and its stream if it has one. A stream has the same number as its worker.
     workers: BTreeMap<usize, Option<Stream>>,
     /// The highest revision of an acknowledged write.
     newest: i64,
@@ -143,7 +143,7 @@ impl Generator for LongWatches {
         stream.from = match outcome {
             Outcome::Fail { error } if ErrorCode::of(error) == Some(ErrorCode::Compacted) => None,
             Outcome::Ok { .. } if stream.ahead > 0 => None,
-            // If the stream broke, the client reconnects and resumes there.
+            // Continue after the last change received. If the stream broke, the client reconnects from that revision.
             _ => stream.from.max(last_revision(outcome)),
         };
     }
@@ -158,7 +158,7 @@ impl Load for LongWatches {
     }
 
     fn shares(&self) -> Vec<(&'static str, f64)> {
-        // The number of streams, and not the rate, limits the watches.
+        // The watches' share is tiny, because the number of streams limits them, not the rate.
         vec![("set", 0.99 - READS), ("get", READS), ("watch", 0.001)]
     }
 }

@@ -170,12 +170,12 @@ pub trait Load: Generator {
     /// The reads to send to the node with this index at the end, once all faults are healed.
     fn final_reads(&self, node: usize) -> Vec<Invocation>;
 
-    /// Each operation, and the share of the load (0 to 1) that its successes should make up. An operation that may
-    /// legitimately fail has a lower share than it is invoked with, or none.
+    /// Each operation, and the share of the load (0 to 1) that its successes should make up. If an operation may
+    /// legitimately fail, its share is lower than its share of the invocations, or it is not listed.
     fn shares(&self) -> Vec<(&'static str, f64)>;
 
-    /// Required kinds of operation that share a name with others. Each entry is the operation, the name of the kind,
-    /// and the kind's share of that operation.
+    /// The kinds of operation that a run must include but that share their operation's name with other kinds, such as a
+    /// read-only `txn`. Each entry is the operation, the name of the kind, and the kind's share of that operation.
     fn parts(&self) -> Vec<(&'static str, &'static str, f64)> {
         Vec::new()
     }
@@ -384,7 +384,8 @@ mod tests {
                 assert!(done.contains(f), "{}: no {f} in {done:?}", workload.name);
                 let found = asked.iter().filter(|invocation| invocation.f == f).count() as f64;
                 let found = found / asked.len() as f64;
-                // The share may be far below the observed one if many may legitimately fail, but never far above.
+                // The declared share may be far below the observed frequency, since many operations may legitimately
+                // fail. It must never be far above it.
                 assert!(
                     share < found + 0.12 && share > found / 6.0,
                     "{}: {f} is {found}, not {share}",
@@ -395,7 +396,7 @@ mod tests {
         }
     }
 
-    /// A client that performs only one operation must not starve the others of theirs.
+    /// A client that keeps asking for one operation must not leave the other clients without any of theirs.
     #[test]
     fn one_operation_can_be_wanted_again_and_again_and_the_rest_is_still_there() {
         for workload in random_mixes() {

@@ -167,7 +167,7 @@ impl Load for Growing {
     }
 
     fn shares(&self) -> Vec<(&'static str, f64)> {
-        // Of concurrent increments of one key, only one succeeds.
+        // Only a fifth of the increments is expected to succeed: of concurrent ones on one key, all but one fail.
         vec![("read", READS), ("inc", (1.0 - READS) / 5.0)]
     }
 

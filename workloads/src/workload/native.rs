@@ -8,7 +8,8 @@ use crate::generator::Invocation;
 use crate::system::{Outcome, System};
 
 impl Workload {
-    /// The system's own operations for this workload, each after the function that it has in histories.
+    /// The system's own operations for this workload, as pairs of the function's name in histories and the operation's
+    /// name in the system file.
     pub(crate) fn native_operations(&self) -> &'static [(&'static str, &'static str)] {
         match self.name {
             "set" => &[("add", "set-add"), ("read", "set-read")],

@@ -56,12 +56,12 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
 fn load(options: &LoadOptions) -> Box<dyn Load> {
     let queue = Collection {
         write: ("enqueue", 0.4),
-        // Of concurrent dequeues, only one succeeds.
+        // Only a fifth of the dequeues is expected to succeed: of concurrent ones, all but one fail.
         read: ("dequeue", 0.6 / 5.0),
         drawn: ("enqueue", 0.4),
         largest: None,
         operations_per_key: 20,
-        // Dequeues outnumber enqueues, so few elements are left at the end.
+        // Two are enough: dequeues outnumber enqueues, so few elements are left at the end.
         final_reads: 2,
     };
     queue.load(options)

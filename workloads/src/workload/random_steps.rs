@@ -12,12 +12,13 @@ use crate::system::Outcome;
 
 /// The most steps drawn for one transaction.
 const STEPS: usize = 4;
-/// After this many steps a key is retired; a group of keys, after this many transactions.
+/// A key is retired after this many steps. A group of keys is retired after this many transactions.
 const STEPS_PER_KEY: u32 = 100;
-/// The same for interactive transactions, drawn for each key. Some isolation bugs need a row that was just inserted.
+/// For interactive transactions, each key's number of steps is drawn from this list. The numbers are small, because
+/// some isolation bugs need a row that was just inserted.
 const STEPS_PER_SHORT_LIVED_KEY: [u32; 4] = [4, 8, 16, 48];
-/// The share of interactive transactions that read one key of a fixed pair and write the other. Two of those make a write
-/// skew with no other conflict, which is rare among longer transactions.
+/// The share of interactive transactions that read one key of a fixed pair and write the other. Two such transactions
+/// can form a write skew without any other conflict, which longer transactions rarely do.
 const SKEWED: f64 = 0.35;
 /// How many short-lived keys one final read covers.
 const FINAL_READ: usize = 8;
@@ -42,7 +43,7 @@ pub(super) fn speak(invocation: &Invocation, answers: &[Outcome], decode: fn(Val
         [Outcome::Ok { value, .. }, ..] => {
             let found = match results(value.as_ref(), asked.len()) {
                 Ok(found) => found,
-                // The transaction may still have written.
+                // The response is unusable, but the transaction may have written, so it is indeterminate.
                 Err(error) => return Say::Over(Outcome::Info { error }),
             };
             let filled = asked.iter().zip(found).map(|(step, found)| match step.as_list() {
@@ -84,7 +85,7 @@ enum Keys {
 }
 
 impl Keys {
-    /// A fresh key's last written value, and how often the key will be used.
+    /// The state of a new key: its last written value, which is 0, and how often it will be used.
     fn fresh(self, rng: &mut ChaCha12Rng) -> (i64, u32) {
         match self {
             Self::ShortLived => (
@@ -147,7 +148,7 @@ impl Write {
 
     /// Adds a write of the value after `last`.
     fn add(self, rng: &mut ChaCha12Rng, key: String, last: &mut i64, steps: &mut Vec<Value>) {
-        // Only a read before the write shows which value of a register it replaced.
+        // Usually read a register before writing it, since only that shows which value the write replaced.
         if self == Self::Set && rng.random_bool(0.7) {
             steps.push(read(key.clone()));
         }
@@ -221,7 +222,8 @@ impl Load for Transactions {
     }
 
     fn shares(&self) -> Vec<(&'static str, f64)> {
-        // Interactive transactions contend for long, and a strict isolation level aborts many of them.
+        // Expect fewer interactive transactions to succeed: they overlap for longer, and a strict isolation level
+        // aborts many of them.
         vec![("txn", if self.keys == Keys::ShortLived { 0.3 } else { 1.0 })]
     }
 }

@@ -43,11 +43,11 @@ const FRUITLESS: u32 = 8;
 fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
     match (invocation.f, answers.last()) {
         (_, None) => Say::Ask(invocation.clone()),
-        // The system has compacted the changes after that revision, so it returned none.
+        // A nil result means that the system has compacted the requested changes.
         ("watch", Some(Outcome::Ok { value, .. })) if value.as_ref().is_none_or(Value::is_nil) => {
             Say::Over(match invocation.value.to_json().get("to") {
                 None => Outcome::told(Value::List(Vec::new())),
-                // A watch that must reach a given revision has failed.
+                // A watch with `to` had to reach that revision, so it has failed.
                 Some(_) => Outcome::fail(ErrorCode::Compacted.with("")),
             })
         }
@@ -219,7 +219,7 @@ impl Load for Listen {
         // Request at least the last change, even if the stream has had it: otherwise the node sends nothing.
         let before_last = (self.newest - 1).max(0);
         let from = from.min(before_last);
-        // A node that has compacted the older changes may still have the last one.
+        // Also ask for the last change alone: a node that has compacted the older changes may still have that one.
         let again = (from < before_last).then(|| watch(before_last, last));
         std::iter::once(watch(from, last))
             .chain(again)

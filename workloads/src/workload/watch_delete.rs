@@ -161,7 +161,7 @@ impl Load for Churn {
     }
 
     fn shares(&self) -> Vec<(&'static str, f64)> {
-        // The number of workers, and not the rate, limits the watches.
+        // The watches' share is reduced, because the number of workers limits them, not the rate.
         SHARES
             .map(|(f, share)| (f, if f == "watch" { share / 10.0 } else { share }))
             .to_vec()

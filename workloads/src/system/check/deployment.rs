@@ -22,7 +22,7 @@ pub(super) fn placeholders(deployment: &Deployment) -> Vec<String> {
     deployment.roles.keys().flat_map(of_role).collect()
 }
 
-/// `of_roles` are the [`placeholders`].
+/// Checks `deployment`. `of_roles` are the roles' placeholders, as [`placeholders`] returns them.
 pub(super) fn check(
     system: &System,
     deployment: &Deployment,
@@ -170,7 +170,7 @@ fn check_request(
     request: &Operation,
     allowed: &[&str],
 ) -> Result<(), Problem> {
-    // Its placeholders are checked first, because an operation's {key} and {value} mean nothing here.
+    // Check the placeholders here first: `check_operation` accepts {key} and {value}, which this request does not have.
     let mut captured = Vec::new();
     for (number, step) in request.steps.iter().enumerate() {
         for template in step.call.templates() {
@@ -213,7 +213,8 @@ fn check_upgrades(system: &System, deployment: &Deployment, params: &[&str]) -> 
     Err(Problem::new("node", "upgrades", message))
 }
 
-/// A pointer to a header locates nothing in a native response, a streamed change or a part of a transaction.
+/// Rejects a pointer to a header where there are no headers: in a native response, a streamed change or a part of a
+/// transaction.
 fn check_headers(system: &System) -> Result<(), Problem> {
     let of_variants = system.variant.iter().flat_map(|(variant, it)| {
         let operations = it.operation.iter();

@@ -103,7 +103,7 @@ impl SystemSpec {
         Ok(spec)
     }
 
-    /// Checks every section, and adds the tables that a client program stands for.
+    /// Checks every section. For a client program, also adds the stand-in tables that say what it can do.
     fn check(&mut self) -> Result<(), Problem> {
         if self.is_embedded() {
             embedded::deploy(&mut self.base, &self.deployment, self.client.as_mut())?;

@@ -56,7 +56,8 @@ pub fn reserve(load: Box<dyn Load>, reserved: &[Reserved], clients: usize) -> Re
     for Reserved { clients, f } in reserved {
         parts.push((*clients, operation(&known, f)?.0));
     }
-    // A share is a lower bound on successes. Dedicated clients do more than this estimate.
+    // Scale each share by the fraction of clients that can perform the operation. That underestimates dedicated
+    // clients, which is safe because a share is only a lower bound on successes.
     let share = |(f, share): (&'static str, f64)| {
         let kept = parts.iter().filter(|(_, kept)| *kept == f);
         let doing = clients - taken + kept.map(|(clients, _)| clients).sum::<usize>();
@@ -128,7 +129,7 @@ pub(super) mod tests {
             let found: Vec<&str> = done[&worker].keys().copied().collect();
             assert_eq!(found, expected, "worker {worker}");
         }
-        // The keys are those of the whole load.
+        // The final reads still cover the keys of the whole load.
         assert!(parted.final_reads(0).len() > 5);
         let shares: BTreeMap<&str, f64> = parted.shares().into_iter().collect();
         let plain: BTreeMap<&str, f64> = load("cas-register").shares().into_iter().collect();

@@ -56,7 +56,8 @@ pub fn weigh(load: Box<dyn Load>, weights: &[Weighed], seed: u64) -> Result<Box<
             return Err(format!("`{f}` has two weights"));
         }
         parts.push((u32::from(*weight), Box::new(Only::new(load.clone(), f))));
-        // The success rate alone is unknown. The product is a lower bound, below both the share and the weight.
+        // The exact share would be the weight times the success rate, which is unknown. The load's share is at most
+        // that rate, so this product is a lower bound.
         shares.push((f, share * f64::from(*weight) / all));
     }
     Ok(Box::new(Shaped {
